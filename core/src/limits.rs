@@ -60,7 +60,7 @@ pub const ALTER_PARTITION_RETRY_MS: u64 = 50;
 pub const METADATA_FETCH_BYTES_MAX: i32 = 1024 * 1024;
 
 /// Time that a controller holds a metadata fetch while there are no new records.
-pub const METADATA_FETCH_WAIT_MS: i32 = 500;
+pub const METADATA_FETCH_WAIT_MS: u64 = 500;
 
 /// The longest time for which the leader holds a metadata fetch, whatever the request allows.
 pub const METADATA_FETCH_WAIT_MS_MAX: u64 = 30_000;
@@ -75,8 +75,11 @@ pub const METADATA_OBSERVER_EXPIRY_MS: u64 = 300_000;
 /// about 100 MB.
 pub const METADATA_SNAPSHOT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
-/// Timeout of a metadata fetch, in addition to its long poll (`controller.quorum.request.timeout.ms` in Kafka).
-pub const METADATA_FETCH_TIMEOUT_MS: u64 = 2_000;
+/// Fetched batches of the metadata log that a controller syncs one by one. For more, it notes where the write begins.
+pub const METADATA_SINGLE_SYNCS_MAX: usize = 4;
+
+/// Connections to other controllers that are kept open without a request.
+pub const QUORUM_IDLE_CONNECTIONS_MAX: usize = 32;
 
 /// Milliseconds between two attempts to reach a controller: at first, and after many failures.
 pub const CONTROLLER_BACKOFF_MS_MIN: u64 = 20;

@@ -8,8 +8,9 @@ use corelane_core::metadata::{
     BrokerEpoch, ConfigResource, ConfigResourceKind, ControlRecord, MetadataImage, MetadataRecord, Partition,
     RecoveredMetadata, Replay, apply, decode_record, encode_record,
 };
-use corelane_core::quorum::{Candidacy, Leader, NodeIdentity, Proposal, QuorumState};
+use corelane_core::quorum::{NodeIdentity, Proposal, QuorumState};
 use corelane_core::record::Batches;
+use corelane_core::test_support::{single_node, sync_appends};
 
 const LOG: &str = "00000000000000000000.log";
 const VOTERS: &str = "00000000000000000000-0000000000.checkpoint";
@@ -160,18 +161,16 @@ fn a_node_of_ours_takes_over_where_kafka_stopped() {
     assert_eq!(state, QuorumState::leading(NODE, LeaderEpoch(4)));
     let directory_id = id("P7sJxB2GQoqmnOUFlpNtpg");
     let node = NodeIdentity { id: NODE, directory_id, cluster_id: "cluster".into() };
-    let candidacy = Candidacy { node, endpoints: Vec::new(), is_static: false };
     let (recovered, now) = (read(SNAPSHOT, file(LOG)), Timestamp(1_795_256_400_000));
     let voters = recovered.voters.clone();
-    let mut log = Leader::lead(recovered, Some(state), candidacy, now).unwrap();
-    assert_eq!((log.epoch(), log.end_offset(), log.voters()), (LeaderEpoch(5), Offset(115), &voters[..]));
+    let mut log = single_node(node, recovered, Some(state), now).unwrap();
+    let mut appends = sync_appends(&mut log);
+    assert_eq!((log.status().epoch, log.end_offset(), log.voters()), (LeaderEpoch(5), Offset(115), &voters[..]));
     let how = Proposal { is_atomic: true, may_use_reserve: false };
-    log.propose(&[MetadataRecord::topic("ours", Uuid([3; 16]))], how, now).unwrap();
+    log.propose(&[MetadataRecord::topic("ours", Uuid([3; 16]))], how).unwrap();
     let mut bytes = file(LOG).to_vec();
-    while let Some(append) = log.next_append().unwrap() {
-        bytes.extend_from_slice(&append.bytes);
-        log.synced();
-    }
+    appends.extend(sync_appends(&mut log));
+    bytes.extend(appends.iter().flat_map(|append| append.bytes.iter()));
     assert_eq!(read(VOTERS, bytes.into()).image, **log.committed());
     assert!(log.committed().topic("ours").is_some());
 }

@@ -1,7 +1,7 @@
-//! The metadata log as a whole: changes through [`Leader`] to bytes, and back through [`Replay`] to an image.
+//! The metadata log as a whole: changes through [`Replica`] to bytes, and back through [`Replay`] to an image.
 
 use bytes::Bytes;
-use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset, ProducerId, Timestamp, Uuid};
+use corelane_core::base::{FilePosition, LeaderEpoch, Monotonic, NodeId, Offset, ProducerId, Timestamp, Uuid};
 use corelane_core::controller::{
     NewPartitions, NewTopic, TopicDefaults, TopicToDelete, create_partitions, create_topics, delete_topics,
 };
@@ -14,8 +14,11 @@ use corelane_core::metadata::{
 use corelane_core::protocol::records::{
     AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, NoOpRecord, ProducerIdsRecord,
 };
-use corelane_core::quorum::{Append, Candidacy, LeadError, Leader, NodeIdentity, Proposal, ProposeError, QuorumState};
+use corelane_core::quorum::{
+    Append, LeadError, NodeIdentity, Proposal, ProposeError, QuorumFault, QuorumState, Replica,
+};
 use corelane_core::record::{Batch, BatchBuilder, BatchOptions};
+use corelane_core::test_support::{single_node, sync_appends};
 use proptest::prelude::*;
 
 const NODE: NodeId = NodeId(1);
@@ -23,16 +26,15 @@ const LOG: &str = "00000000000000000000.log";
 const DEFAULTS: TopicDefaults = TopicDefaults { partition_count: 1, replication_factor: 1 };
 const ATOMIC: Proposal = Proposal { is_atomic: true, may_use_reserve: false };
 
-fn candidacy(id: NodeId, directory: u8) -> Candidacy {
-    let node = NodeIdentity { id, directory_id: Uuid([directory; 16]), cluster_id: "cluster".into() };
-    Candidacy { node, endpoints: Vec::new(), is_static: false }
+fn identity(id: NodeId, directory: u8) -> NodeIdentity {
+    NodeIdentity { id, directory_id: Uuid([directory; 16]), cluster_id: "cluster".into() }
 }
 
-fn node() -> Candidacy {
-    candidacy(NODE, 7)
+fn node() -> NodeIdentity {
+    identity(NODE, 7)
 }
 
-fn register(log: &mut Leader, now: Timestamp) {
+fn register(log: &mut Replica) {
     let (name, host) = ("PLAINTEXT".into(), "broker.example".into());
     let broker = BrokerRegistration {
         broker_id: NODE,
@@ -44,16 +46,16 @@ fn register(log: &mut Leader, now: Timestamp) {
         log_dirs: vec![Uuid([7; 16])],
         ..Default::default()
     };
-    log.propose(&[broker.into()], ATOMIC, now).unwrap();
+    log.propose(&[broker.into()], ATOMIC).unwrap();
 }
 
-fn state_of(log: &Leader) -> QuorumState {
-    QuorumState::parse(&log.quorum_state()).unwrap()
+fn state_of(log: &Replica) -> QuorumState {
+    QuorumState::leading(log.status().leader.unwrap(), log.status().epoch)
 }
 
 /// A metadata log with a disk of plain bytes behind it.
 struct Disk {
-    log: Leader,
+    log: Replica,
     bytes: Vec<u8>,
     /// End of each batch, and the image at that point.
     images: Vec<(usize, MetadataImage)>,
@@ -63,10 +65,11 @@ struct Disk {
 
 impl Disk {
     fn new() -> Self {
-        let log = Leader::lead(RecoveredMetadata::default(), None, node(), Timestamp(1_000)).unwrap();
+        let log = single_node(node(), RecoveredMetadata::default(), None, Timestamp(1_000)).unwrap();
         let mut disk = Self { log, bytes: Vec::new(), images: Vec::new(), now: 1_000, random: 1 };
-        disk.log.propose(&bootstrap_records(), ATOMIC, Timestamp(1_000)).unwrap();
-        register(&mut disk.log, Timestamp(1_000));
+        disk.sync();
+        disk.log.propose(&bootstrap_records(), ATOMIC).unwrap();
+        register(&mut disk.log);
         disk.sync();
         disk
     }
@@ -83,16 +86,18 @@ impl Disk {
 
     fn propose(&mut self, records: &[MetadataRecord]) -> Offset {
         self.now += 10;
-        self.log.propose(records, ATOMIC, Timestamp(self.now)).unwrap()
+        self.log.set_time(Monotonic(0), Timestamp(self.now));
+        self.log.propose(records, ATOMIC).unwrap()
     }
 
     fn restart(&mut self) {
         let recovered = replay(&self.bytes).unwrap();
         assert_eq!(recovered.image, **self.log.committed());
         let before = state_of(&self.log);
-        self.log = Leader::lead(recovered, Some(before), node(), Timestamp(self.now)).unwrap();
-        assert!(self.log.epoch() > before.epoch);
-        register(&mut self.log, Timestamp(self.now));
+        self.log = single_node(node(), recovered, Some(before), Timestamp(self.now)).unwrap();
+        assert!(self.log.status().epoch > before.epoch);
+        self.sync();
+        register(&mut self.log);
         self.sync();
     }
 
@@ -340,7 +345,7 @@ fn nothing_is_durable_before_it_is_synced() {
     disk.log.fail();
     assert_eq!(disk.log.next_append(), Ok(None));
     assert!(disk.log.proposed().topic("c").is_none());
-    assert_eq!(disk.log.propose(&[NoOpRecord {}.into()], ATOMIC, Timestamp(9)), Err(ProposeError::Failed));
+    assert_eq!(disk.log.propose(&[NoOpRecord {}.into()], ATOMIC), Err(ProposeError::Failed));
 }
 
 #[test]
@@ -366,10 +371,10 @@ fn a_change_is_taken_whole_or_not_at_all() {
     let mut disk = Disk::new();
     let topic = MetadataRecord::topic("t", Uuid([9; 16]));
     let before = disk.log.end_offset();
-    let twice = disk.log.propose(&[topic.clone(), topic], ATOMIC, Timestamp(9));
+    let twice = disk.log.propose(&[topic.clone(), topic], ATOMIC);
     assert_eq!(twice, Err(ProposeError::Contradiction(ApplyError::TopicExists("t".into()))));
     let many = vec![NoOpRecord {}.into(); 10_001];
-    assert_eq!(disk.log.propose(&many, ATOMIC, Timestamp(9)), Err(ProposeError::TooLarge));
+    assert_eq!(disk.log.propose(&many, ATOMIC), Err(ProposeError::TooLarge));
     assert_eq!((disk.log.end_offset(), disk.log.next_append()), (before, Ok(None)));
     assert!(disk.log.proposed().topic("t").is_none());
 
@@ -377,11 +382,11 @@ fn a_change_is_taken_whole_or_not_at_all() {
     let value = "x".repeat(32_000);
     let setting = |number| MetadataRecord::config(&resource, &format!("n{number}"), Some(&value));
     let large: Vec<_> = (0..200).map(setting).collect();
-    assert!(disk.log.propose(&large, ATOMIC, Timestamp(9)).is_ok());
-    assert!(disk.log.propose(&large, ATOMIC, Timestamp(9)).is_ok());
-    assert_eq!(disk.log.propose(&large, ATOMIC, Timestamp(9)), Err(ProposeError::QueueFull));
+    assert!(disk.log.propose(&large, ATOMIC).is_ok());
+    assert!(disk.log.propose(&large, ATOMIC).is_ok());
+    assert_eq!(disk.log.propose(&large, ATOMIC), Err(ProposeError::QueueFull));
     disk.sync();
-    assert!(disk.log.propose(&large, ATOMIC, Timestamp(9)).is_ok());
+    assert!(disk.log.propose(&large, ATOMIC).is_ok());
     disk.sync();
     assert_eq!(replay(&disk.bytes).unwrap().image, **disk.log.committed());
 }
@@ -393,32 +398,32 @@ fn an_epoch_is_never_used_twice() {
     // The vote was written, the crash came before the first batch of its epoch.
     let voted = QuorumState::leading(NODE, LeaderEpoch(6));
     let recovered = replay(&disk.bytes).unwrap();
-    let log = Leader::lead(recovered.clone(), Some(voted), node(), Timestamp(9)).unwrap();
-    assert_eq!((log.epoch(), state_of(&log).epoch), (LeaderEpoch(7), LeaderEpoch(7)));
+    let log = single_node(node(), recovered.clone(), Some(voted), Timestamp(9)).unwrap();
+    assert_eq!(state_of(&log).epoch, LeaderEpoch(7));
     // The vote was lost, the log was not.
-    let log = Leader::lead(recovered, None, node(), Timestamp(9)).unwrap();
-    assert_eq!(log.epoch(), LeaderEpoch(2));
+    let log = single_node(node(), recovered, None, Timestamp(9)).unwrap();
+    assert_eq!(log.status().epoch, LeaderEpoch(2));
     disk.restart();
-    assert_eq!(disk.log.epoch(), LeaderEpoch(2));
+    assert_eq!(disk.log.status().epoch, LeaderEpoch(2));
     let voted = QuorumState::leading(NODE, LeaderEpoch(i32::MAX));
-    let lead = Leader::lead(RecoveredMetadata::default(), Some(voted), node(), Timestamp(9));
-    assert_eq!(lead.err(), Some(LeadError::EpochsUsedUp));
+    let lead = single_node(node(), RecoveredMetadata::default(), Some(voted), Timestamp(9));
+    assert_eq!(lead.unwrap().fault(), Some(&QuorumFault::EpochsUsedUp));
 }
 
 #[test]
 fn a_log_of_other_voters_is_left_alone() {
     let recovered = replay(&Disk::new().bytes).unwrap();
-    let other_disk = candidacy(NODE, 8);
-    let lead = Leader::lead(recovered.clone(), None, other_disk, Timestamp(9));
+    let other_disk = identity(NODE, 8);
+    let lead = single_node(other_disk, recovered.clone(), None, Timestamp(9));
     assert_eq!(lead.err(), Some(LeadError::OtherDirectory(Uuid([7; 16]))));
-    let lead = Leader::lead(recovered, None, candidacy(NodeId(2), 7), Timestamp(9));
+    let lead = single_node(identity(NodeId(2), 7), recovered, None, Timestamp(9));
     assert_eq!(lead.err(), Some(LeadError::OtherVoters(vec![NODE])));
 
     let voters = [NODE, NodeId(2)].map(|id| Voter::new(id, Uuid([7; 16]), Vec::new()));
     let snapshot = voters_snapshot(&voters, Timestamp(9)).unwrap();
     let mut several = Replay::new();
     several.snapshot("00000000000000000000-0000000000.checkpoint", snapshot).unwrap();
-    let lead = Leader::lead(several.finish().unwrap(), None, node(), Timestamp(9));
+    let lead = single_node(node(), several.finish().unwrap(), None, Timestamp(9));
     assert_eq!(lead.err(), Some(LeadError::OtherVoters(vec![NODE, NodeId(2)])));
 }
 
@@ -463,13 +468,12 @@ fn a_transaction_counts_from_its_end_on() {
     }
 
     // Leading such a log aborts what is open before anything else.
-    let mut log = Leader::lead(recovered, None, node(), Timestamp(9)).unwrap();
-    register(&mut log, Timestamp(9));
+    let mut log = single_node(node(), recovered, None, Timestamp(9)).unwrap();
+    let mut appends = sync_appends(&mut log);
+    register(&mut log);
+    appends.extend(sync_appends(&mut log));
     let mut bytes = followed_by(&disk, &open);
-    while let Some(append) = log.next_append().unwrap() {
-        bytes.extend_from_slice(&append.bytes);
-        log.synced();
-    }
+    bytes.extend(appends.iter().flat_map(|append| append.bytes.iter()));
     let recovered = replay(&bytes).unwrap();
     assert!(!recovered.in_transaction);
     assert_eq!(recovered.image, **log.committed());

@@ -28,7 +28,7 @@ pub struct Access {
 
 impl Access {
     /// Access without TLS and without a login.
-    fn plain() -> Self {
+    pub(super) fn plain() -> Self {
         Self { security: ListenerSecurity::of_client(SecurityProtocol::Plaintext, &[]), credentials: None }
     }
 
@@ -66,9 +66,9 @@ impl Access {
 }
 
 impl Reader {
-    /// The listener of remote controllers and its protocol. A broker of a cluster connects to it.
+    /// The listener of the controllers and its protocol. Every node of a cluster connects to it.
     pub(super) fn controllers(&self) -> Option<(Listener, Option<SecurityProtocol>)> {
-        if self.kind != NodeKind::Broker {
+        if self.kind == NodeKind::Single {
             return None;
         }
         let name = elements(self.text("controller.listener.names")).next()?.to_ascii_uppercase();
@@ -81,10 +81,16 @@ impl Reader {
         Some((Listener { name, host: String::new(), port: 0 }, protocol))
     }
 
-    /// How a broker connects to the controllers.
+    /// How a node connects to the controllers.
     pub(super) fn access_to_controllers(&mut self) -> Access {
         let Some((listener, protocol)) = self.controllers() else { return Access::plain() };
-        self.access(&listener, protocol, "sasl.mechanism.controller.protocol")
+        let known_errors = self.errors.len();
+        let access = self.access(&listener, protocol, "sasl.mechanism.controller.protocol");
+        // The only controller connects to none until it gets company.
+        if self.kind != NodeKind::Broker && !self.names_other_controllers() {
+            self.errors.truncate(known_errors);
+        }
+        access
     }
 
     /// How a broker connects to other brokers. They use the same listener settings as it does.

@@ -15,7 +15,6 @@ pub(super) const SINGLE_NODE: &str = "a single node has no other brokers or cont
 pub(super) const CONTROLLERS: &str = "only controllers use it";
 pub(super) const BROKERS: &str = "only brokers apply it";
 pub(super) const ALWAYS_LISTENS: &str = "a node that is only a controller always opens its listeners";
-const ONE_VOTER: &str = "the only controller of a cluster holds no elections and connects to no other";
 const METADATA_APPENDS: &str = "metadata records are written to the log at once";
 const LISTENER_ORDER: &str = "listeners begin to accept connections in a fixed order";
 const FIXED: &str = "its value is fixed in this version";
@@ -91,48 +90,34 @@ pub static BROKER: &[Definition] = &[
         .at_least(0)
         .idle(SINGLE_NODE)
         .of_controllers(Idle(METADATA_APPENDS)),
-    boolean("controller.quorum.auto.join.enable").default("false").idle(SINGLE_NODE).of_controllers(Idle(ONE_VOTER)),
+    boolean("controller.quorum.auto.join.enable").default("false").idle(SINGLE_NODE).of_controllers(Acts),
     list("controller.quorum.bootstrap.servers").default("").non_empty().acts(),
-    int("controller.quorum.election.backoff.max.ms")
-        .default("1000")
-        .at_least(0)
-        .idle(SINGLE_NODE)
-        .of_controllers(Idle(ONE_VOTER)),
-    int("controller.quorum.election.timeout.ms")
-        .default("1000")
-        .at_least(0)
-        .idle(SINGLE_NODE)
-        .of_controllers(Idle(ONE_VOTER)),
-    int("controller.quorum.fetch.max.bytes")
-        .default("1048576")
-        .at_least(1)
-        .idle(SINGLE_NODE)
-        .idle_in_cluster(FIXED)
-        .idle_on_controller(ONE_VOTER),
+    int("controller.quorum.election.backoff.max.ms").default("1000").at_least(0).idle(SINGLE_NODE).of_controllers(Acts),
+    int("controller.quorum.election.timeout.ms").default("1000").at_least(0).idle(SINGLE_NODE).of_controllers(Acts),
+    int("controller.quorum.fetch.max.bytes").default("1048576").at_least(1).idle(SINGLE_NODE).idle_in_cluster(FIXED),
     int("controller.quorum.fetch.snapshot.max.bytes")
         .default("1048576")
         .at_least(1)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(FIXED)
-        .idle_on_controller(ONE_VOTER),
+        .idle_in_cluster(FIXED),
     int("controller.quorum.fetch.timeout.ms")
         .default("2000")
         .at_least(0)
         .idle(SINGLE_NODE)
         .idle_in_cluster(FIXED)
-        .idle_on_controller(ONE_VOTER),
+        .acts_on_controller(),
     int("controller.quorum.request.timeout.ms")
         .default("2000")
         .at_least(0)
         .idle(SINGLE_NODE)
         .idle_in_cluster(FIXED)
-        .idle_on_controller(ONE_VOTER),
+        .acts_on_controller(),
     int("controller.quorum.retry.backoff.ms")
         .default("20")
         .at_least(0)
         .idle(SINGLE_NODE)
         .idle_in_cluster(FIXED)
-        .idle_on_controller(ONE_VOTER),
+        .acts_on_controller(),
     list("controller.quorum.voters").default("").non_empty().acts(),
     int("controller.quota.window.num").default("11").at_least(1).acts(),
     int("controller.quota.window.size.seconds").default("1").at_least(1).acts(),
@@ -150,6 +135,7 @@ pub static BROKER: &[Definition] = &[
     string("corelane.io.engine").default("auto").one_of(&["auto", "io_uring", "epoll"]).acts(),
     list("corelane.oauthbearer.allowed.urls").default("").acts(),
     boolean("corelane.oauthbearer.unsigned.tokens").default("false").acts(),
+    boolean("corelane.quorum.empty.voter.may.vote").default("false").idle(SINGLE_NODE).of_controllers(Acts),
     string("corelane.registry.address").default("").acts(),
     string("corelane.registry.topic").default("_schemas").acts(),
     int("corelane.spin.us").default("0").between(0, 1_000_000).acts(),
@@ -435,11 +421,7 @@ pub static BROKER: &[Definition] = &[
     double("sasl.login.refresh.window.jitter").default("0.05").per_broker().idle(BROKER_LOGIN),
     long("sasl.login.retry.backoff.max.ms").default("10000").idle(BROKER_LOGIN),
     long("sasl.login.retry.backoff.ms").default("100").idle(BROKER_LOGIN),
-    string("sasl.mechanism.controller.protocol")
-        .default("GSSAPI")
-        .idle(SINGLE_NODE)
-        .acts_in_cluster()
-        .idle_on_controller(ONE_VOTER),
+    string("sasl.mechanism.controller.protocol").default("GSSAPI").idle(SINGLE_NODE).acts_in_cluster(),
     string("sasl.mechanism.inter.broker.protocol").default("GSSAPI").per_broker().idle(SINGLE_NODE).acts_in_cluster(),
     boolean("sasl.oauthbearer.allow.unverified.audience").default("false").since_4_4().acts(),
     boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").since_4_4().acts(),

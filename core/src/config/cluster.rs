@@ -4,14 +4,14 @@ use super::access::Access;
 use super::broker::{BrokerConfig, Reader};
 use super::definition::elements;
 use super::listener::{Listener, parse_address};
-use super::roles::{LISTEN, NodeKind};
+use super::roles::{BOOTSTRAP_SERVERS, LISTEN, NodeKind, VOTERS};
 use crate::base::NodeId;
 
 /// How a broker takes part in its cluster. A single node and a node that is only a controller have the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
     /// The initial addresses of the controllers: `controller.quorum.bootstrap.servers`, else those in
-    /// `controller.quorum.voters`. It is empty where the controller is in this process.
+    /// `controller.quorum.voters`. A single node has none.
     pub bootstrap_servers: Vec<(String, u16)>,
     /// The voters, where the settings name them (`controller.quorum.voters`). A single node has none.
     pub voters: Vec<(NodeId, String, u16)>,
@@ -19,7 +19,7 @@ pub struct ClusterConfig {
     pub controller_listener: String,
     /// The inter-broker listener, as an index into `listeners`.
     pub inter_broker_listener: usize,
-    /// How this broker connects to controllers on other nodes.
+    /// How this node connects to controllers on other nodes.
     pub controllers: Access,
     /// How it connects to the other brokers.
     pub brokers: Access,
@@ -54,7 +54,6 @@ pub struct ReplicaFetchConfig {
 /// guarantee of the whole cluster.
 pub(super) const REMEDY: &str = "run Apache Kafka on this node, or do without it in the whole cluster";
 
-const VOTERS: &str = "controller.quorum.voters";
 const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 
@@ -79,24 +78,28 @@ impl Reader {
         if !has_id && matches!(self.kind, NodeKind::Broker | NodeKind::Controller) {
             self.lacks("node.id, a number that no other broker or controller has; add a line like node.id=2");
         }
-        let bootstrap_servers =
-            if self.kind == NodeKind::Broker { self.remote_controllers(node_id, &voters) } else { Vec::new() };
+        let bootstrap_servers = self.controller_addresses(node_id, &voters);
         let controller_listener = self.controller_listener();
         let of_broker = match self.kind {
             NodeKind::Broker | NodeKind::Combined => self.among_brokers(listeners),
             // These settings have no effect there, and may have any value.
             NodeKind::Single | NodeKind::Controller => Self::default().among_brokers(&[]),
         };
-        ClusterConfig { bootstrap_servers, voters, controller_listener, ..of_broker }
+        let controllers = self.access_to_controllers();
+        ClusterConfig { bootstrap_servers, voters, controller_listener, controllers, ..of_broker }
     }
 
-    /// The addresses at which a broker first looks for its controllers.
-    fn remote_controllers(&mut self, node_id: NodeId, voters: &[(NodeId, String, u16)]) -> Vec<(String, u16)> {
-        if voters.iter().any(|(id, ..)| *id == node_id) {
+    /// The addresses at which a node first looks for the active controller.
+    fn controller_addresses(&mut self, node_id: NodeId, voters: &[(NodeId, String, u16)]) -> Vec<(String, u16)> {
+        if self.kind == NodeKind::Single {
+            return Vec::new();
+        }
+        let is_broker = self.kind == NodeKind::Broker;
+        if is_broker && voters.iter().any(|(id, ..)| *id == node_id) {
             self.fail(VOTERS, format!("{node_id} is this broker's node.id; give it one that no controller has"));
         }
         let servers = self.bootstrap_servers();
-        if ["controller.quorum.bootstrap.servers", VOTERS].iter().all(|name| !self.set.contains_key(*name)) {
+        if is_broker && [BOOTSTRAP_SERVERS, VOTERS].iter().all(|name| !self.set.contains_key(*name)) {
             self.lacks(
                 "the addresses of its controllers; add a line like controller.quorum.bootstrap.servers=host:9093",
             );
@@ -119,7 +122,7 @@ impl Reader {
             bootstrap_servers: Vec::new(),
             voters: Vec::new(),
             controller_listener: String::new(),
-            controllers: self.access_to_controllers(),
+            controllers: Access::plain(),
             brokers: self.access_to_brokers(listeners.get(inter_broker_listener)),
             inter_broker_listener,
             heartbeat_interval_ms: self.at_least(HEARTBEAT_INTERVAL, 1),
@@ -144,6 +147,7 @@ impl Reader {
     pub(super) fn lacks(&mut self, what: &str) {
         let (name, node) = match self.kind {
             NodeKind::Single | NodeKind::Broker => ("process.roles", "a broker of a cluster"),
+            NodeKind::Combined if !self.set.contains_key(LISTEN) => ("process.roles", "one of several controllers"),
             NodeKind::Combined => (LISTEN, "a node that other brokers can join"),
             NodeKind::Controller => ("process.roles", "a controller"),
         };
@@ -176,12 +180,11 @@ impl Reader {
     }
 
     fn bootstrap_servers(&mut self) -> Vec<(String, u16)> {
-        const NAME: &str = "controller.quorum.bootstrap.servers";
         let mut servers = Vec::new();
-        for text in elements(self.text(NAME)).map(str::to_owned).collect::<Vec<_>>() {
+        for text in elements(self.text(BOOTSTRAP_SERVERS)).map(str::to_owned).collect::<Vec<_>>() {
             match parse_address(&text) {
                 Some(address) => servers.push(address),
-                None => self.fail(NAME, format!("`{text}` is not of the form host:port")),
+                None => self.fail(BOOTSTRAP_SERVERS, format!("`{text}` is not of the form host:port")),
             }
         }
         servers

@@ -4,20 +4,18 @@ use std::ops::Range;
 
 use super::broker::{BrokerConfig, Reader};
 use super::definition::elements;
-use super::roles::NodeKind;
+use super::roles::{BOOTSTRAP_SERVERS, LISTEN, NodeKind, VOTERS, names_several_controllers};
 use crate::base::NodeId;
 
-const VOTERS: &str = "controller.quorum.voters";
-const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
-
-/// The settings of a node that is the only voter of its cluster, and so its active controller.
+/// The settings of a node that has the controller role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerConfig {
     /// The open controller listeners, as indexes into `listeners`. They are its last entries, in the order of
     /// `controller.listener.names`. A single node has none.
     pub listeners: Range<usize>,
-    /// `controller.quorum.voters` names this node, and a listener is open.
-    pub is_static: bool,
+    /// The settings name other controllers than this one.
+    pub names_others: bool,
+    pub quorum: QuorumConfig,
     /// Milliseconds without a heartbeat after which a broker is fenced (`broker.session.timeout.ms`).
     pub session_timeout_ms: u64,
     /// Milliseconds between the records of an idle log, if it gets any (`metadata.max.idle.interval.ms`).
@@ -27,6 +25,41 @@ pub struct ControllerConfig {
     pub preferred_election_interval_ms: Option<u64>,
     /// Milliseconds between searches for partitions that may elect uncleanly (`unclean.leader.election.interval.ms`).
     pub unclean_election_interval_ms: u64,
+}
+
+/// A controller's part in the metadata quorum (`controller.quorum.*`). A broker has the defaults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QuorumConfig {
+    /// An election is repeated after a random time between this and its double.
+    pub election_timeout_ms: u64,
+    /// The longest wait for the preferred successors of a leader that has resigned.
+    pub election_backoff_max_ms: u64,
+    /// A voter that has not fetched for this long starts an election.
+    pub fetch_timeout_ms: u64,
+    pub request_timeout_ms: u64,
+    /// The first wait after a failed request.
+    pub retry_backoff_ms: u64,
+    /// The node adds itself to the voters (`controller.quorum.auto.join.enable`).
+    pub joins_automatically: bool,
+    /// A static voter with an empty log votes as Kafka's does (`corelane.quorum.empty.voter.may.vote`).
+    pub empty_voter_may_vote: bool,
+    /// This start makes the node the only voter. No setting turns it on, because it must not outlast one start.
+    pub recovers: bool,
+}
+
+impl Default for QuorumConfig {
+    fn default() -> Self {
+        Self {
+            election_timeout_ms: 1_000,
+            election_backoff_max_ms: 1_000,
+            fetch_timeout_ms: 2_000,
+            request_timeout_ms: 2_000,
+            retry_backoff_ms: 20,
+            joins_automatically: false,
+            empty_voter_may_vote: false,
+            recovers: false,
+        }
+    }
 }
 
 impl BrokerConfig {
@@ -66,7 +99,7 @@ impl Reader {
         if self.kind == NodeKind::Broker {
             return None;
         }
-        self.check_only_voter(node_id);
+        self.check_voters(node_id);
         if self.kind == NodeKind::Single {
             // Its settings for clusters have no effect, and may have any value.
             let defaults = Self::default().controller_values(listeners);
@@ -79,7 +112,8 @@ impl Reader {
         let imbalance_ms = self.at_least("leader.imbalance.check.interval.seconds", 1).saturating_mul(1_000);
         ControllerConfig {
             listeners,
-            is_static: self.set.contains_key(VOTERS),
+            names_others: self.names_other_controllers(),
+            quorum: self.quorum(),
             session_timeout_ms: self.at_least("broker.session.timeout.ms", 1),
             idle_interval_ms: Some(self.at_least("metadata.max.idle.interval.ms", 0)).filter(|ms| *ms > 0),
             preferred_election_interval_ms: self.flag("auto.leader.rebalance.enable").then_some(imbalance_ms),
@@ -87,19 +121,37 @@ impl Reader {
         }
     }
 
-    /// Refuses settings that name another controller.
-    fn check_only_voter(&mut self, node_id: NodeId) {
-        let why = match self.kind {
-            NodeKind::Single => "this node is the only controller",
-            _ => "this version runs a cluster with one controller, which is this node",
-        };
-        let is_own = |voter: &str| voter.split_once('@').is_some_and(|(id, _)| id.parse() == Ok(node_id.0));
-        let voters: Vec<&str> = elements(self.text(VOTERS)).collect();
-        if voters.len() > 1 || !voters.into_iter().all(is_own) {
-            self.fail(VOTERS, format!("{why}; name it alone, as {node_id}@host:port"));
+    fn quorum(&mut self) -> QuorumConfig {
+        // Kafka accepts 0, with which a voter would do nothing but time out.
+        let mut ms = |name: &str| self.at_least(&format!("controller.quorum.{name}.ms"), 0).max(1);
+        QuorumConfig {
+            election_timeout_ms: ms("election.timeout"),
+            election_backoff_max_ms: ms("election.backoff.max"),
+            fetch_timeout_ms: ms("fetch.timeout").max(2),
+            request_timeout_ms: ms("request.timeout"),
+            retry_backoff_ms: ms("retry.backoff"),
+            joins_automatically: self.flag("controller.quorum.auto.join.enable"),
+            empty_voter_may_vote: self.flag("corelane.quorum.empty.voter.may.vote"),
+            recovers: false,
         }
-        if elements(self.text(BOOTSTRAP_SERVERS)).count() > 1 {
-            self.fail(BOOTSTRAP_SERVERS, format!("{why}; name one address"));
+    }
+
+    pub(super) fn names_other_controllers(&self) -> bool {
+        names_several_controllers(|name| self.text(name))
+    }
+
+    /// Checks that static voters include this node, and that a single node names no other controller.
+    fn check_voters(&mut self, node_id: NodeId) {
+        let ids = elements(self.text(VOTERS)).map(|voter| voter.split_once('@').and_then(|(id, _)| id.parse().ok()));
+        let ids: Vec<Option<i32>> = ids.collect();
+        let twice = ids.iter().enumerate().find_map(|(index, id)| id.filter(|_| ids[..index].contains(id)));
+        if self.kind == NodeKind::Single && self.names_other_controllers() {
+            let name = if ids.len() > 1 { VOTERS } else { BOOTSTRAP_SERVERS };
+            self.fail(name, format!("it names several controllers, and {LISTEN}=false hides this one from them"));
+        } else if let Some(id) = twice {
+            self.fail(VOTERS, format!("it names node {id} twice"));
+        } else if !ids.is_empty() && !ids.contains(&Some(node_id.0)) {
+            self.fail(VOTERS, format!("it does not name this controller; add {node_id}@host:port, or correct node.id"));
         }
     }
 }
@@ -137,7 +189,8 @@ mod tests {
         assert_eq!((config.broker_listeners(), config.is_controller_listener(0)), (0..0, true));
         let expected = ControllerConfig {
             listeners: 0..1,
-            is_static: false,
+            names_others: false,
+            quorum: QuorumConfig::default(),
             session_timeout_ms: 9_000,
             idle_interval_ms: Some(500),
             preferred_election_interval_ms: Some(300_000),
@@ -150,12 +203,14 @@ mod tests {
     fn the_settings_of_controllers_act() {
         let set = "controller.quorum.voters=7@c:1\nbroker.session.timeout.ms=3000\nmetadata.max.idle.interval.ms=0\n\
                    leader.imbalance.check.interval.seconds=2\nunclean.leader.election.interval.ms=5\n\
-                   unclean.leader.election.enable=true\ndelete.topic.enable=false\nmetadata.log.dir=/m\n";
+                   unclean.leader.election.enable=true\ndelete.topic.enable=false\nmetadata.log.dir=/m\n\
+                   controller.quorum.fetch.timeout.ms=700\ncontroller.quorum.auto.join.enable=true\n";
         let (config, notices) = read(&format!("{LEAST}{set}")).unwrap();
         assert_eq!((notices, config.metadata_log_dir()), (Vec::new(), "/m"));
         let expected = ControllerConfig {
             listeners: 0..1,
-            is_static: true,
+            names_others: false,
+            quorum: QuorumConfig { fetch_timeout_ms: 700, joins_automatically: true, ..QuorumConfig::default() },
             session_timeout_ms: 3_000,
             idle_interval_ms: None,
             preferred_election_interval_ms: Some(2_000),
@@ -212,6 +267,17 @@ mod tests {
     }
 
     #[test]
+    fn settings_that_name_several_controllers_open_the_listener() {
+        for line in ["controller.quorum.voters=1@a:1,2@b:1", "controller.quorum.bootstrap.servers=a:1,b:1"] {
+            let (config, notices) = read(&format!("{SINGLE}{line}")).unwrap();
+            assert_eq!((config.kind(), notices), (NodeKind::Combined, Vec::new()), "{line}");
+            assert_eq!(config.cluster.bootstrap_servers.len(), 2);
+            let errors = read(&format!("{SINGLE}{line}\ncorelane.controller.listen=false")).unwrap_err();
+            assert!(errors[0].contains("corelane.controller.listen=false"), "{errors:?}");
+        }
+    }
+
+    #[test]
     fn only_a_node_that_takes_members_is_checked_for_a_cluster() {
         let plain = read(SINGLE).unwrap().0;
         for line in [
@@ -249,15 +315,22 @@ mod tests {
         assert_eq!(config.security[1].protocol, SecurityProtocol::SaslSsl);
         assert_eq!(config.security[1].value("ssl.keystore.location"), Some("own"));
         assert!(config.sasl(1).is_some());
-        assert_eq!(config.cluster.controllers.security.protocol, SecurityProtocol::Plaintext, "it connects to none");
+        assert_eq!(config.cluster.controllers.security.protocol, SecurityProtocol::SaslSsl);
+        assert_eq!(config.cluster.controllers.credentials, None, "the only controller needs no login of its own");
+        let errors = read(&format!("{SINGLE}{more}\ncontroller.quorum.voters=1@a:1,2@b:1")).unwrap_err();
+        assert!(errors[0].contains("needs sasl.mechanism.controller.protocol"), "{errors:?}");
     }
 
     #[test]
     fn what_a_controller_cannot_do_is_refused_with_the_remedy() {
         for (text, expected) in [
             (
-                format!("{LEAST}controller.quorum.voters=7@a:1,8@b:1"),
-                "f:5: controller.quorum.voters: this version runs a cluster with one controller, which is this node; name",
+                format!("{LEAST}controller.quorum.voters=6@a:1,8@b:1"),
+                "f:5: controller.quorum.voters: it does not name this controller; add 7@host:port",
+            ),
+            (
+                format!("{LEAST}controller.quorum.voters=7@a:1,8@b:1,8@c:1"),
+                "f:5: controller.quorum.voters: it names node 8 twice",
             ),
             (
                 format!("{LEAST}create.topic.policy.class.name=a.Policy"),

@@ -249,6 +249,11 @@ impl Definition {
         self.idle_in_cluster(CONTROLLERS)
     }
 
+    pub(super) const fn acts_on_controller(mut self) -> Self {
+        self.effect_on_controller = Some(Effect::Acts);
+        self
+    }
+
     pub(super) const fn idle_on_controller(mut self, reason: &'static str) -> Self {
         self.effect_on_controller = Some(Effect::Idle(reason));
         self

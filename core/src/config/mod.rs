@@ -37,7 +37,7 @@ pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigErro
 pub use broker_table::BROKER;
 pub use cluster::{ClusterConfig, ReplicaFetchConfig};
 pub use connections::InvalidHostLimit;
-pub use controller::ControllerConfig;
+pub use controller::{ControllerConfig, QuorumConfig};
 pub use definition::{
     Allowed, ConfigType, Definition, Dynamic, Effect, InvalidUpdate, InvalidValue, elements as list_elements, find,
     normalize,

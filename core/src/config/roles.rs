@@ -4,8 +4,15 @@ use super::definition::elements;
 use super::properties::Setting;
 
 /// Opens the controller listeners of a node that is both broker and controller. Released settings files name such a
-/// listener, and an upgrade must not open its port.
+/// listener, and an upgrade must not open its port. Settings that name several controllers open it too.
 pub(super) const LISTEN: &str = "corelane.controller.listen";
+pub(super) const VOTERS: &str = "controller.quorum.voters";
+pub(super) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+
+/// `value` gives the text of a setting.
+pub(super) fn names_several_controllers<'a>(value: impl Fn(&'static str) -> &'a str) -> bool {
+    [VOTERS, BOOTSTRAP_SERVERS].into_iter().any(|name| elements(value(name)).count() > 1)
+}
 
 /// The roles of a node, and whether other nodes can reach its controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,7 +22,7 @@ pub enum NodeKind {
     Single,
     /// A broker whose controllers are other nodes.
     Broker,
-    /// A broker and a controller that other brokers can join.
+    /// A broker and a controller that other nodes can reach.
     Combined,
     /// Only a controller.
     Controller,
@@ -24,12 +31,14 @@ pub enum NodeKind {
 impl NodeKind {
     /// The kind that `settings` ask for. Invalid values are reported when the settings are checked.
     pub(super) fn of(settings: &[Setting]) -> Self {
-        let value = |name| settings.iter().rfind(|setting| setting.name == name).map_or("", |setting| &setting.value);
+        let value =
+            |name: &str| settings.iter().rfind(|setting| setting.name == name).map_or("", |setting| &setting.value);
         let has_role = |wanted| elements(value("process.roles")).any(|role| role == wanted);
         match (has_role("broker"), has_role("controller")) {
             (true, false) => Self::Broker,
             (false, true) => Self::Controller,
             _ if value(LISTEN).trim().eq_ignore_ascii_case("true") => Self::Combined,
+            _ if value(LISTEN).trim().is_empty() && names_several_controllers(value) => Self::Combined,
             _ => Self::Single,
         }
     }
@@ -70,7 +79,6 @@ const OF_BROKERS: &[&str] = &[
     "replica.",
     "sasl.mechanism.inter.broker.",
     "security.inter.broker.",
-    "ssl.endpoint.",
     "telemetry.",
     "transaction",
 ];

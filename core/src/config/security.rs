@@ -10,6 +10,7 @@ use super::definition::{Definition, Effect, elements, find};
 use super::foreign;
 use super::listener::Listener;
 use super::properties::{Setting, SettingSource};
+use super::roles::NodeKind;
 use super::sasl::{OF_SASL, SaslConfig};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -221,7 +222,8 @@ impl Reader {
             all.push(security);
         }
         // Settings of the controllers' listener act too, since this broker connects to it.
-        let controllers = self.controllers().and_then(|(listener, protocol)| Some((listener, protocol?)));
+        let controllers = self.controllers().filter(|_| self.kind == NodeKind::Broker);
+        let controllers = controllers.and_then(|(listener, protocol)| Some((listener, protocol?)));
         let own = listeners.iter().cloned().zip(all.iter().map(|security| security.protocol));
         let protocols: Vec<(Listener, SecurityProtocol)> = own.chain(controllers).collect();
         let has_oauth = all.iter().any(|security| security.sasl.as_ref().is_some_and(|sasl| sasl.oauth.is_some()));

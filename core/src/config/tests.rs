@@ -192,8 +192,8 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
             "server.properties:2: log.dirs: this version has no config.providers; write the value itself",
         ),
         (
-            "controller.quorum.voters=1@a:1,2@b:1",
-            "server.properties:1: controller.quorum.voters: this node is the only controller; name it alone, as 1@host:port",
+            "controller.quorum.voters=2@b:1",
+            "server.properties:1: controller.quorum.voters: it does not name this controller; add 1@host:port, or correct node.id",
         ),
         ("node.id=1\nbroker.id=2", "server.properties:2: broker.id: is 2, but node.id is 1; remove broker.id"),
         (

@@ -99,7 +99,7 @@ pub fn update_features(
     }
     let starts_elr = wanted.get(ELR_VERSION).is_some_and(|update| update.level > 0);
     let mut records = if starts_elr { elr_start_records(image, config) } else { Vec::new() };
-    // As in Kafka, a served level is recorded even if it is unchanged. `kraft.version` has no such record.
+    // As in Kafka, a served level is recorded even if it is unchanged. The quorum writes `kraft.version`.
     let recorded = wanted.values().filter(|update| {
         let is_changed = image.feature_level(&update.name) != update.level;
         update.name != KRAFT_VERSION && (is_changed || served_levels(&update.name).is_some())
@@ -145,7 +145,6 @@ fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate, config: &Brok
     }
     match name.as_str() {
         KRAFT_VERSION if *level < current => refused("Can't downgrade the version of this feature."),
-        KRAFT_VERSION => refused("This version of Corelane cannot turn a static quorum into a dynamic one."),
         _ => unsupporting_node(image, update, config),
     }
 }

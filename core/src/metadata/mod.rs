@@ -42,6 +42,7 @@ pub use quotas::named_address;
 pub(crate) use quotas::quota_record;
 pub use record_codec::{MetadataRecordError, decode_record, encode_record};
 pub use records::{BrokerId, MetadataRecord};
+pub(crate) use replay::voters_in;
 pub use replay::{RecoveredMetadata, Replay, ReplayError, ReplayFault, ReplayedSegment};
 pub use scram::scram_record;
 pub use shared_map::SharedMap;

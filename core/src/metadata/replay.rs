@@ -63,7 +63,7 @@ pub enum ReplayFault {
     #[error("the snapshot is not whole: its header or footer is missing")]
     SnapshotFrame,
     #[error(
-        "the cluster's metadata.version is {0}; a single node of this version of Corelane works with \
+        "the cluster's metadata.version is {0}; a controller of this version of Corelane works with \
          {METADATA_VERSION_LEVEL} (4.3-IV0) to {METADATA_VERSION_LEVEL_MAX} (4.4-IV2). Raise a lower level with \
          Kafka's kafka-features; a higher one needs a newer Corelane"
     )]
@@ -120,6 +120,24 @@ impl Replay {
     /// A replay of a cluster's log, which is fed batch by batch to [`follow`](Self::follow).
     pub(crate) fn following() -> Self {
         Self { following: Some(Touched::default()), ..Self::default() }
+    }
+
+    /// The same, from the end of a log that was read and is committed.
+    pub(crate) fn continuing(RecoveredMetadata { image, voters, in_transaction, .. }: RecoveredMetadata) -> Self {
+        let mut everything = Touched::default();
+        everything.note_all(&image);
+        let transaction = in_transaction.then(|| image.clone());
+        Self { image, transaction, voters, following: Some(everything), ..Self::default() }
+    }
+
+    /// Takes the image after a batch that this node has proposed, and so has applied already.
+    pub(crate) fn adopt(&mut self, image: &MetadataImage, touched: Touched) {
+        self.image = image.clone();
+        self.following.get_or_insert_default().merge(touched);
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
     }
 
     /// Applies a batch that continues what was read.
@@ -386,6 +404,14 @@ impl Replay {
                 })
         })
     }
+}
+
+/// The last set of voters in a batch. A malformed record is reported when the batch is applied.
+pub(crate) fn voters_in(batch: &Batch) -> Option<Vec<Voter>> {
+    let payload = batch.header().attributes().is_control().then(|| batch.open(METADATA_BATCH_BYTES_MAX))?.ok()?;
+    let records = batch.records(&payload).map_while(Result::ok);
+    let records = records.filter_map(|record| ControlRecord::decode(record.key?, record.value?).ok());
+    records.filter_map(|record| if let ControlRecord::Voters(voters) = record { Some(voters) } else { None }).last()
 }
 
 const MAGIC_AT: usize = 16;

@@ -1,41 +1,38 @@
-//! The leader's answer to DescribeQuorum.
+//! The answer to DescribeQuorum. Only the leader has one.
 
-use super::{Leader, is_metadata_partition};
-use crate::base::{Monotonic, Offset, Timestamp, Uuid};
-use crate::protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
+use super::leader::Leader;
+use super::progress::Progress;
+use super::voters::{ReplicaKey, key_of, listeners};
+use super::{Replica, is_metadata_partition};
+use crate::base::{Offset, Timestamp, Uuid};
+use crate::metadata::Voter;
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::describe_quorum_response::{self, Node, PartitionData, ReplicaState, TopicData};
 use crate::protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
-use crate::protocol::{ErrorCode, KafkaString};
 
 /// First version whose response has directories and the endpoints of nodes.
 const VERSION_WITH_NODES: i16 = 2;
 
-impl Leader {
+impl Replica {
     /// Describes the quorum. The response names no node if no controller listener is open.
     #[must_use]
-    pub fn describe(
-        &self,
-        request: &DescribeQuorumRequest,
-        version: i16,
-        (now, wall): (Monotonic, Timestamp),
-    ) -> DescribeQuorumResponse {
+    pub fn describe(&self, request: &DescribeQuorumRequest, version: i16) -> DescribeQuorumResponse {
         let with_nodes = version >= VERSION_WITH_NODES;
         let mut is_described = false;
         let mut partition = |topic: &str, partition_index| {
-            if !is_metadata_partition(topic, partition_index) {
-                let error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-                let error_message = Some("This server does not host this topic-partition.".into());
-                return PartitionData { partition_index, error_code, error_message, ..Default::default() };
-            }
-            // Only the first entry lists the observers, so that a request cannot multiply them.
-            let is_first = !std::mem::replace(&mut is_described, true);
-            PartitionData {
+            let failed = |error_code, message: &'static str| PartitionData {
                 partition_index,
-                leader_id: self.node.id,
-                leader_epoch: self.epoch(),
-                high_watermark: self.high_watermark().unwrap_or(Offset(-1)),
-                current_voters: vec![self.describe_itself(with_nodes, wall)],
-                observers: if is_first { self.describe_observers(with_nodes, now) } else { Vec::new() },
+                error_code,
+                error_message: Some(message.into()),
                 ..Default::default()
+            };
+            match self.leading() {
+                _ if !is_metadata_partition(topic, partition_index) => {
+                    failed(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "This server does not host this topic-partition.")
+                }
+                None => failed(ErrorCode::NOT_LEADER_OR_FOLLOWER, "This controller does not lead the metadata log."),
+                // Only the first entry lists the observers, so that a request cannot multiply them.
+                Some(leader) => self.describe_log(leader, with_nodes, !std::mem::replace(&mut is_described, true)),
             }
         };
         let topics = request.topics.iter().map(|topic| TopicData {
@@ -43,36 +40,41 @@ impl Leader {
             partitions: topic.partitions.iter().map(|it| partition(&topic.topic_name, it.partition_index)).collect(),
         });
         let topics = topics.collect();
-        let listeners = self.endpoints.iter().map(|endpoint| Listener {
-            name: KafkaString::copied(&endpoint.listener),
-            host: KafkaString::copied(&endpoint.host),
-            port: endpoint.port,
+        let has_nodes = with_nodes && is_described && !self.config.endpoints.is_empty();
+        let nodes = self.voters().iter().filter(|_| has_nodes).map(|voter| Node {
+            node_id: voter.id,
+            listeners: listeners!(describe_quorum_response::Listener, voter.endpoints),
         });
-        let has_node = with_nodes && is_described && !self.endpoints.is_empty();
-        let node = has_node.then(|| Node { node_id: self.node.id, listeners: listeners.collect() });
-        DescribeQuorumResponse { topics, nodes: node.into_iter().collect(), ..Default::default() }
+        DescribeQuorumResponse { topics, nodes: nodes.collect(), ..Default::default() }
     }
 
-    fn describe_itself(&self, with_directory: bool, wall: Timestamp) -> ReplicaState {
-        // A voter from the settings has no directory id.
-        let is_static = self.voters().is_empty() && !self.endpoints.is_empty();
-        ReplicaState {
-            replica_id: self.node.id,
-            replica_directory_id: if with_directory && !is_static { self.node.directory_id } else { Uuid::ZERO },
-            log_end_offset: self.durable_end(),
-            last_fetch_timestamp: wall,
-            last_caught_up_timestamp: wall,
-        }
-    }
-
-    fn describe_observers(&self, with_directory: bool, now: Monotonic) -> Vec<ReplicaState> {
-        let states = self.observers.current(now).map(|((replica_id, directory), progress)| ReplicaState {
+    fn describe_log(&self, leader: &Leader, with_directories: bool, with_observers: bool) -> PartitionData {
+        let state = |(replica_id, directory): ReplicaKey, progress: Option<&Progress>| ReplicaState {
             replica_id,
-            replica_directory_id: if with_directory { directory } else { Uuid::ZERO },
-            log_end_offset: progress.log_end,
-            last_fetch_timestamp: progress.fetched_at,
-            last_caught_up_timestamp: progress.caught_up_at,
-        });
-        states.collect()
+            replica_directory_id: if with_directories { directory } else { Uuid::ZERO },
+            log_end_offset: progress.map_or(Offset(-1), |progress| progress.log_end),
+            last_fetch_timestamp: progress.map_or(Timestamp::NONE, |progress| progress.fetched_at),
+            last_caught_up_timestamp: progress.map_or(Timestamp::NONE, |progress| progress.caught_up_at),
+        };
+        let node = &self.config.node;
+        let voter = |voter: &Voter| match voter.id == node.id {
+            true => ReplicaState {
+                log_end_offset: self.log.end(),
+                last_fetch_timestamp: self.wall,
+                last_caught_up_timestamp: self.wall,
+                // A single node shows its directory also if it has taken over a static quorum.
+                ..state(if self.config.endpoints.is_empty() { node.key() } else { key_of(voter) }, None)
+            },
+            false => state(key_of(voter), leader.followers.voter(voter.id)),
+        };
+        let observers = leader.followers.observers(self.now).filter(|_| with_observers);
+        PartitionData {
+            leader_id: node.id,
+            leader_epoch: self.state.epoch,
+            high_watermark: self.reported_high_watermark().unwrap_or(Offset(-1)),
+            current_voters: self.voters().iter().map(voter).collect(),
+            observers: observers.map(|(key, progress)| state(key, Some(progress))).collect(),
+            ..Default::default()
+        }
     }
 }

@@ -1,16 +1,20 @@
-//! The leader's answer to Fetch.
+//! The answer to Fetch.
 //!
 //! A replica names the end of its log and the epoch of its last record. The leader sends the records that follow, the
 //! point at which the two logs diverge, or the id of a snapshot to load instead. Every answer names the leader and its
 //! epoch. A replica that starts in epoch 0 is fenced, and so learns both.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
-use super::{Leader, is_metadata_partition};
-use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, Timestamp, Uuid};
+use super::leader::Leader;
+use super::voters::ReplicaKey;
+use super::{Replica, is_metadata_partition, metadata_topic};
+use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use crate::limits::METADATA_FETCH_BYTES_MAX;
 use crate::log::epochs::LeaderEpochs;
-use crate::metadata::{METADATA_TOPIC_NAME, SnapshotFile};
+use crate::metadata::SnapshotFile;
 use crate::protocol::messages::fetch_request::FetchPartition;
 use crate::protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
@@ -23,11 +27,10 @@ const VERSION_WITH_TOPIC_IDS: i16 = 13;
 const VERSION_WITH_REPLICA_STATE: i16 = 15;
 const VERSION_WITH_ENDPOINTS: i16 = 16;
 
-/// The leader's files, as far as they are synced.
+/// The leader's files.
 #[derive(Clone, Copy, Debug)]
 pub struct LogView<'a> {
     pub start: Offset,
-    pub end: Offset,
     pub epochs: &'a LeaderEpochs,
     /// In ascending order.
     pub snapshots: &'a [SnapshotFile],
@@ -42,7 +45,7 @@ pub enum FetchPlan {
     Answer(PartitionData),
     /// Read whole batches, at least one, and answer with them.
     Read { offset: Offset, bytes_max: i32 },
-    /// The replica has everything. Plan again after the next commit, or answer without records when its time is up.
+    /// The replica has everything. Plan again when the log advances, or answer without records when its time is up.
     Wait,
 }
 
@@ -64,10 +67,10 @@ impl LogView<'_> {
     }
 
     /// The latest epoch of this log that is not above `epoch`, and its end.
-    fn end_of(&self, epoch: LeaderEpoch) -> EpochEndOffset {
-        let Some(end) = self.epochs.end_of(epoch, self.end) else {
+    fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> EpochEndOffset {
+        let Some(end) = self.epochs.end_of(epoch, log_end) else {
             let epoch = self.epochs.latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
-            return EpochEndOffset { epoch, end_offset: self.end };
+            return EpochEndOffset { epoch, end_offset: log_end };
         };
         // An epoch before the log's first one is known only from the snapshot that the log continues.
         let snapshot = self.earliest_snapshot().filter(|it| it.end_offset == end.end_offset && end.epoch == epoch);
@@ -87,16 +90,10 @@ fn only_partition(request: &FetchRequest, version: i16) -> Option<&FetchPartitio
     is_metadata.then_some(partition)
 }
 
-impl Leader {
+impl Replica {
     /// Checks a Fetch against the log, and notes the progress of its sender.
-    pub fn plan_fetch(
-        &mut self,
-        request: &FetchRequest,
-        version: i16,
-        log: &LogView<'_>,
-        time: (Monotonic, Timestamp),
-    ) -> FetchPlan {
-        if self.node.is_other_cluster(request.cluster_id.as_ref()) {
+    pub fn plan_fetch(&mut self, request: &FetchRequest, version: i16, log: &LogView<'_>) -> FetchPlan {
+        if self.config.node.is_other_cluster(request.cluster_id.as_ref()) {
             return FetchPlan::Reject(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
         let Some(wanted) = only_partition(request, version) else {
@@ -107,46 +104,76 @@ impl Leader {
         if request.max_wait_ms < 0 || offset < Offset(0) || !is_possible {
             return FetchPlan::Answer(Self::fetch_error(ErrorCode::INVALID_REQUEST));
         }
-        if let Err(error) = self.check_epoch(wanted.current_leader_epoch) {
-            return FetchPlan::Answer(Self::fetch_error(error));
+        let sender = (sender_of(request, version), wanted.replica_directory_id);
+        let (end, time) = (self.log.end(), (self.now, self.wall));
+        let epoch_start = match self.serve_follower(wanted.current_leader_epoch, sender) {
+            Ok(leader) => leader.epoch_start,
+            Err(error) => return FetchPlan::Answer(Self::fetch_error(error)),
+        };
+        // The files know the leader's epoch from its first batch on.
+        if end == epoch_start {
+            return FetchPlan::Wait;
         }
         if let Some(snapshot) = log.snapshot_for(offset, last_epoch) {
             let snapshot_id = SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch };
-            return FetchPlan::Answer(PartitionData { snapshot_id, ..self.fetched(Bytes::new()) });
+            return FetchPlan::Answer(PartitionData { snapshot_id, ..self.partition_with(Bytes::new()) });
         }
-        let end = log.end_of(last_epoch);
-        if offset > Offset(0) && (end.epoch != last_epoch || end.end_offset < offset) {
-            return FetchPlan::Answer(PartitionData { diverging_epoch: end, ..self.fetched(Bytes::new()) });
+        let common = log.end_of(last_epoch, end);
+        if offset > Offset(0) && (common.epoch != last_epoch || common.end_offset < offset) {
+            return FetchPlan::Answer(PartitionData { diverging_epoch: common, ..self.partition_with(Bytes::new()) });
         }
-        let replica =
-            if version >= VERSION_WITH_REPLICA_STATE { request.replica_state.replica_id } else { request.replica_id };
-        if NodeId(replica) == self.node.id {
+        if sender.0 == self.config.node.id {
             // As in Kafka, no other node can follow under the leader's id.
             return FetchPlan::Answer(Self::fetch_error(ErrorCode::UNKNOWN_SERVER_ERROR));
         }
-        if replica >= 0 {
-            self.observers.note_fetch((NodeId(replica), wanted.replica_directory_id), offset, log.end, time);
+        if let Some(leader) = self.leading_mut().filter(|_| sender.0 >= NodeId(0)) {
+            leader.followers.note_fetch(sender, offset, end, time);
+            self.advance_high_watermark();
         }
-        if offset < log.end {
+        if offset < end {
             return FetchPlan::Read { offset, bytes_max: request.max_bytes.clamp(1, METADATA_FETCH_BYTES_MAX) };
         }
         // Before version 18 the replica's high watermark counts as infinite.
-        if self.high_watermark().is_some_and(|committed| committed.0 > wanted.high_watermark) {
-            return FetchPlan::Answer(self.fetched(Bytes::new()));
+        if self.reported_high_watermark().is_some_and(|committed| committed.0 > wanted.high_watermark) {
+            return FetchPlan::Answer(self.partition_with(Bytes::new()));
         }
         FetchPlan::Wait
     }
 
-    /// The partition of a response with these records.
+    /// Checks that this node leads the epoch which a request names.
+    pub(super) fn check_leads(&self, epoch: i32) -> Result<&Leader, ErrorCode> {
+        match epoch.cmp(&self.state.epoch.0) {
+            Ordering::Less => Err(ErrorCode::FENCED_LEADER_EPOCH),
+            Ordering::Greater => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
+            Ordering::Equal if self.fault.is_some() => Err(ErrorCode::BROKER_NOT_AVAILABLE),
+            Ordering::Equal => self.leading().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        }
+    }
+
+    /// As [`check_leads`](Self::check_leads), and notes that the sender follows this node.
+    pub(super) fn serve_follower(&mut self, epoch: i32, sender: ReplicaKey) -> Result<&mut Leader, ErrorCode> {
+        self.check_leads(epoch)?;
+        let now = self.now;
+        let leader = self.leading_mut().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        leader.followers.note_contact(sender, now);
+        Ok(leader)
+    }
+
+    /// The partition of a response with the records that were read for a request. They may be another leader's if this
+    /// node has lost its epoch meanwhile.
     #[must_use]
-    pub fn fetched(&self, records: Bytes) -> PartitionData {
-        let high_watermark = self.high_watermark().unwrap_or(Offset(-1));
+    pub fn partition_read(&self, request: &FetchRequest, read: Result<Bytes, ErrorCode>) -> PartitionData {
+        let wanted = request.topics.first().and_then(|topic| topic.partitions.first());
+        let leads = self.check_leads(wanted.map_or(-1, |wanted| wanted.current_leader_epoch));
+        leads.and(read).map_or_else(Self::fetch_error, |records| self.partition_with(records))
+    }
+
+    fn partition_with(&self, records: Bytes) -> PartitionData {
+        let high_watermark = self.reported_high_watermark().unwrap_or(Offset(-1));
         PartitionData { high_watermark, records: Some(records), ..PartitionData::default() }
     }
 
-    /// The partition of a response with an error.
-    #[must_use]
-    pub fn fetch_error(error_code: ErrorCode) -> PartitionData {
+    fn fetch_error(error_code: ErrorCode) -> PartitionData {
         PartitionData { error_code, high_watermark: Offset(-1), records: Some(Bytes::new()), ..Default::default() }
     }
 
@@ -154,27 +181,30 @@ impl Leader {
     #[must_use]
     pub fn fetch_response(
         &self,
+        (request, version, listener): (&FetchRequest, i16, &str),
         mut partition: PartitionData,
         log_start: Offset,
-        version: i16,
-        listener: &str,
     ) -> FetchResponse {
+        let (leader_id, endpoint) = self.named_leader(sender_of(request, version), listener);
         partition.log_start_offset = log_start;
         if version >= VERSION_WITH_LEADER {
-            partition.current_leader = LeaderIdAndEpoch { leader_id: self.node.id, leader_epoch: self.epoch() };
+            partition.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch: self.state.epoch };
         }
-        let endpoint = self.endpoint(listener).filter(|_| version >= VERSION_WITH_ENDPOINTS);
-        let endpoint = endpoint.map(|endpoint| NodeEndpoint {
-            node_id: self.node.id,
+        let endpoint = endpoint.filter(|_| version >= VERSION_WITH_ENDPOINTS).map(|endpoint| NodeEndpoint {
+            node_id: leader_id,
             host: KafkaString::copied(&endpoint.host),
             port: endpoint.port.into(),
             rack: None,
         });
         let topic = FetchableTopicResponse {
-            topic: KafkaString::from_static(METADATA_TOPIC_NAME),
+            topic: metadata_topic(),
             topic_id: Uuid::METADATA_TOPIC,
             partitions: vec![partition],
         };
         FetchResponse { responses: vec![topic], node_endpoints: endpoint.into_iter().collect(), ..Default::default() }
     }
+}
+
+fn sender_of(request: &FetchRequest, version: i16) -> NodeId {
+    NodeId(if version >= VERSION_WITH_REPLICA_STATE { request.replica_state.replica_id } else { request.replica_id })
 }

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{Leader, is_metadata_partition};
-use crate::base::FilePosition;
+use super::{Replica, is_metadata_partition, metadata_topic};
+use crate::base::{FilePosition, NodeId};
 use crate::limits::METADATA_FETCH_BYTES_MAX;
-use crate::metadata::{METADATA_TOPIC_NAME, SnapshotFile};
+use crate::metadata::SnapshotFile;
 use crate::protocol::messages::fetch_snapshot_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionSnapshot, SnapshotId, TopicSnapshot,
 };
@@ -26,22 +26,21 @@ pub struct SnapshotPart {
 #[derive(Clone, Debug, PartialEq)]
 pub enum SnapshotPlan {
     Answer(FetchSnapshotResponse),
-    /// Read the part, and pass it to [`Leader::snapshot_response`].
+    /// Read the part, and pass it to [`Replica::snapshot_response`].
     Read(SnapshotPart),
 }
 
-impl Leader {
+impl Replica {
     /// Checks a FetchSnapshot against the snapshots on disk.
-    #[must_use]
     pub fn plan_fetch_snapshot(
-        &self,
+        &mut self,
         request: &FetchSnapshotRequest,
         version: i16,
         listener: &str,
         snapshots: &[SnapshotFile],
     ) -> SnapshotPlan {
         let reject = |error_code| SnapshotPlan::Answer(FetchSnapshotResponse { error_code, ..Default::default() });
-        if self.node.is_other_cluster(request.cluster_id.as_ref()) {
+        if self.config.node.is_other_cluster(request.cluster_id.as_ref()) {
             return reject(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
         let [topic] = request.topics.as_slice() else { return reject(ErrorCode::INVALID_REQUEST) };
@@ -52,7 +51,8 @@ impl Leader {
             let topics = vec![TopicSnapshot { name: topic.name.clone(), partitions }];
             return SnapshotPlan::Answer(FetchSnapshotResponse { topics, ..Default::default() });
         }
-        let part = self.check_epoch(wanted.current_leader_epoch).and_then(|()| {
+        let sender = (NodeId(request.replica_id), wanted.replica_directory_id);
+        let part = self.serve_follower(wanted.current_leader_epoch, sender).and_then(|_| {
             let id = (wanted.snapshot_id.end_offset, wanted.snapshot_id.epoch);
             // The snapshot at offset 0 comes from formatting, and is never sent.
             let snapshot = snapshots.iter().find(|it| (it.end_offset.0, it.epoch.0) == id && it.end_offset.0 > 0);
@@ -64,7 +64,7 @@ impl Leader {
         });
         match part {
             Ok(part) => SnapshotPlan::Read(part),
-            Err(error) => SnapshotPlan::Answer(self.snapshot_response(Err(error), version, listener)),
+            Err(error) => SnapshotPlan::Answer(self.snapshot_response((request, version, listener), Err(error))),
         }
     }
 
@@ -72,11 +72,11 @@ impl Leader {
     #[must_use]
     pub fn snapshot_response(
         &self,
+        (request, version, listener): (&FetchSnapshotRequest, i16, &str),
         read: Result<(SnapshotPart, Bytes), ErrorCode>,
-        version: i16,
-        listener: &str,
     ) -> FetchSnapshotResponse {
-        let mut partition = match read {
+        let wanted = request.topics.first().and_then(|topic| topic.partitions.first());
+        let mut partition = match self.check_leads(wanted.map_or(-1, |wanted| wanted.current_leader_epoch)).and(read) {
             Ok((SnapshotPart { snapshot, position, .. }, unaligned_records)) => PartitionSnapshot {
                 snapshot_id: SnapshotId { end_offset: snapshot.end_offset.0, epoch: snapshot.epoch.0 },
                 size: i64::try_from(snapshot.bytes).unwrap_or(i64::MAX),
@@ -86,14 +86,14 @@ impl Leader {
             },
             Err(error_code) => PartitionSnapshot { error_code, ..Default::default() },
         };
-        partition.current_leader = LeaderIdAndEpoch { leader_id: self.node.id.0, leader_epoch: self.epoch().0 };
-        let endpoint = self.endpoint(listener).filter(|_| version >= VERSION_WITH_ENDPOINTS);
-        let endpoint = endpoint.map(|endpoint| NodeEndpoint {
-            node_id: self.node.id.0,
+        let (leader, endpoint) = self.named_leader(NodeId(request.replica_id), listener);
+        partition.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: self.state.epoch.0 };
+        let endpoint = endpoint.filter(|_| version >= VERSION_WITH_ENDPOINTS).map(|endpoint| NodeEndpoint {
+            node_id: leader.0,
             host: KafkaString::copied(&endpoint.host),
             port: endpoint.port,
         });
-        let topic = TopicSnapshot { name: KafkaString::from_static(METADATA_TOPIC_NAME), partitions: vec![partition] };
+        let topic = TopicSnapshot { name: metadata_topic(), partitions: vec![partition] };
         FetchSnapshotResponse {
             topics: vec![topic],
             node_endpoints: endpoint.into_iter().collect(),

@@ -1,79 +1,152 @@
-//! The replication of the metadata log (KRaft, KIP-595), for a quorum with one voter and any number of observers.
+//! The replication of the metadata log (KRaft: KIP-595, KIP-630, KIP-853, KIP-996).
 //!
-//! The voter is the [`Leader`]: it appends the controller's records and answers the quorum's requests. Every other node
-//! is an [`Observer`] and fetches from it. Neither does I/O; the server performs the appends and reads that they ask
-//! for.
+//! Every node runs one [`Replica`]. The voters elect a leader, which appends the controller's records. All other
+//! replicas fetch from it. A replica does no I/O: the server performs the writes and sends the requests that it hands
+//! out, and passes the results back.
 //!
 //! A record is *durable* once this node has synced it, and *committed* once a majority of the voters has. Only
 //! committed records take effect.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `replica` | the roles, their transitions and their timers |
+//! | `election` | Vote, BeginQuorumEpoch and EndQuorumEpoch |
+//! | `follower` | fetches from the leader |
+//! | `leader` | appends and commits |
+//! | `fetch`, `fetch_snapshot`, `describe` | the answers to those requests |
+//! | `voter_changes` | adds, removes and updates voters |
+//! | `requests` | the requests in flight, and their back-off |
+//! | `writes` | the changes that wait for the disk |
+//! | `log` | the uncommitted batches and the committed image |
+//! | `start` | decides whether a node that starts is the only voter |
 
+mod config;
 mod describe;
+mod election;
 mod fetch;
 mod fetch_snapshot;
+mod follower;
 mod leader;
-mod observer;
+mod log;
 mod progress;
 mod publication;
+mod replica;
+mod requests;
+mod start;
 mod state;
-mod voter_requests;
+mod voter_changes;
 mod voters;
+mod writes;
 
+pub use config::{Address, NodeIdentity, ReplicaConfig};
 pub use fetch::{FetchPlan, LogView};
 pub use fetch_snapshot::{SnapshotPart, SnapshotPlan};
-pub use leader::{Append, Leader, Proposal, ProposeError};
-pub use observer::{FollowError, Followed, LogChange, MetadataRequest, Observer};
+pub use leader::{Append, Proposal, ProposeError};
+pub use log::ReplicatedLog;
 pub use publication::MergedDeltas;
+pub use replica::Replica;
+pub use requests::{Outbound, QuorumRequest, QuorumResponse, RequestId, Trouble};
+pub use start::{LeadError, PreviousState, only_voter, placeholder_endpoint};
 pub use state::{QuorumState, QuorumStateError};
-pub use voters::{Candidacy, LeadError, placeholder_endpoint};
+pub use writes::LogChange;
 
-use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
-use crate::metadata::{METADATA_TOPIC_NAME, MetadataPosition};
+use crate::base::{LeaderEpoch, NodeId, Offset};
+use crate::metadata::{METADATA_TOPIC_NAME, MetadataPosition, ReplayFault};
 use crate::protocol::KafkaString;
 
-/// This node's identity in the metadata quorum.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeIdentity {
-    pub id: NodeId,
-    /// Id of its metadata directory, from `meta.properties`.
-    pub directory_id: Uuid,
-    /// The cluster that the directory was formatted for.
-    pub cluster_id: KafkaString,
+/// The role of a replica, by Kafka's names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RoleName {
+    #[default]
+    Unattached,
+    Prospective,
+    Candidate,
+    Leader,
+    Resigned,
+    Follower,
+    /// A follower that is no voter.
+    Observer,
 }
 
-impl NodeIdentity {
-    /// Whether a request names another cluster. A request may name none.
-    fn is_other_cluster(&self, named: Option<&KafkaString>) -> bool {
-        named.is_some_and(|named| *named != self.cluster_id)
+impl RoleName {
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unattached => "unattached",
+            Self::Prospective => "prospective",
+            Self::Candidate => "candidate",
+            Self::Leader => "leader",
+            Self::Resigned => "resigned",
+            Self::Follower => "follower",
+            Self::Observer => "observer",
+        }
     }
 }
 
 /// The state of this node's replica, for metrics and health checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuorumStatus {
-    pub is_leader: bool,
+    pub role: RoleName,
     /// The leader, if it is known.
     pub leader: Option<NodeId>,
+    /// The candidate that this node has voted for in the epoch.
+    pub voted: Option<NodeId>,
     pub epoch: LeaderEpoch,
     /// The end of the records that are known to be committed.
     pub high_watermark: Offset,
     /// The end of this node's log.
     pub log_end: Offset,
-    /// Epoch of the last record in it.
-    pub log_end_epoch: LeaderEpoch,
     /// The position of the committed image.
     pub applied: MetadataPosition,
-    /// Observers that have fetched lately; 0 unless this node leads.
-    pub observers: usize,
-    /// Batches that were committed here since the start.
-    pub committed_batches: u64,
-    /// Records in those batches.
-    pub committed_records: u64,
+    pub voters: usize,
     /// A sync has failed, so the leader takes no changes.
     pub is_failed: bool,
 }
 
+/// Why a replica has stopped. An operator must intervene.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QuorumFault {
+    #[error("the metadata log of the cluster cannot be followed: the batch at offset {offset}: {source}")]
+    Batch { offset: Offset, source: ReplayFault },
+    #[error(
+        "the cluster's metadata.version is {level}, and this version works with {lowest} to 33 (4.4-IV2); raise a \
+         lower level with kafka-features; a higher one needs a newer Corelane"
+    )]
+    UnsupportedVersion { level: i16, lowest: &'static str },
+    #[error(
+        "the controllers lack committed records: their log agrees with this node's up to offset {agreed}, and offset \
+         {committed} was committed; the controllers have lost data, or this directory belongs to another cluster. If \
+         a controller was formatted again, start it on its earlier directory"
+    )]
+    LostRecords { agreed: Offset, committed: Offset },
+    #[error(
+        "the controllers belong to another cluster than {0}, for which this directory was formatted; check the \
+         controllers' address and their log.dirs. A new broker needs an empty directory, formatted with the id that \
+         `corelane cluster describe` prints"
+    )]
+    OtherCluster(KafkaString),
+    #[error(
+        "node.id={0} is the id of a controller of this cluster; give this broker an id that no other node has, and \
+         format its data directory again"
+    )]
+    IdOfController(NodeId),
+    #[error("the cluster's metadata snapshot has {size} bytes, and this version takes {limit}")]
+    LargeSnapshot { size: usize, limit: usize },
+    #[error(
+        "the nodes {0} and {1} both lead the metadata log in epoch {2}, so two clusters have the same cluster id; \
+         compare the voters in the settings of all controllers"
+    )]
+    TwoLeaders(NodeId, NodeId, LeaderEpoch),
+    #[error("the metadata log has used up its leader epochs")]
+    EpochsUsedUp,
+}
+
 fn is_metadata_partition(topic: &str, partition: i32) -> bool {
     topic == METADATA_TOPIC_NAME && partition == 0
+}
+
+fn metadata_topic() -> KafkaString {
+    KafkaString::from_static(METADATA_TOPIC_NAME)
 }
 
 #[cfg(test)]

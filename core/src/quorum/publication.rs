@@ -6,6 +6,13 @@ use std::sync::Arc;
 use crate::base::TopicId;
 use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage, TopicChange, Touched};
 
+/// The image after some records, and the subjects of those records.
+#[derive(Debug)]
+pub(super) struct Effect {
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) touched: Touched,
+}
+
 /// Collects committed changes until they are published.
 #[derive(Debug, Default)]
 pub(super) struct Unpublished {

@@ -1,7 +1,8 @@
 //! The file `quorum-state` beside the metadata log: the latest epoch, leader and vote that this node knows.
 //!
-//! The format is Kafka's JSON. The file must be durable before the first batch of a new epoch, so that no crash lets an
-//! epoch be used twice. Version 1 is for voters that are in the log, and version 0 for voters from the settings.
+//! The format is Kafka's JSON. The file must be durable before a vote leaves and before the first batch of a new epoch,
+//! so that no crash lets an epoch have two leaders. Version 1 is for voters that are in the log, and version 0 for
+//! voters from the settings.
 
 use serde_json::{Map, Value};
 
@@ -33,7 +34,7 @@ pub enum QuorumStateError {
 }
 
 impl QuorumState {
-    /// The contents for a node that leads alone.
+    /// The contents for the leader.
     #[must_use]
     pub fn leading(leader: NodeId, epoch: LeaderEpoch) -> Self {
         Self { epoch, leader: Some(leader), voted: None }
@@ -58,6 +59,14 @@ impl QuorumState {
         let (epoch, voters) = (self.epoch, voters.join(","));
         let election = format!(r#""leaderId":{leader},"leaderEpoch":{epoch},"votedId":{voted}"#);
         format!(r#"{{"clusterId":"",{election},"appliedOffset":0,"currentVoters":[{voters}],"data_version":0}}"#)
+    }
+
+    /// The static voters that a file of version 0 names.
+    #[must_use]
+    pub fn static_voters(text: &str) -> Vec<NodeId> {
+        let file: Value = serde_json::from_str(text).unwrap_or_default();
+        let voters = file.get("currentVoters").and_then(Value::as_array).into_iter().flatten();
+        voters.filter_map(|voter| i32::try_from(voter.get("voterId")?.as_i64()?).ok()).map(NodeId).collect()
     }
 
     /// Reads either version, and ignores other fields.
@@ -99,6 +108,7 @@ mod tests {
         let fixed = r#"{"clusterId":"","leaderId":-1,"leaderEpoch":3,"votedId":7,"appliedOffset":0,"currentVoters":[{"voterId":1},{"voterId":7}],"data_version":0}"#;
         let voted = QuorumState { epoch: LeaderEpoch(3), leader: None, voted: Some((NodeId(7), Uuid::ZERO)) };
         assert_eq!(QuorumState::parse(fixed), Ok(voted));
+        assert_eq!(QuorumState::static_voters(fixed), [NodeId(1), NodeId(7)]);
         assert_eq!(voted.to_static_text(&[NodeId(1), NodeId(7)]), fixed);
     }
 

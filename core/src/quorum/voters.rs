@@ -1,60 +1,55 @@
-//! The voter set of a node that leads alone. It is in the log (`kraft.version` 1) or in the settings (0).
+//! Sets of voters. They are in the log (`kraft.version` 1), or in the settings (0) and then have no directory ids.
 
-use super::NodeIdentity;
-use crate::base::{NodeId, Offset, Uuid};
-use crate::metadata::{RecoveredMetadata, Voter, VoterEndpoint};
+use crate::base::{NodeId, Uuid};
+use crate::metadata::{Voter, VoterEndpoint};
 
-/// A node that is about to lead its log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidacy {
-    pub node: NodeIdentity,
-    /// The advertised addresses of its open controller listeners. A single node has none.
-    pub endpoints: Vec<VoterEndpoint>,
-    /// `controller.quorum.voters` names it. Voters in the log take precedence, as in Kafka.
-    pub is_static: bool,
+/// A node id and a directory id. The latter is zero if it is unknown.
+pub(super) type ReplicaKey = (NodeId, Uuid);
+
+/// Whether `named` means the replica `key`. A name without a directory id matches any directory.
+pub(super) fn names(named: ReplicaKey, key: ReplicaKey) -> bool {
+    named.0 == key.0 && (named.1 == Uuid::ZERO || named.1 == key.1)
 }
 
-/// Why a node cannot lead a metadata log alone.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LeadError {
-    #[error("the metadata log belongs to a quorum of the nodes {0:?}; only a single node is supported")]
-    OtherVoters(Vec<NodeId>),
-    #[error("the metadata log belongs to directory {0}, which is not the directory.id in meta.properties")]
-    OtherDirectory(Uuid),
-    #[error("the metadata log has used up its leader epochs")]
-    EpochsUsedUp,
+pub(super) fn key_of(voter: &Voter) -> ReplicaKey {
+    (voter.id, voter.directory_id)
 }
 
-/// The endpoint in the voter entry of a node without a controller listener. Nothing listens there, but Kafka's record
-/// requires one.
-#[must_use]
-pub fn placeholder_endpoint() -> VoterEndpoint {
-    VoterEndpoint { listener: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 }
+/// The entry of a replica. The same node with another disk has none.
+pub(super) fn entry_of(voters: &[Voter], key: ReplicaKey) -> Option<&Voter> {
+    voters.iter().find(|voter| names(key_of(voter), key))
 }
 
-impl Candidacy {
-    /// The voters that the log must name once this node leads it; none if they stay in the settings.
-    ///
-    /// # Errors
-    /// The log is not this node's alone.
-    pub fn voters(&self, recovered: &RecoveredMetadata) -> Result<Vec<Voter>, LeadError> {
-        let NodeIdentity { id, directory_id, .. } = self.node;
-        let is_new = recovered.image.position.end_offset == Offset(0);
-        let mut voter = match recovered.voters.as_slice() {
-            // Only an operator raises `kraft.version`.
-            [] if self.is_static || !is_new => return Ok(Vec::new()),
-            [] => Voter::new(id, directory_id, vec![placeholder_endpoint()]),
-            // Nothing was promised under the directory id of an empty log.
-            [voter] if voter.id == id && (is_new || voter.directory_id == directory_id) => {
-                Voter { directory_id, ..voter.clone() }
-            }
-            [voter] if voter.id == id => return Err(LeadError::OtherDirectory(voter.directory_id)),
-            voters => return Err(LeadError::OtherVoters(voters.iter().map(|voter| voter.id).collect())),
-        };
-        // Kafka's brokers find the active controller by this entry alone.
-        if !self.endpoints.is_empty() {
-            voter.endpoints.clone_from(&self.endpoints);
-        }
-        Ok(vec![voter])
-    }
+pub(super) fn majority(voters: &[Voter]) -> usize {
+    voters.len() / 2 + 1
 }
+
+/// The highest value that a majority of the voters has reached.
+pub(super) fn reached_by_majority<T: Ord>(voters: &[Voter], value: impl Fn(&Voter) -> T) -> Option<T> {
+    let mut values: Vec<T> = voters.iter().map(value).collect();
+    values.sort_by(|a, b| b.cmp(a));
+    values.into_iter().nth(majority(voters) - 1)
+}
+
+pub(super) fn on_listener<'a>(endpoints: &'a [VoterEndpoint], listener: &str) -> Option<&'a VoterEndpoint> {
+    endpoints.iter().find(|endpoint| endpoint.listener.eq_ignore_ascii_case(listener))
+}
+
+/// Converts between endpoints and the listeners of a message. Each message has its own type for them.
+macro_rules! listeners {
+    (from $listeners:expr) => {
+        Vec::from_iter($listeners.iter().map(|listener| $crate::metadata::VoterEndpoint {
+            listener: listener.name.to_ascii_uppercase(),
+            host: listener.host.to_string(),
+            port: listener.port,
+        }))
+    };
+    ($module:ident::$listener:ident, $endpoints:expr) => {
+        Vec::from_iter($endpoints.iter().map(|endpoint| $module::$listener {
+            name: $crate::protocol::KafkaString::copied(&endpoint.listener),
+            host: $crate::protocol::KafkaString::copied(&endpoint.host),
+            port: endpoint.port,
+        }))
+    };
+}
+pub(super) use listeners;

@@ -1,4 +1,5 @@
-//! Forwards requests to the controllers, if this node is none of them. Requests and responses pass through unchanged.
+//! Forwards requests to the active controller, unless this node is the only voter. Requests and responses pass through
+//! unchanged.
 
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{Reader, Writer};
@@ -14,7 +15,7 @@ use crate::shard::{Shard, ShardSys};
 /// The APIs that a broker listener offers only by forwarding them. The controllers serve all their versions.
 pub(super) const OF_CONTROLLERS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 
-/// Whether a broker without a controller forwards this API. AlterConfigs and IncrementalAlterConfigs are not listed:
+/// Whether a broker forwards this API to the controllers. AlterConfigs and IncrementalAlterConfigs are not listed:
 /// some of their resources belong to this process, and only the others are forwarded, by [`send`].
 pub(super) fn is_forwarded(key: ApiKey) -> bool {
     let is_of_controllers = OF_CONTROLLERS.contains(&key);

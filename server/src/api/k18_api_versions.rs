@@ -56,7 +56,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&ApiVersionsResponse {
         api_keys: served(shard)
             .filter(|(key, _)| has_telemetry || !is_telemetry(*key))
-            .filter_map(|api| if shard.has_controller() { Some(entry(&api)) } else { passed_on(&catalog, &api) })
+            .filter_map(|api| if shard.forwards_changes() { passed_on(&catalog, &api) } else { Some(entry(&api)) })
             .collect(),
         supported_features: supported
             .map(|feature| SupportedFeatureKey {

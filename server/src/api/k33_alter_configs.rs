@@ -38,7 +38,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let others = command.resources.len();
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
-        _ if !shard.has_controller() => {
+        _ if shard.forwards_changes() => {
             let answered = forwarded::send(shard, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()

@@ -26,7 +26,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let principal_name = named(&body.owner_principal_name, requester.name.clone());
     let owner = format!("{principal_type}:{principal_name}");
     let created = match check(services, request, &body, &owner) {
-        Ok(()) if !shard.has_controller() => return forwarded::serve(services, request).await,
+        Ok(()) if shard.forwards_changes() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let renewers = body.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name).into());
             let create = TokenChange::Create {

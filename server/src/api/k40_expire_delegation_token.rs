@@ -14,7 +14,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let body: ExpireDelegationTokenRequest = request.decode()?;
     let shard = &services.shard;
     let expired = match check_client(shard, request) {
-        Ok(()) if !shard.has_controller() => return forwarded::serve(services, request).await,
+        Ok(()) if shard.forwards_changes() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let by = request.peer.principal().to_string().into();
             change(shard, TokenChange::Expire { hmac: body.hmac, by, period_ms: body.expiry_time_period_ms }).await

@@ -41,7 +41,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         return refuse(code, message);
     }
     let (controller_id, brokers) = if shard.is_control() {
-        controllers(shard, request)
+        controllers(shard, request, services.control().quorum.leader.get().ok().map(|leader| leader.id))
     } else {
         (shard.view(request.origin).this_broker(), listed_brokers(shard, request, body.include_fenced_brokers))
     };
@@ -86,7 +86,11 @@ fn listed_brokers<S: ShardSys>(shard: &Shard<S>, request: &Request, with_fenced:
 
 /// The active controller, and the registered controllers that have the client's listener. A client could not reach an
 /// active controller that is not among them, so it is not named.
-fn controllers<S: ShardSys>(shard: &Shard<S>, request: &Request) -> (NodeId, Vec<DescribeClusterBroker>) {
+fn controllers<S: ShardSys>(
+    shard: &Shard<S>,
+    request: &Request,
+    leader: Option<NodeId>,
+) -> (NodeId, Vec<DescribeClusterBroker>) {
     let (config, catalog) = (&shard.settings.config, shard.catalog());
     let listener = config.listeners.get(request.origin.listener).map(|listener| &*listener.name);
     let listed = catalog.image.controllers().filter_map(|controller| {
@@ -95,6 +99,6 @@ fn controllers<S: ShardSys>(shard: &Shard<S>, request: &Request) -> (NodeId, Vec
         Some(DescribeClusterBroker { broker_id: controller.controller_id, host, port, ..Default::default() })
     });
     let listed: Vec<_> = listed.collect();
-    let active = listed.iter().map(|controller| controller.broker_id).find(|id| *id == config.node_id);
+    let active = listed.iter().map(|controller| controller.broker_id).find(|id| Some(*id) == leader);
     (active.unwrap_or(NodeId::NONE), listed)
 }

@@ -252,7 +252,7 @@ fn handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S
         return handle_as_controller(services, request);
     }
     let goes_on = forwarded::is_forwarded(request.key) && !forwarded::is_checked_here(request.key);
-    if goes_on && !services.shard.has_controller() {
+    if forwarded::OF_CONTROLLERS.contains(&request.key) || (goes_on && services.shard.forwards_changes()) {
         return Box::pin(async move { response_or_close(forwarded::serve(&services, &request).await, request) });
     }
     handle_as_broker(services, request)
@@ -271,11 +271,12 @@ pub(crate) fn is_served(request: &Request) -> bool {
     SERVED.iter().any(|(served, versions)| *served == request.key && versions.contains(&request.version))
 }
 
-/// The APIs that the listeners of a thread serve, and in which versions. A broker without a controller also offers
-/// those that it only forwards.
+/// The APIs that the listeners of a thread serve, and in which versions. A broker of a cluster also offers those
+/// that it only forwards.
 fn served<S: ShardSys>(shard: &Shard<S>) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
     let own = if shard.is_control() { SERVED_BY_CONTROLLER } else { SERVED };
-    let of_controllers = forwarded::OF_CONTROLLERS.into_iter().filter(|_| !shard.has_controller());
+    let forwards = !shard.is_control() && shard.settings.config.takes_members();
+    let of_controllers = forwarded::OF_CONTROLLERS.into_iter().filter(move |_| forwards);
     own.iter().cloned().chain(of_controllers.map(|key| (key, key.versions())))
 }
 

@@ -71,6 +71,8 @@ pub struct StartFacts {
     pub(crate) incarnation_id: Option<Uuid>,
     /// The API versions of the controllers, once known. They limit the advertised versions of forwarded requests.
     pub(crate) controller_versions: Arc<OnceLock<ApiRanges>>,
+    /// This node is not the only voter of the metadata quorum. Set by the control thread.
+    pub(crate) has_other_voters: Arc<AtomicBool>,
     /// The bound ports of each listener: one, or one for each shard. The system chooses them where the setting is 0.
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.

@@ -65,6 +65,15 @@ impl<S: Sys> ControllerChannel<S> {
         patience_ms: u64,
         error_of: impl Fn(&R::Response) -> ErrorCode,
     ) -> io::Result<R::Response> {
+        self.retry(patience_ms, error_of, async |timeout_ms| self.try_once(request, timeout_ms).await).await
+    }
+
+    async fn retry<T>(
+        &self,
+        patience_ms: u64,
+        error_of: impl Fn(&T) -> ErrorCode,
+        attempt: impl AsyncFn(u64) -> io::Result<T>,
+    ) -> io::Result<T> {
         let deadline = self.sys.now().plus_ms(patience_ms);
         let guard = first_of(self.mutex.lock(), self.sys.sleep_until(deadline)).await;
         if matches!(guard, Either::Second(())) || self.sys.now() > deadline {
@@ -76,7 +85,7 @@ impl<S: Sys> ControllerChannel<S> {
             // A heartbeat's timeout may be too short for a TLS handshake and a login, so that it would never connect.
             let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
             let least_ms = if begins_session { CONTROLLER_LOGIN_MS_MIN } else { 1 };
-            let failure = match self.try_once(request, left_ms.clamp(least_ms, CONTROLLER_TIMEOUT_MS)).await {
+            let failure = match attempt(left_ms.clamp(least_ms, CONTROLLER_TIMEOUT_MS)).await {
                 Ok(response) if error_of(&response) == ErrorCode::NOT_CONTROLLER => {
                     io::Error::other("the controller no longer leads")
                 }
@@ -139,12 +148,24 @@ impl<S: ShardSys> ControllerChannel<S> {
     where
         R: Request + Clone + TypedRequest<controller::Request, controller::Response, Answer = <R as Request>::Response>,
     {
-        if !shard.has_controller() {
-            let answered = self.call(request, patience_ms, error_of).await;
-            return answered.map_err(|error| ChangeError::Unanswered(error.into()));
+        let locally = async || {
+            let decide = Decide(Box::new(request.clone().into_request()), *R::API.versions().end(), Sender::OwnProcess);
+            shard.call(shard.sys.control(), decide).await.map(|response| R::response_from(*response))
+        };
+        if shard.decides_alone() {
+            match locally().await {
+                // The only voter is between two epochs.
+                Err(ChangeError::NotController) => {}
+                decided => return decided,
+            }
         }
-        let decide = Decide(Box::new(request.clone().into_request()), *R::API.versions().end(), Sender::OwnProcess);
-        shard.call(shard.sys.control(), decide).await.map(|response| R::response_from(*response))
+        let attempt = async |timeout_ms| match self.leader.get()? {
+            leader if leader.id == shard.settings.config.node_id => {
+                within(&self.sys, timeout_ms, async { locally().await.map_err(io::Error::other) }).await
+            }
+            _ => self.try_once(request, timeout_ms).await,
+        };
+        self.retry(patience_ms, error_of, attempt).await.map_err(|error| ChangeError::Unanswered(error.into()))
     }
 }
 

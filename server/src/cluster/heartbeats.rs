@@ -22,7 +22,7 @@ const UNREGISTERED: &str = "the controllers no longer know this registration: so
 
 /// Kafka's controllers expect an empty list if they know the field. Ours would only write a record for it.
 fn knows_cordons<S: ShardSys>(shard: &Shard<S>) -> bool {
-    !shard.has_controller() && shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS
+    !shard.decides_alone() && shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS
 }
 
 /// Sends heartbeats until the node stops.
@@ -66,7 +66,7 @@ pub(super) async fn send<S: ShardSys>(
                 }
                 // A broker without a registration has nothing to hand over.
                 ErrorCode::STALE_BROKER_EPOCH if desired == DesiredState::ShutDown => cluster.lifecycle.grant(desired),
-                ErrorCode::STALE_BROKER_EPOCH if shard.has_controller() && cluster.lifecycle.awaits_unfencing() => {
+                ErrorCode::STALE_BROKER_EPOCH if shard.decides_alone() && cluster.lifecycle.awaits_unfencing() => {
                     return cluster.quorum.fail(UNREGISTERED.to_owned());
                 }
                 ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => {
@@ -74,11 +74,11 @@ pub(super) async fn send<S: ShardSys>(
                 }
                 error => tracing::debug!(%error, "heartbeat refused"),
             },
-            Err(error) if shard.has_controller() && cluster.lifecycle.awaits_unfencing() => {
+            Err(error) if shard.decides_alone() && cluster.lifecycle.awaits_unfencing() => {
                 return cluster.quorum.fail(unusable_log(&shard, &error).0);
             }
             // The controller of this process has logged the cause.
-            Err(_) if shard.has_controller() => {}
+            Err(_) if shard.decides_alone() => {}
             Err(error) => tracing::warn!(%error, "heartbeat not answered"),
         }
         if !known_offline.is_subset(&offline) {

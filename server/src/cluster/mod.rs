@@ -16,6 +16,7 @@
 //! before it changes anything.
 
 mod assignments;
+pub(crate) mod controller_registration;
 pub(crate) mod controllers;
 pub(crate) mod forwarding;
 mod heartbeats;
@@ -27,7 +28,7 @@ mod topic_creation;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
-use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS};
+use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS, HOUSEKEEPING_INTERVAL_MS};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features};
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
@@ -56,13 +57,16 @@ pub(crate) async fn join<S: ShardSys>(
 ) -> Result<(), StartError> {
     let quorum = &cluster.quorum;
     let begun = async {
+        if shard.has_controller() {
+            // A voter waits for the others without a limit, because they may need its vote.
+            quorum.leader.found().await;
+        }
         let registration = registration(shard, meta, cleanly_stopped);
         let epoch = register(shard, &cluster, &registration).await?;
         cluster.broker_epoch.set(epoch);
-        if shard.has_controller() {
-            // Order: the first image has the registration, so the logs are opened in their roles.
-            quorum.start_publishing();
-        } else if let Some(versions) = cluster.requests.versions() {
+        // Order: the first image of the only voter has the registration, so the logs are opened in their roles.
+        quorum.start_publishing();
+        if let Some(versions) = cluster.requests.versions() {
             shard.catalog().start.controller_versions.get_or_init(|| versions);
         }
         // Only a heartbeat opens the session.
@@ -90,10 +94,22 @@ pub(crate) async fn join<S: ShardSys>(
 /// Performs a controlled shutdown: waits until the controllers have moved this broker's leaderships to others.
 pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
     // Nobody could take over. Kafka's rule would write two records for each partition, and raise every leader epoch.
-    if shard.has_controller() && (!shard.settings.config.takes_members() || shard.catalog().is_only_broker()) {
+    if shard.decides_alone() && (!shard.settings.config.takes_members() || shard.catalog().is_only_broker()) {
         return;
     }
     cluster.lifecycle.request(DesiredState::ShutDown);
+    // The last controllers of a cluster that is being stopped would wait in vain.
+    let lost_majority = async {
+        while !(shard.has_controller() && cluster.quorum.has_lost_majority()) {
+            shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
+        }
+    };
+    if let Either::Second(()) = first_of(await_release(shard, cluster), lost_majority).await {
+        tracing::warn!("a majority of the controllers is missing, so this broker stops without moving its partitions");
+    }
+}
+
+async fn await_release<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
     let deadline = shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_MS_MAX);
     let warning = shard.sys.sleep_until(shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_WARNING_MS));
     if let Either::First(()) = first_of(cluster.lifecycle.granted(), warning).await {
@@ -198,7 +214,7 @@ async fn register<S: ShardSys>(
                 }
                 error => format!("the controllers refuse broker {node}: {error}"),
             },
-            Err(error) if shard.has_controller() => return Err(unusable_log(shard, &error)),
+            Err(error) if shard.decides_alone() => return Err(unusable_log(shard, &error)),
             Err(error) => error.to_string(),
         };
         if last_reason.as_ref() != Some(&why) {

@@ -2,7 +2,8 @@
 //!
 //! A decision is synchronous, so decisions are ordered as their records are. Its answer, also a refusal, waits until
 //! the [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier
-//! change, the decision has seen a state that never came to be, and is made again.
+//! change, the decision has seen a state that never came to be, and is made again. If the leadership ends first, the
+//! answer is NOT_CONTROLLER.
 //!
 //! The requests of brokers are decided at once. Those of administrators wait in the [`admin_queue`].
 //!
@@ -19,13 +20,13 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::Uuid;
+use corelane_core::base::{LeaderEpoch, Uuid};
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{
     ClusterControl, Context, Request, Response, Sender, activation_records, controller_registration,
 };
 use corelane_core::metadata::{ConfigOverrides, Endpoint, MetadataImage, MetadataRecord};
-use corelane_core::quorum::Proposal;
+use corelane_core::quorum::{Proposal, ProposeError};
 
 use self::admin_queue::{AdminQueue, Precedence};
 use self::clock::SessionClock;
@@ -36,14 +37,35 @@ use crate::quorum::{CommitError, Quorum};
 use crate::shard::errors::{ChangeError, Changed};
 use crate::shard::{Shard, ShardSys};
 
-/// The controller of this process.
+/// The controller of this process, for one epoch that the node leads.
 pub(crate) struct Controller<S: ShardSys> {
     shard: Rc<Shard<S>>,
     quorum: Rc<Quorum<S>>,
+    epoch: Option<LeaderEpoch>,
+    /// The counts of this node's earlier epochs.
+    earlier: ControllerCounters,
     cluster: RefCell<ClusterControl>,
     settings: RefCell<ProposedSettings>,
     clock: SessionClock,
     queue: AdminQueue,
+}
+
+/// This process as a controller that other nodes can reach.
+#[derive(Clone, Debug)]
+pub(crate) struct Incarnation {
+    pub(crate) id: Uuid,
+    /// The open controller listeners.
+    pub(crate) endpoints: Vec<Endpoint>,
+}
+
+impl Incarnation {
+    /// The record that registers it, unless an image has that.
+    pub(crate) fn registration(&self, image: &MetadataImage, config: &BrokerConfig) -> Option<MetadataRecord> {
+        let is_known = image.controllers().any(|it| it.controller_id == config.node_id && it.incarnation_id == self.id);
+        // A controller that nobody can reach is no member that others need to know.
+        let is_due = !is_known && !self.endpoints.is_empty();
+        is_due.then(|| controller_registration(image, config, self.id, self.endpoints.clone()))
+    }
 }
 
 /// The counts since the start.
@@ -74,14 +96,15 @@ impl ProposedSettings {
 }
 
 impl<S: ShardSys> Controller<S> {
-    /// Becomes the active controller of a quorum that this node leads. `endpoints` are its open listeners.
+    /// Becomes the active controller of a quorum that this node leads.
     ///
     /// # Errors
     /// The first records of the epoch could not be written.
     pub(crate) async fn activate(
         shard: &Rc<Shard<S>>,
         quorum: &Rc<Quorum<S>>,
-        endpoints: Vec<Endpoint>,
+        incarnation: &Incarnation,
+        earlier: ControllerCounters,
     ) -> Changed<Rc<Self>> {
         let (fixed, image) = (&shard.settings.config, quorum.proposed());
         warn_of_ignored_acls(fixed, &image);
@@ -91,6 +114,8 @@ impl<S: ShardSys> Controller<S> {
         let controller = Rc::new(Self {
             shard: Rc::clone(shard),
             quorum: Rc::clone(quorum),
+            epoch: quorum.active_epoch(),
+            earlier,
             cluster: RefCell::new(ClusterControl::activate(&shard.cluster_id(), &context)),
             settings: RefCell::new(settings),
             clock: SessionClock::stopped_at(context.now),
@@ -101,19 +126,16 @@ impl<S: ShardSys> Controller<S> {
             Ok((activation_records(context.image, quorum.formatted().as_ref(), context.config), ()))
         };
         controller.commit(first, Precedence::AtOnce, bootstrap).await?;
-        // A controller that nobody can reach is no member that others need to know.
-        if !endpoints.is_empty() {
-            let incarnation_id = Uuid::from_random(shard.random_bits());
-            let register = |context: &Context<'_>| {
-                Ok((
-                    vec![controller_registration(context.image, context.config, incarnation_id, endpoints.clone())],
-                    (),
-                ))
-            };
-            controller.commit(first, Precedence::AtOnce, register).await?;
-        }
+        let register =
+            |context: &Context<'_>| Ok((Vec::from_iter(incarnation.registration(context.image, context.config)), ()));
+        controller.commit(first, Precedence::AtOnce, register).await?;
         controller.start_timers();
         Ok(controller)
+    }
+
+    /// Whether the node still leads this controller's epoch.
+    pub(crate) fn is_active(&self) -> bool {
+        self.epoch.is_some() && self.quorum.active_epoch() == self.epoch
     }
 
     /// Decides on a change of topics, settings or rights. Its records are kept or lost together.
@@ -156,9 +178,9 @@ impl<S: ShardSys> Controller<S> {
     pub(crate) fn counters(&self) -> ControllerCounters {
         let cluster = self.cluster.borrow();
         ControllerCounters {
-            expired_sessions: cluster.expired_sessions(),
-            unclean_elections: cluster.elections().unclean,
-            elections_from_elr: cluster.elections().from_elr,
+            expired_sessions: self.earlier.expired_sessions + cluster.expired_sessions(),
+            unclean_elections: self.earlier.unclean_elections + cluster.elections().unclean,
+            elections_from_elr: self.earlier.elections_from_elr + cluster.elections().from_elr,
         }
     }
 
@@ -176,6 +198,9 @@ impl<S: ShardSys> Controller<S> {
                     Some(self.queue.acquire(&self.shard.sys, &self.quorum, deadline).await?)
                 }
             };
+            if !self.is_active() {
+                return Err(ChangeError::NotController);
+            }
             let (records, outcome) = match self.on_proposed(&decide) {
                 Ok((records, outcome)) => (records, Ok(outcome)),
                 Err(error) => (Vec::new(), Err(error)),
@@ -185,6 +210,7 @@ impl<S: ShardSys> Controller<S> {
             match recorded.await {
                 Ok(()) => return outcome,
                 Err(CommitError::Dropped) => {}
+                Err(CommitError::NotLeader) => return Err(ChangeError::NotController),
                 Err(CommitError::Failed(error)) => return Err(ChangeError::NotRecorded(error)),
             }
         }
@@ -206,6 +232,7 @@ impl<S: ShardSys> Controller<S> {
         async move {
             let committed = match proposed {
                 Ok(commit) => commit.await.map(drop),
+                Err(ProposeError::NotLeader) => Err(CommitError::NotLeader),
                 Err(error) => Err(CommitError::Failed(Arc::new(io::Error::other(error)))),
             };
             match committed {

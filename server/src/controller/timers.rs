@@ -14,7 +14,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
 
 impl<S: ShardSys> Controller<S> {
-    /// Starts the tasks. They end when the node stops.
+    /// Starts the tasks. They end with the epoch, or when the node stops.
     pub(super) fn start_timers(self: &Rc<Self>) {
         let (sys, config) = (&self.shard.sys, &self.shard.settings.config);
         if let Some(interval_ms) = config.controller.as_ref().and_then(|it| it.idle_interval_ms) {
@@ -33,14 +33,14 @@ impl<S: ShardSys> Controller<S> {
         }
     }
 
-    /// Returns false if the node stops.
+    /// Returns false if the epoch has ended, or the node stops.
     async fn pause(&self, ms: u64) -> bool {
         self.shard.sys.sleep_until(self.shard.sys.now().plus_ms(ms)).await;
-        !self.shard.stopping.get()
+        self.is_active() && !self.shard.stopping.get()
     }
 
     async fn fence_and_elect(self: Rc<Self>) {
-        while !self.shard.stopping.get() {
+        while self.is_active() && !self.shard.stopping.get() {
             let records = self.on_proposed(|context| self.cluster.borrow_mut().tick(context));
             warn_of_ended_sessions(&records);
             let due = self.clock.run_until(self.cluster.borrow().next_tick(), self.shard.sys.now());
@@ -55,7 +55,7 @@ impl<S: ShardSys> Controller<S> {
     /// Keeps the log moving while somebody follows it, so that their lag can be measured (KIP-835).
     async fn write_no_ops(self: Rc<Self>, interval_ms: u64) {
         while self.pause(interval_ms).await {
-            if self.quorum.has_observers() {
+            if self.quorum.status().voters > 1 || self.quorum.observer_count() > 0 {
                 let how = Proposal { is_atomic: true, may_use_reserve: false };
                 // A full disk refuses these records, and nobody misses them.
                 if let Ok(commit) = self.quorum.propose(&[NoOpRecord::default().into()], how) {

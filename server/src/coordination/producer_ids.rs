@@ -55,7 +55,7 @@ impl<S: ShardSys> ProducerIds<S> {
         self.fetch_ahead();
         while let Some(since) = self.fetching_since.get().filter(|_| self.left() == 0) {
             let deadline = since.plus_ms(CONTROLLER_WAIT_MS_MAX);
-            if self.shard.has_controller() {
+            if self.shard.decides_alone() {
                 self.fetched.next().await;
             } else if self.shard.sys.now() >= deadline
                 || matches!(

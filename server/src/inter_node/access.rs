@@ -46,7 +46,11 @@ impl ClusterAccess {
             let tls = security.protocol.has_tls().then(|| TlsConnector::open(security, &read_file)).transpose()?;
             Ok(NodeAccess { tls, credentials: credentials.clone() })
         };
-        Ok(Self { controllers: open(&cluster.controllers)?, brokers: open(&cluster.brokers)? })
+        // The only controller connects to none until it gets company.
+        let is_alone = config.controller.as_ref().is_some_and(|controller| !controller.names_others);
+        let controllers =
+            if is_alone { open(&cluster.controllers).unwrap_or_default() } else { open(&cluster.controllers)? };
+        Ok(Self { controllers, brokers: open(&cluster.brokers)? })
     }
 
     /// Reads the stores again. Open connections keep their sessions.

@@ -1,38 +1,38 @@
-//! The options for opening the metadata log. Its leader writes this log, and every other node keeps a copy.
+//! The options for opening the metadata log. A controller syncs each record, and a broker keeps only a cache.
 
 use std::rc::Rc;
 
-use corelane_core::base::Uuid;
+use corelane_core::base::{LeaderEpoch, Uuid};
 use corelane_core::config::{BrokerConfig, TopicConfig, TopicOverrides};
 use corelane_core::metadata::METADATA_TOPIC_NAME;
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::protocol::ErrorCode;
 
 use super::METADATA_PARTITION;
-use crate::catalog::{StartFacts, log_settings};
+use crate::catalog::log_settings;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
+use crate::storage::files::checkpoints::Checkpoints;
 use crate::storage::recovery::open::OpenOptions;
 
-/// The options for the metadata log of this node. The leader syncs each record before it takes effect.
+/// The options for the metadata log of this node.
 pub(crate) fn metadata_log<'a, S: ShardSys>(
     shard: &'a Shard<S>,
-    start: &'a StartFacts,
-    leadership: Leadership,
+    checkpoints: &'a Checkpoints,
+    is_synced: bool,
 ) -> OpenOptions<'a, S> {
     let settings = &shard.settings;
-    let is_copy = matches!(leadership, Leadership::Theirs(_));
     OpenOptions {
         root: &settings.data_directory,
         root_syncs: shard.metadata_syncs(),
         topic: METADATA_TOPIC_NAME,
         key: PartitionKey { topic: Uuid::METADATA_TOPIC, index: METADATA_PARTITION },
-        settings: metadata_log_settings(&settings.config, if is_copy { i64::MAX } else { 1 }),
-        leadership,
+        settings: metadata_log_settings(&settings.config, if is_synced { 1 } else { i64::MAX }),
+        leadership: Leadership::Theirs(LeaderEpoch(0)),
         node: settings.config.node_id,
-        checkpoints: &start.directories.metadata().checkpoints,
-        // An observer fetches missing records from the leader.
-        is_cache: is_copy,
+        checkpoints,
+        // A broker fetches missing records from the leader.
+        is_cache: !is_synced,
         // A start reads and checks every batch of this log, wherever its recovery point is.
         lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
         // Metadata records do not count as topic traffic.

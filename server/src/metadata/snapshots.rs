@@ -33,7 +33,7 @@ use corelane_core::metadata::{
     SnapshottedSegment, Voter, encode_snapshot, last_contained_timestamp,
 };
 use corelane_core::protocol::ErrorCode;
-use corelane_core::quorum::{Observer, SnapshotPart};
+use corelane_core::quorum::{ReplicatedLog, SnapshotPart};
 use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 
@@ -127,8 +127,8 @@ impl Snapshots {
         self.bytes_since.set(self.bytes_since.get().saturating_add(bytes));
     }
 
-    /// Starts a snapshot or a cleanup in the background if one is due. `contents` is called only for a snapshot.
-    pub(crate) fn tend<S: Sys>(self: &Rc<Self>, log: &Rc<PartitionLog<S>>, contents: impl FnOnce() -> Contents) {
+    /// Starts a snapshot or a cleanup in the background if one is due.
+    pub(crate) fn tend<S: Sys>(self: &Rc<Self>, log: &Rc<PartitionLog<S>>, contents: Contents) {
         let sys = &log.sys;
         if self.closed.get() || self.busy.get() {
             return;
@@ -139,7 +139,7 @@ impl Snapshots {
         if !is_due && cleaned_ms < METADATA_CLEAN_INTERVAL_MS {
             return;
         }
-        let contents = is_due.then(contents);
+        let contents = is_due.then_some(contents);
         if is_due {
             // Reset even if the write fails: the next attempt comes when the next snapshot is due.
             self.bytes_since.set(0);
@@ -283,9 +283,9 @@ impl LogReader for Replay {
     }
 }
 
-impl LogReader for Observer {
+impl LogReader for ReplicatedLog {
     fn snapshot(&mut self, file: &str, bytes: Bytes) -> io::Result<Offset> {
-        self.restore_snapshot(file, bytes).map_err(io::Error::other)
+        self.load_snapshot(file, bytes).map_err(io::Error::other)
     }
 
     fn records(&mut self, _: &str, _: FilePosition, bytes: Bytes, _: bool) -> io::Result<()> {

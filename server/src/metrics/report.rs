@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, TopicId};
 use corelane_core::group::GroupProgress;
+use corelane_core::quorum::RoleName;
 use hdrhistogram::Histogram;
 
 use crate::catalog::Catalog;
@@ -56,6 +57,12 @@ pub struct ShardReport {
 pub struct ControllerReport {
     /// This controller leads the quorum, and decides.
     pub is_active: bool,
+    /// This controller leads, or reaches the one that does.
+    pub has_leader: bool,
+    pub role: RoleName,
+    /// The candidate that it has voted for in this epoch.
+    pub voted: Option<NodeId>,
+    pub voters: usize,
     /// A sync of the metadata log has failed, so no change is accepted until a restart.
     pub is_failed: bool,
     pub leader: Option<NodeId>,

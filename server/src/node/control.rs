@@ -3,49 +3,42 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use corelane_core::base::{BrokerEpoch, Offset};
+use corelane_core::base::{BrokerEpoch, Offset, Uuid};
 use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{Endpoint, VoterEndpoint};
 
 use super::absent_members;
 use super::listeners::{OpenListener, accept_all, listen};
-use crate::cluster::{self, unusable_log};
+use crate::cluster::{self, controller_registration, unusable_log};
 use crate::connection::table::Connections;
-use crate::controller::Controller;
+use crate::controller::{Controller, Incarnation};
 use crate::error_hints::StartError;
-use crate::metadata::first_publication::forget_clean_stop;
 use crate::metadata::publication;
+use crate::shard::errors::ChangeError;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
-/// Starts the roles of the node, and returns when it can serve. Returns the addresses of the controller listeners.
+/// Starts the roles of the node, and returns when it can serve. Returns the addresses of the controller listeners,
+/// and whether this node leads the quorum.
 pub(super) async fn join<S: ShardSys>(
     connections: &Rc<Connections<S>>,
     meta: &MetaProperties,
     cleanly_stopped: Option<BrokerEpoch>,
-) -> Result<Vec<(String, Vec<SocketAddr>)>, StartError> {
+) -> Result<(Vec<(String, Vec<SocketAddr>)>, bool), StartError> {
     let (shard, control) = (&connections.shard, connections.services.control());
     let (config, quorum) = (&shard.settings.config, &control.quorum);
     let listeners = listen(shard, config.controller.as_ref().map_or(0..0, |it| it.listeners.clone())).await?;
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
     let endpoints: Vec<Endpoint> = listeners.iter().filter_map(|listener| endpoint(shard, listener)).collect();
-    if shard.has_controller() {
-        // Order: the next start must not trust the end of a log that this one writes to.
-        forget_clean_stop(shard).await?;
-    }
     quorum.open(meta, endpoints.iter().map(voter_endpoint).collect()).await?;
     shard.sys.spawn("housekeeping", run_housekeeping(Rc::clone(connections)));
     if shard.has_controller() {
-        let absent = absent_members::find(shard, &quorum.committed())?;
-        let controller = Controller::activate(shard, quorum, endpoints).await;
-        let controller = controller.map_err(|error| unusable_log(shard, &error))?;
-        absent_members::fence(&controller, absent).await.map_err(|error| unusable_log(shard, &error))?;
-        control.controller.get_or_init(|| controller);
-        shard.sys.spawn("controller listeners", accept_with_metadata(Rc::clone(connections), listeners));
+        let incarnation = Incarnation { id: Uuid::from_random(shard.random_bits()), endpoints };
+        start_controller(connections, incarnation, listeners).await?;
     }
-    // A broker with a controller of its own registers first.
-    if !(config.is_broker && shard.has_controller()) {
+    // A broker that decides alone registers first.
+    if !(config.is_broker && shard.decides_alone()) {
         quorum.start_publishing();
     }
     if config.is_broker {
@@ -53,7 +46,57 @@ pub(super) async fn join<S: ShardSys>(
     } else if let Either::Second(why) = first_of(quorum.published_beyond(Offset(0)), quorum.failure()).await {
         return Err(StartError(why));
     }
-    Ok(listening)
+    Ok((listening, quorum.active_epoch().is_some()))
+}
+
+/// The only voter is the active controller at once. Any other waits for its election.
+async fn start_controller<S: ShardSys>(
+    connections: &Rc<Connections<S>>,
+    incarnation: Incarnation,
+    listeners: Vec<OpenListener<S>>,
+) -> Result<(), StartError> {
+    let (shard, control) = (&connections.shard, connections.services.control());
+    let quorum = &control.quorum;
+    if shard.decides_alone() {
+        let absent = absent_members::find(shard, &quorum.committed())?;
+        let controller = Controller::activate(shard, quorum, &incarnation, Default::default()).await;
+        let controller = controller.map_err(|error| unusable_log(shard, &error))?;
+        absent_members::fence(&controller, absent).await.map_err(|error| unusable_log(shard, &error))?;
+        control.controller.replace(Some(controller));
+        shard.sys.spawn("controller listeners", accept_with_metadata(Rc::clone(connections), listeners));
+    } else {
+        // Nothing is committed before the voters can reach each other.
+        accept(connections, listeners);
+    }
+    if shard.settings.config.takes_members() {
+        let registration =
+            controller_registration::keep(Rc::clone(shard), Rc::clone(&control.cluster), incarnation.clone());
+        shard.sys.spawn("controller registration", registration);
+        shard.sys.spawn("controller", activate_when_elected(Rc::clone(connections), incarnation));
+    }
+    Ok(())
+}
+
+/// Starts a controller for each epoch that this node leads.
+async fn activate_when_elected<S: ShardSys>(connections: Rc<Connections<S>>, incarnation: Incarnation) {
+    let (shard, control) = (&connections.shard, connections.services.control());
+    let quorum = &control.quorum;
+    loop {
+        quorum.activation(control.active_controller().and(quorum.active_epoch())).await;
+        let earlier = control.controller.borrow().as_ref().map(|it| it.counters()).unwrap_or_default();
+        match Controller::activate(shard, quorum, &incarnation, earlier).await {
+            Ok(controller) => {
+                controller.start_fencing();
+                control.controller.replace(Some(controller));
+            }
+            Err(ChangeError::NotController) => {}
+            // The controller has logged the cause.
+            Err(_) => {
+                quorum.resign();
+                shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
+            }
+        }
+    }
 }
 
 /// The advertised address of a controller listener.
@@ -74,14 +117,17 @@ async fn accept_with_metadata<S: ShardSys>(connections: Rc<Connections<S>>, list
     while publication::is_first(&connections.shard) {
         connections.services.catalog_changed.next().await;
     }
-    let control = connections.services.control();
-    for listener in &listeners {
-        control.key_renewal.start(listener.index);
-    }
-    accept_all(&connections, listeners);
-    if let Some(controller) = control.controller.get() {
+    accept(&connections, listeners);
+    if let Some(controller) = connections.services.control().active_controller() {
         controller.start_fencing();
     }
+}
+
+fn accept<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<OpenListener<S>>) {
+    for listener in &listeners {
+        connections.services.control().key_renewal.start(listener.index);
+    }
+    accept_all(connections, listeners);
 }
 
 /// Looks after the metadata log, the connections and the data directories.

@@ -162,8 +162,9 @@ async fn refuse_unformatted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
         Ok(Some(_)) => Ok(()),
         Ok(None) if holds_cluster => Err(StartError(format!(
             "{} is not formatted. For a new cluster, run `corelane format --standalone --cluster-id ID` with the settings of \
-             this start (--config, --override). For an existing one, mount the controller's disk or correct log.dirs: a \
-             new directory would know no topics",
+             this start (--config, --override); with controller.quorum.voters, leave --standalone out. To join other \
+             controllers, use --no-initial-controllers instead. If this controller has run before, mount its disk or \
+             correct log.dirs: a new directory would know no topics",
             root.display()
         ))),
         Ok(None) => Err(StartError(format!(
@@ -190,13 +191,15 @@ async fn refuse_other_role<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &Run
     let config = &shard.settings.config;
     // Kafka writes no run file, and its directories need no relocation.
     let needs_relocation = is_first && !run.boot_id.is_empty() && !run.is_relocated;
+    let leads_alone = !config.takes_members() || config.cluster.voters.len() == 1;
     match config.controller {
         None if led_itself => Err(StartError(format!(
             "{root} holds the cluster of a single node, whose topics another cluster cannot take over; name an empty \
              directory with log.dirs and run `corelane format`, or go on as a single node with process.roles=broker,controller"
         ))),
-        Some(_) if run.is_of_cluster || (leader.is_some() && !led_itself) => Err(StartError(format!(
-            "{root} belongs to a broker of the cluster {}; set process.roles=broker, or name another directory with log.dirs",
+        // With other controllers, its log decides whether it votes.
+        Some(_) if leads_alone && (run.is_of_cluster || (leader.is_some() && !led_itself)) => Err(StartError(format!(
+            "{root} belongs to a node of the cluster {}; set process.roles=broker or name its controllers, or name another directory with log.dirs",
             meta.cluster_id
         ))),
         Some(_) if needs_relocation && config.takes_members() => Err(StartError(format!(

@@ -66,7 +66,7 @@ fn health<S: ShardSys>(services: &Services<S>) -> Health {
         phase: services.node.as_ref().map(|node| node.phase.get()).unwrap_or_default(),
         is_fenced,
         is_inactive: !config.is_broker
-            && controller_report(services).is_some_and(|report| !report.is_active || report.is_failed),
+            && controller_report(services).is_some_and(|report| !report.has_leader || report.is_failed),
         unopened_logs: shard.partitions.opening_count(),
     }
 }
@@ -120,18 +120,20 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
 fn controller_report<S: ShardSys>(services: &Services<S>) -> Option<ControllerReport> {
     let control = services.control.as_ref().filter(|_| services.shard.has_controller())?;
     let status = control.quorum.status();
-    let counters = control.controller.get().map(|controller| controller.counters());
-    let is_active = status.is_leader && counters.is_some();
-    let counters = counters.unwrap_or_default();
+    let counters = control.controller.borrow().as_ref().map(|it| it.counters()).unwrap_or_default();
     Some(ControllerReport {
-        is_active,
+        is_active: control.active_controller().is_some(),
+        has_leader: control.quorum.leader.is_known(),
+        role: status.role,
+        voted: status.voted,
+        voters: status.voters,
         is_failed: status.is_failed,
         leader: status.leader,
         epoch: status.epoch,
         high_watermark: status.high_watermark,
         log_end: status.log_end,
         applied_end: status.applied.end_offset,
-        observers: status.observers,
+        observers: control.quorum.observer_count(),
         expired_sessions: counters.expired_sessions,
         unclean_elections: counters.unclean_elections,
         elections_from_elr: counters.elections_from_elr,

@@ -8,7 +8,7 @@
 //! | --- | --- | --- |
 //! | start, before anything is written | `.kafka_cleanshutdown` still there | a clean stop: nothing has changed since |
 //! | after a clean stop: run file replaced | names this boot; the clean file still there | a clean stop |
-//! | a broker without a controller waits for the controllers | only its copy of the metadata log changes, which every start checks | a clean stop |
+//! | a node that is not the only voter waits for the controllers | only its replica of the metadata log changes, which every start checks | a clean stop |
 //! | before the first log is opened: clean file removed, directory synced | | an unclean stop on this boot: everything written is there |
 //! | after a loss of power: logs are recovered | the run file still names the older boot | a loss of power once more: what is not recovered yet may be anything |
 //! | every log recovered, run file replaced | names this boot | an unclean stop on this boot |
@@ -78,6 +78,13 @@ async fn stop_requested<S: ShardSys>(shard: &Shard<S>) {
     }
 }
 
+/// Resolves once it is known that this node is not the only voter.
+async fn needs_other_voters<S: ShardSys>(shard: &Shard<S>) {
+    while shard.decides_alone() {
+        shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
+    }
+}
+
 /// The facts that a node reports once it has started.
 #[derive(Clone, Debug)]
 pub struct Ready {
@@ -86,6 +93,7 @@ pub struct Ready {
     pub cluster_id: String,
     /// Partitions that it opened.
     pub partitions: usize,
+    pub is_active_controller: bool,
 }
 
 /// Runs one shard of a node, or its control thread, until the node has stopped.
@@ -156,6 +164,7 @@ async fn lead<S: ShardSys>(
         directories,
         cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
+        has_other_voters: Arc::default(),
         cluster_node: config.is_broker.then_some(config.node_id),
         incarnation_id: config.is_broker.then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
@@ -175,14 +184,19 @@ async fn lead<S: ShardSys>(
         remove_deleted(shard, directory).await.map_err(|error| failed(directory, "could not be tidied up", &error))?;
     }
 
-    let joined = shard.call(control, Join(first.meta.clone(), first.cleanly_stopped));
-    let controller_listeners = if shard.has_controller() {
-        joined.await?
-    } else {
-        match first_of(joined, stopped.as_mut()).await {
-            Either::First(joined) => joined?,
-            // No client has been served yet. The controllers may not answer for a long time.
-            Either::Second(_) => return Ok(()),
+    let mut joined = pin!(shard.call(control, Join(first.meta.clone(), first.cleanly_stopped)));
+    let ((controller_listeners, is_active_controller), is_stopped) =
+        match first_of(joined.as_mut(), stopped.as_mut()).await {
+            Either::First(joined) => (joined?, false),
+            // No client has been served yet. Other controllers may not answer for a long time.
+            Either::Second(_) => match first_of(needs_other_voters(shard), joined).await {
+                Either::First(()) => return Ok(()),
+                Either::Second(joined) => (joined?, true),
+            },
+        };
+    let stopped = async {
+        if !is_stopped {
+            stopped.await;
         }
     };
 
@@ -202,16 +216,16 @@ async fn lead<S: ShardSys>(
     }
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
-    ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions });
+    ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions, is_active_controller });
 
     let failure = match first_of(stopped, shard.call(control, AwaitFailure)).await {
-        Either::First(_) if config.is_broker => {
+        Either::First(()) if config.is_broker => {
             node.phase.set(Phase::HandingOver);
             // The leaderships move away first, so that clients never wait for a broker that is gone.
             shard.call(control, Leave).await;
             None
         }
-        Either::First(_) => None,
+        Either::First(()) => None,
         Either::Second(why) => Some(StartError(why)),
     };
     node.phase.set(Phase::Stopping);

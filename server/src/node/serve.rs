@@ -72,7 +72,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         IncrementalAlterConfigs(change) => services.control().change(change, from).await,
         CreateAcls(change) => services.control().change(change, from).await,
         DeleteAcls(change) => services.control().change(change, from).await,
-        UpdateFeatures(change) => services.control().change(change, from).await,
+        UpdateFeatures(change) => services.control().update_features(change, from).await,
         AlterScramCredentials(change) => services.control().change(change, from).await,
         AlterClientQuotas(change) => services.control().change(change, from).await,
         ChangeToken(change) => services.control().change(change, from).await,
@@ -107,6 +107,9 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         LowerCheckpoints(LowerCheckpoints(ends)) => services.node().checkpoint_writer.lower(ends).await,
         LogStats(_) => log_stats(&connections),
         StopServing(_) => {
+            if shard.is_control() {
+                services.control().quorum.hand_over().await;
+            }
             services.stop();
             connections.stop().await;
         },

@@ -7,16 +7,25 @@ use std::io;
 use corelane_core::base::NodeId;
 use corelane_core::limits::METADATA_WARNINGS_MAX;
 use corelane_core::protocol::KafkaString;
+use corelane_core::quorum::Address;
 
 use super::LOGGER;
 use crate::task_sync::Signal;
 
-/// The active controller, according to the responses to metadata fetches.
+/// The active controller, according to this node's replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ActiveController {
     pub(crate) id: NodeId,
     pub(crate) host: KafkaString,
     pub(crate) port: u16,
+}
+
+impl From<(NodeId, Option<Address>)> for ActiveController {
+    fn from((id, address): (NodeId, Option<Address>)) -> Self {
+        // A single node has no address, and needs none.
+        let (host, port) = address.map(|Address { host, port }| (host.into(), port)).unwrap_or_default();
+        Self { id, host, port }
+    }
 }
 
 /// The leader of the controller quorum, and the trouble in reaching it.
@@ -27,14 +36,15 @@ pub(crate) struct QuorumLeader {
     trouble: RefCell<Option<String>>,
     /// The reasons that were logged since the metadata log was last followed.
     warned: RefCell<BTreeSet<String>>,
-    /// Raised after each attempt.
+    /// Raised when `active` has changed.
     updated: Signal,
 }
 
 impl QuorumLeader {
     pub(crate) fn set(&self, active: Option<ActiveController>) {
-        self.active.replace(active);
-        self.updated.raise();
+        if self.active.replace(active) != *self.active.borrow() {
+            self.updated.raise();
+        }
     }
 
     pub(crate) fn is_known(&self) -> bool {
@@ -46,6 +56,13 @@ impl QuorumLeader {
             Some(trouble) => io::Error::other(format!("no controller is known to lead: {trouble}")),
             None => io::Error::other("no controller is known to lead"),
         })
+    }
+
+    /// Resolves when a controller is active.
+    pub(crate) async fn found(&self) {
+        while !self.is_known() {
+            self.updated.next().await;
+        }
     }
 
     /// Resolves when a controller other than `previous` is active.
@@ -62,6 +79,18 @@ impl QuorumLeader {
             tracing::warn!(target: LOGGER, error = %why, "{what}; trying again");
         }
         self.trouble.replace(Some(why));
+    }
+
+    /// Explains why an election is delayed.
+    pub(super) fn note_withheld_vote(&self, candidate: NodeId) {
+        self.note_not_followed(
+            "this voter's log is empty, so it votes only for a candidate with an empty log",
+            format!(
+                "node {candidate} may lack records that this node had before its disk was emptied; start the other \
+                 voters. If this node is new, or that log is the best there is, set \
+                 corelane.quorum.empty.voter.may.vote=true for one start"
+            ),
+        );
     }
 
     pub(super) fn note_followed(&self) {

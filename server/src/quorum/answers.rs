@@ -1,54 +1,41 @@
-//! The replica's answers to requests. Only the leader has any; [`corelane_core::quorum`] decides them.
+//! The replica's answers to fetches and elections. [`corelane_core::quorum`] decides them.
+//!
+//! `listener` is the index of the listener that has received a request.
 
 use bytes::Bytes;
 use corelane_core::limits::METADATA_FETCH_WAIT_MS_MAX;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::fetch_response::PartitionData;
 use corelane_core::protocol::messages::{
-    AddRaftVoterRequest, AddRaftVoterResponse, BeginQuorumEpochRequest, BeginQuorumEpochResponse,
-    DescribeQuorumRequest, DescribeQuorumResponse, EndQuorumEpochRequest, EndQuorumEpochResponse, FetchRequest,
-    FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
-    UpdateRaftVoterRequest, UpdateRaftVoterResponse, VoteRequest, VoteResponse,
+    BeginQuorumEpochRequest, BeginQuorumEpochResponse, DescribeQuorumRequest, DescribeQuorumResponse,
+    EndQuorumEpochRequest, EndQuorumEpochResponse, FetchRequest, FetchResponse, FetchSnapshotRequest,
+    FetchSnapshotResponse, UpdateRaftVoterRequest, UpdateRaftVoterResponse, VoteRequest, VoteResponse,
 };
-use corelane_core::quorum::{FetchPlan, Leader, SnapshotPlan};
+use corelane_core::quorum::{FetchPlan, SnapshotPlan};
 
 use super::Quorum;
 use crate::shard::ShardSys;
 use crate::task_sync::first_of;
 
-/// The leader's answer, or NOT_LEADER_OR_FOLLOWER from any other node.
-macro_rules! as_leader {
-    ($quorum:ident, $response:ident, |$leader:ident| $answer:expr) => {
-        match $quorum.leading() {
-            Some($leader) => $answer,
-            None => $response { error_code: NOT_LEADER, ..Default::default() },
-        }
-    };
-}
-
-const NOT_LEADER: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-
 impl<S: ShardSys> Quorum<S> {
-    /// Answers a Fetch that the listener with this index has received. It waits for records if there are none.
+    /// Answers a Fetch. It waits for records if there are none.
     pub(crate) async fn fetch(&self, request: FetchRequest, version: i16, listener: usize) -> FetchResponse {
         match self.fetch_partition(&request, version).await {
-            Ok(partition) => as_leader!(self, FetchResponse, |leader| {
-                let log_start = self.store.get().map(|store| store.log_start()).unwrap_or_default();
-                leader.fetch_response(partition, log_start, version, self.listener_name(listener))
-            }),
+            Ok(partition) => {
+                let received = (&request, version, self.listener_name(listener));
+                self.replica().fetch_response(received, partition, self.store().log_start())
+            }
             Err(error_code) => FetchResponse { error_code, ..Default::default() },
         }
     }
 
     async fn fetch_partition(&self, request: &FetchRequest, version: i16) -> Result<PartitionData, ErrorCode> {
-        let (sys, store) = (&self.shard.sys, self.store.get().ok_or(NOT_LEADER)?);
+        let (sys, store) = (&self.shard.sys, self.store());
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(METADATA_FETCH_WAIT_MS_MAX);
         let deadline = sys.now().plus_ms(wait_ms);
         let records = loop {
             let advanced = self.advanced.next();
-            let time = (sys.now(), sys.wall());
-            let plan = store.view(|log| self.leading().map(|mut it| it.plan_fetch(request, version, log, time)));
-            match plan.ok_or(NOT_LEADER)? {
+            match self.drive(|replica| store.view(|log| replica.plan_fetch(request, version, log))) {
                 FetchPlan::Reject(error) => return Err(error),
                 FetchPlan::Answer(partition) => return Ok(partition),
                 FetchPlan::Read { offset, bytes_max } => match store.read(offset, bytes_max).await {
@@ -64,62 +51,68 @@ impl<S: ShardSys> Quorum<S> {
                 }
             }
         };
-        let leader = self.leading().ok_or(NOT_LEADER)?;
-        Ok(records.map_or_else(Leader::fetch_error, |records| leader.fetched(records)))
+        Ok(self.replica().partition_read(request, records))
     }
 
-    /// Answers a FetchSnapshot that the listener with this index has received.
     pub(crate) async fn fetch_snapshot(
         &self,
         request: FetchSnapshotRequest,
         version: i16,
         listener: usize,
     ) -> FetchSnapshotResponse {
-        let listener = self.listener_name(listener);
-        let planned = self.store.get().and_then(|store| {
-            Some((store, self.leading()?.plan_fetch_snapshot(&request, version, listener, &store.snapshots.files())))
-        });
-        match planned {
-            Some((_, SnapshotPlan::Answer(response))) => response,
-            Some((store, SnapshotPlan::Read(part))) => {
-                let read = store.snapshots.read_part(&self.shard.sys, part).await.map(|bytes| (part, bytes));
-                as_leader!(self, FetchSnapshotResponse, |leader| leader.snapshot_response(read, version, listener))
+        let (listener, snapshots) = (self.listener_name(listener), &self.store().snapshots);
+        match self.drive(|replica| replica.plan_fetch_snapshot(&request, version, listener, &snapshots.files())) {
+            SnapshotPlan::Answer(response) => response,
+            SnapshotPlan::Read(part) => {
+                let read = snapshots.read_part(&self.shard.sys, part).await.map(|bytes| (part, bytes));
+                self.replica().snapshot_response((&request, version, listener), read)
             }
-            None => FetchSnapshotResponse { error_code: NOT_LEADER, ..Default::default() },
         }
     }
 
     pub(crate) fn describe(&self, request: &DescribeQuorumRequest, version: i16) -> DescribeQuorumResponse {
-        let time = (self.shard.sys.now(), self.shard.sys.wall());
-        as_leader!(self, DescribeQuorumResponse, |leader| leader.describe(request, version, time))
+        self.replica().describe(request, version)
     }
 
-    pub(crate) fn vote(&self, request: &VoteRequest, version: i16) -> VoteResponse {
-        as_leader!(self, VoteResponse, |leader| leader.vote(request, version))
+    /// Answers once the vote is on the device. Otherwise a crash could let this node vote again in the epoch.
+    pub(crate) async fn vote(&self, request: &VoteRequest, version: i16, listener: usize) -> VoteResponse {
+        let response = self.drive(|replica| replica.vote(request, version, self.listener_name(listener)));
+        let sys = &self.shard.sys;
+        let deadline = sys.now().plus_ms(self.config().request_timeout_ms);
+        while !self.replica().is_state_written() {
+            if sys.now() >= deadline {
+                return VoteResponse { error_code: ErrorCode::BROKER_NOT_AVAILABLE, ..Default::default() };
+            }
+            first_of(self.driven.next(), sys.sleep_until(deadline)).await;
+        }
+        response
     }
 
-    pub(crate) fn begin_quorum_epoch(
+    pub(crate) fn begin_epoch(
         &self,
         request: &BeginQuorumEpochRequest,
         version: i16,
+        listener: usize,
     ) -> BeginQuorumEpochResponse {
-        as_leader!(self, BeginQuorumEpochResponse, |leader| leader.begin_quorum_epoch(request, version))
+        self.drive(|replica| replica.begin_epoch(request, version, self.listener_name(listener)))
     }
 
-    pub(crate) fn end_quorum_epoch(&self, request: &EndQuorumEpochRequest, version: i16) -> EndQuorumEpochResponse {
-        as_leader!(self, EndQuorumEpochResponse, |leader| leader.end_quorum_epoch(request, version))
+    pub(crate) fn end_epoch(
+        &self,
+        request: &EndQuorumEpochRequest,
+        version: i16,
+        listener: usize,
+    ) -> EndQuorumEpochResponse {
+        self.drive(|replica| replica.end_epoch(request, version, self.listener_name(listener)))
     }
 
-    pub(crate) fn add_voter(&self, request: &AddRaftVoterRequest, _version: i16) -> AddRaftVoterResponse {
-        as_leader!(self, AddRaftVoterResponse, |leader| leader.add_voter(request))
-    }
-
-    pub(crate) fn remove_voter(&self, request: &RemoveRaftVoterRequest, _version: i16) -> RemoveRaftVoterResponse {
-        as_leader!(self, RemoveRaftVoterResponse, |leader| leader.remove_voter(request))
-    }
-
-    pub(crate) fn update_voter(&self, request: &UpdateRaftVoterRequest, _version: i16) -> UpdateRaftVoterResponse {
-        as_leader!(self, UpdateRaftVoterResponse, |leader| leader.update_voter(request))
+    pub(crate) fn update_voter(
+        &self,
+        request: &UpdateRaftVoterRequest,
+        _version: i16,
+        listener: usize,
+    ) -> UpdateRaftVoterResponse {
+        self.drive(|replica| replica.update_voter(request, self.listener_name(listener)))
     }
 
     fn listener_name(&self, listener: usize) -> &str {

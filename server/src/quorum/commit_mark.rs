@@ -1,10 +1,11 @@
-//! The file `committed-offset` beside an observer's copy of the metadata log.
+//! The file `committed-offset` beside the metadata log of a node that is not the only voter.
 //!
 //! Without it, a broker that starts would take its whole copy for uncommitted. A controller that was formatted again
 //! with the cluster's id could then replace it, and the broker would put all its partitions aside.
 //!
 //! The file holds an end offset and the epoch of the record before it. It may be missing or behind, which only protects
-//! less. It may be ahead of a copy that has lost its end, and is then ignored.
+//! less. It may be ahead of a broker's copy that has lost its end, and is then ignored. A controller writes it only
+//! for synced records, so there it shows damage.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -32,8 +33,12 @@ pub(super) async fn keep<S: ShardSys>(quorum: Rc<Quorum<S>>) {
     while !shard.stopping.get() {
         let published = quorum.published.next();
         let MetadataPosition { end_offset, epoch, .. } = quorum.published_image.borrow().position;
-        if end_offset == written {
+        if end_offset == written || shard.decides_alone() {
             published.await;
+            continue;
+        }
+        if !quorum.replica().is_log_written() {
+            quorum.driven.next().await;
             continue;
         }
         written = end_offset;

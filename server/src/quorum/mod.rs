@@ -1,9 +1,8 @@
-//! This node's replica of the metadata log, on the control thread. A node with a controller leads the log, and every
-//! other node observes it.
+//! This node's replica of the metadata log, on the control thread. It is a voter or an observer of the quorum.
 //!
-//! Three parts share the state machine of [`corelane_core::quorum`]. The leader's `writer` appends and commits, the
-//! observer's `fetcher` copies the leader's log, and the `publisher` hands committed images to the shards. Only the
-//! publisher ever waits for a shard. The log is an ordinary partition, strict on the leader, so it shares appends,
+//! Several tasks share the state machine of [`corelane_core::quorum`]. The `sender` runs its timers and sends its
+//! requests, the `writer` changes its files, and the `publisher` hands committed images to the shards. Only the
+//! publisher ever waits for a shard. The log is an ordinary partition, strict on a controller, so it shares appends,
 //! group commit, rolling and recovery with the data path.
 //!
 //! A change takes these steps on the leader:
@@ -15,47 +14,56 @@
 //! | the log is reopened once there is space | the same | the part is truncated | truncated by the next sync | the same | nobody |
 //! | written | the proposed image | the batch | any part of it | the change may survive | nobody |
 //! | the sync fails | no more changes are accepted | the batch | unknown | the change may survive; the next start shows it | its proposer: an error that says so |
-//! | durable: synced | the durable image | the batch | the batch | the change survives | observers may fetch it |
-//! | committed: durable on a majority, which this voter is alone | the committed image | the batch | the batch | the change survives | its proposer; observers may apply it |
+//! | durable: synced | the durable image | the batch | the batch | the change survives | other nodes may fetch it |
+//! | a voter has fetched and synced it | the same | the batch, there too | the batch, there too | the next leader may or may not have it | the leader, by that voter's next Fetch |
+//! | the leadership ends before the commit | the proposed image is dropped | the batch | the batch | the next leader keeps or truncates it | its proposer: NOT_CONTROLLER |
+//! | committed: durable on a majority | the committed image | the batch | the batch | every later leader has it | its proposer; other nodes may apply it |
 //! | published: every shard has the image | the same | the batch | the batch | the change survives | a client of this node's broker |
 //!
-//! So a refused change never appears later. The one exception is a failed sync, whose outcome is unknown.
+//! So a refused change never appears later. After a failed sync or a lost leadership, the outcome is unknown.
 //!
 //! Changes that free space or keep the cluster available must work on a full disk. The log reserves space that only
 //! they may use ([`Proposal::may_use_reserve`](corelane_core::quorum::Proposal)). Other changes are refused before
 //! anything is written.
 //!
-//! An observer applies records without a sync, because the leader has the original. After a failed write, its next
+//! A broker applies records without a sync, because the voters have the original. After a failed write, its next
 //! start fetches them again.
 
 mod active;
 mod answers;
 mod commit_mark;
-mod fetcher;
+mod first_files;
 mod publisher;
+mod sender;
 mod start;
 mod store;
+mod unfinished_write;
+mod voter_changes;
+mod waiters;
 mod writer;
 
-use std::cell::{Cell, OnceCell, RefCell, RefMut};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use corelane_core::base::Offset;
-use corelane_core::metadata::{MetadataImage, Voter};
-use corelane_core::quorum::{Leader, Observer, QuorumStatus};
+use corelane_core::base::{LeaderEpoch, Offset};
+use corelane_core::config::QuorumConfig;
+use corelane_core::metadata::MetadataImage;
+use corelane_core::quorum::{QuorumStatus, Replica, RoleName};
 
 pub(crate) use self::active::{ActiveController, QuorumLeader};
 use self::publisher::Publication;
+use self::sender::Peers;
 use self::store::MetadataStore;
-pub(crate) use self::writer::CommitError;
-use self::writer::Waiters;
+pub(crate) use self::waiters::CommitError;
+use self::waiters::Waiters;
 use crate::inter_node::access::NodeAccess;
 use crate::metadata::snapshots::Contents;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::CheckpointOffsets;
-use crate::task_sync::{LocalBoxFuture, Mutex, Signal};
+use crate::task_sync::{LocalBoxFuture, Mutex, Signal, first_of};
 
 const LOGGER: &str = "corelane_server::cluster::membership";
 
@@ -68,17 +76,20 @@ pub(crate) struct Quorum<S: ShardSys> {
     pub(crate) leader: Rc<QuorumLeader>,
     /// The certificates and the login for new connections to the controllers.
     pub(crate) access: Rc<RefCell<NodeAccess>>,
-    role: RefCell<Role>,
-    store: OnceCell<MetadataStore<S>>,
+    opened: OnceCell<(RefCell<Replica>, MetadataStore<S>)>,
+    /// The state after the last call of the replica.
+    seen: Cell<Summary>,
+    peers: Peers<S>,
     /// The records that formatting has chosen for an empty log.
     formatted: RefCell<Option<MetadataImage>>,
     waiters: Waiters,
-    /// Raised when records were queued.
-    queued: Signal,
-    /// Raised when an append has ended, well or not.
-    appended: Signal,
-    /// Raised when the committed image has advanced, and when the node stops.
+    /// Why the records that open this node's epoch could not be written.
+    opening_error: RefCell<Option<Arc<io::Error>>>,
+    /// Raised after each call that may have given the replica something to send or to write.
+    driven: Signal,
+    /// Raised when the role, the log's end or the committed image has changed, and when the node stops.
     advanced: Signal,
+    is_publishing: Cell<bool>,
     /// First offset of the metadata log that not every shard has applied.
     published_end: Cell<Offset>,
     published_image: RefCell<Arc<MetadataImage>>,
@@ -91,37 +102,11 @@ pub(crate) struct Quorum<S: ShardSys> {
     failed: Signal,
 }
 
-enum Role {
-    Unopened,
-    Leader(Box<Leader>),
-    Observer(Box<Observer>),
-}
-
-impl Role {
-    /// Whether the committed image is fit for the shards.
-    fn is_caught_up(&self) -> bool {
-        match self {
-            Self::Unopened => false,
-            Self::Leader(leader) => leader.is_caught_up(),
-            Self::Observer(observer) => observer.is_caught_up(),
-        }
-    }
-
-    fn committed(&self) -> Arc<MetadataImage> {
-        match self {
-            Self::Unopened => Arc::default(),
-            Self::Leader(leader) => Arc::clone(leader.committed()),
-            Self::Observer(observer) => observer.committed(),
-        }
-    }
-
-    fn voters(&self) -> &[Voter] {
-        match self {
-            Self::Unopened => &[],
-            Self::Leader(leader) => leader.voters(),
-            Self::Observer(observer) => observer.voters(),
-        }
-    }
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Summary {
+    status: QuorumStatus,
+    active_epoch: Option<LeaderEpoch>,
+    is_caught_up: bool,
 }
 
 impl<S: ShardSys> Quorum<S> {
@@ -130,13 +115,15 @@ impl<S: ShardSys> Quorum<S> {
             shard: Rc::clone(shard),
             leader: Rc::default(),
             access: Rc::new(RefCell::new(shard.settings.access.controllers.clone())),
-            role: RefCell::new(Role::Unopened),
-            store: OnceCell::new(),
+            opened: OnceCell::new(),
+            seen: Cell::default(),
+            peers: Peers::default(),
             formatted: RefCell::default(),
             waiters: Waiters::default(),
-            queued: Signal::default(),
-            appended: Signal::default(),
+            opening_error: RefCell::default(),
+            driven: Signal::default(),
             advanced: Signal::default(),
+            is_publishing: Cell::new(false),
             published_end: Cell::new(Offset(0)),
             published_image: RefCell::default(),
             next_publication: RefCell::default(),
@@ -147,13 +134,74 @@ impl<S: ShardSys> Quorum<S> {
         })
     }
 
-    /// The state machine of the leader, if this node leads. No `await` may come while it is borrowed.
-    fn leading(&self) -> Option<RefMut<'_, Leader>> {
-        let leader = RefMut::filter_map(self.role.borrow_mut(), |role| match role {
-            Role::Leader(leader) => Some(&mut **leader),
-            Role::Unopened | Role::Observer(_) => None,
+    fn opened(&self) -> &(RefCell<Replica>, MetadataStore<S>) {
+        self.opened.get().expect("no listener and no task runs before the metadata log is open")
+    }
+
+    fn store(&self) -> &MetadataStore<S> {
+        &self.opened().1
+    }
+
+    /// The state machine, to read. No `await` may come while it is borrowed.
+    fn replica(&self) -> Ref<'_, Replica> {
+        self.without_effects(|_| ());
+        self.opened().0.borrow()
+    }
+
+    /// Calls the state machine for something that no other task waits for.
+    fn without_effects<T>(&self, call: impl FnOnce(&mut Replica) -> T) -> T {
+        let mut replica = self.opened().0.borrow_mut();
+        replica.set_time(self.shard.sys.now(), self.shard.sys.wall());
+        call(&mut replica)
+    }
+
+    /// Calls the state machine, and passes the consequences on.
+    fn drive<T>(&self, call: impl FnOnce(&mut Replica) -> T) -> T {
+        let (result, withheld_vote) = self.without_effects(|replica| {
+            let result = call(replica);
+            replica.run_timers();
+            (result, replica.take_withheld_vote())
         });
-        leader.ok()
+        if let Some(candidate) = withheld_vote {
+            self.leader.note_withheld_vote(candidate);
+        }
+        self.pass_on(&self.opened().0.borrow());
+        self.driven.raise();
+        result
+    }
+
+    fn pass_on(&self, replica: &Replica) {
+        let (status, config) = (replica.status(), &self.shard.settings.config);
+        if let Some(fault) = replica.fault().filter(|_| self.fault.borrow().is_none()) {
+            self.fail(fault.to_string());
+        }
+        self.leader.set(replica.leader().map(ActiveController::from));
+        let summary = Summary { status, active_epoch: replica.active_epoch(), is_caught_up: replica.is_caught_up() };
+        let before = self.seen.replace(summary);
+        if summary == before {
+            return;
+        }
+        self.shard.catalog().start.has_other_voters.store(!replica.is_only_voter(), Ordering::Relaxed);
+        if summary.is_caught_up && self.shard.has_controller() {
+            self.shard.set_committed(Arc::clone(replica.committed()));
+        }
+        // A high watermark of a later epoch may cover other records than the proposed ones.
+        if status.epoch == before.status.epoch {
+            self.waiters.commit(status.high_watermark);
+        }
+        if summary.active_epoch != before.active_epoch {
+            self.waiters.end_all();
+        }
+        let is_news = (status.role, status.epoch) != (before.status.role, before.status.epoch);
+        if is_news && self.shard.has_controller() && config.takes_members() {
+            let (role, epoch, leader) = (status.role.as_str(), status.epoch.0, status.leader.map(|id| id.0));
+            tracing::info!(target: LOGGER, role, epoch, leader, "this node has a new role in the metadata quorum");
+        }
+        self.advanced.raise();
+    }
+
+    fn config(&self) -> QuorumConfig {
+        self.shard.settings.config.controller.as_ref().map(|controller| controller.quorum).unwrap_or_default()
     }
 
     /// The levels and users that formatting has chosen, if the log had none at the start.
@@ -163,25 +211,69 @@ impl<S: ShardSys> Quorum<S> {
 
     /// The image with all proposed changes. Decisions are made on it.
     pub(crate) fn proposed(&self) -> Arc<MetadataImage> {
-        let proposed = self.leading().map(|leader| Arc::clone(leader.proposed()));
-        proposed.unwrap_or_else(|| self.committed())
+        Arc::clone(self.replica().proposed())
     }
 
     pub(crate) fn committed(&self) -> Arc<MetadataImage> {
-        self.role.borrow().committed()
+        Arc::clone(self.replica().committed())
     }
 
-    /// Whether this node leads, and another has fetched lately.
-    pub(crate) fn has_observers(&self) -> bool {
-        self.leading().is_some_and(|leader| leader.has_observers(self.shard.sys.now()))
+    /// The nodes that fetch from this one and do not vote.
+    pub(crate) fn observer_count(&self) -> usize {
+        self.opened.get().map_or(0, |_| self.replica().observer_count())
     }
 
     pub(crate) fn status(&self) -> QuorumStatus {
-        match &*self.role.borrow() {
-            Role::Unopened => QuorumStatus::default(),
-            Role::Leader(leader) => leader.status(self.shard.sys.now()),
-            Role::Observer(observer) => observer.status(),
+        self.seen.get().status
+    }
+
+    /// The epoch in which this node leads and takes changes.
+    pub(crate) fn active_epoch(&self) -> Option<LeaderEpoch> {
+        self.seen.get().active_epoch
+    }
+
+    /// Resolves when this node takes changes in another epoch than `previous`.
+    pub(crate) async fn activation(&self, previous: Option<LeaderEpoch>) {
+        while self.active_epoch().is_none_or(|epoch| Some(epoch) == previous) {
+            self.advanced.next().await;
         }
+    }
+
+    /// Whether an election and its repetition should have ended by now. A majority of the voters is then missing.
+    pub(crate) fn has_lost_majority(&self) -> bool {
+        let QuorumConfig { fetch_timeout_ms, election_timeout_ms, .. } = self.config();
+        self.replica().leaderless_ms() >= fetch_timeout_ms + 3 * election_timeout_ms
+    }
+
+    /// Lets another voter lead, if there is one.
+    pub(crate) fn resign(&self) {
+        self.drive(Replica::resign);
+    }
+
+    /// Begins the stop. A leader resigns, and stays a moment because its successor may need its vote.
+    pub(crate) async fn hand_over(&self) {
+        if self.opened.get().is_none() {
+            return;
+        }
+        let sys = &self.shard.sys;
+        // When a whole cluster stops, the last brokers need a majority for their controlled shutdown.
+        let deadline = sys.now().plus_ms(self.config().fetch_timeout_ms);
+        while self.is_another_voter_stopping() && self.leader.is_known() && sys.now() < deadline {
+            first_of(self.advanced.next(), sys.sleep_until(deadline)).await;
+        }
+        let has_led = self.status().role == RoleName::Leader;
+        self.drive(Replica::begin_stop);
+        let deadline = sys.now().plus_ms(self.config().election_timeout_ms);
+        while has_led && !self.leader.is_known() && sys.now() < deadline {
+            first_of(self.advanced.next(), sys.sleep_until(deadline)).await;
+        }
+    }
+
+    fn is_another_voter_stopping(&self) -> bool {
+        let replica = self.replica();
+        let others = replica.voters().iter().filter(|voter| voter.id != self.shard.settings.config.node_id);
+        let mut brokers = others.filter_map(|voter| replica.committed().broker(voter.id));
+        brokers.any(|broker| broker.in_controlled_shutdown && !broker.fenced)
     }
 
     /// Ends the node after an error that needs an operator.
@@ -202,22 +294,10 @@ impl<S: ShardSys> Quorum<S> {
         }
     }
 
-    /// Runs the periodic work of the leader's log and snapshots. This also tries to reopen the log after a failed
-    /// write. An observer does that work after each fetch, when its files agree with its image.
+    /// Runs the periodic work of the log and its snapshots. This also tries to reopen the log after a failed write.
     pub(crate) fn run_housekeeping(&self) {
-        let is_due = self.leading().is_some_and(|leader| leader.is_caught_up());
-        if is_due {
-            self.tend_store();
-        }
-    }
-
-    fn tend_store(&self) {
-        if let Some(store) = self.store.get() {
-            store.tend(|| {
-                let role = self.role.borrow();
-                Contents { image: role.committed(), voters: role.voters().to_vec() }
-            });
-        }
+        let contents = self.replica().snapshot_contents();
+        self.store().tend(contents.map(|(image, voters)| Contents { image, voters }));
     }
 
     /// Ends the fetches that wait for records and the waits for a publication, once `shard.stopping` is set.
@@ -231,10 +311,13 @@ impl<S: ShardSys> Quorum<S> {
     /// # Errors
     /// A write or a sync failed, or the log was never opened.
     pub(crate) async fn close(&self) -> io::Result<CheckpointOffsets> {
-        let store = self.store.get().ok_or_else(|| io::Error::other("the metadata log is not open"))?;
+        let (_, store) = self.opened.get().ok_or_else(|| io::Error::other("the metadata log is not open"))?;
         // The proposers learn the outcome, and the close below reports a failed sync.
         let _outcome = self.all_committed().await;
         let _guard = self.publishing.lock().await;
-        store.close().await
+        let mut offsets = store.close().await?;
+        // Another leader may replace the records above the high watermark, so no start may take them for synced.
+        offsets.recovery_point = offsets.recovery_point.min(self.status().high_watermark);
+        Ok(offsets)
     }
 }

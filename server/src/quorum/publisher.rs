@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use corelane_core::base::Offset;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
-use corelane_core::quorum::MergedDeltas;
+use corelane_core::quorum::{MergedDeltas, QuorumFault, Replica};
 
-use super::{Quorum, Role};
+use super::Quorum;
 use crate::catalog::Catalog;
 use crate::error_hints::StartError;
 use crate::metadata::first_publication::forget_clean_stop;
@@ -28,9 +28,12 @@ pub(super) struct Publication {
 }
 
 impl<S: ShardSys> Quorum<S> {
-    /// Publishes from now on, until the node stops or fails. An observer first catches up with the state of the cluster
+    /// Publishes from now on, until the node stops or fails. A follower first catches up with the state of the cluster
     /// at this node's start.
     pub(crate) fn start_publishing(self: &Rc<Self>) {
+        if self.is_publishing.replace(true) {
+            return;
+        }
         let this = Rc::clone(self);
         self.shard.sys.spawn("metadata catalog", async move {
             while this.may_publish() {
@@ -71,17 +74,19 @@ impl<S: ShardSys> Quorum<S> {
 
     /// Gives the control thread the catalog of the committed image, and adds it to the next publication.
     async fn take_committed(&self) -> Result<(), StartError> {
-        if !self.role.borrow().is_caught_up() {
+        if !self.replica().is_caught_up() {
             return Ok(());
         }
-        let (end, news) = match &mut *self.role.borrow_mut() {
-            Role::Unopened => return Ok(()),
-            Role::Leader(leader) => (leader.committed().position.end_offset, leader.publish()),
-            Role::Observer(observer) => (observer.applied_end(), observer.publish()),
-        };
+        // A controller would register a broker that has its id. The voters count only before the first publication.
+        let node = self.shard.settings.config.node_id;
+        let is_first_of_broker = !self.shard.has_controller() && publication::is_first(&self.shard);
+        if is_first_of_broker && self.replica().voters().iter().any(|voter| voter.id == node) {
+            return Err(StartError(QuorumFault::IdOfController(node).to_string()));
+        }
+        let (end, news) = (self.committed().position.end_offset, self.without_effects(Replica::publish));
         if let Some((image, delta)) = news {
             let delta = Arc::new(delta);
-            let catalog = self.install(image, &delta).await?;
+            let catalog = self.install_catalog(image, &delta).await?;
             let mut next = self.next_publication.borrow_mut();
             let next = next.get_or_insert_default();
             next.deltas.add(&delta);
@@ -92,7 +97,11 @@ impl<S: ShardSys> Quorum<S> {
         Ok(())
     }
 
-    async fn install(&self, image: Arc<MetadataImage>, delta: &Arc<MetadataDelta>) -> Result<Arc<Catalog>, StartError> {
+    async fn install_catalog(
+        &self,
+        image: Arc<MetadataImage>,
+        delta: &Arc<MetadataDelta>,
+    ) -> Result<Arc<Catalog>, StartError> {
         let shard = &self.shard;
         if publication::is_first(shard) {
             forget_clean_stop(shard).await?;

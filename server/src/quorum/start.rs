@@ -1,46 +1,50 @@
-//! Opens the replica: reads the log, and takes its leadership or begins to follow it.
+//! Opens the replica: reads and checks its files, and starts its tasks.
 //!
-//! A leader changes its files in this order:
+//! A controller changes its files in this order:
 //!
 //! | step | a crash here leaves |
 //! | --- | --- |
 //! | an empty log gets `bootstrap.checkpoint` and its first snapshot | an empty log; the next start writes what is missing |
 //! | the log is opened, and its first segment created | a log without the new epoch |
-//! | `quorum-state` names the new epoch | an epoch without records, which is never used again |
-//! | the epoch's first batch is synced | a log that has begun |
+//! | `quorum-state` is written; the only voter names its new epoch there | an epoch without records, which is never used again |
+//! | in a cluster, the data directory gets `.corelane_controller` | the same |
+//! | the node votes, fetches or appends | a log that has begun |
 //!
-//! So `quorum-state` without a segment means that the log was lost.
+//! So either of these two files without a segment means that the log was lost. A voter that forgot its log or its vote
+//! and kept its identity could help to elect a leader without committed records, so it refuses to start.
 
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::base::{LeaderEpoch, Offset, Uuid};
-use corelane_core::controller::activation_records;
+use corelane_core::base::{Offset, Uuid};
 use corelane_core::log::MetaProperties;
-use corelane_core::log::names::metadata_snapshot_name;
-use corelane_core::metadata::{
-    METADATA_TOPIC_NAME, MetadataImage, RecoveredMetadata, Replay, Voter, VoterEndpoint, bootstrap_checkpoint,
-    voters_snapshot,
-};
-use corelane_core::partition::Leadership;
+use corelane_core::metadata::{METADATA_TOPIC_NAME, Voter, VoterEndpoint};
 use corelane_core::protocol::KafkaString;
-use corelane_core::quorum::{Candidacy, Leader, NodeIdentity, Observer, QuorumState, placeholder_endpoint};
+use corelane_core::quorum::{
+    NodeIdentity, PreviousState, QuorumState, Replica, ReplicaConfig, ReplicatedLog, only_voter,
+};
 
-use super::store::{self, MetadataStore, open_log};
-use super::{ActiveController, CommitError, Quorum, Role, commit_mark, fetcher};
+use super::store::{self, MetadataStore, QUORUM_STATE, open_log};
+use super::{Quorum, commit_mark, first_files, sender, unfinished_write};
 use crate::error_hints::{StartError, WithRemedy};
-use crate::metadata::snapshots::{self, ReadMetadata};
+use crate::metadata::METADATA_PARTITION;
+use crate::metadata::first_publication::forget_clean_stop;
+use crate::metadata::snapshots::{self, FoundSnapshots, ReadMetadata};
 use crate::shard::{Shard, ShardSys};
 
-const QUORUM_STATE: &str = "quorum-state";
-const BOOTSTRAP: &str = "bootstrap.checkpoint";
+/// An empty file outside the folder of the metadata log. It shows that a controller of a cluster has run here.
+const CONTROLLER_MARK: &str = ".corelane_controller";
+
+const REPLACE_VOTER: &str = "If other controllers run, empty this node's data directories and add it again as a new \
+                             voter (docs/operate/cluster.md, \"Replace a dead voter\")";
 
 impl<S: ShardSys> Quorum<S> {
-    /// Reads the log. A node with a controller returns once it leads and the first records of its epoch are committed;
-    /// `endpoints` are its open controller listeners. Any other node begins to fetch.
+    /// Reads the log. The only voter returns once it leads and the first records of its epoch are committed. Any other
+    /// node begins to look for the leader. `endpoints` are the open controller listeners.
     ///
     /// # Errors
     /// The log is damaged, lost or another quorum's, or the disk refuses a write.
@@ -49,87 +53,160 @@ impl<S: ShardSys> Quorum<S> {
         meta: &MetaProperties,
         endpoints: Vec<VoterEndpoint>,
     ) -> Result<(), StartError> {
-        let settings = &self.shard.settings;
+        let (shard, settings) = (&self.shard, &self.shard.settings);
         let node = NodeIdentity {
             id: settings.config.node_id,
             directory_id: meta.directory_id.unwrap_or(Uuid::ZERO),
             cluster_id: KafkaString::copied(&meta.cluster_id),
         };
-        if let Some(controller) = &settings.config.controller {
-            return self.lead(Candidacy { node, endpoints, is_static: controller.is_static }).await;
+        let config = ReplicaConfig::new(&settings.config, node, endpoints);
+        if shard.has_controller() {
+            self.open_as_controller(config).await?;
+        } else {
+            self.open_as_broker(config).await.map_err(|error| {
+                StartError(format!(
+                    "the copy of the cluster's metadata log in {} cannot be used: {}; the controllers have it, so the \
+                     folder {METADATA_TOPIC_NAME}-0 can be removed",
+                    settings.data_directory.display(),
+                    WithRemedy(&error)
+                ))
+            })?;
         }
-        self.observe(node).await.map_err(|error| {
-            StartError(format!(
-                "the copy of the cluster's metadata log in {} cannot be used: {}; the controllers have it, so the \
-                 folder {METADATA_TOPIC_NAME}-0 can be removed",
-                settings.data_directory.display(),
-                WithRemedy(&error)
-            ))
-        })
-    }
-
-    async fn observe(self: &Rc<Self>, node: NodeIdentity) -> io::Result<()> {
-        let shard = &self.shard;
-        let partition = open_log(shard, Leadership::Theirs(LeaderEpoch(0))).await?;
-        let mut observer = Observer::new(node);
-        let found = snapshots::read_into(&shard.sys, &store::directory(shard), &mut observer).await?;
-        if let Some((end, epoch)) = commit_mark::read(shard).await {
-            observer.restore_committed(end, epoch).map_err(io::Error::other)?;
+        self.start_writing();
+        if settings.config.takes_members() {
+            shard.sys.spawn("quorum requests", sender::run(Rc::clone(self)));
+            shard.sys.spawn("committed offset", commit_mark::keep(Rc::clone(self)));
         }
-        if partition.machine.borrow().log_end() != observer.log_end() {
-            // A crash came after a snapshot was stored and before the log was reset to its end.
-            partition.truncate_fully_and_start_at(observer.log_end()).await?;
+        while shard.decides_alone() && self.active_epoch().is_none() {
+            if let Some(error) = self.opening_error.take() {
+                return Err(unusable(&store::directory(shard), &error));
+            }
+            if let Some(why) = self.fault.borrow().clone() {
+                return Err(StartError(why));
+            }
+            self.advanced.next().await;
         }
-        self.store.get_or_init(|| MetadataStore::new(shard, partition, found));
-        self.role.replace(Role::Observer(Box::new(observer)));
-        shard.sys.spawn("metadata log", fetcher::follow(Rc::clone(self)));
-        shard.sys.spawn("committed offset", commit_mark::keep(Rc::clone(self)));
         Ok(())
     }
 
-    async fn lead(self: &Rc<Self>, candidacy: Candidacy) -> Result<(), StartError> {
-        let (shard, directory) = (&self.shard, store::directory(&self.shard));
-        let broken = |error: io::Error| unusable(&directory, &error);
-        let quorum_state = read_quorum_state(shard, &directory).await?;
-        let mut found = snapshots::read(&shard.sys, &directory).await.map_err(broken)?;
-        if quorum_state.is_some() && !found.snapshots.has_segments && shard.settings.config.takes_members() {
-            return Err(lost_log(&directory));
-        }
-        if found.recovered.image.features.is_empty() {
-            let bootstrap = read_bootstrap(shard).await?;
-            if found.recovered.image.position.end_offset == Offset(0) {
-                prepare_empty_log(shard, &candidacy, &found.recovered, bootstrap.is_some()).await?;
-                self.formatted.replace(found.recovered.formatted.or(bootstrap));
-                found = snapshots::read(&shard.sys, &directory).await.map_err(broken)?;
-            } else {
-                self.formatted.replace(found.recovered.formatted.take().or(bootstrap));
-            }
-        }
-        let ReadMetadata { recovered, snapshots: found } = found;
-        let VoterEndpoint { host, port, .. } =
-            candidacy.endpoints.first().cloned().unwrap_or_else(placeholder_endpoint);
-        let itself = ActiveController { id: candidacy.node.id, host: host.into(), port };
-        let leader = Leader::lead(recovered, quorum_state, candidacy, shard.sys.wall());
-        let leader = leader.map_err(|error| broken(io::Error::other(error)))?;
+    fn install(&self, replica: Replica, store: MetadataStore<S>) {
+        self.opened.get_or_init(|| (replica.into(), store));
+        self.drive(|_| ());
+    }
 
-        let partition = open_log(shard, Leadership::Ours(leader.epoch())).await.map_err(broken)?;
-        let (log_end, read_end) = (partition.machine.borrow().log_end(), leader.durable_end());
-        if log_end != read_end {
-            let message = format!("the log ends at offset {log_end}, and its records or a snapshot reach {read_end}");
+    async fn open_as_broker(&self, config: ReplicaConfig) -> io::Result<()> {
+        let (shard, sys) = (&self.shard, &self.shard.sys);
+        let partition = open_log(shard, false).await?;
+        let (log, found) = read_uncommitted(shard).await?;
+        if partition.machine.borrow().log_end() != log.end() {
+            // A crash came after a snapshot was stored and before the log was reset to its end.
+            partition.truncate_fully_and_start_at(log.end()).await?;
+        }
+        let replica = Replica::new(config, log, None, (sys.now(), sys.wall()), 0);
+        self.install(replica, MetadataStore::new(shard, partition, found));
+        Ok(())
+    }
+
+    async fn open_as_controller(&self, config: ReplicaConfig) -> Result<(), StartError> {
+        let (shard, sys, directory) = (&self.shard, &self.shard.sys, store::directory(&self.shard));
+        let broken = |error: io::Error| unusable(&directory, &error);
+        let mut previous = read_previous_state(shard, &directory).await?;
+        let mark = shard.settings.data_directory.join(CONTROLLER_MARK);
+        let takes_members = shard.settings.config.takes_members();
+        let has_run = takes_members && sys.read_file(mark.clone()).await.map_err(broken)?.is_some();
+        let (ReadMetadata { recovered, snapshots: found }, voters) =
+            self.read_checked(&config, &mut previous, has_run).await?;
+        let end = recovered.image.position.end_offset;
+        let replica = if let Some(voters) = voters {
+            // Order: the next start must not trust the end of a log that this one writes to.
+            forget_clean_stop(shard).await?;
+            Replica::alone(config, recovered, voters, previous.state, (sys.now(), sys.wall()))
+        } else {
+            if has_run {
+                check_complete(shard, end, &previous).await?;
+            }
+            // Other voters must get in before anything is known to be committed.
+            let rights = self.formatted().unwrap_or(recovered.image);
+            shard.set_committed(Arc::new(rights));
+            let (log, _) = read_uncommitted(shard).await.map_err(broken)?;
+            Replica::new(config, log, previous.state, (sys.now(), sys.wall()), sys.random())
+        };
+        let partition = open_log(shard, true).await.map_err(broken)?;
+        let log_end = partition.machine.borrow().log_end();
+        if [end, replica.status().log_end] != [log_end; 2] {
+            let message = format!("the log ends at offset {log_end}, and its records or a snapshot reach {end}");
             return Err(broken(io::Error::new(io::ErrorKind::InvalidData, message)));
         }
-        // An epoch is on disk before the first batch of it, so that none is ever used twice.
-        let text = Bytes::from(leader.quorum_state());
-        shard.sys.replace_file(&directory.join(QUORUM_STATE), text).await.map_err(broken)?;
-        self.store.get_or_init(|| MetadataStore::new(shard, partition, found));
-        self.role.replace(Role::Leader(Box::new(leader)));
-        self.start_writing().await.map_err(|error| match error {
-            CommitError::Failed(error) => unusable(&directory, &error),
-            CommitError::Dropped => broken(io::Error::other(error)),
-        })?;
-        self.leader.set(Some(itself));
+        self.install(replica, MetadataStore::new(shard, partition, found));
+        self.write_state().await.map_err(broken)?;
+        if takes_members && !has_run {
+            sys.replace_file(&mark, Bytes::new()).await.map_err(broken)?;
+        }
         Ok(())
     }
+
+    /// Reads a controller's log, of which every record must be whole. Returns it with the result of [`only_voter`].
+    async fn read_checked(
+        &self,
+        config: &ReplicaConfig,
+        previous: &mut PreviousState,
+        has_run: bool,
+    ) -> Result<(ReadMetadata, Option<Vec<Voter>>), StartError> {
+        let (shard, directory) = (&self.shard, store::directory(&self.shard));
+        let broken = |error: io::Error| unusable(&directory, &error);
+        let damaged = |error| match broken(error) {
+            StartError(why) if has_run => StartError(format!("{why}. {REPLACE_VOTER}")),
+            error => error,
+        };
+        unfinished_write::repair(shard).await.map_err(damaged)?;
+        let mut found = snapshots::read(&shard.sys, &directory).await.map_err(damaged)?;
+        let has_had_log = has_run || (previous.state.is_some() && shard.settings.config.takes_members());
+        if has_had_log && !found.snapshots.has_segments {
+            return Err(lost_log(&directory));
+        }
+        let has_begun = !found.recovered.image.features.is_empty();
+        let bootstrap = if has_begun { None } else { first_files::read_bootstrap(shard).await? };
+        previous.is_formatted = bootstrap.is_some() || found.recovered.formatted.is_some();
+        let voters = only_voter(config, &found.recovered, previous).map_err(|error| broken(io::Error::other(error)))?;
+        if !has_begun {
+            let has_bootstrap = bootstrap.is_some();
+            self.formatted.replace(found.recovered.formatted.clone().or(bootstrap));
+            if found.recovered.image.position.end_offset == Offset(0) {
+                let first = voters.as_ref().unwrap_or(&found.recovered.voters);
+                first_files::write(shard, first, &found.recovered, has_bootstrap).await.map_err(broken)?;
+                found = snapshots::read(&shard.sys, &directory).await.map_err(broken)?;
+            }
+        }
+        Ok((found, voters))
+    }
+}
+
+/// Reads the log. Only its snapshot, and the records below the committed offset of the last run, are applied.
+async fn read_uncommitted<S: ShardSys>(shard: &Shard<S>) -> io::Result<(ReplicatedLog, FoundSnapshots)> {
+    let mut log = ReplicatedLog::default();
+    let found = snapshots::read_into(&shard.sys, &store::directory(shard), &mut log).await?;
+    if let Some((end, epoch)) = commit_mark::read(shard).await {
+        log.restore_committed(end, epoch).map_err(io::Error::other)?;
+    }
+    Ok((log, found))
+}
+
+/// Refuses a log that has lost its last batches, or the vote beside it.
+async fn check_complete<S: ShardSys>(
+    shard: &Shard<S>,
+    end: Offset,
+    previous: &PreviousState,
+) -> Result<(), StartError> {
+    let directory = store::directory(shard);
+    let marked = commit_mark::read(shard).await.map_or(Offset(0), |(end, _)| end);
+    let start = Arc::clone(&shard.catalog().start);
+    let synced = start.directories.metadata().checkpoints.recovery_point(METADATA_TOPIC_NAME, METADATA_PARTITION);
+    let lost = match marked.max(synced) {
+        had if had > end => format!("it ends at offset {end}, and has had records up to offset {had}"),
+        _ if previous.state.is_none() => format!("{QUORUM_STATE} is missing, so this node could vote twice"),
+        _ => return Ok(()),
+    };
+    Err(StartError(format!("the metadata log in {} cannot be used: {lost}. {REPLACE_VOTER}", directory.display())))
 }
 
 fn unusable(directory: &Path, error: &io::Error) -> StartError {
@@ -139,85 +216,19 @@ fn unusable(directory: &Path, error: &io::Error) -> StartError {
 /// A new log under the same cluster id would make the brokers put all their partitions aside.
 fn lost_log(directory: &Path) -> StartError {
     StartError(format!(
-        "the metadata log in {} is missing, although {QUORUM_STATE} shows that this node has had one; restore its \
-         files from a backup, or format all nodes again with a new cluster id",
+        "the metadata log in {} is missing, although this node has had one. {REPLACE_VOTER}. If this is the only \
+         controller, restore its files from a backup, or format all nodes again with a new cluster id",
         directory.display()
     ))
 }
 
-/// Reads the `quorum-state` file, which names the last leader, if it exists.
-async fn read_quorum_state<S: ShardSys>(shard: &Shard<S>, directory: &Path) -> Result<Option<QuorumState>, StartError> {
+/// Reads the `quorum-state` file, if it exists.
+async fn read_previous_state<S: ShardSys>(shard: &Shard<S>, directory: &Path) -> Result<PreviousState, StartError> {
     let sys = &shard.sys;
     let broken = |error: &dyn Display| StartError(format!("the metadata log in {}: {error}", directory.display()));
     sys.create_directory(directory.to_owned()).await.map_err(|error| broken(&error))?;
     let bytes = sys.read_file(directory.join(QUORUM_STATE)).await.map_err(|error| broken(&error))?;
-    let parse = |bytes: Bytes| QuorumState::parse(&String::from_utf8_lossy(&bytes));
-    bytes.map(parse).transpose().map_err(|error| broken(&error))
-}
-
-/// Reads the levels and users that `format` has stored in `bootstrap.checkpoint`, if that file exists.
-async fn read_bootstrap<S: ShardSys>(shard: &Shard<S>) -> Result<Option<MetadataImage>, StartError> {
-    let path = shard.settings.data_directory.join(BOOTSTRAP);
-    let broken = |error: &dyn Display| StartError(format!("{} cannot be used: {error}", path.display()));
-    let Some(bytes) = shard.sys.read_file(path.clone()).await.map_err(|error| broken(&error))? else {
-        return Ok(None);
-    };
-    let mut replay = Replay::new();
-    // It has the form of a snapshot.
-    replay.snapshot(&first_snapshot_name(), bytes).map_err(|error| broken(&error))?;
-    Ok(Some(replay.image().clone()))
-}
-
-fn first_snapshot_name() -> String {
-    metadata_snapshot_name(Offset(0), LeaderEpoch(0))
-}
-
-/// Checks that this node may begin a log, and writes the files that Kafka expects beside a new one.
-async fn prepare_empty_log<S: ShardSys>(
-    shard: &Shard<S>,
-    candidacy: &Candidacy,
-    found: &RecoveredMetadata,
-    has_bootstrap: bool,
-) -> Result<(), StartError> {
-    let (root, directory) = (&shard.settings.data_directory, store::directory(shard));
-    let is_formatted = has_bootstrap || found.formatted.is_some();
-    if is_formatted && found.voters.is_empty() && !candidacy.is_static && shard.settings.config.takes_members() {
-        return Err(StartError(format!(
-            "{} was formatted without voters, as for a controller that joins a running quorum \
-             (--no-initial-controllers), and this version runs only one voter; format it again with --standalone, or \
-             name this node in controller.quorum.voters",
-            root.display()
-        )));
-    }
-    let voters = candidacy.voters(found).map_err(|error| unusable(&directory, &io::Error::other(error)))?;
-    write_first_files(shard, &voters, found, has_bootstrap).await.map_err(|error| unusable(&directory, &error))
-}
-
-/// Writes the first snapshot with the voters, and `bootstrap.checkpoint` unless it exists.
-///
-/// Kafka 4.4 formats its records into the first snapshot. They move to `bootstrap.checkpoint`, where Kafka 4.3 and
-/// earlier releases of Corelane expect them, before that snapshot is replaced. Otherwise the voters come first, so that
-/// a crash leaves nothing that looks like `--no-initial-controllers`.
-async fn write_first_files<S: ShardSys>(
-    shard: &Shard<S>,
-    voters: &[Voter],
-    found: &RecoveredMetadata,
-    has_bootstrap: bool,
-) -> io::Result<()> {
-    let (sys, settings) = (&shard.sys, &shard.settings);
-    let mut files = Vec::new();
-    if found.formatted.is_some() || found.voters != voters {
-        files.push((store::directory(shard).join(first_snapshot_name()), voters_snapshot(voters, sys.wall())));
-    }
-    if found.formatted.is_some() || !has_bootstrap {
-        let records = activation_records(&MetadataImage::default(), found.formatted.as_ref(), &settings.config);
-        files.push((settings.data_directory.join(BOOTSTRAP), bootstrap_checkpoint(&records, sys.wall())));
-    }
-    if found.formatted.is_some() {
-        files.reverse();
-    }
-    for (path, contents) in files {
-        sys.replace_file(&path, contents.map_err(io::Error::other)?).await?;
-    }
-    Ok(())
+    let Some(text) = bytes.as_deref().map(String::from_utf8_lossy) else { return Ok(PreviousState::default()) };
+    let state = QuorumState::parse(&text).map_err(|error| broken(&error))?;
+    Ok(PreviousState { state: Some(state), static_voters: QuorumState::static_voters(&text), is_formatted: false })
 }

@@ -1,6 +1,9 @@
-//! The metadata log and its snapshots on disk, for the leader and for an observer. Both Corelane and Apache Kafka can
-//! start from these files.
+//! The metadata log and its snapshots on disk, for every role. Both Corelane and Apache Kafka can start from these
+//! files.
+//!
+//! The replica gives each batch its offset and epoch. So the partition always takes batches as a follower does.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;
@@ -9,20 +12,20 @@ use std::rc::Rc;
 use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::fetch_session::Wanted;
-use corelane_core::limits::METADATA_RESERVE_BYTES;
+use corelane_core::limits::{METADATA_RESERVE_BYTES, METADATA_SINGLE_SYNCS_MAX};
+use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::metadata::{METADATA_TOPIC_NAME, MetadataPosition};
-use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::quorum::{Append, LogChange, LogView};
-use corelane_core::record::{Batch, ValidBatch};
+use corelane_core::record::Batch;
 
+use super::unfinished_write::UnfinishedWrite;
 use crate::error_hints::WithRemedy;
 use crate::metadata::METADATA_PARTITION;
 use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{Contents, FoundSnapshots, Snapshots};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::append::Incoming;
 use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::read::{self, ReadItem};
 use crate::storage::recovery::open;
@@ -30,15 +33,26 @@ use crate::storage::{PartitionLog, State};
 
 const LOGGER: &str = "corelane_server::cluster::metadata_store";
 
+pub(super) const QUORUM_STATE: &str = "quorum-state";
+
 pub(super) struct MetadataStore<S: ShardSys> {
     partition: Rc<PartitionLog<S>>,
     pub(super) snapshots: Rc<Snapshots>,
-    /// False after a close, and after an observer's failed write, because later records would leave a gap.
+    directory: PathBuf,
+    /// This is a controller's log, so each change is synced. A broker's is only a cache.
+    is_synced: bool,
+    /// False after a close, and after a broker's failed write, because later records would leave a gap.
     takes_copies: Cell<bool>,
+    /// The last change of a controller's log has failed.
+    is_failing: Cell<bool>,
+    /// The file of an [`UnfinishedWrite`] may exist.
+    is_marked: Cell<bool>,
 }
 
-/// Why the leader's batch is not durable.
+/// Why a batch is not durable.
 pub(super) enum AppendFailure {
+    /// It was not written, because it may not use the reserved disk space.
+    Withheld(io::Error),
     /// At most a part of it is in the log, and that is truncated before the next write.
     Refused(io::Error),
     /// The device may or may not have it.
@@ -50,21 +64,38 @@ pub(super) fn directory<S: ShardSys>(shard: &Shard<S>) -> PathBuf {
     shard.settings.data_directory.join(PartitionDirectory::live(METADATA_TOPIC_NAME, METADATA_PARTITION).name())
 }
 
-/// Opens the log's segments, and creates the first if there is none.
-pub(super) async fn open_log<S: ShardSys>(shard: &Shard<S>, leadership: Leadership) -> io::Result<Rc<PartitionLog<S>>> {
+/// Opens the log's segments, and creates the first if there is none. A log that is not synced is cut at any damage.
+pub(super) async fn open_log<S: ShardSys>(shard: &Shard<S>, is_synced: bool) -> io::Result<Rc<PartitionLog<S>>> {
     let start = shard.catalog().start.clone();
-    open::open(&shard.sys, metadata_log(shard, &start, leadership)).await
+    let mut checkpoints = Cow::Borrowed(&start.directories.metadata().checkpoints);
+    if is_synced && shard.settings.config.takes_members() {
+        // A voter writes this log while the record of its last clean stop still exists.
+        checkpoints.to_mut().previous = PreviousRun::OtherBoot;
+    }
+    open::open(&shard.sys, metadata_log(shard, &checkpoints, is_synced)).await
 }
 
 impl<S: ShardSys> MetadataStore<S> {
     pub(super) fn new(shard: &Shard<S>, partition: Rc<PartitionLog<S>>, found: FoundSnapshots) -> Self {
         let snapshots = Snapshots::new(&shard.sys, directory(shard), shard.settings.config.metadata_snapshots, found);
-        Self { partition, snapshots: Rc::new(snapshots), takes_copies: Cell::new(true) }
+        Self {
+            partition,
+            snapshots: Rc::new(snapshots),
+            directory: directory(shard),
+            is_synced: shard.has_controller(),
+            takes_copies: Cell::new(true),
+            is_failing: Cell::new(false),
+            is_marked: Cell::new(false),
+        }
+    }
+
+    pub(super) async fn write_state(&self, text: String) -> io::Result<()> {
+        self.partition.sys.replace_file(&self.directory.join(QUORUM_STATE), text.into()).await
     }
 
     /// Writes and syncs a batch of the leader.
     pub(super) async fn append(&self, append: Append) -> Result<(), AppendFailure> {
-        let Append { base_offset, may_use_reserve, mut bytes, .. } = append;
+        let Append { may_use_reserve, mut bytes, .. } = append;
         let len = bytes.len() as u64;
         let mut reserved = self.partition.reserve_ahead(len + METADATA_RESERVE_BYTES).await;
         if !may_use_reserve && self.partition.disk_is_full().await {
@@ -74,46 +105,101 @@ impl<S: ShardSys> MetadataStore<S> {
             && !may_use_reserve
         {
             let message = format!("{}; deleting topics or records gives room, too", WithRemedy(&error));
-            return Err(AppendFailure::Refused(io::Error::new(error.kind(), message)));
+            return Err(AppendFailure::Withheld(io::Error::new(error.kind(), message)));
         }
         let batch = Batch::split_from(&mut bytes).map_err(|error| AppendFailure::Refused(io::Error::other(error)))?;
         // The log is strict, so the append completes once the batch is synced.
-        match self.partition.append(Incoming::Valid(ValidBatch::internal(batch))).await {
-            Ok(appended) => {
-                assert_eq!(appended.base_offset, base_offset, "one writer, one log");
-                self.snapshots.appended(len);
-                Ok(())
-            }
-            Err(error) if self.partition.state() == State::Fenced => {
-                let message = error.message + "; the next start shows whether the change was kept";
-                Err(AppendFailure::Unknown(io::Error::other(message)))
-            }
-            Err(error) => Err(AppendFailure::Refused(io::Error::other(error.message))),
+        self.append_batches(vec![batch]).await.map_err(|error| match self.classify(error) {
+            AppendFailure::Unknown(error) => AppendFailure::Unknown(io::Error::other(format!(
+                "{error}; the next start shows whether the change was kept"
+            ))),
+            refused => refused,
+        })
+    }
+
+    fn classify(&self, error: io::Error) -> AppendFailure {
+        if self.partition.state() == State::Fenced {
+            AppendFailure::Unknown(error)
+        } else {
+            AppendFailure::Refused(error)
         }
     }
 
-    /// Stores the changes that an observer has received. Returns whether the files have them all.
-    pub(super) async fn copy(&self, changes: Vec<LogChange>) -> bool {
-        for change in changes {
-            if self.takes_copies.get()
-                && let Err(error) = self.change(change).await
-                && self.takes_copies.replace(false)
-            {
-                tracing::warn!(target: LOGGER, %error, "the copy of the metadata log could not be written; the next start fetches the rest again");
+    async fn append_batches(&self, batches: Vec<Batch>) -> io::Result<()> {
+        let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
+        self.partition.append_replicated(batches).await.map_err(|error| io::Error::other(error.message))?;
+        self.snapshots.appended(bytes);
+        Ok(())
+    }
+
+    /// Makes a follower's change. A controller repeats one that has failed, and a broker stops writing.
+    pub(super) async fn copy(&self, change: LogChange) -> Result<(), AppendFailure> {
+        if self.is_synced {
+            let changed = self.change_durably(change).await;
+            if let (Err(error), false) = (&changed, self.is_failing.replace(changed.is_err())) {
+                let error = WithRemedy(error);
+                tracing::error!(target: LOGGER, %error, "the metadata log cannot be written, so this node does not count as a voter");
+            }
+            return changed.map_err(|error| self.classify(error));
+        }
+        if self.takes_copies.get()
+            && let Err(error) = self.change(change).await
+            && self.takes_copies.replace(false)
+        {
+            tracing::warn!(target: LOGGER, %error, "the copy of the metadata log could not be written; the next start fetches the rest again");
+        }
+        Ok(())
+    }
+
+    async fn change_durably(&self, change: LogChange) -> io::Result<()> {
+        self.check_synced().await?;
+        match change {
+            LogChange::Append(mut batches) => {
+                // An earlier attempt may have written some of them.
+                let end = self.partition.machine.borrow().log_end();
+                batches.retain(|batch| batch.header().base_offset() >= end);
+                let bytes: u64 = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
+                // Without new space, the write may still fit into the space that is reserved already.
+                let _ = self.partition.reserve_ahead(bytes + METADATA_RESERVE_BYTES).await;
+                if batches.len() > METADATA_SINGLE_SYNCS_MAX && self.mark(UnfinishedWrite::Append(end)).await.is_ok() {
+                    self.append_batches(batches).await?;
+                } else {
+                    for batch in batches {
+                        self.append_batches(vec![batch]).await?;
+                    }
+                }
+            }
+            LogChange::Truncate(_) => self.change(change).await?,
+            LogChange::Snapshot { end_offset, .. } => {
+                self.mark(UnfinishedWrite::Snapshot(end_offset)).await?;
+                self.change(change).await?;
+                // The name of the new segment must be durable before the mark goes.
+                self.partition.sys.sync_directory(self.directory.clone()).await?;
             }
         }
-        self.takes_copies.get()
+        if self.is_marked.get() {
+            UnfinishedWrite::end(&self.partition.sys, &self.directory).await?;
+            self.is_marked.set(false);
+        }
+        Ok(())
+    }
+
+    /// Waits until the log takes records, and has only synced ones.
+    async fn check_synced(&self) -> io::Result<()> {
+        if self.partition.state() == State::Serving && self.partition.can_be_continued().await {
+            return Ok(());
+        }
+        Err(io::Error::other("the log takes no records after a failed write or sync"))
+    }
+
+    async fn mark(&self, write: UnfinishedWrite) -> io::Result<()> {
+        self.is_marked.set(true);
+        write.begin(&self.partition.sys, &self.directory).await
     }
 
     async fn change(&self, change: LogChange) -> io::Result<()> {
         match change {
-            LogChange::Append(batches) => {
-                let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
-                let appended = self.partition.append_replicated(batches).await;
-                appended.map_err(|error| io::Error::other(error.message))?;
-                self.snapshots.appended(bytes);
-                Ok(())
-            }
+            LogChange::Append(batches) => self.append_batches(batches).await,
             LogChange::Truncate(offset) => self.partition.truncate_to(offset).await,
             LogChange::Snapshot { end_offset, epoch, bytes } => {
                 let position = MetadataPosition { end_offset, epoch, ..MetadataPosition::default() };
@@ -127,10 +213,10 @@ impl<S: ShardSys> MetadataStore<S> {
         self.partition.machine.borrow().log_start()
     }
 
-    /// Shows the leader's files to `look`. The log is strict, so its own end is that of the synced records.
+    /// Shows the leader's files to `look`.
     pub(super) fn view<T>(&self, look: impl FnOnce(&LogView<'_>) -> T) -> T {
         let (log, snapshots) = (self.partition.machine.borrow(), self.snapshots.files());
-        look(&LogView { start: log.log_start(), end: log.own_end(), epochs: log.epochs(), snapshots: &snapshots })
+        look(&LogView { start: log.log_start(), epochs: log.epochs(), snapshots: &snapshots })
     }
 
     /// Reads synced batches of one segment, at least one, from the batch that has `offset`.
@@ -140,7 +226,7 @@ impl<S: ShardSys> MetadataStore<S> {
             partition: self.partition.key,
             wanted: Wanted { offset, bytes_max, current_epoch, last_fetched_epoch, log_start: Offset(-1) },
             committed_only: false,
-            from_any_replica: false,
+            from_any_replica: true,
             follower: None,
             is_held_back: false,
         };
@@ -157,9 +243,11 @@ impl<S: ShardSys> MetadataStore<S> {
     }
 
     /// Does the log's periodic work, and starts a snapshot of `contents` if one is due.
-    pub(super) fn tend(&self, contents: impl FnOnce() -> Contents) {
+    pub(super) fn tend(&self, contents: Option<Contents>) {
         self.partition.run_housekeeping();
-        self.snapshots.tend(&self.partition, contents);
+        if let Some(contents) = contents.filter(|_| self.takes_copies.get()) {
+            self.snapshots.tend(&self.partition, contents);
+        }
     }
 
     /// Waits for pending work, closes the log and returns its offsets.

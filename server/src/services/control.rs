@@ -1,11 +1,13 @@
 //! The services of the control thread: the quorum replica, the controller, and the broker's membership.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
 use corelane_core::controller::Response;
+use corelane_core::metadata::KRAFT_VERSION;
+use corelane_core::protocol::ApiError;
 
 use crate::cluster::membership::Cluster;
 use crate::controller::Controller;
@@ -14,7 +16,7 @@ use crate::quorum::Quorum;
 use crate::quota::state::ConnectionQuotas;
 use crate::security::Security;
 use crate::security::key_renewal::KeyRenewal;
-use crate::shard::calls::{CreateInternalTopic, Decide};
+use crate::shard::calls::{CreateInternalTopic, Decide, UpdateFeatures};
 use crate::shard::errors::{ChangeError, Changed};
 use crate::shard::{Shard, ShardSys};
 
@@ -22,8 +24,8 @@ use crate::shard::{Shard, ShardSys};
 pub(crate) struct ControlServices<S: ShardSys> {
     shard: Rc<Shard<S>>,
     pub(crate) quorum: Rc<Quorum<S>>,
-    /// Set once this node leads the quorum.
-    pub(crate) controller: OnceCell<Rc<Controller<S>>>,
+    /// The controller of the last epoch that this node has led.
+    pub(crate) controller: RefCell<Option<Rc<Controller<S>>>>,
     pub(crate) cluster: Rc<Cluster<S>>,
     /// As in Kafka, the controller listeners count their connections apart from the broker's.
     pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
@@ -37,7 +39,7 @@ impl<S: ShardSys> ControlServices<S> {
         let quorum = Quorum::new(shard);
         Self {
             shard: Rc::clone(shard),
-            controller: OnceCell::new(),
+            controller: RefCell::default(),
             cluster: Cluster::new(shard, &quorum),
             connection_quotas: ConnectionQuotas::new(shard),
             key_renewal: KeyRenewal::new(security),
@@ -46,9 +48,33 @@ impl<S: ShardSys> ControlServices<S> {
         }
     }
 
+    /// This node's controller, while it decides.
+    pub(crate) fn active_controller(&self) -> Option<Rc<Controller<S>>> {
+        self.controller.borrow().clone().filter(|controller| controller.is_active())
+    }
+
+    /// Changes feature levels. The quorum itself records `kraft.version`.
+    pub(crate) async fn update_features(
+        &self,
+        UpdateFeatures(updates, validate_only): UpdateFeatures,
+        from: ShardId,
+    ) -> Changed<Vec<Result<(), ApiError>>> {
+        let wanted = updates.iter().rfind(|update| update.name == KRAFT_VERSION);
+        if wanted.is_some_and(|update| update.level > self.quorum.proposed().kraft_version) {
+            let checked = self.change(UpdateFeatures(updates.clone(), true), from).await?;
+            if checked.iter().any(Result::is_err) {
+                return Ok(checked);
+            }
+            if let Err(error) = self.quorum.make_dynamic(validate_only).await {
+                return Ok(vec![Err(error); updates.len()]);
+            }
+        }
+        self.change(UpdateFeatures(updates, validate_only), from).await
+    }
+
     /// Changes the metadata, through this node's controller or another.
     pub(crate) async fn change<C: Change<S>>(&self, change: C, from: ShardId) -> Changed<C::Outcome> {
-        let Some(controller) = self.controller.get() else {
+        let Some(controller) = self.active_controller() else {
             return change.send_to_controllers(&self.cluster, &self.shard).await;
         };
         let outcome = controller.change(&change).await?;
@@ -79,7 +105,7 @@ impl<S: ShardSys> ControlServices<S> {
         Decide(request, version, sender): Decide,
         from: ShardId,
     ) -> Changed<Box<Response>> {
-        let controller = self.controller.get().ok_or(ChangeError::NotController)?;
+        let controller = self.active_controller().ok_or(ChangeError::NotController)?;
         let response = controller.decide(*request, version, sender).await?;
         self.await_shards(from).await;
         Ok(Box::new(response))

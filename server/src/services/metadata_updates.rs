@@ -61,7 +61,7 @@ impl<S: ShardSys> Services<S> {
         }
         self.coordination.marker_peers.metadata_changed(&metadata);
         self.coordination.verification_peers.metadata_changed(&metadata);
-        if !self.shard.has_controller()
+        if !self.shard.decides_alone()
             && catalog.is_registered()
             && metadata.broker(self.shard.settings.config.node_id).is_some_and(|it| !it.fenced)
         {

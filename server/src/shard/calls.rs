@@ -225,7 +225,7 @@ calls! { <File>
     TakeStartFacts(Arc<StartFacts>) -> ();
     /// Has the control thread open the metadata log and start the roles of the node. The epoch is that of the last
     /// registration, if the last run ended cleanly. Returns the names and addresses of the controller listeners.
-    Join(MetaProperties, Option<BrokerEpoch>) -> Result<Vec<(String, Vec<SocketAddr>)>, StartError>;
+    Join(MetaProperties, Option<BrokerEpoch>) -> Result<(Vec<(String, Vec<SocketAddr>)>, bool), StartError>;
     /// Waits for an error of the quorum or the membership that needs an operator.
     AwaitFailure -> String;
     /// Has the controllers move this broker's leaderships to others.

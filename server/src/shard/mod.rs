@@ -13,6 +13,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use corelane_core::base::{NodeId, PartitionIndex, ShardId};
 use corelane_core::controller::{self, Sender};
@@ -56,7 +57,7 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) counters: Counters,
     /// Replaced whole when the metadata change.
     catalog: RefCell<ShardCatalog>,
-    /// The committed image, on the control thread of a leader. Its catalog may lag while a shard is slow.
+    /// The committed image, on the control thread of a controller. Its catalog may lag while a shard is slow.
     committed: RefCell<Option<Arc<MetadataImage>>>,
     pub(crate) partitions: Partitions<S>,
     /// This shard's use of each data directory.
@@ -136,7 +137,18 @@ impl<S: ShardSys> Shard<S> {
         self.sys.shard() == self.sys.control()
     }
 
-    /// Whether the active controller runs in this process.
+    /// Whether a change that arrives on this thread must be forwarded. A controller listener never forwards.
+    pub(crate) fn forwards_changes(&self) -> bool {
+        !self.is_control() && !self.decides_alone()
+    }
+
+    /// Whether this node is the only voter, and so always the active controller. Any other node forwards its clients'
+    /// changes to the leader, also to itself.
+    pub(crate) fn decides_alone(&self) -> bool {
+        self.has_controller() && !self.catalog.borrow().start.has_other_voters.load(Ordering::Relaxed)
+    }
+
+    /// Whether this node has the controller role.
     pub(crate) fn has_controller(&self) -> bool {
         self.settings.config.controller.is_some()
     }

@@ -13,10 +13,11 @@ use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::Message;
 use corelane_core::protocol::messages::RequestHeader;
 use corelane_core::protocol::wire::{Frame, KafkaString, Reader, Writer, next_frame};
-use corelane_core::quorum::{Candidacy, Leader, NodeIdentity, Proposal, QuorumState};
+use corelane_core::quorum::{NodeIdentity, Proposal, QuorumState, Replica};
 use corelane_core::record::fuzz::{fuzz_batch_validation, fuzz_down_conversion, fuzz_legacy_produce};
 use corelane_core::record::{BatchHeader, header::HEADER_BYTES};
 use corelane_core::test_support::{random_batch, random_message_set, random_options, with_producer};
+use corelane_core::test_support::{single_node, sync_appends};
 
 use crate::fuzz::Target;
 use crate::requests;
@@ -267,17 +268,11 @@ fn make_checksums_right(mut run: &mut [u8]) {
 /// The log of a young cluster with a topic, and its snapshot.
 fn metadata() -> (Vec<u8>, Vec<u8>) {
     let node = NodeIdentity { id: NodeId(1), directory_id: Uuid([7; 16]), cluster_id: "cluster".into() };
-    let candidacy = Candidacy { node, endpoints: Vec::new(), is_static: false };
-    let mut log =
-        Leader::lead(RecoveredMetadata::default(), None, candidacy, Timestamp(1)).expect("an empty log is anybody's");
-    let mut bytes = Vec::new();
-    let mut write = |log: &mut Leader, records: &[MetadataRecord]| {
-        let how = Proposal { is_atomic: true, may_use_reserve: false };
-        log.propose(records, how, Timestamp(2)).expect("there is room");
-        while let Some(append) = log.next_append().expect("can be built") {
-            bytes.extend_from_slice(&append.bytes);
-            log.synced();
-        }
+    let mut log = single_node(node, RecoveredMetadata::default(), None, Timestamp(1)).expect("the log is empty");
+    let mut bytes: Vec<u8> = sync_appends(&mut log).into_iter().flat_map(|append| append.bytes).collect();
+    let mut write = |log: &mut Replica, records: &[MetadataRecord]| {
+        log.propose(records, Proposal { is_atomic: true, may_use_reserve: false }).expect("there is room");
+        bytes.extend(sync_appends(log).into_iter().flat_map(|append| append.bytes));
     };
     write(&mut log, &bootstrap_records());
     let broker = BrokerRegistration {

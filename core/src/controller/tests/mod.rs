@@ -54,7 +54,8 @@ impl World {
         (config.node_id, config.is_broker) = (NodeId(100), false);
         config.controller = Some(ControllerConfig {
             listeners: 0..0,
-            is_static: false,
+            names_others: false,
+            quorum: Default::default(),
             session_timeout_ms: SESSION_MS,
             idle_interval_ms: None,
             preferred_election_interval_ms: Some(ELECTION_INTERVAL_MS),

@@ -1,65 +1,37 @@
-//! The metadata log on its leader. It turns proposed changes into appends, and yields an image once they are committed.
+//! The leader. It turns proposed changes into appends, and commits them once a majority of the voters has them.
 //!
-//! No I/O. The caller takes [`next_append`](Leader::next_append), writes its bytes at the end of the log, syncs, and
-//! calls [`synced`](Leader::synced). Only one append is in flight, and it is one batch, so a crash leaves at most one
-//! torn batch at the end. Changes that arrive meanwhile join the next append. If a write is rejected, as on a full
-//! disk, the caller calls [`refused`](Leader::refused), and the log continues from its durable end. No other node has
-//! seen those offsets, because only durable records can be fetched. If the outcome is unknown, [`fail`](Leader::fail)
-//! stops the log until it is read again.
+//! The caller takes [`next_append`](Replica::next_append), writes its bytes at the end of the log, syncs, and calls
+//! [`synced`](Replica::synced). Only one append is in flight, and it is one batch, so a crash leaves at most one torn
+//! batch at the end. Changes that arrive meanwhile join the next append. If a write is rejected, as on a full disk, the
+//! caller calls [`refused`](Replica::refused), and the log continues from its durable end. No other node has seen those
+//! offsets, because only durable records can be fetched. If the outcome is unknown, [`fail`](Replica::fail) stops the
+//! log until it is read again.
 //!
-//! Shards and snapshots see only the committed image. Decisions use the proposed one, so that two requests for the same
-//! topic name cannot both succeed. Every response based on it, even an error, waits until the log is committed up to
-//! the [`end_offset`](Leader::end_offset) at the time of the decision.
+//! A new leader takes no changes until the records that open its epoch are committed. All earlier records are then
+//! committed too, so its first decision sees them.
 
+mod proposals;
 mod queue;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_protocol::records::AbortTransactionRecord;
-use corelane_protocol::wire::EncodeError;
 
-use self::queue::{Change, Content, Effect, Group, Queue, RECORD_FRAME_BYTES_MAX, fits};
-use super::progress::Observers;
-use super::publication::Unpublished;
-use super::{Candidacy, LeadError, NodeIdentity, QuorumState, QuorumStatus};
-use crate::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
-use crate::limits::METADATA_QUEUE_BYTES_MAX;
+use self::proposals::Proposals;
+pub use self::proposals::{Proposal, ProposeError};
+use super::progress::Followers;
+use super::publication::Effect;
+use super::replica::Role;
+use super::voters::reached_by_majority;
+use super::{QuorumState, Replica};
+use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
 use crate::metadata::{
-    ApplyError, ControlRecord, EncodeBatchError, KRAFT_VERSION_DYNAMIC, MetadataDelta, MetadataImage, MetadataPosition,
-    MetadataRecord, RecoveredMetadata, Touched, Voter, VoterEndpoint, apply, encode_record,
+    ControlRecord, EncodeBatchError, KRAFT_VERSION_DYNAMIC, MetadataImage, MetadataRecord, Voter, control_batch,
+    data_batch, encode_record,
 };
-use crate::protocol::ErrorCode;
-
-/// The way in which records enter the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Proposal {
-    /// The records are kept or lost together. Otherwise they may be split into batches anywhere.
-    pub is_atomic: bool,
-    /// They may use the space that is reserved for a full disk.
-    pub may_use_reserve: bool,
-}
-
-/// Why a change was rejected. No part of it was applied.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// This never happens to a decision that was made on the proposed image.
-    #[error("the change contradicts the cluster's state: {0}")]
-    Contradiction(#[source] ApplyError),
-    #[error(transparent)]
-    Encode(EncodeError),
-    #[error("the change is too large for one batch of the metadata log")]
-    TooLarge,
-    /// The caller can retry after the next sync.
-    #[error("too many changes wait for the disk")]
-    QueueFull,
-    /// A sync failed, so the contents of the device are unknown until the log is read again.
-    #[error("the metadata log takes no changes after a failed sync: start the broker again once its disk is in order")]
-    Failed,
-    #[error("this node does not lead the metadata log")]
-    NotLeader,
-}
+use crate::record::Batch;
 
 /// One batch to write at the end of the log and to sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,246 +45,103 @@ pub struct Append {
     pub bytes: Bytes,
 }
 
-/// The log of the leading node. See the module.
+/// The append in flight.
 #[derive(Debug)]
-pub struct Leader {
-    pub(super) node: NodeIdentity,
-    /// The addresses of the open controller listeners.
-    pub(super) endpoints: Vec<VoterEndpoint>,
-    pub(super) observers: Observers,
-    voters: Vec<Voter>,
-    epoch: LeaderEpoch,
-    /// The end of the records that open the epoch. The high watermark is unknown until they are committed.
-    opening_end: Offset,
-    /// The image with all queued changes.
-    proposed: Arc<MetadataImage>,
-    queue: Queue,
-    in_flight: Option<Effect>,
-    /// The batches that are durable and not committed, in order.
-    uncommitted: VecDeque<Effect>,
-    committed: Arc<MetadataImage>,
-    unpublished: Unpublished,
-    /// The end of the log before this epoch.
-    epoch_start: Offset,
-    committed_batches: u64,
-    is_failed: bool,
+pub(super) struct Appending {
+    batch: Batch,
+    effect: Option<Effect>,
+    since: Monotonic,
 }
 
-impl Leader {
-    /// Becomes the leader of a recovered log in a new epoch, and queues the epoch's first records. The only voter needs
-    /// no election, and all that it has recovered is committed.
-    ///
-    /// [`quorum_state`](Self::quorum_state) must be on disk before the first append is written.
-    ///
-    /// # Errors
-    /// The log is not this node's alone.
-    pub fn lead(
-        recovered: RecoveredMetadata,
-        quorum_state: Option<QuorumState>,
-        candidacy: Candidacy,
-        now: Timestamp,
-    ) -> Result<Self, LeadError> {
-        let voters = candidacy.voters(&recovered)?;
-        let Candidacy { node, endpoints, .. } = candidacy;
-        let epoch_start = recovered.image.position.end_offset;
-        let last = quorum_state.map_or(LeaderEpoch(0), |state| state.epoch).max(recovered.image.position.epoch);
-        let epoch = LeaderEpoch(last.0.checked_add(1).ok_or(LeadError::EpochsUsedUp)?);
+#[derive(Debug)]
+pub(super) struct Leader {
+    pub(super) followers: Followers,
+    /// The end of the log before this epoch.
+    pub(super) epoch_start: Offset,
+    granting_voters: Vec<NodeId>,
+    /// Present once the epoch is open.
+    pub(super) proposals: Option<Proposals>,
+    /// The end of the last set of voters that was proposed.
+    pub(super) voters_end: Offset,
+    /// The entries that the voters of a static quorum have reported. A dynamic quorum begins with them.
+    pub(super) reported: BTreeMap<NodeId, Voter>,
+}
 
-        let mut image = recovered.image;
-        let mut opening = vec![ControlRecord::LeaderChange {
-            leader: node.id,
-            voters: vec![node.id],
-            granting_voters: vec![node.id],
-        }];
-        // The first snapshot is never sent to observers, so a new log repeats its voters.
-        if !voters.is_empty() && (epoch_start == Offset(0) || voters != recovered.voters) {
-            opening.push(ControlRecord::KraftVersion(KRAFT_VERSION_DYNAMIC));
-            opening.push(ControlRecord::Voters(voters.clone()));
-            image.kraft_version = KRAFT_VERSION_DYNAMIC;
-        }
-        let (mut everything, mut unpublished) = (Touched::default(), Unpublished::default());
-        everything.note_all(&image);
-        unpublished.add(everything);
-        let image = Arc::new(image);
-        let mut leader = Self {
-            node,
-            endpoints,
-            observers: Observers::default(),
-            voters,
-            epoch,
-            opening_end: epoch_start,
-            proposed: Arc::clone(&image),
-            queue: Queue::default(),
-            in_flight: None,
-            uncommitted: VecDeque::new(),
-            committed: image,
-            unpublished,
-            epoch_start,
-            committed_batches: 0,
-            is_failed: false,
-        };
-        leader.open_with(opening.len(), Content::Control(opening), now);
-        if recovered.in_transaction {
-            let reason = Some("the broker stopped before the transaction ended".into());
-            if let Ok(value) = encode_record(&AbortTransactionRecord { reason }.into()) {
-                leader.open_with(1, Content::Data(vec![value]), now);
-            }
-        }
-        Ok(leader)
+impl Replica {
+    pub(super) fn become_leader(&mut self, granting_voters: Vec<NodeId>) {
+        let id = self.config.node.id;
+        let mut followers = Followers::new(self.config.quorum.fetch_timeout_ms / 2);
+        followers.set_voters(self.voters(), id, self.now);
+        self.state = QuorumState::leading(id, self.state.epoch);
+        self.take_role(Role::Leader(Box::new(Leader {
+            followers,
+            epoch_start: self.log.end(),
+            granting_voters,
+            proposals: None,
+            voters_end: Offset(0),
+            reported: BTreeMap::new(),
+        })));
     }
 
-    /// Queues records at the start of the epoch. They change nothing of the image but its position.
-    fn open_with(&mut self, records: usize, content: Content, now: Timestamp) {
-        let mut image = MetadataImage::clone(&self.proposed);
-        let effect = self.effect(&mut image, records, Touched::default(), now);
-        self.enqueue(Change { content, bytes: 0, may_use_reserve: true, effect });
-        self.opening_end = self.end_offset();
+    pub(super) fn leading(&self) -> Option<&Leader> {
+        if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
     }
 
-    /// The text of `quorum-state` for this epoch, in the version that belongs to the log's `kraft.version`.
+    pub(super) fn leading_mut(&mut self) -> Option<&mut Leader> {
+        if let Role::Leader(leader) = &mut self.role { Some(leader) } else { None }
+    }
+
+    fn proposals(&self) -> Option<&Proposals> {
+        self.leading()?.proposals.as_ref()
+    }
+
+    /// The epoch in which this node leads and takes changes.
     #[must_use]
-    pub fn quorum_state(&self) -> String {
-        let state = QuorumState::leading(self.node.id, self.epoch);
-        if self.voters.is_empty() { state.to_static_text(&[self.node.id]) } else { state.to_text() }
+    pub fn active_epoch(&self) -> Option<LeaderEpoch> {
+        self.proposals().map(|_| self.state.epoch)
     }
 
-    /// The image with all queued changes. Decisions are made on it.
+    /// The image with all queued changes. Decisions are made on it. It is the committed one unless this node is active.
     #[must_use]
     pub fn proposed(&self) -> &Arc<MetadataImage> {
-        &self.proposed
+        self.proposals().map_or(self.committed(), Proposals::image)
     }
 
-    #[must_use]
-    pub fn committed(&self) -> &Arc<MetadataImage> {
-        &self.committed
-    }
-
-    /// The offset of the next record.
+    /// The offset of the next proposed record.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
-        self.proposed.position.end_offset
+        self.proposed().position.end_offset
     }
 
-    /// The end of the records that this node has synced.
-    #[must_use]
-    pub fn durable_end(&self) -> Offset {
-        self.durable().position.end_offset
+    /// The high watermark that the leader reports; `None` until a record of its epoch is committed.
+    pub(super) fn reported_high_watermark(&self) -> Option<Offset> {
+        Some(self.log.high_watermark()).filter(|end| self.leading().is_some_and(|leader| *end > leader.epoch_start))
     }
 
-    /// The end of the committed records; `None` until the opening records of this epoch are among them.
+    /// The observers that have fetched lately from this node.
     #[must_use]
-    pub fn high_watermark(&self) -> Option<Offset> {
-        Some(self.committed.position.end_offset).filter(|end| *end >= self.opening_end)
-    }
-
-    /// Whether the committed image describes a cluster, and so may be published or written as a snapshot.
-    #[must_use]
-    pub fn is_caught_up(&self) -> bool {
-        self.high_watermark().is_some() && !self.committed.features.is_empty()
-    }
-
-    /// The epoch that this node leads.
-    #[must_use]
-    pub fn epoch(&self) -> LeaderEpoch {
-        self.epoch
-    }
-
-    /// The voters that are in the log; none if they are in the settings.
-    #[must_use]
-    pub fn voters(&self) -> &[Voter] {
-        &self.voters
-    }
-
-    /// Whether another node has fetched lately.
-    #[must_use]
-    pub fn has_observers(&self, now: Monotonic) -> bool {
-        self.observers.current(now).next().is_some()
-    }
-
-    #[must_use]
-    pub fn status(&self, now: Monotonic) -> QuorumStatus {
-        let applied = self.committed.position;
-        QuorumStatus {
-            is_leader: true,
-            leader: Some(self.node.id),
-            epoch: self.epoch,
-            high_watermark: applied.end_offset,
-            log_end: self.durable_end(),
-            log_end_epoch: self.durable().position.epoch,
-            applied,
-            observers: self.observers.current(now).count(),
-            committed_batches: self.committed_batches,
-            committed_records: applied.end_offset.0.abs_diff(self.epoch_start.0),
-            is_failed: self.is_failed,
-        }
+    pub fn observer_count(&self) -> usize {
+        self.leading().map_or(0, |leader| leader.followers.observers(self.now).count())
     }
 
     /// Whether a new change would wait for more than a short append behind the one in flight.
     #[must_use]
     pub fn has_backlog(&self) -> bool {
-        self.queue.is_long()
+        self.proposals().is_some_and(Proposals::has_backlog)
     }
 
-    /// Queues records, and returns the offset after them. No records are always accepted.
+    /// Queues records, and returns the offset after them.
     ///
     /// # Errors
     /// The change was rejected, and nothing was queued.
-    pub fn propose(
-        &mut self,
-        records: &[MetadataRecord],
-        how: Proposal,
-        now: Timestamp,
-    ) -> Result<Offset, ProposeError> {
-        if records.is_empty() {
-            return Ok(self.end_offset());
-        }
-        if self.is_failed {
+    pub fn propose(&mut self, records: &[MetadataRecord], how: Proposal) -> Result<Offset, ProposeError> {
+        let (wall, is_failed) = (self.wall, self.is_failed);
+        let proposals = self.leading_mut().and_then(|leader| leader.proposals.as_mut());
+        let proposals = proposals.ok_or(ProposeError::NotLeader)?;
+        if is_failed && !records.is_empty() {
             return Err(ProposeError::Failed);
         }
-        let changes = self.changes(records, how, now)?;
-        // A divisible proposal may be larger than the queue, as when a broker with very many partitions is fenced.
-        let needed = if how.is_atomic { changes.iter().map(|change| change.bytes).sum() } else { 0 };
-        if self.queue.bytes() + needed > METADATA_QUEUE_BYTES_MAX {
-            return Err(ProposeError::QueueFull);
-        }
-        changes.into_iter().for_each(|change| self.enqueue(change));
-        Ok(self.end_offset())
-    }
-
-    /// Applies records to a copy of the proposed image, and splits them into changes that each fit into a batch.
-    fn changes(&self, records: &[MetadataRecord], how: Proposal, now: Timestamp) -> Result<Vec<Change>, ProposeError> {
-        let Proposal { is_atomic, may_use_reserve } = how;
-        let mut image = MetadataImage::clone(&self.proposed);
-        let mut changes = Vec::new();
-        let mut rest = records.iter().map(|record| (record, encode_record(record))).peekable();
-        while rest.peek().is_some() {
-            let (mut values, mut bytes, mut touched) = (Vec::new(), 0, Touched::default());
-            let size = |value: &Result<Bytes, _>| value.as_ref().map_or(0, Bytes::len) + RECORD_FRAME_BYTES_MAX;
-            while let Some((record, value)) = rest.next_if(|(_, value)| fits(values.len() + 1, bytes + size(value))) {
-                bytes += size(&value);
-                touched.note(record, &image);
-                apply(&mut image, record).map_err(ProposeError::Contradiction)?;
-                values.push(value.map_err(ProposeError::Encode)?);
-            }
-            if values.is_empty() || (is_atomic && rest.peek().is_some()) {
-                return Err(ProposeError::TooLarge);
-            }
-            let effect = self.effect(&mut image, values.len(), touched, now);
-            changes.push(Change { content: Content::Data(values), bytes, may_use_reserve, effect });
-        }
-        Ok(changes)
-    }
-
-    /// Moves the position of an image past records that were applied to it.
-    fn effect(&self, image: &mut MetadataImage, records: usize, touched: Touched, at: Timestamp) -> Effect {
-        let end_offset = image.position.end_offset.plus(i64::try_from(records).unwrap_or(i64::MAX));
-        image.position = MetadataPosition { end_offset, epoch: self.epoch, appended_at: at };
-        Effect { image: Arc::new(image.clone()), touched }
-    }
-
-    fn enqueue(&mut self, change: Change) {
-        self.proposed = Arc::clone(&change.effect.image);
-        self.queue.push(change);
+        proposals.propose(records, how, wall)
     }
 
     /// The next batch to write, if none is being written and something is queued.
@@ -320,20 +149,53 @@ impl Leader {
     /// # Errors
     /// The batch cannot be built. This is a bug, and the log accepts no more changes.
     pub fn next_append(&mut self) -> Result<Option<Append>, EncodeBatchError> {
-        if self.in_flight.is_some() {
+        // An epoch is on disk before its first batch, so that none is ever used twice.
+        if !self.is_written() || self.is_failed || self.fault.is_some() {
             return Ok(None);
         }
-        let base_offset = self.durable_end();
-        let group = self.queue.take(base_offset, self.epoch).inspect_err(|_| self.fail())?;
-        let Some(Group { batch, may_use_reserve, effect }) = group else { return Ok(None) };
-        let end_offset = effect.image.position.end_offset;
-        assert_eq!(
-            batch.header().last_offset().plus(1),
-            end_offset,
-            "a batch of our own making ends where its image does"
-        );
-        self.in_flight = Some(effect);
-        Ok(Some(Append { base_offset, end_offset, may_use_reserve, bytes: batch.bytes().clone() }))
+        let Some((batch, may_use_reserve, effect)) = self.next_batch().inspect_err(|_| self.fail())? else {
+            return Ok(None);
+        };
+        let (base_offset, end_offset) = (batch.header().base_offset(), batch.header().last_offset().plus(1));
+        let bytes = batch.bytes().clone();
+        self.appending = Some(Appending { batch, effect, since: self.now });
+        Ok(Some(Append { base_offset, end_offset, may_use_reserve, bytes }))
+    }
+
+    fn next_batch(&mut self) -> Result<Option<(Batch, bool, Option<Effect>)>, EncodeBatchError> {
+        let (end, epoch) = (self.log.end(), self.state.epoch);
+        let Role::Leader(leader) = &mut self.role else { return Ok(None) };
+        if let Some(proposals) = &mut leader.proposals {
+            return Ok(proposals.take(end)?.map(|group| (group.batch, group.may_use_reserve, Some(group.effect))));
+        }
+        let batch = if end == leader.epoch_start {
+            let granting_voters = leader.granting_voters.clone();
+            control_batch(end, epoch, self.wall, &self.opening_records(granting_voters))?
+        } else if end == self.log.high_watermark() {
+            // All is committed and the epoch is not open, so an earlier leader has left a transaction.
+            let reason = Some("the controller stopped before the transaction ended".into());
+            let abort = encode_record(&AbortTransactionRecord { reason }.into()).map_err(EncodeBatchError::Record)?;
+            data_batch(end, epoch, self.wall, [&abort])?
+        } else {
+            return Ok(None);
+        };
+        Ok(Some((batch, true, None)))
+    }
+
+    fn opening_records(&self, granting_voters: Vec<NodeId>) -> Vec<ControlRecord> {
+        let (own, ids) = (self.config.own_voter(), self.voters().iter().map(|voter| voter.id).collect());
+        let mut records = vec![ControlRecord::LeaderChange { leader: own.id, voters: ids, granting_voters }];
+        let mut voters = self.log.voters().to_vec();
+        // Kafka's brokers find the active controller by its entry alone.
+        for entry in voters.iter_mut().filter(|voter| voter.id == own.id && !own.endpoints.is_empty()) {
+            entry.endpoints.clone_from(&own.endpoints);
+        }
+        // The first snapshot is never sent to other nodes, so a new log repeats its voters.
+        let is_news = self.log.end() == Offset(0) || self.has_unwritten_voters || voters != self.log.voters();
+        if is_news && !voters.is_empty() {
+            records.extend([ControlRecord::KraftVersion(KRAFT_VERSION_DYNAMIC), ControlRecord::Voters(voters)]);
+        }
+        records
     }
 
     /// The append in flight is on this node's device.
@@ -341,31 +203,42 @@ impl Leader {
     /// # Panics
     /// No append is in flight.
     pub fn synced(&mut self) {
-        let Some(effect) = self.in_flight.take() else { panic!("no append of the metadata log is in progress") };
-        self.uncommitted.push_back(effect);
-        // The only voter is a majority by itself.
-        self.commit(self.durable_end());
-    }
-
-    /// Commits the batches that a majority of the voters has synced.
-    fn commit(&mut self, majority_end: Offset) {
-        while self.uncommitted.front().is_some_and(|effect| effect.image.position.end_offset <= majority_end)
-            && let Some(Effect { image, touched }) = self.uncommitted.pop_front()
-        {
-            self.committed = image;
-            self.unpublished.add(touched);
-            self.committed_batches += 1;
+        let Some(Appending { batch, effect, .. }) = self.appending.take() else {
+            panic!("no append of the metadata log is in progress")
+        };
+        let durable = effect.as_ref().map(|effect| Arc::clone(&effect.image));
+        let is_control = batch.header().attributes().is_control();
+        self.log.push(batch, effect);
+        self.has_unwritten_voters = false;
+        let voters = is_control.then(|| self.voters().to_vec());
+        let Role::Leader(leader) = &mut self.role else { return };
+        if let Some(voters) = voters {
+            leader.followers.set_voters(&voters, self.config.node.id, self.now);
         }
+        if let (Some(proposals), Some(durable)) = (&mut leader.proposals, durable) {
+            proposals.synced(durable);
+        }
+        self.advance_high_watermark();
     }
 
-    fn durable(&self) -> &Arc<MetadataImage> {
-        self.uncommitted.back().map_or(&self.committed, |effect| &effect.image)
-    }
-
-    /// The committed image and its delta from the last published one; `None` if only the position has changed. The
-    /// first delta is from an empty image.
-    pub fn publish(&mut self) -> Option<(Arc<MetadataImage>, MetadataDelta)> {
-        self.unpublished.take(|| Arc::clone(&self.committed))
+    /// Commits the records that a majority of the voters has synced, and opens the epoch when that is due.
+    pub(super) fn advance_high_watermark(&mut self) {
+        let Some(leader) = self.leading() else { return };
+        let synced_end = |voter: &Voter| match voter.id == self.config.node.id {
+            true => Some(self.log.end()),
+            false => leader.followers.voter(voter.id).map(|progress| progress.log_end),
+        };
+        // Records of earlier epochs on a majority can still be replaced. They are safe once one of this epoch follows.
+        let reached = reached_by_majority(self.voters(), synced_end).flatten();
+        let Some(end) = reached.filter(|end| *end > leader.epoch_start) else { return };
+        self.commit(end);
+        let is_open = self.log.high_watermark() == self.log.end() && !self.log.is_in_transaction();
+        if let Role::Leader(leader) = &mut self.role
+            && leader.proposals.is_none()
+            && is_open
+        {
+            leader.proposals = Some(Proposals::new(Arc::clone(self.log.committed()), self.state.epoch));
+        }
     }
 
     /// The append in flight failed, and the device may or may not have it. Pending changes are dropped, and no more are
@@ -373,27 +246,47 @@ impl Leader {
     pub fn fail(&mut self) {
         self.is_failed = true;
         self.refused();
+        self.resign();
     }
 
     /// The append in flight was rejected and is certainly not in the log, so the next one reuses its offsets. Queued
     /// changes are dropped, because they were decided on an image that included it.
     pub fn refused(&mut self) {
-        self.in_flight = None;
-        self.queue = Queue::default();
-        self.proposed = Arc::clone(self.durable());
-    }
-
-    /// Checks the epoch in a request that only the leader can answer.
-    pub(super) fn check_epoch(&self, known: i32) -> Result<(), ErrorCode> {
-        match known.cmp(&self.epoch.0) {
-            std::cmp::Ordering::Less => Err(ErrorCode::FENCED_LEADER_EPOCH),
-            std::cmp::Ordering::Greater => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
-            std::cmp::Ordering::Equal => Ok(()),
+        self.appending = None;
+        let end = self.log.end();
+        if let Some(leader) = self.leading_mut() {
+            leader.voters_end = leader.voters_end.min(end);
+            leader.proposals.iter_mut().for_each(Proposals::drop_queued);
         }
     }
 
-    /// This node's address on a controller listener.
-    pub(super) fn endpoint(&self, listener: &str) -> Option<&VoterEndpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.listener.eq_ignore_ascii_case(listener))
+    /// Lets another voter lead. The only voter goes on.
+    pub fn resign(&mut self) {
+        if let Some(leader) = self.leading().filter(|_| !self.is_only_voter()) {
+            self.take_role(Role::Resigned { successors: leader.followers.successors(), informed: BTreeSet::new() });
+        }
+    }
+
+    /// Resigns if a majority is silent (check quorum), the disk hangs, or the removal of this node is committed.
+    pub(super) fn check_leadership(&mut self) {
+        let Some(leader) = self.leading() else { return };
+        let is_removed = !self.is_among(self.voters()) && self.log.outgoing_voters().is_none();
+        if is_removed || self.resignation_times(leader).any(|at| self.now >= at) {
+            self.resign();
+        }
+    }
+
+    fn resignation_times(&self, leader: &Leader) -> impl Iterator<Item = Monotonic> + use<> {
+        let timeout_ms = self.config.quorum.fetch_timeout_ms;
+        let contact = |voter: &Voter| leader.followers.contact(voter.id).unwrap_or(self.now);
+        let silent = reached_by_majority(self.voters(), contact).map(|at| at.plus_ms(timeout_ms + timeout_ms / 2));
+        silent.into_iter().chain(self.appending.as_ref().map(|append| append.since.plus_ms(timeout_ms)))
+    }
+
+    pub(super) fn leader_timers(&self, leader: &Leader) -> Vec<Monotonic> {
+        if self.is_only_voter() {
+            return Vec::new();
+        }
+        self.resignation_times(leader).chain(leader.followers.next_announcements()).collect()
     }
 }

@@ -1,24 +1,17 @@
 //! The changes that wait for the next append, and their grouping into batches.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::base::{LeaderEpoch, Offset};
 use crate::limits::{METADATA_BACKLOG_BYTES_MAX, METADATA_BATCH_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
-use crate::metadata::{ControlRecord, EncodeBatchError, MetadataImage, Touched, control_batch, data_batch};
+use crate::metadata::{ControlRecord, EncodeBatchError, control_batch, data_batch};
+use crate::quorum::publication::Effect;
 use crate::record::Batch;
 
 /// Upper bound of a record's overhead in a batch: length, attributes, two deltas, two lengths, header count.
 pub(super) const RECORD_FRAME_BYTES_MAX: usize = 32;
-
-/// The image after some records, and the subjects of those records.
-#[derive(Debug)]
-pub(super) struct Effect {
-    pub(super) image: Arc<MetadataImage>,
-    pub(super) touched: Touched,
-}
 
 /// Records that go into the same batch.
 #[derive(Debug)]

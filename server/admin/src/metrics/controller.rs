@@ -37,12 +37,10 @@ fn write_image(page: &mut Page, image: &MetadataImage) {
 }
 
 fn write_quorum(page: &mut Page, controller: &ControllerReport) {
-    // The only voter votes for itself, and leads from then on.
-    let leader = controller.leader.map_or(-1, |leader| leader.0);
-    page.single(&n::RAFT_LEADER, leader);
-    page.single(&n::RAFT_VOTE, leader);
-    let state = if controller.leader.is_some() { "leader" } else { "unattached" };
-    page.metric(&n::RAFT_STATE).add(&[("current_state", &state)], 1);
+    page.single(&n::RAFT_LEADER, controller.leader.map_or(-1, |leader| leader.0));
+    page.single(&n::RAFT_VOTE, controller.voted.map_or(-1, |candidate| candidate.0));
+    page.metric(&n::RAFT_STATE).add(&[("current_state", &controller.role.as_str())], 1);
+    page.single(&n::RAFT_VOTERS, controller.voters);
     page.single(&n::RAFT_EPOCH, controller.epoch);
     page.single(&n::RAFT_HIGH_WATERMARK, controller.high_watermark);
     page.single(&n::RAFT_LOG_END, controller.log_end);

@@ -179,6 +179,7 @@ metrics! {
         RAFT_EPOCH: Gauge "current_epoch", "Epoch of the metadata log.";
         RAFT_HIGH_WATERMARK: Gauge "high_watermark", "The offset behind the last change of the metadata that counts.";
         RAFT_LOG_END: Gauge "log_end_offset", "The offset behind the last record of the metadata log.";
+        RAFT_VOTERS: Gauge "number_of_voters", "Voters of the metadata quorum.";
         RAFT_OBSERVERS: Gauge "number_of_observers", "Nodes that fetch the metadata log and do not vote.";
     }
     ["kafka_"] {

@@ -26,7 +26,13 @@ pub(in crate::api) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, reque
         Ok(inner) => inner,
         Err(code) => return refuse::<S, EnvelopeRequest>(request, code),
     };
+    let (quorum, changes_voters) = (&services.control().quorum, forwarded::OF_CONTROLLERS.contains(&inner.key));
+    let epoch = quorum.active_epoch();
     match api::serve(Rc::clone(services), inner).await {
+        // The broker repeats the request at the next leader. A leader that removes itself ends its epoch by success.
+        _ if quorum.active_epoch() != epoch && !changes_voters => {
+            refuse::<S, EnvelopeRequest>(request, ErrorCode::NOT_CONTROLLER)
+        }
         Response::Frame(pieces, _) => {
             request.respond(&EnvelopeResponse { response_data: Some(without_size(&pieces)), ..Default::default() })
         }
@@ -49,7 +55,7 @@ fn open<S: ShardSys>(services: &Services<S>, request: &Request, body: EnvelopeRe
         _ => ErrorCode::UNSUPPORTED_VERSION,
     })?;
     // The broker then keeps the request for the next active controller. Its client would not retry.
-    if services.shard.stopping.get() || services.control().controller.get().is_none() {
+    if services.shard.stopping.get() || services.control().active_controller().is_none() {
         return Err(ErrorCode::NOT_CONTROLLER);
     }
     Ok(inner.forwarded_in(request))

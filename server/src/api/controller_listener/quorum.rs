@@ -1,10 +1,10 @@
 //! The requests to this node's replica of the metadata log: fetches, elections, and changes of the voters.
 
-use corelane_core::protocol::Request as RequestMessage;
 use corelane_core::protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
-    RemoveRaftVoterResponse,
+    RemoveRaftVoterResponse, VoteRequest,
 };
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString, Request as RequestMessage};
 use corelane_core::security::acl::Operation;
 
 use super::{check_node, refuse};
@@ -32,15 +32,19 @@ pub(in crate::api) async fn fetch_snapshot<S: ShardSys>(services: &Services<S>, 
 }
 
 pub(in crate::api) async fn vote<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    answer_node(services, request, Quorum::vote)
+    let body: VoteRequest = request.decode()?;
+    if let Err(code) = check_node(services, request) {
+        return refuse::<S, VoteRequest>(request, code);
+    }
+    request.respond(&services.control().quorum.vote(&body, request.version, request.origin.listener).await)
 }
 
 pub(in crate::api) async fn begin_epoch<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    answer_node(services, request, Quorum::begin_quorum_epoch)
+    answer_node(services, request, Quorum::begin_epoch)
 }
 
 pub(in crate::api) async fn end_epoch<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    answer_node(services, request, Quorum::end_quorum_epoch)
+    answer_node(services, request, Quorum::end_epoch)
 }
 
 pub(in crate::api) async fn update_voter<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -53,7 +57,8 @@ pub(in crate::api) async fn add_voter<S: ShardSys>(services: &Services<S>, reque
         let error_message = Some(words(error_code).into());
         return request.respond(&AddRaftVoterResponse { error_code, error_message, ..Default::default() });
     }
-    request.respond(&services.control().quorum.add_voter(&body, request.version))
+    let (error_code, error_message) = outcome(services.control().quorum.add_voter(&body).await);
+    request.respond(&AddRaftVoterResponse { error_code, error_message, ..Default::default() })
 }
 
 pub(in crate::api) async fn remove_voter<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -62,18 +67,23 @@ pub(in crate::api) async fn remove_voter<S: ShardSys>(services: &Services<S>, re
         let error_message = Some(words(error_code).into());
         return request.respond(&RemoveRaftVoterResponse { error_code, error_message, ..Default::default() });
     }
-    request.respond(&services.control().quorum.remove_voter(&body, request.version))
+    let (error_code, error_message) = outcome(services.control().quorum.remove_voter(&body).await);
+    request.respond(&RemoveRaftVoterResponse { error_code, error_message, ..Default::default() })
+}
+
+fn outcome(changed: Result<(), ApiError>) -> (ErrorCode, Option<KafkaString>) {
+    changed.map_or_else(|error| (error.code, Some(error.message.into())), |()| (ErrorCode::NONE, None))
 }
 
 /// Serves a request of another node that the quorum answers at once.
 fn answer_node<S: ShardSys, R: RequestMessage>(
     services: &Services<S>,
     request: &Request,
-    answer: fn(&Quorum<S>, &R, i16) -> R::Response,
+    answer: fn(&Quorum<S>, &R, i16, usize) -> R::Response,
 ) -> HandlerResult<S> {
     let body: R = request.decode()?;
     if let Err(code) = check_node(services, request) {
         return refuse::<S, R>(request, code);
     }
-    request.respond(&answer(&services.control().quorum, &body, request.version))
+    request.respond(&answer(&services.control().quorum, &body, request.version, request.origin.listener))
 }

@@ -117,7 +117,7 @@ impl Checkpoints {
     }
 
     /// The recovery point of a partition; 0 if it has none.
-    fn recovery_point(&self, topic: &str, index: PartitionIndex) -> Offset {
+    pub(crate) fn recovery_point(&self, topic: &str, index: PartitionIndex) -> Offset {
         self.recovery_points.offsets.get(&(topic.to_owned(), index)).copied().unwrap_or(Offset(0))
     }
 

@@ -75,7 +75,10 @@ impl NewCluster {
     /// Validates the settings of the node that is to be formatted.
     pub(crate) fn read(&self, mut settings: Vec<Setting>) -> Result<BrokerConfig, Failure> {
         let are_several = self.initial_controllers.as_ref().is_some_and(|all| all.contains(','));
-        voters::ignore_other_controllers(&mut settings, are_several);
+        let is_controller = |it: &Setting| it.name == "process.roles" && it.value.contains("controller");
+        if are_several && settings.iter().any(is_controller) {
+            settings.insert(0, Setting::built_in("corelane.controller.listen", "true"));
+        }
         // `corelane start` prints the notices.
         let (config, _) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
         if are_several && !config.takes_members() {

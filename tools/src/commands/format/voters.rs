@@ -3,41 +3,17 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::{NodeId, Uuid};
-use corelane_core::config::{BrokerConfig, Listener, Setting, list_elements};
+use corelane_core::config::{BrokerConfig, Listener, list_elements};
 use corelane_core::metadata::{KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 
 use super::random_id;
 use crate::support::failure::Failure;
 
 const VOTERS: &str = "controller.quorum.voters";
-const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 /// Whether the voters are those of the settings, and so not in the log. A single node always has its voter in the log.
 pub(super) fn is_static(config: &BrokerConfig) -> bool {
     config.takes_members() && config.set(VOTERS).is_some_and(|voters| list_elements(voters).next().is_some())
-}
-
-/// Rewrites the settings of one of several controllers as those of the only one.
-///
-/// Corelane refuses to start with several voters, but Kafka's controllers can use such directories. `are_several` says
-/// that the command line names several.
-pub(super) fn ignore_other_controllers(settings: &mut Vec<Setting>, mut are_several: bool) {
-    let value = |name: &str| settings.iter().rfind(|it| it.name == name).map(|it| it.value.trim().to_owned());
-    let roles = value("process.roles").unwrap_or_default();
-    if !list_elements(&roles).any(|role| role == "controller") {
-        return;
-    }
-    let own = format!("{}@", value("node.id").or_else(|| value("broker.id")).unwrap_or_default());
-    for setting in settings.iter_mut().filter(|it| [VOTERS, BOOTSTRAP_SERVERS].contains(&it.name.as_str())) {
-        let kept = list_elements(&setting.value).find(|it| setting.name != VOTERS || it.starts_with(&own));
-        if let Some(kept) = kept.filter(|_| list_elements(&setting.value).count() > 1) {
-            setting.value = kept.to_owned();
-            are_several = true;
-        }
-    }
-    if are_several && list_elements(&roles).any(|role| role == "broker") {
-        settings.push(Setting::built_in("corelane.controller.listen", "true"));
-    }
 }
 
 /// This node as the only voter, with a new directory id.

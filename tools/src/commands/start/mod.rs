@@ -40,6 +40,10 @@ pub(crate) struct Start {
     /// override the file. Without --config, a server.properties mounted in the container is used.
     #[arg(long)]
     from_environment: bool,
+    /// Make this controller the only voter, because a majority of the voters is gone for good. Changes that only they
+    /// had are lost. Use it for one start, on the survivor with the longest metadata log.
+    #[arg(long)]
+    recover_quorum: bool,
 }
 
 impl Start {
@@ -50,6 +54,11 @@ impl Start {
             Some(container) => container.read(&self.settings)?,
             None => self.settings.read()?,
         };
+        match &mut config.controller {
+            Some(controller) => controller.quorum.recovers = self.recover_quorum,
+            None if self.recover_quorum => return Err(Failure::new("--recover-quorum: this node is no controller")),
+            None => {}
+        }
         if let Some(container) = &container {
             container.prepare(&config)?;
         }
@@ -114,8 +123,9 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
         });
         let listening: Vec<String> = listening.collect();
         let (partitions, ms) = (ready.partitions, started.elapsed().as_millis());
+        let role = if ready.is_active_controller { "active controller" } else { "standby controller" };
         let noun = if partitions == 1 { "partition" } else { "partitions" };
-        let serves = if is_broker { format!("{partitions} {noun}") } else { "active controller".to_owned() };
+        let serves = if is_broker { format!("{partitions} {noun}") } else { role.to_owned() };
         // A closed output must not stop the broker.
         let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {serves}", listening.join(", "));
         if let Some(web) = web {

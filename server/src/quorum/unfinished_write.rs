@@ -1,0 +1,85 @@
+//! The file `unfinished-write` beside a controller's metadata log.
+//!
+//! A start takes a broken batch before a whole one for damage, and a log without segments for lost. A crash can leave
+//! both while a follower writes many batches at once or loads a snapshot. The file marks such a change. It is durable
+//! before the change begins, and gone for good before the next Fetch acknowledges anything.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use corelane_core::base::Offset;
+use corelane_core::log::names::parse_metadata_snapshot_name;
+
+use super::store::{self, open_log};
+use crate::shard::{Shard, ShardSys};
+use crate::sys::Sys;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum UnfinishedWrite {
+    /// Batches are appended from this offset on.
+    Append(Offset),
+    /// The log is replaced with the snapshot that ends here.
+    Snapshot(Offset),
+}
+
+fn path(directory: &Path) -> PathBuf {
+    directory.join("unfinished-write")
+}
+
+impl UnfinishedWrite {
+    pub(super) async fn begin<S: Sys>(self, sys: &S, directory: &Path) -> io::Result<()> {
+        let text = match self {
+            Self::Append(offset) => format!("append {offset}\n"),
+            Self::Snapshot(offset) => format!("snapshot {offset}\n"),
+        };
+        sys.replace_file(&path(directory), text.into()).await
+    }
+
+    pub(super) async fn end<S: Sys>(sys: &S, directory: &Path) -> io::Result<()> {
+        match sys.remove_file(path(directory)).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => sys.sync_directory(directory.to_owned()).await,
+        }
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (kind, offset) = str::from_utf8(bytes).ok()?.trim_end().split_once(' ')?;
+        let offset = Offset(offset.parse().ok()?);
+        match kind {
+            "append" => Some(Self::Append(offset)),
+            "snapshot" => Some(Self::Snapshot(offset)),
+            _ => None,
+        }
+    }
+}
+
+/// Undoes an append, or completes the load of a snapshot, that a crash has interrupted.
+pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
+    let (sys, directory) = (&shard.sys, store::directory(shard));
+    let Some(bytes) = sys.read_file(path(&directory)).await? else { return Ok(()) };
+    let damaged = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+    let unfinished = UnfinishedWrite::parse(&bytes);
+    let unfinished = unfinished.ok_or_else(|| damaged(format!("{} is damaged", path(&directory).display())))?;
+    // Order: the marker and the snapshot are durable before a segment is removed.
+    sys.sync_directory(directory.clone()).await?;
+    let names = sys.list(directory.clone()).await?;
+    let has_snapshot = |end| names.iter().filter_map(|it| parse_metadata_snapshot_name(&it.name)).any(|it| it.0 == end);
+    match unfinished {
+        UnfinishedWrite::Append(from) => {
+            let log = open_log(shard, false).await?;
+            let end = log.machine.borrow().log_end();
+            if end < from {
+                return Err(damaged(format!("it was synced up to offset {from}, and is damaged at offset {end}")));
+            }
+            log.truncate_to(from).await?;
+            log.close().await?;
+        }
+        UnfinishedWrite::Snapshot(end) if has_snapshot(end) => {
+            let log = open_log(shard, false).await?;
+            log.truncate_fully_and_start_at(end).await?;
+            log.close().await?;
+        }
+        UnfinishedWrite::Snapshot(_) => {}
+    }
+    UnfinishedWrite::end(sys, &directory).await
+}
