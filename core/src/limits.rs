@@ -78,6 +78,9 @@ pub const METADATA_SNAPSHOT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// Fetched batches of the metadata log that a controller syncs one by one. For more, it notes where the write begins.
 pub const METADATA_SINGLE_SYNCS_MAX: usize = 4;
 
+/// Least interval between two resignations of a controller whose disk has only the reserved space left.
+pub const FULL_DISK_RESIGNATION_INTERVAL_MS: u64 = 30_000;
+
 /// Connections to other controllers that are kept open without a request.
 pub const QUORUM_IDLE_CONNECTIONS_MAX: usize = 32;
 

@@ -138,6 +138,7 @@ pub static BROKER: &[Definition] = &[
     boolean("corelane.quorum.empty.voter.may.vote").default("false").idle(SINGLE_NODE).of_controllers(Acts),
     string("corelane.registry.address").default("").acts(),
     string("corelane.registry.topic").default("_schemas").acts(),
+    boolean("corelane.replication.factor.capped").default("false").idle(SINGLE_NODE).acts_in_cluster(),
     int("corelane.spin.us").default("0").between(0, 1_000_000).acts(),
     string("corelane.web.client.config").acts(),
     string("corelane.web.listener.name").acts(),

@@ -58,6 +58,15 @@ const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 
 impl BrokerConfig {
+    /// The replicas of a new topic whose default in the settings is `wanted`. With
+    /// `corelane.replication.factor.capped`, they are no more than the registered brokers, fenced ones included.
+    #[must_use]
+    pub fn capped_replication_factor(&self, wanted: i16, brokers: usize) -> i16 {
+        let is_on = |value: &str| value.trim().eq_ignore_ascii_case("true");
+        let is_capped = self.takes_members() && self.set("corelane.replication.factor.capped").is_some_and(is_on);
+        if is_capped { wanted.min(i16::try_from(brokers.max(1)).unwrap_or(i16::MAX)) } else { wanted }
+    }
+
     /// The directory of the metadata log: `metadata.log.dir` in a cluster, else the first of `log.dirs`.
     #[must_use]
     pub fn metadata_log_dir(&self) -> &str {

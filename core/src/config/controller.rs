@@ -41,7 +41,7 @@ pub struct QuorumConfig {
     pub retry_backoff_ms: u64,
     /// The node adds itself to the voters (`controller.quorum.auto.join.enable`).
     pub joins_automatically: bool,
-    /// A static voter with an empty log votes as Kafka's does (`corelane.quorum.empty.voter.may.vote`).
+    /// A voter with an empty log votes as Kafka's does (`corelane.quorum.empty.voter.may.vote`).
     pub empty_voter_may_vote: bool,
     /// This start makes the node the only voter. No setting turns it on, because it must not outlast one start.
     pub recovers: bool,

@@ -302,19 +302,32 @@ impl Replay {
     /// # Errors
     /// The cluster has a `metadata.version` that this broker does not work with.
     pub fn finish(self) -> Result<RecoveredMetadata, ReplayError> {
+        self.check_version()?;
+        Ok(self.into_recovered())
+    }
+
+    /// As [`finish`](Self::finish), for a log that may be only the beginning of the cluster's.
+    #[must_use]
+    pub fn into_recovered(self) -> RecoveredMetadata {
         let end_offset = self.next_offset.map_or(self.snapshot_end, |next| next.max(self.snapshot_end));
-        let mut image = self.image;
+        let Self { mut image, voters, formatted, transaction, .. } = self;
         image.position = MetadataPosition { end_offset, epoch: self.last_epoch, appended_at: self.last_append };
-        let formatted = self.formatted;
-        let begun = formatted.as_ref().filter(|_| image.features.is_empty()).unwrap_or(&image);
+        RecoveredMetadata { image, voters, in_transaction: transaction.is_some(), formatted }
+    }
+
+    /// # Errors
+    /// The log ends with a `metadata.version` that a controller cannot write.
+    pub fn check_version(&self) -> Result<(), ReplayError> {
+        let image = &self.image;
+        let begun = self.formatted.as_ref().filter(|_| image.features.is_empty()).unwrap_or(image);
         let level = begun.feature_level(METADATA_VERSION);
         let is_known = (METADATA_VERSION_LEVEL..=METADATA_VERSION_LEVEL_MAX).contains(&level);
         let is_new = level == 0 && image.topic_count() == 0 && image.brokers.is_empty();
         if !is_known && !is_new {
-            let (file, position) = (self.last_file, FilePosition(0));
+            let (file, position) = (self.last_file.clone(), FilePosition(0));
             return Err(ReplayError { file, position, fault: ReplayFault::MetadataVersion(level) });
         }
-        Ok(RecoveredMetadata { image, voters: self.voters, in_transaction: self.transaction.is_some(), formatted })
+        Ok(())
     }
 
     fn good_until(&self, position: u64) -> ReplayedSegment {

@@ -22,6 +22,8 @@ const VERSION_WITH_ENDPOINTS: i16 = 1;
 
 /// No cluster reaches this epoch. A request that names a later one could use up all epochs for good.
 const EPOCH_MAX: i32 = i32::MAX / 2;
+/// Elections must go on after such a request, so the epoch may still rise in steps of this size.
+const EPOCH_STEP_MAX: i32 = 1_000;
 
 /// The answers to a candidate's votes or pre-votes.
 #[derive(Debug)]
@@ -132,11 +134,11 @@ impl Replica {
         Ok(is_granted)
     }
 
-    /// Static voters have no directory ids, so nobody can tell a new one from one whose disk was emptied. Its vote
-    /// could elect a node that lacks committed records. Of two voters, the other has every committed record.
+    /// Nobody can tell a new voter from one whose disk was emptied, if it is static or was formatted again with the
+    /// initial voters. Its vote could elect a node that lacks committed records. Of two voters, the other has them all.
     fn may_have_lost_log(&self) -> bool {
-        let is_static = self.log.voters().is_empty() && self.voters().len() >= 3;
-        is_static && self.log.end() == Offset(0) && !self.config.quorum.empty_voter_may_vote
+        let is_one_of_many = self.voters().len() >= 3 && self.is_among(self.voters());
+        is_one_of_many && self.log.end() == Offset(0) && !self.config.quorum.empty_voter_may_vote
     }
 
     /// The last candidate that got no vote only because this node's log is empty.
@@ -205,7 +207,9 @@ impl Replica {
     fn check_sender(&self, epoch: i32) -> Result<LeaderEpoch, ErrorCode> {
         match epoch {
             _ if epoch < self.state.epoch.0 => Err(ErrorCode::FENCED_LEADER_EPOCH),
-            _ if epoch > EPOCH_MAX => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
+            _ if epoch > EPOCH_MAX.max(self.state.epoch.0.saturating_add(EPOCH_STEP_MAX)) => {
+                Err(ErrorCode::UNKNOWN_LEADER_EPOCH)
+            }
             _ => Ok(LeaderEpoch(epoch)),
         }
     }

@@ -19,8 +19,8 @@ pub struct PreviousState {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeadError {
     #[error(
-        "it belongs to a quorum of the nodes {}, and the settings make this node the only controller; name the others \
-         in controller.quorum.bootstrap.servers or controller.quorum.voters. If they are gone for good, see \
+        "it belongs to a quorum of the nodes {}, and the settings lack the others; name static voters in \
+         controller.quorum.voters, and dynamic ones in controller.quorum.bootstrap.servers. If they are gone for good, see \
          `corelane start --recover-quorum`",
         .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     )]
@@ -69,14 +69,13 @@ pub fn only_voter(
         _ if config.quorum.recovers => unnamed,
         [] if static_count > 1 && !is_new && previous.static_voters == [id] => return Err(LeadError::WasOnlyVoter),
         [] if static_count > 1 => return Ok(None),
-        [] if previous.static_voters.len() > 1 && (is_single || static_count == 1) => {
+        [] if previous.static_voters.len() > 1 => {
             return Err(LeadError::OtherVoters(previous.static_voters.clone()));
         }
         // Only an operator raises `kraft.version`.
         [] if static_count == 1 => return Ok(Some(Vec::new())),
         [] if !is_new => {
-            let has_led_alone = last_leader == Some(id) && previous.static_voters.len() <= 1;
-            return Ok((is_single || has_led_alone).then(Vec::new));
+            return Ok((is_single || last_leader == Some(id)).then(Vec::new));
         }
         [] if is_single => unnamed,
         // It was formatted without voters, and joins a running quorum.

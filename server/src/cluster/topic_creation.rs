@@ -74,8 +74,9 @@ impl<S: ShardSys> Cluster<S> {
         shard: &Shard<S>,
         names: Vec<String>,
     ) -> Rc<Slot<Vec<TopicAnswer<CreatedTopic>>>> {
+        let brokers = self.quorum.committed().brokers.len();
         let request = CreateTopicsRequest {
-            topics: names.iter().map(|name| creatable(&shard.settings.config, name)).collect(),
+            topics: names.iter().map(|name| creatable(&shard.settings.config, name, brokers)).collect(),
             timeout_ms: i32::try_from(FORWARDED_MS_MAX).unwrap_or(i32::MAX),
             validate_only: false,
         };
@@ -97,7 +98,7 @@ impl<S: ShardSys> Cluster<S> {
     }
 }
 
-fn creatable(config: &BrokerConfig, name: &str) -> CreatableTopic {
+fn creatable(config: &BrokerConfig, name: &str, brokers: usize) -> CreatableTopic {
     // As in Kafka, the controller's defaults apply where this broker's settings name none (KIP-1211).
     let num_partitions = config.set("num.partitions").map_or(-1, |_| config.num_partitions);
     let replication_factor = config.set("default.replication.factor").map_or(-1, |_| config.default_replication_factor);
@@ -108,6 +109,7 @@ fn creatable(config: &BrokerConfig, name: &str) -> CreatableTopic {
         value: Some(KafkaString::copied(value)),
     });
     let name = KafkaString::copied(name);
+    let replication_factor = config.capped_replication_factor(replication_factor, brokers);
     CreatableTopic { name, num_partitions, replication_factor, configs: configs.collect(), ..Default::default() }
 }
 

@@ -57,8 +57,9 @@ fn decided<T>(Decision { records, answers }: Decision<T>) -> Changed<Decided<Vec
     Ok((records, answers))
 }
 
-fn topic_defaults(config: &BrokerConfig) -> TopicDefaults {
-    TopicDefaults { partition_count: config.num_partitions, replication_factor: config.default_replication_factor }
+fn topic_defaults(config: &BrokerConfig, image: &MetadataImage) -> TopicDefaults {
+    let replication_factor = config.capped_replication_factor(config.default_replication_factor, image.brokers.len());
+    TopicDefaults { partition_count: config.num_partitions, replication_factor }
 }
 
 impl<S: ShardSys> Change<S> for CreateTopics {
@@ -73,7 +74,7 @@ impl<S: ShardSys> Change<S> for CreateTopics {
         let wanted = request.topics.iter().map(|topic| as_requested(config, new_topic(topic)));
         let wanted: Vec<NewTopic<'_>> = wanted.collect();
         let (defaults, validate) =
-            (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
+            (topic_defaults(config, image), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
         let mut random = || shard.random_bits();
         decided(controller::create_topics(image, &wanted, request.validate_only, defaults, &validate, &mut random))
     }
@@ -86,9 +87,9 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
         let (Self(names), config) = (self, &shard.settings.config);
         // Another client may have created a topic since this call was sent.
         let missing = names.iter().filter(|name| image.topic(name).is_none());
-        let wanted: Vec<NewTopic<'_>> = missing.map(|name| with_defaults(config, name, -1)).collect();
+        let wanted: Vec<NewTopic<'_>> = missing.map(|name| with_defaults(config, image, name, -1)).collect();
         let (defaults, validate) =
-            (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
+            (topic_defaults(config, image), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
         decided(controller::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
     }
 
@@ -107,9 +108,9 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
             Some(_) if config.takes_members() => return Ok((Vec::new(), ())),
             Some(topic) => internal_topics::mend(config, image, topic, &mut random),
             None => {
-                let topic = with_defaults(config, name, 1);
+                let topic = with_defaults(config, image, name, 1);
                 let anything = |_: &BTreeMap<&str, &str>| Ok(());
-                controller::create_topics(image, &[topic], false, topic_defaults(config), &anything, &mut random)
+                controller::create_topics(image, &[topic], false, topic_defaults(config, image), &anything, &mut random)
             }
         };
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
@@ -270,11 +271,17 @@ fn as_requested<'a>(config: &'a BrokerConfig, topic: NewTopic<'a>) -> NewTopic<'
 
 /// A topic that the broker of this process asks for. In a cluster, an internal topic has a replication factor of its
 /// own.
-fn with_defaults<'a>(config: &'a BrokerConfig, name: &'a str, replication_factor: i16) -> NewTopic<'a> {
+fn with_defaults<'a>(
+    config: &'a BrokerConfig,
+    image: &MetadataImage,
+    name: &'a str,
+    replication_factor: i16,
+) -> NewTopic<'a> {
     let topic = NewTopic { name, partition_count: -1, replication_factor, ..NewTopic::default() };
     match internal_topics::of_cluster(config, name).filter(|_| config.takes_members()) {
         Some((partition_count, replication_factor, configs)) => {
             let configs = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
+            let replication_factor = config.capped_replication_factor(replication_factor, image.brokers.len());
             NewTopic { partition_count, replication_factor, configs, ..topic }
         }
         None => as_requested(config, topic),

@@ -69,6 +69,8 @@ pub(crate) struct Snapshots {
 pub(crate) struct ReadMetadata {
     pub(crate) recovered: RecoveredMetadata,
     pub(crate) snapshots: FoundSnapshots,
+    /// Why this node cannot lead the log as it is.
+    pub(crate) wrong_version: Option<io::Error>,
 }
 
 /// The snapshots that a start found.
@@ -258,8 +260,8 @@ async fn remove<S: Sys>(sys: &S, path: PathBuf) -> io::Result<()> {
 pub(crate) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<ReadMetadata> {
     let mut replay = Replay::new();
     let snapshots = read_into(sys, directory, &mut replay).await?;
-    let recovered = replay.finish().map_err(io::Error::other)?;
-    Ok(ReadMetadata { recovered, snapshots })
+    let wrong_version = replay.check_version().err().map(io::Error::other);
+    Ok(ReadMetadata { recovered: replay.into_recovered(), snapshots, wrong_version })
 }
 
 /// Receives a metadata log as it is read from its files.

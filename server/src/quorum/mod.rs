@@ -48,7 +48,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use corelane_core::base::{LeaderEpoch, Offset};
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
 use corelane_core::config::QuorumConfig;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::quorum::{QuorumStatus, Replica, RoleName};
@@ -85,6 +85,8 @@ pub(crate) struct Quorum<S: ShardSys> {
     waiters: Waiters,
     /// Why the records that open this node's epoch could not be written.
     opening_error: RefCell<Option<Arc<io::Error>>>,
+    /// The earliest time at which a full disk makes this node resign again.
+    next_full_resignation: Cell<Monotonic>,
     /// Raised after each call that may have given the replica something to send or to write.
     driven: Signal,
     /// Raised when the role, the log's end or the committed image has changed, and when the node stops.
@@ -121,6 +123,7 @@ impl<S: ShardSys> Quorum<S> {
             formatted: RefCell::default(),
             waiters: Waiters::default(),
             opening_error: RefCell::default(),
+            next_full_resignation: Cell::default(),
             driven: Signal::default(),
             advanced: Signal::default(),
             is_publishing: Cell::new(false),
@@ -177,11 +180,11 @@ impl<S: ShardSys> Quorum<S> {
         }
         self.leader.set(replica.leader().map(ActiveController::from));
         let summary = Summary { status, active_epoch: replica.active_epoch(), is_caught_up: replica.is_caught_up() };
+        self.shard.catalog().start.has_other_voters.store(!replica.is_only_voter(), Ordering::Relaxed);
         let before = self.seen.replace(summary);
         if summary == before {
             return;
         }
-        self.shard.catalog().start.has_other_voters.store(!replica.is_only_voter(), Ordering::Relaxed);
         if summary.is_caught_up && self.shard.has_controller() {
             self.shard.set_committed(Arc::clone(replica.committed()));
         }
@@ -225,6 +228,11 @@ impl<S: ShardSys> Quorum<S> {
 
     pub(crate) fn status(&self) -> QuorumStatus {
         self.seen.get().status
+    }
+
+    /// Whether the committed image is known to be recent.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.seen.get().is_caught_up
     }
 
     /// The epoch in which this node leads and takes changes.

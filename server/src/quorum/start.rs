@@ -114,7 +114,7 @@ impl<S: ShardSys> Quorum<S> {
         let mark = shard.settings.data_directory.join(CONTROLLER_MARK);
         let takes_members = shard.settings.config.takes_members();
         let has_run = takes_members && sys.read_file(mark.clone()).await.map_err(broken)?.is_some();
-        let (ReadMetadata { recovered, snapshots: found }, voters) =
+        let (ReadMetadata { recovered, snapshots: found, .. }, voters) =
             self.read_checked(&config, &mut previous, has_run).await?;
         let end = recovered.image.position.end_offset;
         let replica = if let Some(voters) = voters {
@@ -168,6 +168,10 @@ impl<S: ShardSys> Quorum<S> {
         let bootstrap = if has_begun { None } else { first_files::read_bootstrap(shard).await? };
         previous.is_formatted = bootstrap.is_some() || found.recovered.formatted.is_some();
         let voters = only_voter(config, &found.recovered, previous).map_err(|error| broken(io::Error::other(error)))?;
+        // A follower may only be behind. Its replica checks the version once it has caught up.
+        if let Some(error) = found.wrong_version.take().filter(|_| voters.is_some() || !has_begun) {
+            return Err(broken(error));
+        }
         if !has_begun {
             let has_bootstrap = bootstrap.is_some();
             self.formatted.replace(found.recovered.formatted.clone().or(bootstrap));

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::Offset;
-use corelane_core::limits::RESUME_INTERVAL_MS;
+use corelane_core::limits::{FULL_DISK_RESIGNATION_INTERVAL_MS, RESUME_INTERVAL_MS};
 use corelane_core::metadata::MetadataRecord;
 use corelane_core::quorum::{LogChange, Proposal, ProposeError, Replica};
 
@@ -114,8 +114,14 @@ impl<S: ShardSys> Quorum<S> {
 
     async fn append_failed(&self, batch_end: Offset, failure: AppendFailure) {
         let (is_opening, durable_end) = (self.active_epoch().is_none(), self.status().log_end);
+        let now = self.shard.sys.now();
         let (error, consequence): (_, fn(&mut Replica)) = match failure {
-            AppendFailure::Withheld(error) => (Arc::new(error), |_| {}),
+            // If all disks are full, some leader must stay long enough to delete topics.
+            AppendFailure::Withheld(error) if now < self.next_full_resignation.get() => (Arc::new(error), |_| {}),
+            AppendFailure::Withheld(error) => {
+                self.next_full_resignation.set(now.plus_ms(FULL_DISK_RESIGNATION_INTERVAL_MS));
+                (Arc::new(error), Replica::resign)
+            }
             AppendFailure::Refused(error) => (Arc::new(error), Replica::resign),
             AppendFailure::Unknown(error) => {
                 // A single node goes on serving records. In a cluster, nobody would be fenced or elected any more.

@@ -267,11 +267,11 @@ impl Replica {
         }
     }
 
-    /// Resigns if a majority is silent (check quorum), the disk hangs, or the removal of this node is committed.
+    /// Resigns if a majority is silent (check quorum), the disk hangs, the node stops, or its removal is committed.
     pub(super) fn check_leadership(&mut self) {
         let Some(leader) = self.leading() else { return };
         let is_removed = !self.is_among(self.voters()) && self.log.outgoing_voters().is_none();
-        if is_removed || self.resignation_times(leader).any(|at| self.now >= at) {
+        if is_removed || self.is_stopping || self.resignation_times(leader).any(|at| self.now >= at) {
             self.resign();
         }
     }

@@ -103,6 +103,15 @@ fn a_vote_needs_a_log_that_is_up_to_date_and_is_given_once() {
 }
 
 #[test]
+fn elections_go_on_after_a_request_with_a_huge_epoch() {
+    let mut nodes = Nodes::of(3, false);
+    let leader = nodes.elect();
+    assert_eq!(vote(nodes.get(leader), 8, i32::MAX / 2, (0, 0), false), Ok(false));
+    let next = nodes.elect();
+    assert!(nodes.status(next).epoch.0 > i32::MAX / 2);
+}
+
+#[test]
 fn an_emptied_voter_does_not_help_a_node_that_lacks_committed_records() {
     for is_static in [false, true] {
         let mut nodes = Nodes::of(3, is_static);
@@ -155,6 +164,7 @@ fn settings_that_could_fork_the_cluster_are_refused() {
     }
     let all = Err(LeadError::OtherVoters([1, 2, 3].map(NodeId).into()));
     assert_eq!(Nodes::of(3, true).get(1).only_voter(&one), all);
+    assert_eq!(Nodes::of(3, true).get(1).only_voter(&controller(1)), all);
     assert_eq!(Nodes::of(3, true).get(1).only_voter(&single), all);
     assert_eq!(Nodes::of(3, false).get(1).only_voter(&single), all);
 }

@@ -15,7 +15,10 @@ use crate::shard::ShardSys;
 
 /// Checks that the sender of a request may act as a node of the cluster.
 fn check_node<S: ShardSys>(services: &Services<S>, request: &Request) -> Result<(), ErrorCode> {
-    services.security.access(request).cluster(Operation::CLUSTER_ACTION)
+    let allowed = services.security.access(request).cluster(Operation::CLUSTER_ACTION);
+    // The ACLs may not have arrived yet, and a Kafka node exits when it is denied.
+    allowed
+        .map_err(|code| if services.control().quorum.is_caught_up() { code } else { ErrorCode::BROKER_NOT_AVAILABLE })
 }
 
 /// Refuses a request as a whole.
