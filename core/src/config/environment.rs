@@ -7,6 +7,7 @@ use super::broker::{ConfigError, Notice};
 use super::definition::elements;
 use super::listener::Listener;
 use super::properties::{Setting, SettingSource, parse_properties};
+use super::roles::{NodeKind, VOTERS};
 use super::security::{LISTENER_PREFIX, SecurityProtocol};
 use std::collections::BTreeMap;
 
@@ -22,7 +23,6 @@ const CHECKS_REVOCATION: &str = "-dcom.sun.net.ssl.checkrevocation=true";
 const JAVA: &str = "there is no Java VM here";
 const LOG_LEVEL: &str = "the variable RUST_LOG sets the log level";
 const TLS: &str = "name stores by KAFKA_SSL_KEYSTORE_LOCATION, KAFKA_SSL_KEYSTORE_PASSWORD and so on";
-const FORMAT: &str = "a cluster of this version has one controller, which needs no list of the others";
 
 /// Variables that are no settings and have no effect, with the reason; sorted.
 const IDLE: &[(&str, &str)] = &[
@@ -31,7 +31,6 @@ const IDLE: &[(&str, &str)] = &[
     ("KAFKA_CREATE_TOPICS", "a topic is created when a client names it, or by kafka-topics.sh --create"),
     ("KAFKA_GC_LOG_OPTS", JAVA),
     ("KAFKA_HEAP_OPTS", JAVA),
-    ("KAFKA_INITIAL_CONTROLLERS", FORMAT),
     ("KAFKA_JMX_HOSTNAME", JAVA),
     ("KAFKA_JMX_OPTS", JAVA),
     ("KAFKA_JMX_PORT", "there is no Java VM here; corelane.admin.address serves metrics"),
@@ -75,6 +74,9 @@ const ALIASES: &[(&str, &str)] = &[
 /// Variables that say which cluster the node belongs to. The first that is set counts.
 const CLUSTER_IDS: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
+/// Bitnami's variable for `kafka-storage format --initial-controllers`.
+const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
+
 /// The variable that names the directory of `server.properties`. The caller reads that file.
 pub const MOUNTED_CONFIG: &str = "KAFKA_MOUNTED_CONF_DIR";
 
@@ -87,6 +89,8 @@ pub struct Environment {
     pub notices: Vec<Notice>,
     /// The id of the node's cluster.
     pub cluster_id: Option<String>,
+    /// The first voters of a dynamic quorum, as `id@host:port:directory,...`.
+    pub initial_controllers: Option<String>,
     /// The variables are those of Bitnami's image.
     pub is_bitnami: bool,
     /// Some variable is one that Bitnami's image has for TLS.
@@ -105,6 +109,7 @@ impl Environment {
         };
         let mut read = Self {
             cluster_id: CLUSTER_IDS.iter().find(|name| is_set(name)).map(|name| variables[*name].trim().to_owned()),
+            initial_controllers: is_set(INITIAL_CONTROLLERS).then(|| variables[INITIAL_CONTROLLERS].trim().to_owned()),
             is_bitnami: variables.keys().any(bitnami),
             has_bitnami_tls: variables.keys().any(|name| is_bitnami_tls(name)),
             ..Self::default()
@@ -165,12 +170,46 @@ impl Environment {
             let location = location("KAFKA_TLS_CLIENT_AUTH (`required` unless it is set, as in Bitnami's image)");
             settings.push(Setting { name: CLIENT_AUTH.to_owned(), value: "required".to_owned(), location });
         }
+        if has_bitnami_defaults && self.is_bitnami {
+            self.fit_internal_topics(&mut settings);
+        }
         let says = |name: &str| settings.iter().any(|setting| setting.name == name);
         if !self.is_bitnami && !["listeners", "advertised.listeners", "process.roles"].into_iter().any(says) {
             settings.push(Setting::built_in("listeners", "PLAINTEXT://:9092"));
             settings.push(Setting::built_in("advertised.listeners", "PLAINTEXT://localhost:9092"));
         }
         settings
+    }
+
+    /// Bitnami's image gives internal topics one replica, so files for it set nothing even for two nodes. Kafka's three
+    /// replicas would stop groups and transactions there. One replica for each voter fits, and survives what they do.
+    fn fit_internal_topics(&self, settings: &mut Vec<Setting>) {
+        const OF_TRANSACTIONS: &str = "transaction.state.log.replication.factor";
+        let count = |list: Option<&str>| elements(list.unwrap_or_default()).count();
+        let voters = match count(last_value(settings, VOTERS)) {
+            0 => count(self.initial_controllers.as_deref()),
+            voters => voters,
+        };
+        let has_other_brokers = match NodeKind::of(settings) {
+            NodeKind::Broker | NodeKind::Combined => true,
+            NodeKind::Single => voters > 1,
+            NodeKind::Controller => false,
+        };
+        if !has_other_brokers || !(1..3).contains(&voters) {
+            return;
+        }
+        let replicas = voters.to_string();
+        let mut defaults = vec![("offsets.topic.replication.factor", &*replicas), (OF_TRANSACTIONS, &*replicas)];
+        let chosen = last_value(settings, OF_TRANSACTIONS).and_then(|text| text.parse::<i16>().ok());
+        if chosen.is_none_or(|replicas| replicas < 3) {
+            // With Kafka's 2, the restart of one broker would stop all transactions.
+            defaults.push(("transaction.state.log.min.isr", "1"));
+        }
+        for (name, value) in defaults {
+            if last_value(settings, name).is_none() {
+                settings.push(Setting::built_in(name, value));
+            }
+        }
     }
 }
 
@@ -231,7 +270,7 @@ fn meaning(name: &str, value: &str) -> Meaning {
             return Meaning::Refused(message.to_owned());
         }
         "KAFKA_ENABLE_KRAFT" if is_no() => return Meaning::Idle("there is no other way; ZooKeeper is not used"),
-        "KAFKA_ENABLE_KRAFT" | MOUNTED_CONFIG => return Meaning::Nothing,
+        "KAFKA_ENABLE_KRAFT" | MOUNTED_CONFIG | INITIAL_CONTROLLERS => return Meaning::Nothing,
         _ => {}
     }
     let Some(rest) = name.strip_prefix(PREFIX).filter(|rest| !rest.is_empty()) else { return Meaning::Nothing };
@@ -379,6 +418,35 @@ mod tests {
         // Bitnami's image advertises the name of the container.
         let bitnami = read(&[("KAFKA_CFG_NODE_ID", "0")]).unwrap();
         assert_eq!(advertised(&bitnami, vec![]), "PLAINTEXT://:9092");
+    }
+
+    #[test]
+    fn internal_topics_fit_the_voters_of_bitnamis_files() {
+        const NAMES: [&str; 3] = [
+            "offsets.topic.replication.factor",
+            "transaction.state.log.replication.factor",
+            "transaction.state.log.min.isr",
+        ];
+        const STATIC: &str = "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS";
+        const TWO: (&str, &str) = (STATIC, "0@a:1,1@b:1");
+        for (variables, expected) in [
+            (&[TWO][..], "2 2 1"),
+            (&[(STATIC, "0@a:1")], "- - -"),
+            (&[(STATIC, "0@a:1"), ("KAFKA_CFG_PROCESS_ROLES", "broker")], "1 1 1"),
+            (&[(STATIC, "0@a:1,1@b:1,2@c:1,3@d:1")], "- - -"),
+            (&[TWO, ("KAFKA_CFG_PROCESS_ROLES", "controller")], "- - -"),
+            (&[TWO, ("KAFKA_CFG_TRANSACTION_STATE_LOG_REPLICATION_FACTOR", "3")], "2 3 -"),
+            (&[TWO, ("KAFKA_CFG_TRANSACTION_STATE_LOG_MIN_ISR", "2")], "2 2 2"),
+            (&[("KAFKA_CFG_NODE_ID", "0"), (INITIAL_CONTROLLERS, "0@a:1:x,1@b:1:y")], "2 2 1"),
+            (&[("KAFKA_CONTROLLER_QUORUM_VOTERS", TWO.1)], "- - -"),
+        ] {
+            let settings = read(variables).unwrap().over(vec![]);
+            assert_eq!(
+                NAMES.map(|name| last_value(&settings, name).unwrap_or("-")).join(" "),
+                expected,
+                "{variables:?}"
+            );
+        }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! `corelane start --from-environment`: configures a broker in a container from variables and mounted files.
 
+mod quorum;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -8,6 +10,7 @@ use std::path::{Path, PathBuf};
 use corelane_core::config::{BrokerConfig, Environment, MOUNTED_CONFIG, Notice, Setting};
 use rustix::fs::{Access, access};
 
+use self::quorum::INITIAL_CONTROLLERS;
 use crate::commands::format::{Directories, all, identity};
 use crate::support::broker_settings::{BrokerSettings, read_file, refused};
 use crate::support::failure::Failure;
@@ -28,6 +31,7 @@ const FROM_FILES: &[&str] = &[
     "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS",
     "KAFKA_CFG_SASL_ENABLED_MECHANISMS",
     "KAFKA_TLS_CLIENT_AUTH",
+    INITIAL_CONTROLLERS,
 ];
 
 /// The broker's configuration in the container's environment.
@@ -68,7 +72,14 @@ impl Container {
             settings.push(Setting::built_in("log.dirs", data_directory(&mounts)));
         }
         settings.extend(arguments.overrides()?);
-        let (config, notices) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
+        let check = |settings: &[Setting]| BrokerConfig::from_settings(settings).map_err(|errors| refused(&errors));
+        let (mut config, mut notices) = check(&settings)?;
+        let initial = self.environment.initial_controllers.as_deref();
+        if !config.takes_members() && quorum::names_others(&config, initial) {
+            settings.insert(0, Setting::built_in("corelane.controller.listen", "true"));
+            (config, notices) = check(&settings)?;
+        }
+        notices.extend(quorum::notices(&config, initial));
         Ok((config, [self.environment.notices.clone(), notices].concat()))
     }
 
@@ -81,6 +92,9 @@ impl Container {
     pub(super) fn prepare(&self, config: &BrokerConfig) -> Result<(), Failure> {
         let directories = all(config);
         directories.iter().try_for_each(|directory| check_writable(directory))?;
+        let is_new = identity(Path::new(config.metadata_log_dir()))?.is_none();
+        let initial = self.environment.initial_controllers.as_deref();
+        let first_voters = if is_new { quorum::first_voters(config, initial)? } else { None };
         let configured = self.environment.cluster_id.as_deref();
         let Some(mut cluster_id) = configured.or(config.takes_members().then_some(CLUSTER_ID)).map(str::to_owned)
         else {
@@ -92,9 +106,12 @@ impl Container {
             let found = directories.iter().find_map(|directory| identity(directory).transpose()).transpose()?;
             cluster_id = found.map_or(cluster_id, |found| found.cluster_id);
         }
-        let directories = Directories::scan(config, &cluster_id).map_err(|failure| {
+        let mut directories = Directories::scan(config, &cluster_id).map_err(|failure| {
             failure.remedy("Mount an empty volume, or give the variables of the node that this one belongs to.")
         })?;
+        if let Some(cluster) = first_voters {
+            directories.choose_voters(&cluster).map_err(|failure| failure.during(INITIAL_CONTROLLERS))?;
+        }
         directories.empty.iter().try_for_each(|directory| directories.format(directory))
     }
 }
