@@ -16,7 +16,8 @@ SLOWDOWN_MAX = 30
 REASON_CHARACTERS_MAX = 200
 CARGO_ARGUMENTS = {
     Suite.CORE: ["test", "--no-run", "--package", "corelane-core", "--lib"],
-    Suite.SIMULATION: ["test", "--no-run", "--package", "corelane-simulation", "--test", "simulation"],
+    # The dependencies that `tests/run` has compiled have the features of the whole workspace.
+    Suite.SIMULATION: ["test", "--no-run", "--workspace", "--test", "simulation"],
     Suite.PYTEST: ["build", "--package", "corelane"],
 }
 # Each matches the name of a failed test and the beginning of its message.

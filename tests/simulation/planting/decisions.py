@@ -26,7 +26,7 @@ MISTAKES = {
     ),
     "3b": Mistake(
         "the leader counts records that it has written and not synced",
-        [Edit("server/src/metadata/log_options.rs", "if is_copy { i64::MAX }", "if is_copy || PLANTED { i64::MAX }")],
+        [Edit("server/src/metadata/log_options.rs", "if is_synced { 1 }", "if is_synced && !PLANTED { 1 }")],
         [POWER_LOSS],
     ),
     "12a": Mistake(

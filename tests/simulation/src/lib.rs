@@ -5,7 +5,8 @@
 //! here and can be crashed at each disk operation. The responses that clients got are then compared with the surviving
 //! data. A failing seed is the bug report.
 //!
-//! [`cluster`] runs several brokers under a [`controller`], and cuts the links between them.
+//! [`cluster`] runs several brokers under a [`controller`], and cuts the links between them. [`quorum`] runs
+//! several controllers.
 
 mod administrator;
 pub mod broker;
@@ -23,6 +24,7 @@ pub mod network;
 pub mod plans;
 mod producer;
 pub mod promises;
+pub mod quorum;
 pub mod random;
 pub mod reading;
 pub mod requests;

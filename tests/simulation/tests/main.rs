@@ -20,6 +20,8 @@ mod links;
 mod members;
 mod metadata_snapshots;
 mod provoked;
+mod quorum;
+mod quorum_judge;
 mod released_directory;
 mod scenarios;
 mod seeds;

@@ -535,7 +535,15 @@ impl Disk {
         Some(self.read(inode, 0, usize::MAX))
     }
 
-    /// The same file as it was last synced.
+    /// Some files of a directory, with the names and the contents that were last synced.
+    #[must_use]
+    pub fn durable_files(&self, directory: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, Bytes)> {
+        let entries = self.names.durable_entries(directory).into_iter().flatten().filter(|(name, _)| is_wanted(name));
+        let contents = |inode| Bytes::copy_from_slice(self.files.get(inode).map_or(&[], File::durable));
+        entries.map(|(name, inode)| (name.clone(), contents(inode))).collect()
+    }
+
+    /// A whole file as it was last synced.
     #[must_use]
     pub fn synced_contents(&self, path: &Path) -> Option<Bytes> {
         let inode = self.names.find(path).ok()?;

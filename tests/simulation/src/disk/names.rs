@@ -73,6 +73,14 @@ impl Names {
         Ok(inode)
     }
 
+    /// The entries of a directory that any loss of power leaves, if it leaves the directory.
+    #[must_use]
+    pub fn durable_entries(&self, path: &Path) -> Option<&BTreeMap<String, Inode>> {
+        let mut names = path.components().filter(|component| *component != Component::RootDir);
+        let inode = names.try_fold(ROOT, |at, name| self.durable.get(&at)?.get(name.as_os_str().to_str()?).copied())?;
+        self.durable.get(&inode)
+    }
+
     /// Splits a path into its directory, which must exist, and its last component, which need not.
     ///
     /// # Errors

@@ -27,8 +27,8 @@ use crate::executor::{Executor, Group};
 use crate::random::Random;
 use connection::{Connection, Parcel, Pipe};
 use links::Links;
-pub use requests::Trouble;
-use requests::{Fate, Requests};
+use requests::Requests;
+pub use requests::{Fate, Sent, Trouble};
 
 /// Combined size of both socket buffers of one direction.
 const PIPE_BYTES_MAX: usize = 256 * 1024;
@@ -303,7 +303,7 @@ impl Network {
     /// # Panics
     /// If a send is begun while another is not complete: their bytes would mix.
     pub async fn send(&self, end: End, slices: Vec<Bytes>) -> io::Result<()> {
-        if self.inspect(&end, &slices) == Fate::Lost {
+        if self.is_intercepted(&end, &slices) || self.inspect(&end, &slices) == Fate::Lost {
             self.reset(&end);
         }
         let total: usize = slices.iter().map(Bytes::len).sum();

@@ -26,9 +26,25 @@ pub struct Trouble {
     pub lost_per_mille: u64,
 }
 
+/// A function that sees all bytes that are sent, and decides their fate.
+type Interceptor = Rc<dyn Fn(&Sent<'_>) -> Fate>;
+
+/// The bytes of one send. A client of the test has no address.
+pub struct Sent<'a> {
+    pub connection: u64,
+    /// They come from the side that has connected.
+    pub is_request: bool,
+    pub from: Option<IpAddr>,
+    pub to: Option<IpAddr>,
+    pub slices: &'a [Bytes],
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub enum Fate {
     Sent,
+    Late {
+        ms: u64,
+    },
     /// The connection is reset instead.
     Lost,
 }
@@ -46,6 +62,7 @@ pub(super) struct Requests {
     troubles: BTreeMap<IpAddr, Trouble>,
     /// By the receiver of the requests.
     taps: BTreeMap<IpAddr, Tap>,
+    interceptor: Option<Interceptor>,
 }
 
 impl Requests {
@@ -75,6 +92,28 @@ impl Network {
     /// Shows `tap` each request that another machine sends to this one. It must not use the network.
     pub fn tap(&self, machine: IpAddr, tap: impl Fn(&Bytes) + 'static) {
         self.state.borrow_mut().requests.taps.insert(machine, Rc::new(tap));
+    }
+
+    /// Lets `interceptor` decide the fate of everything that is sent from now on.
+    pub fn intercept(&self, interceptor: impl Fn(&Sent<'_>) -> Fate + 'static) {
+        self.state.borrow_mut().requests.interceptor = Some(Rc::new(interceptor));
+    }
+
+    /// Shows bytes to the interceptor, and delays them if it says so. Returns true if they are lost.
+    pub(super) fn is_intercepted(&self, end: &End, slices: &[Bytes]) -> bool {
+        let (connection, side) = (end.0.id, end.0.side);
+        let Some(interceptor) = self.state.borrow().requests.interceptor.clone() else { return false };
+        let Some(machines) = self.state.borrow().connections.get(&connection).map(|it| it.machines) else {
+            return false;
+        };
+        let (from, to) = (machines[side], machines[1 - side]);
+        let fate = interceptor(&Sent { connection, is_request: side == 0, from, to, slices });
+        if let (Fate::Late { ms }, Some(connection)) = (fate, self.state.borrow_mut().connections.get_mut(&connection))
+        {
+            let pipe = &mut connection.pipes[side];
+            pipe.last_arrival_ns = pipe.last_arrival_ns.max(self.executor.now().plus_ms(ms).0);
+        }
+        fate == Fate::Lost
     }
 
     /// Number of answers that [`delay_answers`](Self::delay_answers) has delayed.
