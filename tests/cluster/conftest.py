@@ -5,6 +5,7 @@ import pytest
 from crash.work import Work
 from harness.cluster import Cluster
 from harness.patient_cluster import PatientCluster
+from harness.quorum import QuorumCluster
 from harness.toolbox import Toolbox
 
 # The kinds of brokers 1, 2 and 3.
@@ -65,6 +66,20 @@ def shared_patient_cluster(controller_kind, cluster_toolbox, tmp_path_factory):
 def patient_cluster(shared_patient_cluster):
     yield shared_patient_cluster
     shared_patient_cluster.repair()
+
+
+@pytest.fixture
+def quorum_with(tmp_path, cluster_toolbox):
+    """Makes a cluster with several voters, which has not started yet and ends with the test."""
+    made = []
+
+    def make(**options):
+        made.append(QuorumCluster(tmp_path, cluster_toolbox, **options))
+        return made[-1]
+
+    yield make
+    for cluster in made:
+        cluster.end()
 
 
 @pytest.fixture

@@ -1,0 +1,139 @@
+"""Does a voter refuse to start or to vote when it could make the quorum lose committed records?"""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from harness.cluster import batches
+from harness.errors import TOPIC_ALREADY_EXISTS
+from harness.quorum import VOTERS, QuorumCluster
+from harness.session import Session
+from harness.topics import create_topic
+from harness.waiting import until
+
+OVERRIDE = "corelane.quorum.empty.voter.may.vote"
+WITHHOLDS = "votes only for a candidate with an empty log"
+
+
+def segment(folder: Path) -> Path:
+    (only,) = folder.glob("*.log")
+    return only
+
+
+def remove_segments(folder: Path) -> None:
+    segment(folder).unlink()
+
+
+def flip_a_bit(folder: Path) -> None:
+    """In the records of the first batch."""
+    content = bytearray(segment(folder).read_bytes())
+    content[70] ^= 1
+    segment(folder).write_bytes(content)
+
+
+def cut_inside_a_batch(folder: Path) -> None:
+    segment(folder).write_bytes(batches(segment(folder).read_bytes())[:-5])
+
+
+def cut_after_the_first_batch(folder: Path) -> None:
+    content = segment(folder).read_bytes()
+    segment(folder).write_bytes(content[: 12 + int.from_bytes(content[8:12], "big")])
+
+
+def remove_quorum_state(folder: Path) -> None:
+    (folder / "quorum-state").unlink()
+
+
+DAMAGES = {
+    shutil.rmtree: "is missing, although this node has had one",
+    remove_segments: "is missing, although this node has had one",
+    flip_a_bit: "cannot be used",
+    cut_inside_a_batch: "cannot be used",
+    cut_after_the_first_batch: "has had records up to offset",
+    remove_quorum_state: "could vote twice",
+}
+
+
+@pytest.mark.parametrize("is_static", [True, False], ids=["static", "dynamic"])
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+@pytest.mark.default_cases(is_static=[True], ending=["kill"])
+def test_a_voter_that_has_lost_a_part_of_its_log_does_not_start(quorum_with, is_static, ending, tmp_path):
+    quiet = {"metadata.max.idle.interval.ms": 0, "metadata.log.max.snapshot.interval.ms": 0}
+    cluster = quorum_with(is_combined=False, is_static=is_static, settings=quiet).start()
+    voter = cluster.standbys()[0]
+    quota = {"entity": [{"type": "user", "name": "alice"}], "ops": [{"key": "producer_byte_rate", "value": 1.0}]}
+    assert cluster.change("AlterClientQuotas", 1, entries=[quota]).entries[0].error == 0
+    # A crash may tear a batch that the voter does not know to be committed.
+    mark = voter.metadata_directory / "committed-offset"
+    until("it knows of the last commit", lambda: int(mark.read_text().split()[0]) == cluster.quorum().high_watermark)
+    getattr(voter, ending)()
+    whole = shutil.copytree(voter.directory, tmp_path / "whole")
+    for damage, answer in DAMAGES.items():
+        damage(voter.metadata_directory)
+        # A restart policy must not get it past the check.
+        for _ in range(2):
+            said = voter.refusal()
+            assert answer in said and "Replace a dead voter" in said, damage.__name__
+        shutil.rmtree(voter.directory)
+        shutil.copytree(whole, voter.directory)
+    cluster.start_nodes(voter.node_id)
+    cluster.await_caught_up()
+
+
+@pytest.mark.parametrize("was_static", [False, True], ids=["single", "only static voter"])
+def test_the_only_voter_refuses_settings_with_more_voters(quorum_with, was_static):
+    cluster = quorum_with()
+    node = cluster.voters[1]
+    three = node.settings.pop(VOTERS)
+    if was_static:
+        node.settings |= {VOTERS: f"1@{node.quorum_address}", "corelane.controller.listen": "true"}
+    node.format(cluster.id, cluster.toolbox)
+    create_topic(node.start(), "orders")
+    node.stop()
+    before, node.settings = node.settings, node.settings | {VOTERS: three}
+    node.write_properties()
+    assert "corelane start --join" in node.refusal()
+    node.settings = before
+    node.write_properties()
+    with Session(node.start().address) as session:
+        assert session.end_offset("orders") == 0
+
+
+def with_an_emptied_voter(cluster: QuorumCluster):
+    """Topic `late` is committed by two voters. One of them is then emptied, and runs with the one that lacks it."""
+    behind, emptied = cluster.start().standbys()
+    complete = cluster.active()
+    cluster.await_caught_up()
+    behind.stop()
+    cluster.create_topic("late", [1])
+    for node in (cluster.brokers[1], complete, emptied):
+        node.kill()
+    emptied.format(cluster.id, cluster.toolbox)
+    for voter in (behind, emptied):
+        cluster.spawn(voter)
+    emptied.await_output(WITHHOLDS)
+    assert OVERRIDE in emptied.said()
+    assert all(voter.describe_quorum().error for voter in (behind, emptied)), "nobody leads"
+    return behind, emptied, complete
+
+
+@pytest.mark.parametrize("is_static", [True, False], ids=["static", "initial controllers"])
+@pytest.mark.default_cases(is_static=[True])
+def test_an_emptied_voter_elects_nobody_who_may_lack_records(quorum_with, is_static):
+    cluster = quorum_with(is_combined=False, is_static=is_static, brokers=["corelane"])
+    _, _, complete = with_an_emptied_voter(cluster)
+    cluster.start_nodes(complete.node_id)
+    cluster.await_caught_up()
+    assert cluster.change("CreateTopics", 7, topics=[{"name": "late"}]).topics[0].error == TOPIC_ALREADY_EXISTS
+
+
+@pytest.mark.full_only
+def test_the_override_lets_an_emptied_voter_vote(quorum_with):
+    cluster = quorum_with(is_combined=False, brokers=["corelane"])
+    behind, emptied, _ = with_an_emptied_voter(cluster)
+    emptied.stop()
+    emptied.settings[OVERRIDE] = "true"
+    cluster.start_nodes(emptied.node_id)
+    assert cluster.active() is behind
+    cluster.await_caught_up()
