@@ -400,7 +400,8 @@ impl Reader {
         let node_id = self.node_id();
         let is_broker = self.kind != NodeKind::Controller;
         let voters = self.voters();
-        let ListenerLists { listeners, advertised, of_broker } = self.listeners(&voters);
+        let own_voter = voters.iter().find(|(id, ..)| *id == node_id);
+        let ListenerLists { listeners, advertised, of_broker } = self.listeners(own_voter);
         let controller = self.controller(node_id, of_broker..listeners.len());
         let security = self.security(&listeners);
         let core_direct = self.core_direct(node_id, &listeners);

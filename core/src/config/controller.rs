@@ -226,6 +226,7 @@ mod tests {
         for (more, expected) in [
             ("", "CONTROLLER://:9093"),
             ("controller.quorum.voters=7@v:1", "CONTROLLER://v:1"),
+            ("controller.quorum.voters=6@u:2,7@v:1", "CONTROLLER://v:1"),
             ("controller.quorum.voters=7@v:1\nadvertised.listeners=CONTROLLER://a:2", "CONTROLLER://a:2"),
             ("controller.quorum.voters=7@v:1\nlisteners=CONTROLLER://l:3", "CONTROLLER://l:3"),
         ] {

@@ -26,7 +26,7 @@ impl Reader {
         elements(self.text(CONTROLLER_NAMES)).map(str::to_ascii_uppercase).collect()
     }
 
-    pub(super) fn listeners(&mut self, voters: &[(NodeId, String, u16)]) -> ListenerLists {
+    pub(super) fn listeners(&mut self, own_voter: Option<&(NodeId, String, u16)>) -> ListenerLists {
         let names = self.controller_listener_names();
         let (of_controller, others): (Vec<_>, Vec<_>) =
             self.parse_listeners(LISTENERS).into_iter().partition(|listener| names.contains(&listener.name));
@@ -36,7 +36,7 @@ impl Reader {
         listeners.extend(of_controller);
         let given = self.given_addresses(&names, &listeners);
         let advertise = |(index, own): (usize, &Listener)| {
-            let voter = voters.first().filter(|_| index == of_broker);
+            let voter = own_voter.filter(|_| index == of_broker);
             match (given.iter().find(|listener| listener.name == own.name), voter) {
                 (Some(listener), _) => listener.clone(),
                 (None, _) if !own.is_everywhere() => own.clone(),
