@@ -68,7 +68,7 @@ pub(crate) fn refused(errors: &[ConfigError]) -> Failure {
 }
 
 /// The XDG data directory, or `corelane-data` in the working directory if there is no home.
-fn default_data_directory() -> String {
+pub(crate) fn default_data_directory() -> String {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let base = variable("XDG_DATA_HOME").or_else(|| variable("HOME").map(|home| home.join(".local/share")));
     let directory = base.map_or_else(|| PathBuf::from("corelane-data"), |base| base.join("corelane"));

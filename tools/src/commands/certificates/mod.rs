@@ -1,5 +1,6 @@
 //! `corelane certificates`: a certificate authority for development, with certificates for a broker and its clients.
 
+mod cluster;
 mod settings;
 
 use std::fs::OpenOptions;
@@ -21,6 +22,7 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 
+pub(crate) use self::cluster::ClusterAuthority;
 use super::format::random_bits;
 use crate::support::failure::Failure;
 use crate::support::output::line;
@@ -50,7 +52,7 @@ pub(crate) struct Certificates {
     days: u32,
 }
 
-fn parse_host(text: &str) -> Result<String, ValueError> {
+pub(crate) fn parse_host(text: &str) -> Result<String, ValueError> {
     let is_address = text.parse::<std::net::IpAddr>().is_ok();
     let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '*');
     match !text.is_empty() && (is_address || text.chars().all(is_name)) {
@@ -187,7 +189,7 @@ impl Authority {
     /// Creates an authority and adds its files to `files`.
     fn create(files: &mut Vec<NewFile>) -> Result<Self, Failure> {
         let key = KeyPair::generate().map_err(unsigned)?;
-        let params = Self::params()?;
+        let params = Self::params(AUTHORITY_NAME, AUTHORITY_DAYS)?;
         let certificate = params.self_signed(&key).map_err(unsigned)?.der().to_vec();
         let store = write_trust_store("ca", &certificate, settings::TRUST_STORE_PASSWORD, &store_random()?);
         files.push(NewFile::new("ca.pem", pem("CERTIFICATE", &certificate), PUBLIC));
@@ -216,11 +218,11 @@ impl Authority {
             return Err(foreign());
         }
         let key = KeyPair::try_from(der).map_err(|_| foreign())?;
-        Ok(Some(Self { issuer: Issuer::new(Self::params()?, key), certificate }))
+        Ok(Some(Self { issuer: Issuer::new(Self::params(AUTHORITY_NAME, AUTHORITY_DAYS)?, key), certificate }))
     }
 
-    fn params() -> Result<CertificateParams, Failure> {
-        let mut params = params(AUTHORITY_NAME, &[], AUTHORITY_DAYS)?;
+    fn params(name: &str, days: u32) -> Result<CertificateParams, Failure> {
+        let mut params = params(name, &[], days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         Ok(params)

@@ -7,8 +7,9 @@ mod levels;
 mod voters;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -29,6 +30,9 @@ use crate::support::output::{line, note};
 
 const META_PROPERTIES: &str = "meta.properties";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
+/// File modes, before the umask.
+const ORDINARY: u32 = 0o666;
+const SECRET: u32 = 0o600;
 
 /// Arguments of `corelane format`.
 #[derive(Args, Debug)]
@@ -197,6 +201,16 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
+    /// As `--no-initial-controllers`.
+    pub(crate) fn without_voters(self) -> Self {
+        Self { voters: Vec::new(), ..self }
+    }
+
+    /// As `--initial-controllers`.
+    pub(crate) fn with_voters(self, list: &str) -> Result<Self, Failure> {
+        Ok(Self { voters: voters::parse(self.config, list)?, ..self })
+    }
+
     /// Takes the feature levels that the cluster starts with. After an error the defaults stay.
     pub(crate) fn choose_levels(&mut self, cluster: &NewCluster) -> Result<(), Failure> {
         let (release, is_dynamic) = (cluster.release_version.as_deref(), !voters::is_static(self.config));
@@ -280,6 +294,10 @@ impl<'a> Directories<'a> {
         }
     }
 
+    pub(crate) fn format_empty(&self) -> Result<(), Failure> {
+        self.empty.iter().try_for_each(|directory| self.format(directory))
+    }
+
     /// Writes the files that Kafka's tool writes. `meta.properties` marks the directory as formatted, so it comes last.
     pub(crate) fn format(&self, directory: &Path) -> Result<(), Failure> {
         let node_id = self.config.node_id;
@@ -291,7 +309,7 @@ impl<'a> Directories<'a> {
         let now = wall_clock();
         let encoded = |error| Failure::new(format!("{error}"));
         let write = |directory: &Path, name: &str, content: &[u8]| {
-            let written = write_durably(directory, name, content);
+            let written = write_durably(directory, name, content, ORDINARY);
             written.map_err(|error| Failure::from(error).during(&directory.display().to_string()))
         };
         if has_metadata_log && !self.voters.is_empty() {
@@ -346,11 +364,22 @@ pub(crate) fn random_bits() -> Result<u128, Failure> {
     Ok(u128::from_be_bytes(bytes))
 }
 
+/// Replaces a file durably with one that only its owner can read.
+pub(crate) fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
+    let written = std::path::absolute(path).and_then(|path| {
+        let (directory, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::InvalidInput)?;
+        write_durably(directory, &name.to_string_lossy(), text.as_bytes(), SECRET)
+    });
+    written.map_err(|error| Failure::from(error).during(&path.display().to_string()))
+}
+
 /// Writes a file atomically, so that it also survives a loss of power.
-fn write_durably(directory: &Path, name: &str, content: &[u8]) -> std::io::Result<()> {
+fn write_durably(directory: &Path, name: &str, content: &[u8], mode: u32) -> std::io::Result<()> {
     fs::create_dir_all(directory)?;
     let draft = directory.join(format!("{name}.tmp"));
-    let mut file = File::create(&draft)?;
+    // An old draft would keep its mode. If it cannot be removed, the next line fails.
+    let _ = fs::remove_file(&draft);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&draft)?;
     file.write_all(content)?;
     file.sync_all()?;
     fs::rename(&draft, directory.join(name))?;

@@ -10,14 +10,17 @@ use corelane_server::logging::Logging;
 use corelane_server::node::Ready;
 use corelane_server::node::process;
 use corelane_server::sys::linux::allowed_cores;
+use rustix::process::{Signal, set_parent_process_death_signal};
 
 use self::container::Container;
 use self::cores::Cores;
+use self::forming::{FirstJoin, Forming, Joining, Startup};
 use crate::support::broker_settings::BrokerSettings;
 use crate::support::failure::Failure;
 
 mod container;
 mod cores;
+mod forming;
 mod hang_up;
 mod host_name;
 mod http;
@@ -44,15 +47,23 @@ pub(crate) struct Start {
     /// had are lost. Use it for one start, on the survivor with the longest metadata log.
     #[arg(long)]
     recover_quorum: bool,
+    /// Stop when the parent process ends. `corelane cluster local` starts its nodes with it.
+    #[arg(long, hide = true)]
+    stop_with_parent: bool,
+    #[command(flatten)]
+    forming: Forming,
 }
 
 impl Start {
     /// Runs a broker until it receives a stop signal.
     pub(crate) fn run(&self, log: Logging) -> Result<(), Failure> {
+        if self.stop_with_parent {
+            set_parent_process_death_signal(Some(Signal::TERM)).map_err(std::io::Error::from)?;
+        }
         let container = if self.from_environment { Some(Container::from_environment()?) } else { None };
-        let (mut config, mut notices) = match &container {
-            Some(container) => container.read(&self.settings)?,
-            None => self.settings.read()?,
+        let Startup { mut config, mut notices, first_join, invitation } = match &container {
+            Some(container) => container.read(&self.settings)?.into(),
+            None => self.forming.read(&self.settings)?,
         };
         match &mut config.controller {
             Some(controller) => controller.quorum.recovers = self.recover_quorum,
@@ -83,6 +94,9 @@ impl Start {
         {
             let mut out = std::io::stdout().lock();
             writeln!(out, "corelane {}: data in {}", env!("CARGO_PKG_VERSION"), config.log_dir)?;
+            if let Some(invitation) = invitation {
+                writeln!(out, "{invitation}")?;
+            }
             out.flush()?;
             let mut notes = std::io::stderr().lock();
             for notice in notices {
@@ -97,12 +111,20 @@ impl Start {
                 )?;
             }
         }
-        serve(config, self.cores.clone(), self.shards, log)
+        let joining = first_join.map(FirstJoin::spawn).transpose()?;
+        serve(config, self.cores.clone(), self.shards, log, joining.clone())?;
+        joining.map_or(Ok(()), |joining| joining.restart_if_id_is_lost())
     }
 }
 
 /// Hands over to the server.
-fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: Logging) -> Result<(), Failure> {
+fn serve(
+    config: BrokerConfig,
+    cores: Option<Cores>,
+    shards: Option<u16>,
+    log: Logging,
+    joining: Option<Joining>,
+) -> Result<(), Failure> {
     let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
     let cores: Vec<usize> = match cores {
         Some(cores) => cores.choose(&allowed).map_err(|error| Failure::new(error.to_string()))?,
@@ -130,6 +152,9 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
         let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {serves}", listening.join(", "));
         if let Some(web) = web {
             web.serve(&ready);
+        }
+        if let Some(joining) = joining {
+            joining.broker_is_ready();
         }
         service::notify_ready();
     };

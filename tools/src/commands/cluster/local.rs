@@ -1,0 +1,308 @@
+//! `corelane cluster local`: three nodes on this machine, each a process that can be killed.
+//!
+//! The directory has a settings file, a data directory and a log for each node. The nodes are children of this command,
+//! which stops them when it ends.
+
+use std::fs::{self, OpenOptions};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+use std::time::Instant;
+
+use clap::Args;
+use corelane_core::config::{BrokerConfig, Setting, parse_override, parse_properties};
+use corelane_server::sys::linux::allowed_cores;
+use rustix::process::{Pid, Signal, kill_process};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
+use signal_hook::iterator::Signals;
+
+use crate::commands::format::{Directories, random_id, write_secret};
+use crate::support::broker_settings::{default_data_directory, read_file, refused};
+use crate::support::failure::Failure;
+use crate::support::output::{line, table};
+
+const NODES: u16 = 3;
+const DEFAULT_PORT: u16 = 9092;
+const LOG_TAIL_LINES: usize = 5;
+
+/// Loopback has no delay, so the timeouts are shorter than Kafka's. They still allow for a busy laptop.
+const SETTINGS: &str = "\
+process.roles=broker,controller
+controller.listener.names=CONTROLLER
+default.replication.factor=3
+min.insync.replicas=2
+controller.quorum.election.timeout.ms=200
+controller.quorum.election.backoff.max.ms=200
+controller.quorum.fetch.timeout.ms=1000
+broker.heartbeat.interval.ms=500
+broker.session.timeout.ms=3000
+";
+
+/// Arguments of `corelane cluster local`.
+#[derive(Args, Debug)]
+pub(crate) struct Local {
+    /// Directory for the data, settings and logs of the nodes [default: ~/.local/share/corelane-local].
+    #[arg(long, value_name = "DIRECTORY")]
+    directory: Option<PathBuf>,
+    /// The first of six ports: three for clients, then three for controllers. The first run chooses them [default:
+    /// 9092].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_530))]
+    port: Option<u16>,
+    /// A setting for all nodes in this run; may be given several times.
+    #[arg(long, value_name = "NAME=VALUE")]
+    r#override: Vec<String>,
+}
+
+enum Event {
+    /// The node with this index serves clients.
+    Ready(usize),
+    /// Its process has closed its output.
+    Ended(usize),
+    Restart,
+    Stop,
+}
+
+struct Node {
+    id: u16,
+    /// The data directory. The settings and the log have the same path, with an extension.
+    path: PathBuf,
+    process: Option<Child>,
+    is_ready: bool,
+}
+
+impl Local {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        let started = Instant::now();
+        let directory = self.directory.clone().unwrap_or_else(|| format!("{}-local", default_data_directory()).into());
+        let directory = std::path::absolute(directory)?;
+        let node = |id| Node { id, path: directory.join(format!("node-{id}")), process: None, is_ready: false };
+        let nodes: Vec<Node> = (1..=NODES).map(node).collect();
+        let overrides = self.r#override.iter().map(|text| parse_override(text).map_err(|error| refused(&[error])));
+        let overrides = overrides.collect::<Result<Vec<_>, _>>()?;
+        if !nodes.iter().all(|node| node.settings_path().exists()) {
+            create(&directory, &nodes, self.port.unwrap_or(DEFAULT_PORT), &overrides)?;
+        }
+        let addresses = self.addresses(&nodes, &overrides)?;
+
+        let (sender, events) = mpsc::channel();
+        watch_signals(sender.clone())?;
+        let mut cluster = Processes { nodes, overrides: &self.r#override, sender, events };
+        let outcome = cluster.supervise(|nodes| announce(&directory, nodes, &addresses, started));
+        cluster.stop();
+        outcome
+    }
+
+    /// The addresses for clients. The metadata log has those of the controllers, so the ports cannot change.
+    fn addresses(&self, nodes: &[Node], overrides: &[Setting]) -> Result<Vec<String>, Failure> {
+        let mut listeners = Vec::new();
+        for node in nodes {
+            listeners.extend(read(read_file(&node.settings_path())?, overrides)?.advertised.into_iter().next());
+        }
+        if let Some(first) = listeners.first().filter(|first| self.port.is_some_and(|port| port != first.port)) {
+            return Err(Failure::new(format!("this cluster was created with --port {}", first.port))
+                .remedy("Leave --port out, or name another --directory."));
+        }
+        Ok(listeners.iter().map(|listener| format!("{}:{}", listener.host, listener.port)).collect())
+    }
+}
+
+fn read(settings: Vec<Setting>, overrides: &[Setting]) -> Result<BrokerConfig, Failure> {
+    let settings = [settings, overrides.to_vec()].concat();
+    Ok(BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?.0)
+}
+
+/// Formats three voters. Their settings files come last, and mark the cluster as complete.
+fn create(directory: &Path, nodes: &[Node], first_port: u16, overrides: &[Setting]) -> Result<(), Failure> {
+    if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(Failure::new(format!("{} is not empty, and holds no complete local cluster", directory.display()))
+            .remedy("Name an empty directory with --directory."));
+    }
+    for port in first_port..=first_port + (2 * NODES - 1) {
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
+            Failure::new(format!("port {port} cannot be opened: {error}"))
+                .remedy("The cluster needs six ports in a row. Choose the first with --port.")
+        })?;
+    }
+    let controller = |node: &Node| format!("localhost:{}", first_port + (NODES + node.id - 1));
+    let servers = nodes.iter().map(controller).collect::<Vec<_>>().join(",");
+    let (mut voters, mut files) = (Vec::new(), Vec::new());
+    for node in nodes {
+        let (id, port, controller) = (node.id, first_port + (node.id - 1), controller(node));
+        voters.push(format!("{id}@{controller}:{}", random_id()?));
+        let text = format!(
+            "node.id={id}\nlog.dirs={}\nlisteners=PLAINTEXT://localhost:{port},CONTROLLER://{controller}\n\
+             controller.quorum.bootstrap.servers={servers}\n{SETTINGS}",
+            node.path.display().to_string().replace('\\', "\\\\")
+        );
+        let settings = parse_properties(&node.settings_path().to_string_lossy(), &text);
+        let config = read(settings.map_err(|errors| refused(&errors))?, overrides)?;
+        if config.log_dirs != [node.path.to_string_lossy()] {
+            return Err(Failure::new("each node needs its own directory, whose path has no comma")
+                .remedy("Choose the place with --directory, and not with log.dirs."));
+        }
+        files.push((node.settings_path(), text, config));
+    }
+    let (cluster_id, voters) = (random_id()?.to_string(), voters.join(","));
+    for (_, _, config) in &files {
+        Directories::scan(config, &cluster_id)?.with_voters(&voters)?.format_empty()?;
+    }
+    files.iter().try_for_each(|(path, text, _)| write_secret(path, text))
+}
+
+fn watch_signals(events: Sender<Event>) -> Result<(), Failure> {
+    let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGUSR1])?;
+    thread::spawn(move || {
+        signals.forever().try_for_each(|it| events.send(if it == SIGUSR1 { Event::Restart } else { Event::Stop }))
+    });
+    Ok(())
+}
+
+fn announce(directory: &Path, nodes: &[Node], addresses: &[String], started: Instant) -> Result<(), Failure> {
+    let row = |(node, address): (&Node, &String)| vec![node.id.to_string(), address.clone(), node.pid().to_string()];
+    let rows: Vec<Vec<String>> = nodes.iter().zip(addresses).map(row).collect();
+    table(&["NODE", "ADDRESS", "PID"], &[4, 15, 3], &rows).iter().try_for_each(line)?;
+    let servers = addresses.join(",");
+    for text in [
+        String::new(),
+        format!("Data and logs:   {}", directory.display()),
+        format!("Check it:        corelane cluster status -b {servers}"),
+        format!("Kill node 1:     kill -9 {}", nodes.first().map_or(0, Node::pid)),
+        format!("Start it again:  kill -USR1 {}", std::process::id()),
+        "Stop all:        Ctrl-C".to_owned(),
+        String::new(),
+        format!("ready in {} ms: {servers}", started.elapsed().as_millis()),
+    ] {
+        line(text)?;
+    }
+    Ok(())
+}
+
+struct Processes<'a> {
+    nodes: Vec<Node>,
+    overrides: &'a [String],
+    sender: Sender<Event>,
+    events: Receiver<Event>,
+}
+
+impl Processes<'_> {
+    /// Starts the nodes, calls `announce` when all are ready, and returns at a stop signal.
+    fn supervise(&mut self, announce: impl FnOnce(&[Node]) -> Result<(), Failure>) -> Result<(), Failure> {
+        self.start_missing()?;
+        while !self.nodes.iter().all(|node| node.is_ready) {
+            match self.events.recv().unwrap_or(Event::Stop) {
+                Event::Ready(index) => self.nodes[index].is_ready = true,
+                Event::Ended(index) => return Err(Failure::new(self.nodes[index].report_end()?)),
+                Event::Restart => {}
+                Event::Stop => return Ok(()),
+            }
+        }
+        announce(&self.nodes)?;
+        loop {
+            let news = match self.events.recv().unwrap_or(Event::Stop) {
+                Event::Ready(index) => {
+                    let node = &mut self.nodes[index];
+                    node.is_ready = true;
+                    format!("node {} is ready again, as process {}", node.id, node.pid())
+                }
+                Event::Ended(index) => {
+                    format!("{}\nStart it again:  kill -USR1 {}", self.nodes[index].report_end()?, std::process::id())
+                }
+                Event::Restart => format!("starting {} of {NODES} nodes", self.start_missing()?),
+                Event::Stop => return Ok(()),
+            };
+            // A closed output must not stop the cluster.
+            let _ = news.lines().try_for_each(line);
+        }
+    }
+
+    /// Starts each node that does not run, on one core. Returns their number.
+    fn start_missing(&mut self) -> Result<usize, Failure> {
+        let cores = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
+        let mut count = 0;
+        for ((index, node), core) in self.nodes.iter_mut().enumerate().zip(cores.iter().cycle()) {
+            if node.process.is_none() {
+                node.start(index, *core, self.overrides, self.sender.clone())?;
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Stops the nodes cleanly, or at once after a second stop signal.
+    fn stop(&mut self) {
+        // The user may have paused a node.
+        self.signal(&[Signal::TERM, Signal::CONT]);
+        while self.nodes.iter().any(|node| node.process.is_some()) {
+            match self.events.recv().unwrap_or(Event::Stop) {
+                Event::Ended(index) => drop(self.nodes[index].wait()),
+                Event::Stop => self.signal(&[Signal::KILL]),
+                Event::Ready(_) | Event::Restart => {}
+            }
+        }
+    }
+
+    fn signal(&self, signals: &[Signal]) {
+        for process in self.nodes.iter().filter_map(|node| node.process.as_ref()) {
+            // A child keeps its id until it is waited for, so this reaches no other process and does not fail.
+            let _ = signals.iter().try_for_each(|signal| kill_process(Pid::from_child(process), *signal));
+        }
+    }
+}
+
+impl Node {
+    fn settings_path(&self) -> PathBuf {
+        self.path.with_extension("properties")
+    }
+
+    fn log_path(&self) -> PathBuf {
+        self.path.with_extension("log")
+    }
+
+    fn pid(&self) -> u32 {
+        self.process.as_ref().map_or(0, Child::id)
+    }
+
+    fn start(&mut self, index: usize, core: usize, overrides: &[String], events: Sender<Event>) -> Result<(), Failure> {
+        let mut log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["start", "--stop-with-parent", "--cores", &format!("{core},"), "--config"]);
+        command.arg(self.settings_path()).args(overrides.iter().map(|setting| format!("--override={setting}")));
+        // In the terminal's process group, a node would get Ctrl-C too. Its second signal would end it uncleanly.
+        command.process_group(0).env_remove("NOTIFY_SOCKET");
+        let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.try_clone()?).spawn()?;
+        let output = process.stdout.take().map(BufReader::new);
+        thread::spawn(move || {
+            for text in output.into_iter().flat_map(|output| output.split(b'\n').map_while(Result::ok)) {
+                // Neither a full disk nor the end of the command is this thread's concern.
+                let _ = log.write_all(&[&text, &b"\n"[..]].concat());
+                if text.starts_with(b"ready in ") {
+                    let _ = events.send(Event::Ready(index));
+                }
+            }
+            let _ = events.send(Event::Ended(index));
+        });
+        (self.process, self.is_ready) = (Some(process), false);
+        Ok(())
+    }
+
+    fn wait(&mut self) -> std::io::Result<ExitStatus> {
+        self.process.take().map_or(Ok(ExitStatus::default()), |mut process| process.wait())
+    }
+
+    /// Waits for the process, and describes its end. A node that has failed by itself has logged the reason.
+    fn report_end(&mut self) -> Result<String, Failure> {
+        let status = self.wait()?;
+        let report = format!("node {} has ended ({status})", self.id);
+        if status.code().is_none_or(|code| code == 0) {
+            return Ok(report);
+        }
+        let log = String::from_utf8_lossy(&fs::read(self.log_path())?).into_owned();
+        let lines: Vec<&str> = log.lines().collect();
+        let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
+        Ok(format!("{report}; {} ends with:\n{tail}", self.log_path().display()))
+    }
+}

@@ -1,0 +1,172 @@
+//! The first start with `--cluster` or `--join`. It checks all that it can before it writes a file.
+
+use std::fs;
+use std::net::{TcpListener, ToSocketAddrs};
+use std::path::Path;
+
+use corelane_client::Address;
+use corelane_core::base::NodeId;
+use corelane_core::config::{BrokerConfig, Setting};
+use corelane_core::metadata::METADATA_TOPIC_NAME;
+
+use super::directory::{Directory, Stage, check_empty, find_identity};
+use super::join_file::JoinFile;
+use super::peers::{Members, Peers};
+use super::settings::{self, KEY_STORE, Place, TRUST_STORE};
+use crate::commands::certificates::ClusterAuthority;
+use crate::commands::format::{Directories, random_id};
+use crate::support::failure::Failure;
+use crate::support::output::note;
+
+const FIRST_ID: NodeId = NodeId(1);
+
+pub(super) struct NewMember<'a> {
+    pub(super) directory: &'a Directory,
+    pub(super) user: &'a [Setting],
+    pub(super) place: Place,
+    pub(super) join_file: &'a Path,
+}
+
+impl NewMember<'_> {
+    /// Makes a new directory, or that of a single node, the first of a cluster.
+    pub(super) fn found(&self) -> Result<(), Failure> {
+        let identity = find_identity(&self.check(&[])?)?;
+        self.directory.check_format()?;
+        if self.directory.stage()?.is_some() {
+            return Err(Failure::new(format!("{} has begun to join a cluster", self.directory.path.display()))
+                .remedy("Repeat the command with --join, or name an empty directory."));
+        }
+        let cluster_id = match &identity {
+            Some(identity) => identity.cluster_id.clone(),
+            None => random_id()?.to_string(),
+        };
+        let existing = self.join_file.exists().then(|| JoinFile::read(self.join_file)).transpose()?;
+        if let Some(existing) = existing.as_ref().filter(|existing| existing.cluster_id != cluster_id) {
+            let (name, directory) = (self.join_file.display(), self.directory.path.display());
+            let what = format!("{name} is for cluster {}, whose data are not in {directory}", existing.cluster_id);
+            return Err(Failure::new(what)
+                .remedy("To become a member of that cluster, use --join. For a new one, name another --join-file."));
+        }
+        let node_id = settings::chosen_id(self.user).or(identity.map(|it| it.node_id)).unwrap_or(FIRST_ID);
+        let member = settings::of_member(&self.place, node_id, &cluster_id, &[]);
+        let config = self.read(&member)?;
+        // The first snapshot comes before meta.properties, so an interrupted format leaves its folder.
+        let metadata = Path::new(config.metadata_log_dir()).join(format!("{METADATA_TOPIC_NAME}-0"));
+        let is_log = |entry: fs::DirEntry| entry.path().extension().is_some_and(|extension| extension == "log");
+        let has_log = fs::read_dir(&metadata).is_ok_and(|entries| entries.flatten().any(is_log));
+        let leftovers: &[&Path] = if has_log { &[] } else { &[&metadata] };
+        self.scan(Directories::scan(&config, &cluster_id)?, leftovers)?.format_empty()?;
+        let join_file = match existing {
+            Some(existing) => existing,
+            None => {
+                let created = JoinFile { cluster_id, authority: ClusterAuthority::create()? };
+                created.write(self.join_file)?;
+                created
+            }
+        };
+        self.store(&join_file, &issue(&join_file, &config)?, member)
+    }
+
+    /// Makes a new directory a member of the cluster that has a controller at `address`.
+    pub(super) fn join(&self, address: &Address) -> Result<(), Failure> {
+        let join_file = JoinFile::read(self.join_file)?;
+        let (cluster_id, mut controllers) = (&join_file.cluster_id, vec![address.clone()]);
+        let config = self.check(&controllers)?;
+        let identity = find_identity(&config)?;
+        if let Some(identity) = identity.as_ref().filter(|identity| identity.cluster_id != *cluster_id) {
+            return Err(of_other_cluster(self.directory, &identity.cluster_id, cluster_id));
+        }
+        let key_store = issue(&join_file, &config)?;
+        let read = |path: &Path| match path.strip_prefix(&self.directory.path).ok().and_then(Path::to_str) {
+            Some(KEY_STORE) => Ok(key_store.clone().into_bytes()),
+            Some(TRUST_STORE) => Ok(join_file.authority.trust_store_pem().into_bytes()),
+            _ => fs::read(path),
+        };
+        let members = Peers::new(&config, cluster_id, &read)?.members().map_err(|failure| {
+            failure.during(&format!("--join {address}")).remedy(
+                "Name the controller listener of a running node (port 9093 by default) by the host that this node was \
+                 given, and the join file of the same cluster.",
+            )
+        })?;
+        let chosen = settings::chosen_id(self.user);
+        let node_id = chosen.or(identity.as_ref().map(|it| it.node_id)).unwrap_or_else(|| members.lowest_unused_id());
+        controllers.extend(members.voter_addresses.iter().filter(|voter| *voter != address).cloned());
+        let member = settings::of_member(&self.place, node_id, cluster_id, &controllers);
+        let config = self.read(&member)?;
+        let directories = self.scan(Directories::scan(&config, cluster_id)?.without_voters(), &[self.join_file])?;
+        if identity.is_none() {
+            check_id_is_free(&members, &config)?;
+            self.directory.set_stage(Some(if chosen.is_some() { Stage::Vote } else { Stage::Register }))?;
+        }
+        directories.format_empty()?;
+        self.store(&join_file, &key_store, member)
+    }
+
+    fn read(&self, member: &[Setting]) -> Result<BrokerConfig, Failure> {
+        Ok(settings::read(&self.directory.path, member, self.user)?.0)
+    }
+
+    /// Checks the settings and addresses, for which the ids do not matter. Later starts cannot change them by a flag.
+    fn check(&self, controllers: &[Address]) -> Result<BrokerConfig, Failure> {
+        let node_id = settings::chosen_id(self.user).unwrap_or(FIRST_ID);
+        let config = self.read(&settings::of_member(&self.place, node_id, "", controllers))?;
+        for doubt in settings::check(&config, &self.place, self.user)? {
+            note(format!("corelane: {doubt}"));
+        }
+        (self.place.host.as_str(), 0).to_socket_addrs().map_err(|error| {
+            Failure::new(format!("the host {} has no address: {error}", self.place.host))
+                .remedy("Give the name or address at which other machines reach this one.")
+        })?;
+        let bound = config.listeners.iter().map(|listener| {
+            let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
+            TcpListener::bind((host, listener.port)).map_err(|error| {
+                Failure::new(format!("listener {listener} cannot be opened: {error}"))
+                    .remedy("A node needs three ports in a row. Choose the first with --port.")
+            })
+        });
+        bound.collect::<Result<Vec<_>, _>>()?;
+        Ok(config)
+    }
+
+    /// Checks the directories that will be formatted. A node that has run gets none: its disk may not be mounted.
+    fn scan<'b>(&self, mut directories: Directories<'b>, expected: &[&Path]) -> Result<Directories<'b>, Failure> {
+        if self.directory.has_run() && !directories.formatted.is_empty() {
+            directories.empty.clear();
+        }
+        directories.empty.iter().try_for_each(|directory| check_empty(directory, expected))?;
+        Ok(directories)
+    }
+
+    fn store(&self, join_file: &JoinFile, key_store: &str, member: Vec<Setting>) -> Result<(), Failure> {
+        self.directory.write(KEY_STORE, key_store)?;
+        self.directory.write(TRUST_STORE, &join_file.authority.trust_store_pem())?;
+        self.directory.store_settings(&settings::as_started(member, self.user))
+    }
+}
+
+/// The key store of the node with this `config`.
+fn issue(join_file: &JoinFile, config: &BrokerConfig) -> Result<String, Failure> {
+    let hosts = settings::internal_listeners(config).map(|index| config.advertised[index].host.clone());
+    join_file.authority.issue_key_store_pem(&settings::common_name(&join_file.cluster_id), &hosts)
+}
+
+/// The user may choose the id of a dead broker. The new node then gets its replicas.
+fn check_id_is_free(members: &Members, config: &BrokerConfig) -> Result<(), Failure> {
+    let id = config.node_id;
+    if members.has_voter(id) {
+        return Err(Failure::new(format!("node {id} is a voter of the cluster")).remedy(
+            "If it is gone for good, remove its entry first with `corelane cluster quorum remove-controller`. \
+             Otherwise leave node.id out.",
+        ));
+    }
+    match members.rival_of(config) {
+        Some(rival) if !rival.is_fenced => Err(Failure::new(format!("node {id} runs on {}", rival.host))
+            .remedy("Leave node.id out, and this node takes an unused one.")),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn of_other_cluster(directory: &Directory, own: &str, wanted: &str) -> Failure {
+    Failure::new(format!("{} belongs to cluster {own}, and the join file to {wanted}", directory.path.display()))
+        .remedy("A node joins with an empty directory; name one with --override log.dirs=DIRECTORY.")
+}

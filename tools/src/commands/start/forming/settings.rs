@@ -1,0 +1,242 @@
+//! The settings that `--cluster` and `--join` store, and the way in which the user's settings override them.
+//!
+//! A single node's settings name its client listeners, and know nothing of the two internal ones. So the lists of
+//! listeners are merged by name. Every other setting of the user replaces the stored one.
+
+use std::path::Path;
+
+use corelane_client::Address;
+use corelane_core::base::NodeId;
+use corelane_core::config::{BrokerConfig, Listener, NodeKind, Notice, Setting, SettingSource, list_elements};
+
+use crate::support::broker_settings::refused;
+use crate::support::failure::Failure;
+
+pub(super) const KEY_STORE: &str = "node.pem";
+pub(super) const TRUST_STORE: &str = "ca.pem";
+pub(super) const NODE_ID: &str = "node.id";
+
+const CONTROLLER: &str = "CONTROLLER";
+const INTERNAL: &str = "INTERNAL";
+const LISTENERS: &str = "listeners";
+const ADVERTISED: &str = "advertised.listeners";
+const PROTOCOLS: &str = "listener.security.protocol.map";
+const INTER_BROKER: &str = "inter.broker.listener.name";
+const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
+const SUPER_USERS: &str = "super.users";
+
+/// The host at which a node is reached, and its port for clients. The two internal ports follow that one.
+#[derive(Clone, Debug)]
+pub(super) struct Place {
+    pub(super) host: String,
+    pub(super) port: u16,
+}
+
+impl Place {
+    fn listener(&self, name: &str, offset: u16) -> Listener {
+        Listener { name: name.to_owned(), host: self.host.clone(), port: self.port.saturating_add(offset) }
+    }
+
+    fn is_local(&self) -> bool {
+        self.listener("", 0).is_local()
+    }
+}
+
+/// The name in the certificates of all nodes. It has the cluster id, so that no client has it by chance.
+pub(super) fn common_name(cluster_id: &str) -> String {
+    format!("corelane-node-{}", cluster_id.chars().filter(char::is_ascii_alphanumeric).collect::<String>())
+}
+
+/// The settings of a new member. `controllers` are those that it asks first; the first node names none.
+pub(super) fn of_member(place: &Place, node_id: NodeId, cluster_id: &str, controllers: &[Address]) -> Vec<Setting> {
+    let advertised = [place.listener("PLAINTEXT", 0), place.listener(CONTROLLER, 1), place.listener(INTERNAL, 2)];
+    // A machine's own name often resolves to a loopback address there, and a public address may belong to a router.
+    let bound_host = if place.is_local() { place.host.as_str() } else { "" };
+    let bound = advertised.clone().map(|listener| Listener { host: bound_host.to_owned(), ..listener });
+    let protocols = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
+    let mut settings = vec![
+        Setting::built_in("process.roles", "broker,controller"),
+        Setting::built_in(NODE_ID, &node_id.to_string()),
+        Setting::built_in("corelane.controller.listen", "true"),
+        Setting::built_in(LISTENERS, &comma_separated(&bound)),
+        Setting::built_in(ADVERTISED, &comma_separated(&advertised)),
+        Setting::built_in(PROTOCOLS, &format!("{CONTROLLER}:SSL,{INTERNAL}:SSL,{protocols}")),
+        Setting::built_in("controller.listener.names", CONTROLLER),
+        Setting::built_in(INTER_BROKER, INTERNAL),
+        Setting::built_in(SUPER_USERS, &format!("User:CN={}", common_name(cluster_id))),
+        // Topics, groups and transactions must work before three nodes exist. `corelane cluster grow` adds replicas.
+        Setting::built_in("default.replication.factor", "3"),
+        Setting::built_in("corelane.replication.factor.capped", "true"),
+    ];
+    if !controllers.is_empty() {
+        settings.push(Setting::built_in("controller.quorum.bootstrap.servers", &comma_separated(controllers)));
+    }
+    for listener in [CONTROLLER, INTERNAL].map(str::to_ascii_lowercase) {
+        // Settings without a prefix are meant for clients, and must not reach these listeners.
+        let tls = [
+            ("client.auth", "required"),
+            ("keystore.type", "PEM"),
+            ("keystore.location", KEY_STORE),
+            ("truststore.type", "PEM"),
+            ("truststore.location", TRUST_STORE),
+            ("principal.mapping.rules", "DEFAULT"),
+        ];
+        settings.extend(tls.map(|(name, it)| Setting::built_in(&format!("listener.name.{listener}.ssl.{name}"), it)));
+    }
+    settings
+}
+
+fn comma_separated(all: &[impl ToString]) -> String {
+    all.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+fn value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
+    settings.iter().rfind(|setting| setting.name == name).map(|setting| setting.value.as_str())
+}
+
+/// The node id that the user has chosen, if any.
+pub(super) fn chosen_id(user: &[Setting]) -> Option<NodeId> {
+    let id = value(user, NODE_ID).or(value(user, "broker.id"))?;
+    id.trim().parse().ok().filter(|id| *id >= 0).map(NodeId)
+}
+
+/// Checks the stored settings with the user's over them. The two stores lie in `directory`, which may have moved.
+pub(super) fn read(
+    directory: &Path,
+    stored: &[Setting],
+    user: &[Setting],
+) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
+    let mut settings = merge(stored, user);
+    for setting in settings.iter_mut().filter(|setting| setting.name.starts_with("listener.name.")) {
+        if [KEY_STORE, TRUST_STORE].contains(&setting.value.as_str()) && stored.contains(setting) {
+            setting.value = directory.join(&setting.value).to_string_lossy().into_owned();
+        }
+    }
+    BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))
+}
+
+fn merge(stored: &[Setting], user: &[Setting]) -> Vec<Setting> {
+    let applies = |setting: &&Setting| match setting.name.as_str() {
+        name if value(user, name).is_some() => false,
+        INTER_BROKER => value(user, INTER_BROKER_PROTOCOL).is_none(),
+        SUPER_USERS => value(user, "authorizer.class.name").is_some_and(|name| !name.trim().is_empty()),
+        _ => true,
+    };
+    let mut settings: Vec<Setting> = stored.iter().filter(applies).chain(user).cloned().collect();
+    let mut replace = |name: &str, merged: String| {
+        if let Some(setting) = settings.iter_mut().rfind(|setting| setting.name == name) {
+            setting.value = merged;
+        }
+    };
+    if let Some((listeners, advertised)) = merge_listeners(stored, user) {
+        replace(LISTENERS, comma_separated(&listeners));
+        replace(ADVERTISED, comma_separated(&advertised));
+    }
+    if let (Some(stored), Some(user)) = (value(stored, PROTOCOLS), value(user, PROTOCOLS)) {
+        let name = |entry: &str| entry.split(':').next().unwrap_or_default().trim().to_ascii_uppercase();
+        let kept = list_elements(stored).filter(|entry| list_elements(user).all(|own| name(own) != name(entry)));
+        replace(PROTOCOLS, comma_separated(&list_elements(user).chain(kept).collect::<Vec<_>>()));
+    }
+    if let (Some(stored), Some(user)) = (value(stored, SUPER_USERS), value(user, SUPER_USERS)) {
+        replace(SUPER_USERS, format!("{user};{stored}"));
+    }
+    settings
+}
+
+/// The listeners and their advertised addresses. `None` if a list is malformed, which the broker's check reports.
+fn merge_listeners(stored: &[Setting], user: &[Setting]) -> Option<(Vec<Listener>, Vec<Listener>)> {
+    let list = |settings, name| -> Option<Vec<Listener>> {
+        list_elements(value(settings, name).unwrap_or_default()).map(|text| Listener::parse(text).ok()).collect()
+    };
+    let find = |list: &[Listener], name: &str| list.iter().find(|listener| listener.name == name).cloned();
+    let (own, stored_advertised) = (list(user, LISTENERS)?, list(stored, ADVERTISED)?);
+    let host = find(&stored_advertised, CONTROLLER)?.host;
+    // The stored client listener has no login, so it must not open beside the user's.
+    let stays = |name: &str| own.is_empty() || ([CONTROLLER, INTERNAL].contains(&name) && find(&own, name).is_none());
+    let kept: Vec<Listener> = list(stored, LISTENERS)?.into_iter().filter(|listener| stays(&listener.name)).collect();
+    let of_own = own.iter().map(|listener| match listener.is_everywhere() {
+        true => Listener { host: host.clone(), ..listener.clone() },
+        false => listener.clone(),
+    });
+    let of_kept = kept.iter().filter_map(|listener| find(&stored_advertised, &listener.name));
+    let mut advertised = list(user, ADVERTISED)?;
+    for listener in of_own.chain(of_kept) {
+        if find(&advertised, &listener.name).is_none() {
+            advertised.push(listener);
+        }
+    }
+    Some(([own, kept].concat(), advertised))
+}
+
+/// Gives the settings of a new member the values of its first start, so that later starts have the same listeners.
+pub(super) fn as_started(mut member: Vec<Setting>, user: &[Setting]) -> Vec<Setting> {
+    let merged = merge(&member, user);
+    for setting in member.iter_mut().filter(|setting| setting.name != SUPER_USERS) {
+        if let Some(value) = value(&merged, &setting.name) {
+            value.clone_into(&mut setting.value);
+        }
+    }
+    member
+}
+
+pub(super) fn to_text(settings: &[Setting]) -> String {
+    let lines = settings.iter().map(|setting| format!("{}={}\n", setting.name, setting.value.replace('\\', "\\\\")));
+    format!(
+        "# This node's settings as a member of its cluster. `corelane start` reads them at every start.\n\
+         # --config and --override take precedence. {KEY_STORE} and {TRUST_STORE} are the files beside this one.\n{}",
+        lines.collect::<String>()
+    )
+}
+
+/// The indexes of the controller listener and the inter-broker listener.
+pub(super) fn internal_listeners(config: &BrokerConfig) -> [usize; 2] {
+    [config.broker_listeners().end, config.cluster.inter_broker_listener]
+}
+
+/// Refuses settings that suit a single node and would break or expose a cluster. Returns notes about doubtful ones.
+pub(super) fn check(config: &BrokerConfig, place: &Place, user: &[Setting]) -> Result<Vec<String>, Failure> {
+    if config.kind() != NodeKind::Combined {
+        return Err(Failure::new("--cluster and --join make a node that is both broker and controller")
+            .remedy("Remove process.roles and corelane.controller.listen from your settings."));
+    }
+    if !config.cluster.voters.is_empty() {
+        return Err(Failure::new("controller.quorum.voters fixes the voters, and --cluster and --join change them")
+            .remedy("Remove it from your settings."));
+    }
+    let [controller, inter_broker] = internal_listeners(config);
+    check_login(config, controller, user, &[PROTOCOLS])?;
+    let by_name = config.listeners[inter_broker].name != INTERNAL;
+    let causes: &[&str] = if by_name { &[INTER_BROKER, INTER_BROKER_PROTOCOL] } else { &[PROTOCOLS] };
+    check_login(config, inter_broker, user, causes)?;
+    let mut notes = Vec::new();
+    for (index, listener) in config.advertised.iter().enumerate().filter(|(_, it)| it.is_local() && !place.is_local()) {
+        let what = format!("other machines cannot reach {listener}");
+        let remedy = format!("it should name {} in `listeners` and advertised.listeners", place.host);
+        if [controller, inter_broker].contains(&index) {
+            return Err(Failure::new(format!("{what}; {remedy}")));
+        }
+        notes.push(format!("{what}; {remedy}"));
+    }
+    Ok(notes)
+}
+
+/// Kafka's sample file has a plaintext controller listener, which a single node never opened. Such a line is no choice.
+fn check_login(config: &BrokerConfig, index: usize, user: &[Setting], causes: &[&str]) -> Result<(), Failure> {
+    let (security, name) = (&config.security[index], &config.listeners[index].name);
+    let has_mutual_tls = security.protocol.has_tls() && security.value("ssl.client.auth") == Some("required");
+    let client_auth = format!("listener.name.{}.ssl.client.auth", name.to_ascii_lowercase());
+    let is_chosen = |setting: &Setting| {
+        setting.location == SettingSource::Override
+            && (causes.contains(&setting.name.as_str()) || setting.name == client_auth)
+    };
+    if has_mutual_tls || security.protocol.has_sasl() || user.iter().any(is_chosen) {
+        return Ok(());
+    }
+    Err(Failure::new(format!("by your settings file, nodes would use the listener {name} without a login")).remedy(
+        format!(
+            "Remove {name} from {} there, and they use mutual TLS. If you want no login, repeat the setting with \
+             --override for this start.",
+            causes.join(" or ")
+        ),
+    ))
+}
