@@ -5,6 +5,7 @@ use axum::response::Response;
 use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
+use super::quorum::Quorum;
 use super::settings::{self, Setting};
 use crate::context::Context;
 use crate::failure::{Failure, Result, check};
@@ -17,6 +18,7 @@ use crate::text::Text;
 struct Overview {
     cluster: Text,
     brokers: Vec<Broker>,
+    quorum: Result<Quorum>,
     topics: usize,
     partitions: usize,
     offline: usize,
@@ -53,6 +55,7 @@ pub(super) async fn overview(context: Context) -> Result<Response> {
     let page = Overview {
         cluster: Text::new(metadata.cluster_id.as_deref().unwrap_or(UNKNOWN)),
         brokers,
+        quorum: Quorum::describe(&context.client).await,
         topics: topics.len(),
         partitions: partitions.len(),
         offline: topics.iter().map(Topic::offline).sum(),

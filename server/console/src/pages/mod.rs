@@ -9,6 +9,7 @@ pub(crate) mod load;
 mod messages;
 mod offset_reset;
 mod produce;
+mod quorum;
 mod schemas;
 mod settings;
 mod topics;

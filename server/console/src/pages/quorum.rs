@@ -1,0 +1,76 @@
+//! The quorum of the controllers, as the overview shows it.
+
+use std::time::Duration;
+
+use corelane_client::Destination;
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::DescribeQuorumRequest;
+use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use corelane_core::protocol::messages::describe_quorum_response::ReplicaState;
+use corelane_tokio_client::Client;
+use tokio::time::timeout;
+
+use crate::failure::{Failure, Result, check, only};
+use crate::format::UNKNOWN;
+
+/// A broker would look for a controller for longer, and the rest of the page must not wait for that.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A replica fetches twice a second. After this silence it counts as away, as in `corelane cluster status`.
+const AWAY_MS: i64 = 5_000;
+
+pub(super) struct Quorum {
+    pub(super) leader: i32,
+    pub(super) epoch: i32,
+    pub(super) voters: usize,
+    pub(super) voters_present: usize,
+    /// The voters, and then the observers.
+    pub(super) replicas: Vec<Replica>,
+}
+
+pub(super) struct Replica {
+    pub(super) id: i32,
+    pub(super) role: &'static str,
+    pub(super) is_away: bool,
+    /// In records of the metadata log.
+    pub(super) lag: String,
+    pub(super) last_fetch: String,
+}
+
+impl Quorum {
+    pub(super) async fn describe(client: &Client) -> Result<Self> {
+        let topic = TopicData {
+            topic_name: KafkaString::from_static("__cluster_metadata"),
+            partitions: vec![PartitionData { partition_index: 0 }],
+        };
+        let call = client.call(Destination::Any, DescribeQuorumRequest { topics: vec![topic] });
+        let silent = |_| Failure::unavailable("No controller answers. Check that most of the voters run.");
+        let response = timeout(ANSWER_TIMEOUT, call).await.map_err(silent)??;
+        check(response.error_code, response.error_message.as_ref())?;
+        let log = only(only(response.topics)?.partitions)?;
+        check(log.error_code, log.error_message.as_ref())?;
+
+        let leader = log.current_voters.iter().chain(&log.observers).find(|it| it.replica_id == log.leader_id);
+        let role = |it: &ReplicaState| if it.replica_id == log.leader_id { "Leader" } else { "Voter" };
+        let mut replicas: Vec<_> = log.current_voters.iter().map(|it| Replica::new(it, role(it), leader)).collect();
+        let (voters, voters_present) = (replicas.len(), replicas.iter().filter(|voter| !voter.is_away).count());
+        replicas.extend(log.observers.iter().map(|it| Replica::new(it, "Observer", leader)));
+        Ok(Self { leader: log.leader_id.0, epoch: log.leader_epoch.0, voters, voters_present, replicas })
+    }
+}
+
+impl Replica {
+    /// A replica that has not fetched from this leader has -1 for its offset and its time.
+    fn new(state: &ReplicaState, role: &'static str, leader: Option<&ReplicaState>) -> Self {
+        let behind = |of: fn(&ReplicaState) -> i64| {
+            leader.filter(|_| of(state) >= 0).map(|leader| of(leader).saturating_sub(of(state)).max(0))
+        };
+        let (lag, silence_ms) = (behind(|it| it.log_end_offset.0), behind(|it| it.last_fetch_timestamp.0));
+        Self {
+            id: state.replica_id.0,
+            role,
+            is_away: lag.is_none() || silence_ms.is_some_and(|ms| ms > AWAY_MS),
+            lag: lag.map_or_else(|| UNKNOWN.to_owned(), |lag| lag.to_string()),
+            last_fetch: silence_ms.map_or_else(|| UNKNOWN.to_owned(), |ms| format!("{} s ago", ms / 1000)),
+        }
+    }
+}
