@@ -1,10 +1,17 @@
 //! kafka-cluster.sh, kafka-broker-api-versions.sh, kafka-features.sh, kafka-metadata-quorum.sh and kafka-log-dirs.sh.
 
+use std::collections::BTreeMap;
+
 use clap::{Parser, Subcommand};
+use corelane_core::base::Uuid;
 
 use super::{Bootstrap, BootstrapOrControllers};
 use crate::commands::cluster;
+use crate::commands::cluster::voters::{self, NewVoter};
+use crate::commands::cluster::{features, quorum};
+use crate::support::admin::Admin;
 use crate::support::failure::Failure;
+use crate::support::output::line;
 
 /// Describe a cluster, or unregister a broker.
 #[derive(Debug, Parser)]
@@ -54,7 +61,7 @@ impl BrokerApiVersions {
     }
 }
 
-/// Print the features of a cluster.
+/// Print or upgrade the features of a cluster.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct Features {
@@ -68,17 +75,65 @@ pub(super) struct Features {
 enum FeaturesAction {
     /// Print features and their levels.
     Describe,
+    /// Raise the levels of features.
+    Upgrade {
+        /// A feature and its new level, such as kraft.version=1.
+        #[arg(long, value_name = "FEATURE=LEVEL")]
+        feature: Vec<String>,
+        /// Validate the upgrade and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 impl Features {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        match self.action {
-            FeaturesAction::Describe => cluster::features(&mut self.bootstrap.admin()?, false),
+        match &self.action {
+            FeaturesAction::Describe => features::features(&mut self.bootstrap.admin()?, false),
+            FeaturesAction::Upgrade { feature, dry_run } => {
+                let levels = parse_levels(feature)?;
+                upgrade(&mut self.bootstrap.admin()?, &levels, *dry_run)
+            }
         }
     }
 }
 
-/// Describe the metadata quorum.
+/// The levels of `--feature`, sorted by name.
+fn parse_levels(features: &[String]) -> Result<Vec<(&str, i16)>, Failure> {
+    let mut levels = BTreeMap::new();
+    for text in features {
+        let failed = |why: &str| Failure::new(format!("Can't parse feature=level string {text}: {why}."));
+        let (name, level) = text.split_once('=').ok_or_else(|| failed("equals sign not found"))?;
+        let (name, level) = (name.trim(), level.trim());
+        let level = level.parse().map_err(|_| failed(&format!("unable to parse {level} as a short")))?;
+        if levels.insert(name, level).is_some() {
+            return Err(Failure::new(format!("Feature {name} was specified more than once.")));
+        }
+    }
+    if levels.is_empty() {
+        return Err(Failure::new("You must specify at least one feature to upgrade"));
+    }
+    Ok(levels.into_iter().collect())
+}
+
+fn upgrade(admin: &mut Admin, levels: &[(&str, i16)], dry_run: bool) -> Result<(), Failure> {
+    match features::upgrade_features(admin, levels, dry_run) {
+        Ok(()) => {
+            let verb = if dry_run { "can be" } else { "was" };
+            levels.iter().try_for_each(|(name, level)| line(format!("{name} {verb} upgraded to {level}.")))
+        }
+        Err(Failure::Because { broker: Some((_, why)), .. }) => {
+            let verb = if dry_run { "Can not" } else { "Could not" };
+            // A closed output must not hide the failure.
+            let _ =
+                levels.iter().try_for_each(|(name, level)| line(format!("{verb} upgrade {name} to {level}. {why}")));
+            Err(Failure::new(format!("{0} out of {0} operation(s) failed.", levels.len())))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Describe the metadata quorum, or change its voters.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct MetadataQuorum {
@@ -102,15 +157,54 @@ enum QuorumAction {
         #[arg(long, requires = "replication")]
         human_readable: bool,
     },
+    /// Make a controller a voter. --command-config names the controller's settings file.
+    AddController {
+        /// Print the voter and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Remove a voter.
+    RemoveController {
+        /// The voter's node id.
+        #[arg(long, short = 'i', value_name = "ID", allow_negative_numbers = true)]
+        controller_id: i32,
+        /// The voter's directory id, as `describe` prints it.
+        #[arg(long, short = 'd', value_name = "ID", allow_hyphen_values = true)]
+        controller_directory_id: String,
+        /// Print the voter and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 impl MetadataQuorum {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let QuorumAction::Describe { replication, human_readable, .. } = &self.action;
-        let admin = &mut self.bootstrap.admin()?;
-        match replication {
-            true => cluster::quorum_replication(admin, *human_readable, false),
-            false => cluster::quorum_status(admin, false),
+        match &self.action {
+            QuorumAction::Describe { replication: true, human_readable, .. } => {
+                quorum::quorum_replication(&mut self.bootstrap.admin()?, *human_readable, false)
+            }
+            QuorumAction::Describe { .. } => quorum::quorum_status(&mut self.bootstrap.admin()?, false),
+            QuorumAction::AddController { dry_run } => {
+                let file = self.bootstrap.command_config.as_deref().ok_or_else(|| {
+                    Failure::new(
+                        "You must supply the configuration file of the controller you are adding when using \
+                         add-controller.",
+                    )
+                    .remedy("Name it with --command-config, before add-controller.")
+                })?;
+                let voter = NewVoter::of_file(file)?;
+                voters::add_controller(&mut self.bootstrap.admin_by_node_settings()?, &voter, *dry_run)
+            }
+            QuorumAction::RemoveController { controller_id: id @ ..0, .. } => {
+                Err(Failure::new(format!("Invalid negative --controller-id: {id}")))
+            }
+            QuorumAction::RemoveController { controller_id, controller_directory_id: text, dry_run } => {
+                let directory_id = Uuid::parse(text).ok_or_else(|| {
+                    Failure::new(format!("Failed to parse --controller-directory-id: `{text}` is not an id"))
+                        .remedy("`describe --replication` prints the directory ids.")
+                })?;
+                voters::remove_controller(&mut self.bootstrap.admin()?, *controller_id, directory_id, *dry_run)
+            }
         }
     }
 }

@@ -90,9 +90,21 @@ impl BootstrapOrControllers {
     }
 
     fn admin(&self) -> Result<Admin, Failure> {
+        self.connect(&self.bootstrap().cluster()?)
+    }
+
+    /// For a `--command-config` that is a node's settings file. Most of it is not for a client, and gets no notice.
+    fn admin_by_node_settings(&self) -> Result<Admin, Failure> {
+        self.connect(&self.bootstrap().with_properties("corelane", &[])?.0)
+    }
+
+    fn bootstrap(&self) -> Bootstrap {
         let addresses = if self.names_controllers() { &self.bootstrap_controller } else { &self.bootstrap_server };
-        let admin =
-            Bootstrap { bootstrap_server: addresses.clone(), command_config: self.command_config.clone() }.admin()?;
+        Bootstrap { bootstrap_server: addresses.clone(), command_config: self.command_config.clone() }
+    }
+
+    fn connect(&self, cluster: &ClusterArguments) -> Result<Admin, Failure> {
+        let admin = cluster.admin()?;
         if self.names_controllers() { admin.through_controllers() } else { Ok(admin) }
     }
 }

@@ -1,8 +1,9 @@
 //! The admin requests that several commands share.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use corelane_client::{Address, AdminCall, Destination, ErrorCode, RequestError};
+use corelane_client::{Address, AdminCall, ConnectionError, Destination, ErrorCode, RequestError};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex, Timestamp};
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -23,6 +24,10 @@ pub(crate) const EARLIEST: i64 = -2;
 /// The endpoint types of DescribeCluster.
 const BROKERS: i8 = 1;
 pub(crate) const CONTROLLERS: i8 = 2;
+/// The time for one controller to name the active one. A controller that hangs must leave time to ask the others.
+const LOOKUP_TIMEOUT_MS: u64 = 5_000;
+/// Stands for a controller of which only the address is known.
+const UNNAMED: NodeId = NodeId(-2);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TopicPartition {
@@ -82,28 +87,83 @@ impl Admin {
 
     /// Takes the bootstrap addresses for those of controllers, and sends further requests to the active one.
     pub(crate) fn through_controllers(mut self) -> Result<Self, Failure> {
+        match self.find_active(self.deadline()) {
+            Ok(active) => Ok(Self { controller: Some(active), ..self }),
+            Err(RequestError::Refused { code: ErrorCode::MISMATCHED_ENDPOINT_TYPE, .. }) => {
+                Err(Failure::new("--bootstrap-controller names a broker")
+                    .remedy("Name the listener of a controller, or use --bootstrap-server."))
+            }
+            Err(RequestError::Refused { code, message }) => {
+                let failure = Failure::new(format!("{code}: {message}")).refused(code, &message);
+                Err(match code {
+                    ErrorCode::NOT_CONTROLLER => failure.remedy("Check that most of the voters run."),
+                    _ => failure,
+                })
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Asks all known controllers in turn, until one names an active controller that confirms it.
+    fn find_active(&mut self, deadline: Monotonic) -> Result<NodeId, RequestError> {
+        let mut has_reached_any = self.controller.is_some();
+        let none_active =
+            RequestError::Refused { code: ErrorCode::NOT_CONTROLLER, message: "no controller is active".to_owned() };
+        let mut last_error = none_active.clone();
+        loop {
+            let client = &self.driver.client;
+            let mut addresses = client.config().bootstrap.clone();
+            for address in client.cluster().brokers.values() {
+                if !addresses.contains(address) {
+                    addresses.push(address.clone());
+                }
+            }
+            for address in addresses {
+                self.driver.client.learn_broker(UNNAMED, address);
+                let confirmed = self.ask_for_active(UNNAMED).and_then(|named| {
+                    has_reached_any = true;
+                    let Some(named) = named else { return Ok(None) };
+                    Ok(self.ask_for_active(named)?.filter(|own_view| *own_view == named))
+                });
+                match confirmed {
+                    Ok(Some(active)) => return Ok(active),
+                    Ok(None) => last_error = none_active.clone(),
+                    Err(error) if error.is_retriable() => last_error = error,
+                    Err(error) => return Err(error),
+                }
+            }
+            if !has_reached_any || !self.back_off(deadline) {
+                return Err(last_error);
+            }
+        }
+    }
+
+    /// The active controller in the view of `node`. The client learns the addresses of all controllers.
+    fn ask_for_active(&mut self, node: NodeId) -> Result<Option<NodeId>, RequestError> {
         let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
-        let verdict = |response: &DescribeClusterResponse| match response.error_code {
-            ErrorCode::NONE if response.controller_id < NodeId(0) => ErrorCode::NOT_CONTROLLER,
-            code => code,
-        };
-        let response = self.call_until(Destination::Any, request, i16::MAX, verdict)?;
-        match verdict(&response) {
-            ErrorCode::NONE => {}
-            ErrorCode::MISMATCHED_ENDPOINT_TYPE => {
-                return Err(Failure::new("--bootstrap-controller names a broker")
-                    .remedy("Name the listener of a controller, or use --bootstrap-server."));
-            }
-            code => {
-                let message = response.error_message.as_deref().unwrap_or(code.message());
-                return Err(Failure::new(format!("{code}: {message}")).refused(code, message));
-            }
+        let call = AdminCall::new(Destination::Node(node), request, self.driver.now(), |_| ErrorCode::NONE);
+        let response: DescribeClusterResponse =
+            self.driver.settle(call.timeout_ms(self.timeout_ms.min(LOOKUP_TIMEOUT_MS)))?;
+        let code = response.error_code;
+        if !code.is_none() {
+            let message = response.error_message.as_deref().unwrap_or(code.message()).to_owned();
+            return Err(RequestError::Refused { code, message });
         }
         for node in &response.brokers {
             let address = Address { host: node.host.to_string(), port: u16::try_from(node.port).unwrap_or_default() };
             self.driver.client.learn_broker(node.broker_id, address);
         }
-        Ok(Self { controller: Some(response.controller_id), ..self })
+        Ok(Some(response.controller_id).filter(|active| *active >= NodeId(0)))
+    }
+
+    /// Waits before another attempt. Returns false if the deadline leaves no time for one.
+    fn back_off(&self, deadline: Monotonic) -> bool {
+        let backoff_ms = self.driver.client.config().retry_backoff_ms;
+        let has_time = self.driver.now().plus_ms(backoff_ms) <= deadline;
+        if has_time {
+            std::thread::sleep(Duration::from_millis(backoff_ms));
+        }
+        has_time
     }
 
     /// The kind of nodes that this client talks to, as DescribeCluster names it.
@@ -133,7 +193,8 @@ impl Admin {
         self.call_until(destination, request, i16::MAX, |_| ErrorCode::NONE)
     }
 
-    /// Sends a request in at most `version_max`, and retries while `verdict` returns a retriable error.
+    /// Sends a request in at most `version_max`, and retries while `verdict` returns a retriable error. After
+    /// NOT_CONTROLLER it goes to the new active controller. A request whose response was lost is not repeated.
     pub(crate) fn call_until<R: Request + Send + 'static>(
         &mut self,
         destination: Destination,
@@ -141,12 +202,31 @@ impl Admin {
         version_max: i16,
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, RequestError> {
-        let destination = match (destination, self.controller) {
-            (Destination::Any | Destination::Controller, Some(active)) => Destination::Node(active),
-            (destination, _) => destination,
+        let deadline = self.deadline();
+        let attempt = |admin: &mut Self, destination, deadline| {
+            let call = AdminCall::new(destination, request.clone(), deadline, verdict).version_max(version_max);
+            admin.driver.settle(call.timeout_ms(admin.timeout_ms))
         };
-        let call = AdminCall::new(destination, request, self.deadline(), verdict).version_max(version_max);
-        self.driver.settle(call.timeout_ms(self.timeout_ms))
+        let is_unsent = |result: &Result<R::Response, RequestError>| {
+            matches!(result, Err(RequestError::Connection { error: ConnectionError::Unreachable(_), .. }))
+        };
+        let is_for_active = matches!(destination, Destination::Any | Destination::Controller);
+        let Some(mut active) = self.controller.filter(|_| is_for_active) else {
+            let result = attempt(self, destination.clone(), deadline);
+            // The broker that Metadata names as the controller may have just died. Any other one forwards too.
+            let can_forward = destination == Destination::Controller && is_unsent(&result);
+            return if can_forward { attempt(self, Destination::Any, deadline) } else { result };
+        };
+        loop {
+            let now = self.driver.now();
+            let result = attempt(self, Destination::Node(active), now);
+            let is_deposed = result.as_ref().is_ok_and(|response| verdict(response) == ErrorCode::NOT_CONTROLLER);
+            if !(is_deposed || is_unsent(&result)) || !self.back_off(deadline) {
+                return result;
+            }
+            active = self.find_active(deadline)?;
+            self.controller = Some(active);
+        }
     }
 
     /// Fetches the metadata of the named topics, or of all, sorted by name. The client also learns all brokers'
@@ -194,7 +274,7 @@ impl Admin {
         if self.controller.is_none() {
             self.metadata(Some(&[]))?;
         }
-        Ok(self.driver.client.cluster().brokers.keys().copied().collect())
+        Ok(self.driver.client.cluster().brokers.keys().copied().filter(|id| *id != UNNAMED).collect())
     }
 
     /// Groups partitions by leader. Those without a known leader are returned separately, with the reason.

@@ -2,42 +2,38 @@
 //!
 //! Most output has the layout of the corresponding kafka-*.sh tool.
 
+pub(crate) mod features;
+mod grow;
+mod local;
 pub(crate) mod moves;
+pub(crate) mod quorum;
+mod settings;
 pub(crate) mod status;
+pub(crate) mod voters;
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use clap::{Args, Subcommand};
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use corelane_core::protocol::messages::describe_quorum_response::{
-    Listener, PartitionData as QuorumPartition, ReplicaState,
-};
 use corelane_core::protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
-    DescribeQuorumRequest, DescribeQuorumResponse, UnregisterBrokerRequest,
+    UnregisterBrokerRequest,
 };
 use corelane_core::protocol::{ApiKey, KafkaString};
 use serde::Serialize;
 
+use self::features::features;
+use self::grow::GrowArguments;
+use self::local::Local;
 use self::moves::{MoveArguments, MovesArguments, move_replicas, moves};
+use self::quorum::QuorumArguments;
 use self::status::status;
 use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, print_json, table};
-use corelane_perf::report::wall_clock;
-
-/// Kafka's name of each level of `metadata.version`, from 7 on.
-const METADATA_VERSIONS: &[&str] = &[
-    "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
-    "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
-    "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0", "4.4-IV1", "4.4-IV2",
-];
-const FIRST_METADATA_VERSION: i16 = 7;
 
 /// Arguments of `corelane cluster`.
 #[derive(Args, Debug)]
@@ -56,10 +52,17 @@ struct Common {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// Run a cluster of three nodes on this machine, until Ctrl-C.
+    Local(Local),
     /// Print the cluster's id, its controller and its brokers.
     Describe(Common),
     /// Print the cluster's health: controllers, brokers, and under-replicated partitions.
     Status(Common),
+    /// Give every partition three replicas, once two nodes have joined a single one. Clients keep running.
+    ///
+    /// It also makes three controllers voters, turns on eligible leader replicas, and raises min.insync.replicas to 2.
+    /// After an interruption, repeat it.
+    Grow(GrowArguments),
     /// Move replicas off a broker or onto new brokers. Prints the plan first.
     Move {
         #[command(flatten)]
@@ -86,14 +89,8 @@ enum Action {
     ApiVersions(Common),
     /// Print the features of the cluster and their levels.
     Features(Common),
-    /// Print the leader and the followers of the metadata log.
-    Quorum {
-        #[command(flatten)]
-        common: Common,
-        /// Print the replication progress of each replica.
-        #[arg(long)]
-        replication: bool,
-    },
+    /// Print the leader and the followers of the metadata log, or change its voters.
+    Quorum(QuorumArguments),
     /// Print the size of partitions in the log directories.
     LogDirs {
         #[command(flatten)]
@@ -107,29 +104,30 @@ enum Action {
     },
 }
 
+impl Common {
+    fn run(&self, action: impl FnOnce(&mut Admin, bool) -> Result<(), Failure>) -> Result<(), Failure> {
+        action(&mut self.cluster.admin()?, self.output.json)
+    }
+}
+
 impl Cluster {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let (Action::Describe(common)
-        | Action::Status(common)
-        | Action::Move { common, .. }
-        | Action::Moves { common, .. }
-        | Action::Unregister { common, .. }
-        | Action::ApiVersions(common)
-        | Action::Features(common)
-        | Action::Quorum { common, .. }
-        | Action::LogDirs { common, .. }) = &self.action;
-        let (admin, json) = (&mut common.cluster.admin()?, common.output.json);
         match &self.action {
-            Action::Describe(_) => describe(admin, json),
-            Action::Status(_) => status(admin, json),
-            Action::Move { arguments, .. } => move_replicas(admin, arguments, json),
-            Action::Moves { arguments, .. } => moves(admin, arguments, json),
-            Action::Unregister { id, .. } => check_drained(admin, *id).and_then(|()| unregister(admin, *id, json)),
-            Action::ApiVersions(_) => api_versions(admin, json),
-            Action::Features(_) => features(admin, json),
-            Action::Quorum { replication: false, .. } => quorum_status(admin, json),
-            Action::Quorum { .. } => quorum_replication(admin, false, json),
-            Action::LogDirs { topic_list, broker_list, .. } => log_dirs(admin, topic_list, broker_list, json),
+            Action::Local(local) => local.run(),
+            Action::Describe(common) => common.run(describe),
+            Action::Status(common) => common.run(status),
+            Action::Grow(arguments) => arguments.run(),
+            Action::Move { common, arguments } => common.run(|admin, json| move_replicas(admin, arguments, json)),
+            Action::Moves { common, arguments } => common.run(|admin, json| moves(admin, arguments, json)),
+            Action::Unregister { common, id } => {
+                common.run(|admin, json| check_drained(admin, *id).and_then(|()| unregister(admin, *id, json)))
+            }
+            Action::ApiVersions(common) => common.run(api_versions),
+            Action::Features(common) => common.run(features),
+            Action::Quorum(arguments) => arguments.run(),
+            Action::LogDirs { common, topic_list, broker_list } => {
+                common.run(|admin, json| log_dirs(admin, topic_list, broker_list, json))
+            }
         }
     }
 }
@@ -138,7 +136,7 @@ fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Result<(), Failure
     match code {
         ErrorCode::NONE => Ok(()),
         code => {
-            let message = message.map_or(code.message(), |text| text.as_str());
+            let message = message.map(KafkaString::as_str).filter(|text| !text.is_empty()).unwrap_or(code.message());
             Err(Failure::new(format!("{code}: {message}")).refused(code, message))
         }
     }
@@ -322,221 +320,6 @@ pub(crate) fn api_versions(admin: &mut Admin, json: bool) -> Result<(), Failure>
             line(format!("\t{name}: {range} [{usable}]{}", if number < last { "," } else { "" }))?;
         }
         line(")")?;
-    }
-    Ok(())
-}
-
-fn level_name(feature: &str, level: i16) -> String {
-    let index = usize::try_from(level - FIRST_METADATA_VERSION).ok();
-    let name = index.filter(|_| feature == "metadata.version").and_then(|index| METADATA_VERSIONS.get(index));
-    name.map_or_else(|| level.to_string(), ToString::to_string)
-}
-
-/// Prints features, as `kafka-features.sh describe` does.
-pub(crate) fn features(admin: &mut Admin, json: bool) -> Result<(), Failure> {
-    #[derive(Serialize)]
-    struct Row {
-        feature: String,
-        min_level: i16,
-        max_level: i16,
-        finalized_level: i16,
-        epoch: i64,
-    }
-    let versions = fetch_api_versions(admin, Destination::Any)?;
-    let level = |name: &KafkaString| {
-        let finalized = versions.finalized_features.iter().find(|feature| feature.name == *name);
-        finalized.map_or(0, |feature| feature.max_version_level)
-    };
-    let mut rows: Vec<Row> = versions
-        .supported_features
-        .iter()
-        .map(|feature| Row {
-            feature: feature.name.to_string(),
-            min_level: feature.min_version,
-            max_level: feature.max_version,
-            finalized_level: level(&feature.name),
-            epoch: versions.finalized_features_epoch,
-        })
-        .collect();
-    rows.sort_by(|a, b| a.feature.cmp(&b.feature));
-    if json {
-        return print_json(rows);
-    }
-    rows.iter().try_for_each(|row| {
-        let [min, max, finalized] = [row.min_level, row.max_level, row.finalized_level].map(|level| level_name(&row.feature, level));
-        line(format!(
-            "Feature: {}\tSupportedMinVersion: {min}\tSupportedMaxVersion: {max}\tFinalizedVersionLevel: {finalized}\tEpoch: {}",
-            row.feature, row.epoch
-        ))
-    })
-}
-
-/// The replicas of the metadata log.
-pub(crate) fn describe_quorum(admin: &mut Admin) -> Result<(QuorumPartition, DescribeQuorumResponse), Failure> {
-    let request = DescribeQuorumRequest {
-        topics: vec![TopicData {
-            topic_name: KafkaString::from_static("__cluster_metadata"),
-            partitions: vec![PartitionData { partition_index: 0 }],
-        }],
-    };
-    let mut response = admin.call(Destination::Controller, request)?;
-    refused(response.error_code, response.error_message.as_ref())?;
-    let partition = response.topics.first_mut().and_then(|topic| topic.partitions.pop());
-    let Some(partition) = partition else { return Err(Failure::new("the controller says nothing about its quorum")) };
-    refused(partition.error_code, partition.error_message.as_ref())?;
-    Ok((partition, response))
-}
-
-fn leader_state(quorum: &QuorumPartition) -> Option<&ReplicaState> {
-    quorum.current_voters.iter().chain(&quorum.observers).find(|replica| replica.replica_id == quorum.leader_id)
-}
-
-#[derive(Serialize)]
-struct QuorumNode {
-    id: i32,
-    #[serde(rename = "directoryId")]
-    directory_id: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    endpoints: Vec<String>,
-}
-
-impl QuorumNode {
-    fn new(replica: &ReplicaState, listeners: &[&Listener]) -> Self {
-        let endpoint = |name: &str, host: &str, port: u16| match host.contains(':') {
-            true => format!("{name}://[{host}]:{port}"),
-            false => format!("{name}://{host}:{port}"),
-        };
-        Self {
-            id: replica.replica_id.0,
-            directory_id: replica.replica_directory_id.to_string(),
-            endpoints: listeners
-                .iter()
-                .map(|listener| endpoint(&listener.name, &listener.host, listener.port))
-                .collect(),
-        }
-    }
-}
-
-/// As Kafka's tool prints it: JSON with spaces.
-impl fmt::Display for QuorumNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{{\"id\": {}, \"directoryId\": \"{}\"", self.id, self.directory_id)?;
-        if !self.endpoints.is_empty() {
-            let endpoints: Vec<String> = self.endpoints.iter().map(|endpoint| format!("\"{endpoint}\"")).collect();
-            write!(f, ", \"endpoints\": [{}]", endpoints.join(", "))?;
-        }
-        f.write_str("}")
-    }
-}
-
-/// Prints the quorum's leader and members, as `kafka-metadata-quorum.sh describe --status` does.
-pub(crate) fn quorum_status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
-    #[derive(Serialize)]
-    struct Row {
-        cluster_id: String,
-        leader_id: i32,
-        leader_epoch: i32,
-        high_watermark: i64,
-        max_follower_lag: i64,
-        max_follower_lag_time_ms: i64,
-        current_voters: Vec<QuorumNode>,
-        current_observers: Vec<QuorumNode>,
-    }
-    let cluster_id = describe_cluster(admin)?.cluster_id.to_string();
-    let (quorum, response) = describe_quorum(admin)?;
-    let leader = leader_state(&quorum).cloned().unwrap_or_default();
-    let followers = || quorum.current_voters.iter().filter(|replica| replica.replica_id != quorum.leader_id);
-    let voter = |replica: &ReplicaState| {
-        let nodes = response.nodes.iter().filter(|node| node.node_id == replica.replica_id);
-        QuorumNode::new(replica, &nodes.flat_map(|node| &node.listeners).collect::<Vec<_>>())
-    };
-    let row = Row {
-        cluster_id,
-        leader_id: quorum.leader_id.0,
-        leader_epoch: quorum.leader_epoch.0,
-        high_watermark: quorum.high_watermark.0,
-        max_follower_lag: followers().map(|each| leader.log_end_offset - each.log_end_offset).max().unwrap_or(0),
-        max_follower_lag_time_ms: followers()
-            .map(|each| leader.last_caught_up_timestamp.0 - each.last_caught_up_timestamp.0)
-            .max()
-            .unwrap_or(0),
-        current_voters: quorum.current_voters.iter().map(voter).collect(),
-        current_observers: quorum.observers.iter().map(|replica| QuorumNode::new(replica, &[])).collect(),
-    };
-    if json {
-        return print_json([row]);
-    }
-    let nodes =
-        |nodes: &[QuorumNode]| format!("[{}]", nodes.iter().map(QuorumNode::to_string).collect::<Vec<_>>().join(", "));
-    for (name, value) in [
-        ("ClusterId:", row.cluster_id.clone()),
-        ("LeaderId:", row.leader_id.to_string()),
-        ("LeaderEpoch:", row.leader_epoch.to_string()),
-        ("HighWatermark:", row.high_watermark.to_string()),
-        ("MaxFollowerLag:", row.max_follower_lag.to_string()),
-        ("MaxFollowerLagTimeMs:", row.max_follower_lag_time_ms.to_string()),
-        ("CurrentVoters:", nodes(&row.current_voters)),
-        ("CurrentObservers:", nodes(&row.current_observers)),
-    ] {
-        line(format!("{name:23} {value}"))?;
-    }
-    Ok(())
-}
-
-/// Prints each replica's progress, as `kafka-metadata-quorum.sh describe --replication` does.
-pub(crate) fn quorum_replication(admin: &mut Admin, human_readable: bool, json: bool) -> Result<(), Failure> {
-    #[derive(Serialize)]
-    struct Row {
-        node_id: i32,
-        directory_id: String,
-        log_end_offset: i64,
-        lag: i64,
-        last_fetch_timestamp: i64,
-        last_caught_up_timestamp: i64,
-        status: &'static str,
-    }
-    let (quorum, _) = describe_quorum(admin)?;
-    let leader_end = leader_state(&quorum).map_or(0, |leader| leader.log_end_offset.0);
-    let row = |replica: &ReplicaState, status: &'static str| Row {
-        node_id: replica.replica_id.0,
-        directory_id: replica.replica_directory_id.to_string(),
-        log_end_offset: replica.log_end_offset.0,
-        lag: leader_end - replica.log_end_offset.0,
-        last_fetch_timestamp: replica.last_fetch_timestamp.0,
-        last_caught_up_timestamp: replica.last_caught_up_timestamp.0,
-        status,
-    };
-    let is_leader = |replica: &&ReplicaState| replica.replica_id == quorum.leader_id;
-    let leaders = quorum.current_voters.iter().filter(is_leader).map(|replica| row(replica, "Leader"));
-    let followers =
-        quorum.current_voters.iter().filter(|each| !is_leader(each)).map(|replica| row(replica, "Follower"));
-    let observers = quorum.observers.iter().map(|replica| row(replica, "Observer"));
-    let rows: Vec<Row> = leaders.chain(followers).chain(observers).collect();
-    if json {
-        return print_json(rows);
-    }
-    let now = wall_clock().0;
-    let time = |ms: i64| match (human_readable, ms) {
-        (true, -1) => "unknown".to_owned(),
-        (true, ms) => format!("{} ms ago", now - ms),
-        (false, ms) => ms.to_string(),
-    };
-    let header =
-        ["NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"];
-    line(header.join("\t"))?;
-    for row in rows {
-        line(
-            [
-                row.node_id.to_string(),
-                row.directory_id,
-                row.log_end_offset.to_string(),
-                row.lag.to_string(),
-                time(row.last_fetch_timestamp),
-                time(row.last_caught_up_timestamp),
-                row.status.to_owned(),
-            ]
-            .join("\t"),
-        )?;
     }
     Ok(())
 }

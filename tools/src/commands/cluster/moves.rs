@@ -261,19 +261,21 @@ fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
     Ok(progress.collect())
 }
 
+/// Sums up the moves in progress. Returns `None` if there are none.
+pub(super) fn progress(admin: &mut Admin) -> Result<Option<String>, Failure> {
+    let moving = fetch_progress(admin)?;
+    let sum = |bytes: fn(&Moving) -> u64| in_mib(moving.iter().map(bytes).sum());
+    let (copied, all) = (sum(|each| each.copied_bytes), sum(|each| each.bytes));
+    Ok((!moving.is_empty()).then(|| format!("{} partitions are being moved, {copied} of {all} copied", moving.len())))
+}
+
 /// Prints progress until all moves are complete.
 fn wait(admin: &mut Admin) -> Result<(), Failure> {
     let mut last_report: Option<Instant> = None;
-    loop {
-        let moving = fetch_progress(admin)?;
-        if moving.is_empty() {
-            break;
-        }
+    while let Some(progress) = progress(admin)? {
         if last_report.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             last_report = Some(Instant::now());
-            let sum = |bytes: fn(&Moving) -> u64| in_mib(moving.iter().map(bytes).sum());
-            let (copied, all) = (sum(|each| each.copied_bytes), sum(|each| each.bytes));
-            line(format!("{} partitions are being moved, {copied} of {all} copied", moving.len()))?;
+            line(progress)?;
         }
         std::thread::sleep(POLL_INTERVAL);
     }

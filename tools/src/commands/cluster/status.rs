@@ -1,13 +1,15 @@
-//! `corelane cluster status`: prints brokers, controllers and under-replicated partitions.
+//! `corelane cluster status`: prints the quorum, the brokers and under-replicated partitions.
 
 use std::collections::BTreeMap;
 
 use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use corelane_core::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use serde::Serialize;
 
-use super::{describe_quorum, describe_registered_brokers};
+use super::describe_registered_brokers;
+use super::quorum::{describe_quorum, is_away, lag, silence_ms};
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{line, print_json, table};
@@ -22,6 +24,27 @@ struct Status {
     brokers: Vec<Broker>,
     /// Partitions that are under-replicated or have no leader.
     lacking: Vec<Lacking>,
+    /// `None` if no controller answers.
+    quorum: Option<Quorum>,
+}
+
+#[derive(Serialize)]
+struct Quorum {
+    leader: i32,
+    epoch: i32,
+    high_watermark: i64,
+    voters: Vec<Replica>,
+    observers: Vec<Replica>,
+}
+
+/// A replica of the metadata log. Its lag and its silence are unknown until it has fetched from the present leader.
+#[derive(Serialize)]
+struct Replica {
+    id: i32,
+    directory_id: String,
+    away: bool,
+    lag: Option<i64>,
+    silence_ms: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -56,19 +79,18 @@ struct Lacking {
 pub(crate) fn status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
     let mut status = describe_brokers(admin)?;
     // This goes last, because an unanswered request blocks its connection.
-    let quorum_result = describe_controllers(admin).map(|controllers| status.controllers = controllers);
+    let quorum_result = ask_controllers(admin).map(|quorum| {
+        status.controllers = controllers(&quorum);
+        status.quorum = Some(Quorum::of(&quorum));
+    });
     if json { print_json([status]) } else { print(&status) }?;
     quorum_result
 }
 
 fn print(status: &Status) -> Result<(), Failure> {
     line(format!("Cluster {}\n", status.cluster_id))?;
-    let controllers = status.controllers.iter().map(|each| {
-        vec![each.id.to_string(), if each.leads { "leads" } else { "follows" }.to_owned(), each.lag.to_string()]
-    });
-    if !status.controllers.is_empty() {
-        print_table(&["CONTROLLER", "STATE", "LAG"], controllers)?;
-        line("")?;
+    if let Some(quorum) = &status.quorum {
+        print_quorum(quorum, &status.controllers)?;
     }
     let brokers = status.brokers.iter().map(|each| {
         vec![
@@ -98,27 +120,81 @@ fn print(status: &Status) -> Result<(), Failure> {
     print_table(&["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], lacking)
 }
 
+fn print_quorum(quorum: &Quorum, controllers: &[Controller]) -> Result<(), Failure> {
+    let state = |replica: &Replica| if replica.away { "away" } else { "follows" };
+    let voters = controllers.iter().zip(&quorum.voters).map(|(each, voter)| {
+        vec![each.id.to_string(), if each.leads { "leads" } else { state(voter) }.to_owned(), each.lag.to_string()]
+    });
+    print_table(&["CONTROLLER", "STATE", "LAG"], voters)?;
+    let away: Vec<&Replica> = quorum.voters.iter().filter(|voter| voter.away).collect();
+    let (Quorum { leader, epoch, .. }, all) = (quorum, quorum.voters.len());
+    line(format!("\nQuorum: leader {leader}, epoch {epoch}, {} of {all} voters present.", all - away.len()))?;
+    for Replica { id, silence_ms, .. } in &away {
+        line(match silence_ms {
+            Some(ms) => format!("Voter {id} is away: it last fetched {} s ago.", ms / 1000),
+            None => format!("Voter {id} is away: it has not fetched in this epoch."),
+        })?;
+    }
+    if !away.is_empty() && 2 * (all - away.len()) <= all + 2 {
+        line("The quorum stops if one more voter fails.")?;
+    }
+    line("")?;
+    if quorum.observers.is_empty() {
+        return Ok(());
+    }
+    let observers = quorum.observers.iter().map(|each| {
+        let state = if each.away { "away" } else { "observes" };
+        vec![each.id.to_string(), state.to_owned(), each.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string())]
+    });
+    print_table(&["OBSERVER", "STATE", "LAG"], observers)?;
+    line("")
+}
+
 fn print_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Result<(), Failure> {
     table(header, &[], &rows.collect::<Vec<_>>()).iter().try_for_each(line)
 }
 
-fn describe_controllers(admin: &mut Admin) -> Result<Vec<Controller>, Failure> {
+fn ask_controllers(admin: &mut Admin) -> Result<PartitionData, Failure> {
     let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, describe_quorum).map_err(|failure| match failure.code() {
         // A broker has just responded, so the timeout is the controllers' fault.
-        None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER) => Failure::new("no controller answers")
-            .remedy(
+        None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER | ErrorCode::NOT_LEADER_OR_FOLLOWER) => {
+            Failure::new("no controller answers").remedy(
                 "Check that most of the controllers run, and that the brokers reach them. \
                  Until then, leaders and in-sync replicas are what the brokers heard last.",
-            ),
+            )
+        }
         Some(_) => failure.during("the controllers cannot be listed"),
     })?;
+    Ok(quorum)
+}
+
+impl Quorum {
+    fn of(quorum: &PartitionData) -> Self {
+        let replica = |replica: &ReplicaState| Replica {
+            id: replica.replica_id.0,
+            directory_id: replica.replica_directory_id.to_string(),
+            away: is_away(quorum, replica),
+            lag: lag(quorum, replica),
+            silence_ms: silence_ms(quorum, replica),
+        };
+        Self {
+            leader: quorum.leader_id.0,
+            epoch: quorum.leader_epoch.0,
+            high_watermark: quorum.high_watermark.0,
+            voters: quorum.current_voters.iter().map(replica).collect(),
+            observers: quorum.observers.iter().map(replica).collect(),
+        }
+    }
+}
+
+fn controllers(quorum: &PartitionData) -> Vec<Controller> {
     let end = quorum.current_voters.iter().map(|voter| voter.log_end_offset).max().unwrap_or_default();
     let controllers = quorum.current_voters.iter().map(|voter| Controller {
         id: voter.replica_id.0,
         leads: voter.replica_id == quorum.leader_id,
         lag: end - voter.log_end_offset,
     });
-    Ok(controllers.collect())
+    controllers.collect()
 }
 
 fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
@@ -155,5 +231,5 @@ fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
     };
     let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
     brokers.sort_by_key(|broker| broker.id);
-    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking })
+    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking, quorum: None })
 }

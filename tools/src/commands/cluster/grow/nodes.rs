@@ -1,0 +1,125 @@
+//! The steps that concern nodes: three brokers, three voters, and the defaults for new topics.
+
+use std::collections::BTreeMap;
+
+use corelane_client::Destination;
+use corelane_core::base::NodeId;
+use corelane_core::group::OFFSETS_TOPIC_NAME;
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::FindCoordinatorRequest;
+use corelane_core::protocol::messages::describe_quorum_response::PartitionData;
+use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
+
+use super::replicas::Topics;
+use super::{REPLICAS, Step};
+use crate::commands::cluster::quorum::describe_quorum;
+use crate::commands::cluster::refused;
+use crate::commands::cluster::settings::{self, Settings};
+use crate::commands::cluster::voters::{NewVoter, OF_CONTROLLER, is_controller};
+use crate::support::admin::Admin;
+use crate::support::failure::Failure;
+
+const TOPIC_FACTOR: &str = "default.replication.factor";
+const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
+const TRANSACTION_FACTOR: &str = "transaction.state.log.replication.factor";
+/// Each internal topic, with the setting of its replication factor and its key type in FindCoordinator.
+const INTERNAL_TOPICS: [(&str, &str, i8); 2] =
+    [(OFFSETS_TOPIC_NAME, OFFSETS_FACTOR, 0), (TRANSACTION_TOPIC_NAME, TRANSACTION_FACTOR, 1)];
+/// The last version of FindCoordinator that takes a single key.
+const FIND_ONE_VERSION_MAX: i16 = 3;
+
+struct Broker {
+    host: String,
+    rack: Option<String>,
+    settings: Settings,
+}
+
+/// The brokers that are up, and the quorum.
+pub(super) struct Nodes {
+    brokers: BTreeMap<NodeId, Broker>,
+    quorum: PartitionData,
+}
+
+impl Nodes {
+    pub(super) fn read(admin: &mut Admin) -> Result<Self, Failure> {
+        let (quorum, _) = describe_quorum(admin)?;
+        let keys: Vec<&str> =
+            [TOPIC_FACTOR, OFFSETS_FACTOR, TRANSACTION_FACTOR].into_iter().chain(OF_CONTROLLER).collect();
+        let mut brokers = BTreeMap::new();
+        for broker in admin.metadata(Some(&[]))?.brokers {
+            let settings = settings::of_broker(admin, broker.node_id, &keys)?;
+            let (host, rack) = (broker.host.to_string(), broker.rack.map(|rack| rack.to_string()));
+            brokers.insert(broker.node_id, Broker { host, rack, settings });
+        }
+        Ok(Self { brokers, quorum })
+    }
+
+    pub(super) fn racks(&self) -> BTreeMap<i32, Option<&str>> {
+        self.brokers.iter().map(|(id, broker)| (id.0, broker.rack.as_deref())).collect()
+    }
+
+    pub(super) fn await_brokers(&self) -> Option<Step> {
+        let up = self.brokers.len();
+        let text = format!("Waiting for brokers: {up} of {REPLICAS} are up. `corelane start --join` adds one.");
+        (up < REPLICAS).then_some(Step::Waiting(text))
+    }
+
+    /// Adds one voter, if the missing ones have all caught up. Two voters are less available than one.
+    pub(super) fn add_voter(&self, admin: &mut Admin) -> Result<Option<Step>, Failure> {
+        let voters = &self.quorum.current_voters;
+        let missing = REPLICAS.saturating_sub(voters.len());
+        let is_candidate = |(id, broker): &(&NodeId, &Broker)| {
+            is_controller(broker.settings.text("process.roles")) && voters.iter().all(|voter| voter.replica_id != **id)
+        };
+        let candidates: Vec<_> = self.brokers.iter().filter(is_candidate).collect();
+        if missing == 0 || candidates.len() < missing {
+            return Ok(None);
+        }
+        let mut ready = Vec::new();
+        for (id, broker) in candidates {
+            ready.extend(NewVoter::of_observer(&self.quorum, *id, &broker.host, &broker.settings)?);
+        }
+        let Some(voter) = ready.first().filter(|_| ready.len() >= missing) else {
+            let text = format!("Waiting for controllers: {} of {missing} have caught up.", ready.len());
+            return Ok(Some(Step::Waiting(text)));
+        };
+        voter.add(admin).map_err(|failure| failure.during(&format!("node {} is not a voter yet", voter.id)))?;
+        Ok(Some(Step::Changed(format!("Added node {} as a voter.", voter.id))))
+    }
+
+    /// Whether a broker gives new topics too few replicas. Brokers read these settings only when they start.
+    fn stays_low(&self, factor: &str) -> bool {
+        self.brokers.values().any(|broker| broker.settings.number(factor).is_some_and(|value| value < REPLICAS))
+    }
+
+    /// Creates the internal topics that would later be created with too few replicas, so that they grow with the rest.
+    pub(super) fn create_internal_topics(&self, admin: &mut Admin, topics: &Topics) -> Result<Option<Step>, Failure> {
+        let mut missing = INTERNAL_TOPICS.into_iter().filter(|(topic, ..)| !topics.contains(topic));
+        let Some((topic, _, key_type)) = missing.find(|(_, factor, _)| self.stays_low(factor)) else { return Ok(None) };
+        let request =
+            FindCoordinatorRequest { key: KafkaString::from_static("corelane-grow"), key_type, ..Default::default() };
+        let response = admin.call_until(Destination::Any, request, FIND_ONE_VERSION_MAX, |it| it.error_code)?;
+        refused(response.error_code, response.error_message.as_ref())?;
+        Ok(Some(Step::Changed(format!("Created {topic}."))))
+    }
+
+    /// The things that the command could not do.
+    pub(super) fn remarks(&self) -> Vec<String> {
+        let mut remarks = Vec::new();
+        let voters = self.quorum.current_voters.len();
+        if voters < REPLICAS {
+            remarks.push(format!(
+                "The quorum has only {voters} of {REPLICAS} voters, so it does not survive the loss of one. Start more \
+                 controllers, and add them with `corelane cluster quorum add-controller`."
+            ));
+        }
+        if self.stays_low(TOPIC_FACTOR) {
+            remarks.push(format!(
+                "New topics still get fewer than {REPLICAS} replicas by default, because {TOPIC_FACTOR} cannot change \
+                 while a node runs. Set it to {REPLICAS} on every node, or create topics with --replication-factor \
+                 {REPLICAS}."
+            ));
+        }
+        remarks
+    }
+}
