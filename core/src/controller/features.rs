@@ -251,6 +251,7 @@ mod tests {
         assert_eq!(level(feature_update(TRANSACTION_VERSION, 1, 1)), Ok(Some(1)));
         assert_eq!(level(feature_update(TRANSACTION_VERSION, 0, 2)), Ok(Some(0)));
         assert_eq!(level(feature_update(TRANSACTION_VERSION, 0, 3)), Ok(Some(0)));
+        assert_eq!(level(feature_update("kraft.version", 1, 1)), Ok(None), "the quorum writes that record");
         for wrong in [
             feature_update(TRANSACTION_VERSION, 0, 1),
             feature_update(TRANSACTION_VERSION, 2, 2),
@@ -258,7 +259,7 @@ mod tests {
             feature_update(TRANSACTION_VERSION, -1, 3),
             feature_update(TRANSACTION_VERSION, 2, 0),
             feature_update(METADATA_VERSION, 29, 1),
-            feature_update("kraft.version", 1, 1),
+            feature_update("kraft.version", 2, 1),
             feature_update("sharp.version", 1, 1),
         ] {
             assert!(level(wrong.clone()).is_err(), "{wrong:?}");
