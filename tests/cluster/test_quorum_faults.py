@@ -16,7 +16,7 @@ from dataclasses import dataclass
 import pytest
 
 from crash.check import assert_nothing_lost, consume_all, read_acknowledged
-from crash.work import Work
+from crash.supervised_work import SupervisedWork
 from harness.batch import small
 from harness.connection import Connection
 from harness.history import History
@@ -59,7 +59,7 @@ def at_work(network, tmp_path):
             stack.callback(toolbox.close)
             cluster = VotingCluster(tmp_path, program, toolbox, network=network)
             stack.callback(cluster.end)
-            work = Work(cluster.start(), tmp_path, RECORDS_PER_SECOND)
+            work = SupervisedWork(cluster.start(), tmp_path, RECORDS_PER_SECOND)
             stack.callback(work.end)
             witness = Witness(cluster, work.topics)
             stack.callback(witness.end)
@@ -81,7 +81,7 @@ class Scene:
     """The nodes in the order in which a fault takes them."""
 
     cluster: VotingCluster
-    work: Work
+    work: SupervisedWork
     first: int
     second: int
     third: int
@@ -216,6 +216,7 @@ def test_three_nodes_withstand_faults(at_work, program, record_property):
     witness.finish()
     epochs = sum(log == METADATA_LOG for log, _ in witness.history.leaders)
     print(f"{len(acknowledged)} records, {len(witness.changed)} changes of metadata, {epochs} epochs of the quorum")
+    assert work.restarts <= 1 + count // 10, "an old coordinator is rare, so the copier fails for another reason"
 
 
 # --- Each check can fail ---------------------------------------------------------------------------------------------
