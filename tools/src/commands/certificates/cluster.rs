@@ -1,15 +1,27 @@
 //! The private authority of a cluster. It signs the certificates by which the nodes know each other.
 
 use corelane_core::security::certificates::subject_name;
-use corelane_core::security::stores::{PrivateKey, read_key_store};
+use corelane_core::security::stores::{PrivateKey, read_key_store, write_key_store, write_trust_store};
 use rcgen::{Issuer, KeyPair};
 
-use super::{Authority, pem, unsigned};
+use super::{Authority, pem, settings, store_random, unsigned};
 use crate::support::failure::Failure;
 
 const NAME: &str = "Corelane cluster CA";
 /// Nothing renews these certificates, and their expiry would stop the cluster.
 const DAYS: u32 = 36_500;
+
+/// The key store and the trust store of a node, in PKCS#12. A PEM store would inherit the password of the user's own
+/// stores, and Kafka refuses a password for PEM.
+pub(crate) struct NodeStores {
+    pub(crate) keys: Vec<u8>,
+    pub(crate) trust: Vec<u8>,
+}
+
+impl NodeStores {
+    /// It is no secret. The mode of the file protects the key.
+    pub(crate) const PASSWORD: &str = settings::TRUST_STORE_PASSWORD;
+}
 
 pub(crate) struct ClusterAuthority(Authority);
 
@@ -32,15 +44,16 @@ impl ClusterAuthority {
 
     /// The authority's key and certificate.
     pub(crate) fn secret_pem(&self) -> String {
-        pem("PRIVATE KEY", self.0.issuer.key().serialized_der()) + &self.trust_store_pem()
+        pem("PRIVATE KEY", self.0.issuer.key().serialized_der()) + &pem("CERTIFICATE", &self.0.certificate)
     }
 
-    pub(crate) fn trust_store_pem(&self) -> String {
-        pem("CERTIFICATE", &self.0.certificate)
-    }
-
-    /// A new key and certificate for a node that is reached at `hosts`. It serves both ends of a connection.
-    pub(crate) fn issue_key_store_pem(&self, common_name: &str, hosts: &[String]) -> Result<String, Failure> {
-        Ok(self.0.key_store_pem(&self.0.issue(common_name, hosts, DAYS)?))
+    /// A new key and certificate for a node that is reached at `hosts`. They serve both ends of a connection.
+    pub(crate) fn issue(&self, common_name: &str, hosts: &[String]) -> Result<NodeStores, Failure> {
+        let (node, authority) = (self.0.issue(common_name, hosts, DAYS)?, &self.0.certificate);
+        let chain: [&[u8]; 2] = [&node.certificate, authority];
+        Ok(NodeStores {
+            keys: write_key_store("node", &node.key, &chain, NodeStores::PASSWORD, &store_random()?),
+            trust: write_trust_store("ca", authority, NodeStores::PASSWORD, &store_random()?),
+        })
     }
 }

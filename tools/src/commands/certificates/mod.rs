@@ -22,7 +22,7 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 
-pub(crate) use self::cluster::ClusterAuthority;
+pub(crate) use self::cluster::{ClusterAuthority, NodeStores};
 use super::format::random_bits;
 use crate::support::failure::Failure;
 use crate::support::output::line;

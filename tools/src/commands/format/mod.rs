@@ -365,10 +365,10 @@ pub(crate) fn random_bits() -> Result<u128, Failure> {
 }
 
 /// Replaces a file durably with one that only its owner can read.
-pub(crate) fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
+pub(crate) fn write_secret(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Failure> {
     let written = std::path::absolute(path).and_then(|path| {
         let (directory, name) = path.parent().zip(path.file_name()).ok_or(ErrorKind::InvalidInput)?;
-        write_durably(directory, &name.to_string_lossy(), text.as_bytes(), SECRET)
+        write_durably(directory, &name.to_string_lossy(), content.as_ref(), SECRET)
     });
     written.map_err(|error| Failure::from(error).during(&path.display().to_string()))
 }

@@ -7,7 +7,7 @@
 //! | `.corelane_join` | the stage of the first join; it is removed when that has ended |
 //! | `meta.properties` and the other files of `corelane format` | the ids |
 //! | `join.key`, on the first node | the join file |
-//! | `node.pem`, `ca.pem` | the key store and the trust store |
+//! | `node.p12`, `ca.p12` | the key store and the trust store |
 //! | `cluster.properties` | the settings |
 
 use std::fs::{self, File, OpenOptions};
@@ -83,11 +83,11 @@ impl Directory {
     }
 
     pub(super) fn store_settings(&self, stored: &[Setting]) -> Result<(), Failure> {
-        self.write(SETTINGS, &settings::to_text(stored))
+        self.write(SETTINGS, settings::to_text(stored))
     }
 
-    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
-        write_secret(&self.path.join(name), text)
+    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), Failure> {
+        write_secret(&self.path.join(name), content)
     }
 
     /// `None` unless the node's first join is in progress.
@@ -150,7 +150,7 @@ pub(super) fn renumber(config: &BrokerConfig) -> Result<(), Failure> {
     for directory in all(config) {
         if let Some(meta) = identity(&directory)?.filter(|meta| meta.node_id != config.node_id) {
             let meta = MetaProperties { node_id: config.node_id, ..meta };
-            write_secret(&directory.join("meta.properties"), &meta.to_text())?;
+            write_secret(&directory.join("meta.properties"), meta.to_text())?;
         }
     }
     Ok(())

@@ -32,7 +32,7 @@ impl JoinFile {
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<(), Failure> {
-        write_secret(path, &self.to_text())
+        write_secret(path, self.to_text())
     }
 
     fn parse(text: &str) -> Option<Self> {

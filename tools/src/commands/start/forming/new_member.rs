@@ -13,7 +13,7 @@ use super::directory::{Directory, Stage, check_empty, find_identity};
 use super::join_file::JoinFile;
 use super::peers::{Members, Peers};
 use super::settings::{self, KEY_STORE, Place, TRUST_STORE};
-use crate::commands::certificates::ClusterAuthority;
+use crate::commands::certificates::{ClusterAuthority, NodeStores};
 use crate::commands::format::{Directories, random_id};
 use crate::support::failure::Failure;
 use crate::support::output::note;
@@ -55,16 +55,16 @@ impl NewMember<'_> {
         let is_log = |entry: fs::DirEntry| entry.path().extension().is_some_and(|extension| extension == "log");
         let has_log = fs::read_dir(&metadata).is_ok_and(|entries| entries.flatten().any(is_log));
         let leftovers: &[&Path] = if has_log { &[] } else { &[&metadata] };
-        self.scan(Directories::scan(&config, &cluster_id)?, leftovers)?.format_empty()?;
-        let join_file = match existing {
-            Some(existing) => existing,
-            None => {
-                let created = JoinFile { cluster_id, authority: ClusterAuthority::create()? };
-                created.write(self.join_file)?;
-                created
-            }
-        };
-        self.store(&join_file, &issue(&join_file, &config)?, member)
+        let directories = self.scan(Directories::scan(&config, &cluster_id)?, leftovers)?;
+        let is_new = existing.is_none();
+        let authority = existing.map_or_else(ClusterAuthority::create, |existing| Ok(existing.authority))?;
+        let join_file = JoinFile { cluster_id: cluster_id.clone(), authority };
+        let (stores, _) = self.issue(&join_file, &config)?;
+        directories.format_empty()?;
+        if is_new {
+            join_file.write(self.join_file)?;
+        }
+        self.store(&stores, member)
     }
 
     /// Makes a new directory a member of the cluster that has a controller at `address`.
@@ -76,13 +76,8 @@ impl NewMember<'_> {
         if let Some(identity) = identity.as_ref().filter(|identity| identity.cluster_id != *cluster_id) {
             return Err(of_other_cluster(self.directory, &identity.cluster_id, cluster_id));
         }
-        let key_store = issue(&join_file, &config)?;
-        let read = |path: &Path| match path.strip_prefix(&self.directory.path).ok().and_then(Path::to_str) {
-            Some(KEY_STORE) => Ok(key_store.clone().into_bytes()),
-            Some(TRUST_STORE) => Ok(join_file.authority.trust_store_pem().into_bytes()),
-            _ => fs::read(path),
-        };
-        let members = Peers::new(&config, cluster_id, &read)?.members().map_err(|failure| {
+        let (stores, mut peers) = self.issue(&join_file, &config)?;
+        let members = peers.members().map_err(|failure| {
             failure.during(&format!("--join {address}")).remedy(
                 "Name the controller listener of a running node (port 9093 by default) by the host that this node was \
                  given, and the join file of the same cluster.",
@@ -99,7 +94,7 @@ impl NewMember<'_> {
             self.directory.set_stage(Some(if chosen.is_some() { Stage::Vote } else { Stage::Register }))?;
         }
         directories.format_empty()?;
-        self.store(&join_file, &key_store, member)
+        self.store(&stores, member)
     }
 
     fn read(&self, member: &[Setting]) -> Result<BrokerConfig, Failure> {
@@ -137,17 +132,26 @@ impl NewMember<'_> {
         Ok(directories)
     }
 
-    fn store(&self, join_file: &JoinFile, key_store: &str, member: Vec<Setting>) -> Result<(), Failure> {
-        self.directory.write(KEY_STORE, key_store)?;
-        self.directory.write(TRUST_STORE, &join_file.authority.trust_store_pem())?;
+    /// Makes the stores of the node with this `config`, and opens them with its settings.
+    fn issue(&self, join_file: &JoinFile, config: &BrokerConfig) -> Result<(NodeStores, Peers), Failure> {
+        let hosts = settings::internal_listeners(config).map(|index| config.advertised[index].host.clone());
+        let stores = join_file.authority.issue(&settings::common_name(&join_file.cluster_id), &hosts)?;
+        let read = |path: &Path| match path.strip_prefix(&self.directory.path).ok().and_then(Path::to_str) {
+            Some(KEY_STORE) => Ok(stores.keys.clone()),
+            Some(TRUST_STORE) => Ok(stores.trust.clone()),
+            _ => fs::read(path),
+        };
+        let peers = Peers::new(config, &join_file.cluster_id, &read).map_err(|failure| {
+            failure.remedy("Give the TLS settings for your clients the prefix of their listener, listener.name.NAME.")
+        })?;
+        Ok((stores, peers))
+    }
+
+    fn store(&self, stores: &NodeStores, member: Vec<Setting>) -> Result<(), Failure> {
+        self.directory.write(KEY_STORE, &stores.keys)?;
+        self.directory.write(TRUST_STORE, &stores.trust)?;
         self.directory.store_settings(&settings::as_started(member, self.user))
     }
-}
-
-/// The key store of the node with this `config`.
-fn issue(join_file: &JoinFile, config: &BrokerConfig) -> Result<String, Failure> {
-    let hosts = settings::internal_listeners(config).map(|index| config.advertised[index].host.clone());
-    join_file.authority.issue_key_store_pem(&settings::common_name(&join_file.cluster_id), &hosts)
 }
 
 /// The user may choose the id of a dead broker. The new node then gets its replicas.

@@ -9,11 +9,12 @@ use corelane_client::Address;
 use corelane_core::base::NodeId;
 use corelane_core::config::{BrokerConfig, Listener, NodeKind, Notice, Setting, SettingSource, list_elements};
 
+use crate::commands::certificates::NodeStores;
 use crate::support::broker_settings::refused;
 use crate::support::failure::Failure;
 
-pub(super) const KEY_STORE: &str = "node.pem";
-pub(super) const TRUST_STORE: &str = "ca.pem";
+pub(super) const KEY_STORE: &str = "node.p12";
+pub(super) const TRUST_STORE: &str = "ca.p12";
 pub(super) const NODE_ID: &str = "node.id";
 
 const CONTROLLER: &str = "CONTROLLER";
@@ -75,10 +76,13 @@ pub(super) fn of_member(place: &Place, node_id: NodeId, cluster_id: &str, contro
         // Settings without a prefix are meant for clients, and must not reach these listeners.
         let tls = [
             ("client.auth", "required"),
-            ("keystore.type", "PEM"),
+            ("keystore.type", "PKCS12"),
             ("keystore.location", KEY_STORE),
-            ("truststore.type", "PEM"),
+            ("keystore.password", NodeStores::PASSWORD),
+            ("key.password", NodeStores::PASSWORD),
+            ("truststore.type", "PKCS12"),
             ("truststore.location", TRUST_STORE),
+            ("truststore.password", NodeStores::PASSWORD),
             ("principal.mapping.rules", "DEFAULT"),
         ];
         settings.extend(tls.map(|(name, it)| Setting::built_in(&format!("listener.name.{listener}.ssl.{name}"), it)));
