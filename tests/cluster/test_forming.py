@@ -178,6 +178,7 @@ def test_machines_form_a_cluster_one_at_a_time(machines):
     await_values(first.address, "events", {b"before", b"after"})
 
 
+@pytest.mark.full_only
 def test_machines_that_join_at_once_get_different_ids(machines):
     first, *others = (machines.add() for _ in range(3))
     first.found()
@@ -209,7 +210,11 @@ def test_the_internal_listeners_admit_members_only(machines, tmp_path):
         with pytest.raises((ssl.SSLError, ConnectionError)):
             ask(port, None)
 
-    stranger, newcomer = machines.add(), machines.add()
+
+@pytest.mark.full_only
+def test_the_join_file_of_another_cluster_is_refused(machines):
+    first, stranger, newcomer = (machines.add() for _ in range(3))
+    first.found()
     stranger.found()
     flags = newcomer.joining_flags(first)
     flags[flags.index("--join-file") + 1] = str(stranger.join_file)
@@ -235,6 +240,7 @@ def becomes_the_first_node(single: Machine, machines: Machines) -> None:
     assert " 5 " in corelane("groups", "describe", "g", "-b", third.address).stdout
 
 
+@pytest.mark.full_only
 def test_a_single_node_with_its_own_settings_becomes_the_first_node(machines):
     single = machines.add({"node.id": 7})
     single.settings["listeners"] = f"PLAINTEXT://{single.address}"
