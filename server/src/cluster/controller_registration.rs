@@ -3,15 +3,35 @@
 
 use std::rc::Rc;
 
+use corelane_core::base::Uuid;
+use corelane_core::config::BrokerConfig;
+use corelane_core::controller::controller_registration;
 use corelane_core::limits::{CONTROLLER_BACKOFF_MS_MAX, CONTROLLER_TIMEOUT_MS};
-use corelane_core::metadata::MetadataRecord;
+use corelane_core::metadata::{Endpoint, MetadataImage, MetadataRecord};
 use corelane_core::protocol::messages::ControllerRegistrationRequest;
 use corelane_core::protocol::messages::controller_registration_request::{Feature, Listener};
 use corelane_core::protocol::records::RegisterControllerRecord;
 
 use super::membership::Cluster;
-use crate::controller::Incarnation;
 use crate::shard::{Shard, ShardSys};
+
+/// This process as a controller that other nodes can reach.
+#[derive(Clone, Debug)]
+pub(crate) struct Incarnation {
+    pub(crate) id: Uuid,
+    /// The open controller listeners.
+    pub(crate) endpoints: Vec<Endpoint>,
+}
+
+impl Incarnation {
+    /// The record that registers it, unless an image has that.
+    pub(crate) fn registration(&self, image: &MetadataImage, config: &BrokerConfig) -> Option<MetadataRecord> {
+        let is_known = image.controllers().any(|it| it.controller_id == config.node_id && it.incarnation_id == self.id);
+        // A controller that nobody can reach is no member that others need to know.
+        let is_due = !is_known && !self.endpoints.is_empty();
+        is_due.then(|| controller_registration(image, config, self.id, self.endpoints.clone()))
+    }
+}
 
 /// Registers whenever the metadata lacks this process, until the node stops.
 pub(crate) async fn keep<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>, incarnation: Incarnation) {

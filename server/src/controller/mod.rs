@@ -20,18 +20,17 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::{LeaderEpoch, Uuid};
+use corelane_core::base::LeaderEpoch;
 use corelane_core::config::BrokerConfig;
-use corelane_core::controller::{
-    ClusterControl, Context, Request, Response, Sender, activation_records, controller_registration,
-};
-use corelane_core::metadata::{ConfigOverrides, Endpoint, MetadataImage, MetadataRecord};
+use corelane_core::controller::{ClusterControl, Context, Request, Response, Sender, activation_records};
+use corelane_core::metadata::{ConfigOverrides, MetadataImage, MetadataRecord};
 use corelane_core::quorum::{Proposal, ProposeError};
 
 use self::admin_queue::{AdminQueue, Precedence};
 use self::clock::SessionClock;
 use self::decisions::{Change, Decided};
 use crate::catalog::broker_resource;
+use crate::cluster::controller_registration::Incarnation;
 use crate::logging::loggers;
 use crate::quorum::{CommitError, Quorum};
 use crate::shard::errors::{ChangeError, Changed};
@@ -48,24 +47,6 @@ pub(crate) struct Controller<S: ShardSys> {
     settings: RefCell<ProposedSettings>,
     clock: SessionClock,
     queue: AdminQueue,
-}
-
-/// This process as a controller that other nodes can reach.
-#[derive(Clone, Debug)]
-pub(crate) struct Incarnation {
-    pub(crate) id: Uuid,
-    /// The open controller listeners.
-    pub(crate) endpoints: Vec<Endpoint>,
-}
-
-impl Incarnation {
-    /// The record that registers it, unless an image has that.
-    pub(crate) fn registration(&self, image: &MetadataImage, config: &BrokerConfig) -> Option<MetadataRecord> {
-        let is_known = image.controllers().any(|it| it.controller_id == config.node_id && it.incarnation_id == self.id);
-        // A controller that nobody can reach is no member that others need to know.
-        let is_due = !is_known && !self.endpoints.is_empty();
-        is_due.then(|| controller_registration(image, config, self.id, self.endpoints.clone()))
-    }
 }
 
 /// The counts since the start.

@@ -10,9 +10,10 @@ use corelane_core::metadata::{Endpoint, VoterEndpoint};
 
 use super::absent_members;
 use super::listeners::{OpenListener, accept_all, listen};
-use crate::cluster::{self, controller_registration, unusable_log};
+use crate::cluster::controller_registration::{self, Incarnation};
+use crate::cluster::{self, unusable_log};
 use crate::connection::table::Connections;
-use crate::controller::{Controller, Incarnation};
+use crate::controller::Controller;
 use crate::error_hints::StartError;
 use crate::metadata::publication;
 use crate::shard::errors::ChangeError;
