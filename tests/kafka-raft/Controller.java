@@ -46,6 +46,8 @@ final class Controller implements RaftClient.Listener<ApiMessageAndVersion> {
     private final Consumer<Batch<?>> onCommit;
     /** The appends of this epoch, by their last offset. Each completes with whether it is known to be committed. */
     private final TreeMap<Long, CompletableFuture<Boolean>> appends = new TreeMap<>();
+    /** Kafka's image forgets the order of a controller's features, which the comparison of snapshots would notice. */
+    private final TreeMap<Integer, ApiMessageAndVersion> registrations = new TreeMap<>();
     private MetadataImage image = MetadataImage.EMPTY;
     private long bytesSinceSnapshot = 0;
     private OptionalInt activeEpoch = OptionalInt.empty();
@@ -153,7 +155,7 @@ final class Controller implements RaftClient.Listener<ApiMessageAndVersion> {
 
     private void apply(Batch<ApiMessageAndVersion> batch) {
         MetadataDelta delta = new MetadataDelta.Builder().setImage(image).build();
-        batch.forEach(record -> delta.replay(record.message()));
+        replay(batch, delta);
         image = delta.apply(new MetadataProvenance(batch.lastOffset(), batch.epoch(), batch.appendTimestamp(), true));
         bytesSinceSnapshot += batch.sizeInBytes();
         onCommit.accept(batch);
@@ -162,11 +164,20 @@ final class Controller implements RaftClient.Listener<ApiMessageAndVersion> {
         }
     }
 
+    private void replay(Batch<ApiMessageAndVersion> batch, MetadataDelta delta) {
+        for (ApiMessageAndVersion record : batch) {
+            delta.replay(record.message());
+            if (record.message() instanceof RegisterControllerRecord registration) {
+                registrations.put(registration.controllerId(), record);
+            }
+        }
+    }
+
     @Override
     public void handleLoadSnapshot(SnapshotReader<ApiMessageAndVersion> reader) {
         try (reader) {
             MetadataDelta delta = new MetadataDelta.Builder().setImage(image).build();
-            reader.forEachRemaining(batch -> batch.forEach(record -> delta.replay(record.message())));
+            reader.forEachRemaining(batch -> replay(batch, delta));
             delta.finishSnapshot();
             image = delta.apply(new MetadataProvenance(reader.lastContainedLogOffset(), reader.lastContainedLogEpoch(),
                 reader.lastContainedLogTimestamp(), true));
@@ -187,7 +198,13 @@ final class Controller implements RaftClient.Listener<ApiMessageAndVersion> {
         bytesSinceSnapshot = 0;
         var writer = client.createSnapshot(image.provenance().snapshotId(), image.provenance().lastContainedLogTimeMs());
         var options = new ImageWriterOptions.Builder(image).build();
-        writer.ifPresent(it -> image.write(new RaftSnapshotWriter(it, SNAPSHOT_BATCH_RECORDS), options));
+        writer.ifPresent(it -> image.write(new RaftSnapshotWriter(it, SNAPSHOT_BATCH_RECORDS) {
+            @Override
+            public void write(ApiMessageAndVersion record) {
+                super.write(record.message() instanceof RegisterControllerRecord registration
+                    ? registrations.get(registration.controllerId()) : record);
+            }
+        }, options));
         return writer.isPresent();
     }
 }
