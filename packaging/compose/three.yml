@@ -1,103 +1,59 @@
-# Three brokers, and three controllers of Apache Kafka: docker compose --file packaging/compose/three.yml up
+# A cluster of three nodes, any one of which may fail: docker compose --file packaging/compose/three.yml up
 #
-# Programs on this machine reach the brokers at localhost:19092, localhost:29092 and localhost:39092, and other containers of
-# the same network at broker-1:9092, broker-2:9092 and broker-3:9092. Any one broker and any one controller may fail.
+# Programs on this machine reach it at localhost:19092, localhost:29092 and localhost:39092, and other containers of the
+# same network at node-1:9092, node-2:9092 and node-3:9092.
 
-# Controllers apply the first two when a topic is created, and brokers the last one.
-x-every-node: &every-node
-  KAFKA_CONTROLLER_QUORUM_VOTERS: 101@controller-1:9093,102@controller-2:9093,103@controller-3:9093
-  KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
-  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-  KAFKA_MIN_INSYNC_REPLICAS: 2
-
-x-controller: &controller
-  image: apache/kafka:4.3.1
-
-x-controller-environment: &controller-environment
-  <<: *every-node
-  KAFKA_PROCESS_ROLES: controller
-  KAFKA_LOG_DIRS: /var/lib/kafka/data
-  KAFKA_HEAP_OPTS: -Xmx256m
-
-x-broker: &broker
+x-node: &node
   image: corelane
   build:
     context: ../..
     dockerfile: packaging/container/Dockerfile
-  depends_on: [controller-1, controller-2, controller-3]
   # Partitions get other leaders, and are synced.
   stop_grace_period: 2m
   healthcheck:
-    test: [CMD-SHELL, "kafka-broker-api-versions.sh --bootstrap-server $$(hostname):9092"]
+    test: [CMD, kafka-broker-api-versions.sh, --bootstrap-server, "localhost:9092"]
     start_period: 1m
 
-x-broker-environment: &broker-environment
-  <<: *every-node
-  KAFKA_PROCESS_ROLES: broker
-  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
+x-environment: &environment
+  KAFKA_PROCESS_ROLES: broker,controller
+  KAFKA_CONTROLLER_QUORUM_VOTERS: 1@node-1:9093,2@node-2:9093,3@node-3:9093
+  KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+  KAFKA_LISTENERS: PLAINTEXT://:9092,CONTROLLER://:9093,HOST://:9094
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,HOST:PLAINTEXT
+  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
+  KAFKA_MIN_INSYNC_REPLICAS: 2
 
+# Nobody logs in here, so only this machine gets the ports.
 services:
-  controller-1:
-    <<: *controller
-    hostname: controller-1
+  node-1:
+    <<: *node
+    hostname: node-1
+    ports: ["127.0.0.1:19092:9094"]
     environment:
-      <<: *controller-environment
-      KAFKA_NODE_ID: 101
-      KAFKA_LISTENERS: CONTROLLER://controller-1:9093
-    volumes: ["controller-1:/var/lib/kafka/data"]
-  controller-2:
-    <<: *controller
-    hostname: controller-2
-    environment:
-      <<: *controller-environment
-      KAFKA_NODE_ID: 102
-      KAFKA_LISTENERS: CONTROLLER://controller-2:9093
-    volumes: ["controller-2:/var/lib/kafka/data"]
-  controller-3:
-    <<: *controller
-    hostname: controller-3
-    environment:
-      <<: *controller-environment
-      KAFKA_NODE_ID: 103
-      KAFKA_LISTENERS: CONTROLLER://controller-3:9093
-    volumes: ["controller-3:/var/lib/kafka/data"]
-
-  # Nobody logs in here, so only this machine gets the ports.
-  broker-1:
-    <<: *broker
-    hostname: broker-1
-    ports: ["127.0.0.1:19092:19092"]
-    environment:
-      <<: *broker-environment
+      <<: *environment
       KAFKA_NODE_ID: 1
-      KAFKA_LISTENERS: PLAINTEXT://broker-1:9092,HOST://:19092
-      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://broker-1:9092,HOST://localhost:19092
-    volumes: ["broker-1:/var/lib/kafka/data"]
-  broker-2:
-    <<: *broker
-    hostname: broker-2
-    ports: ["127.0.0.1:29092:29092"]
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://node-1:9092,HOST://localhost:19092
+    volumes: ["node-1:/var/lib/kafka/data"]
+  node-2:
+    <<: *node
+    hostname: node-2
+    ports: ["127.0.0.1:29092:9094"]
     environment:
-      <<: *broker-environment
+      <<: *environment
       KAFKA_NODE_ID: 2
-      KAFKA_LISTENERS: PLAINTEXT://broker-2:9092,HOST://:29092
-      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://broker-2:9092,HOST://localhost:29092
-    volumes: ["broker-2:/var/lib/kafka/data"]
-  broker-3:
-    <<: *broker
-    hostname: broker-3
-    ports: ["127.0.0.1:39092:39092"]
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://node-2:9092,HOST://localhost:29092
+    volumes: ["node-2:/var/lib/kafka/data"]
+  node-3:
+    <<: *node
+    hostname: node-3
+    ports: ["127.0.0.1:39092:9094"]
     environment:
-      <<: *broker-environment
+      <<: *environment
       KAFKA_NODE_ID: 3
-      KAFKA_LISTENERS: PLAINTEXT://broker-3:9092,HOST://:39092
-      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://broker-3:9092,HOST://localhost:39092
-    volumes: ["broker-3:/var/lib/kafka/data"]
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://node-3:9092,HOST://localhost:39092
+    volumes: ["node-3:/var/lib/kafka/data"]
 
 volumes:
-  controller-1:
-  controller-2:
-  controller-3:
-  broker-1:
-  broker-2:
-  broker-3:
+  node-1:
+  node-2:
+  node-3:

@@ -74,11 +74,12 @@ class Container:
     """The files of an image, and namespaces with them: one for the user, mounts, the network, and the name of the host.
 
     It shares the network of `neighbour`, if there is one. `hosts` has the names of /etc/hosts with their addresses.
+    With `is_bridged` it has a network of its own with its address in `hosts`, which a bridge joins to the neighbour's.
     """
 
     def __init__(
         self, image: Image, name: str = "container", hosts: dict[str, str] | None = None,
-        neighbour: "Container | None" = None,
+        neighbour: "Container | None" = None, is_bridged: bool = False,
     ):
         self.image = image
         self.folder = Path(tempfile.mkdtemp(prefix="corelane-container-"))
@@ -98,6 +99,7 @@ class Container:
             namespaces = [*as_nobody(), *namespaces, "--user", "--map-root-user", "--net"]
         else:
             namespaces = ["nsenter", f"--target={neighbour.holder.pid}", "--user", "--net", "--", *namespaces]
+            namespaces += ["--net"] if is_bridged else []
         script = """
             for folder in proc dev sys; do mount --rbind /$folder "$1/$folder" || exit; done
             "$1/bin/busybox" ip link set lo up && "$1/bin/busybox" hostname "$2" && echo ready && exec sleep infinity
@@ -108,6 +110,39 @@ class Container:
         )
         assert self.holder.stdout is not None
         assert self.holder.stdout.readline() == b"ready\n", "an ordinary user cannot make these namespaces here"
+        if is_bridged:
+            self._join_bridge(addresses[name], neighbour)
+
+    def _join_bridge(self, address: str, owner: "Container | None") -> None:
+        """The first container has the bridge, and each other one a veth pair to it."""
+        if owner is None:
+            device = "bridge"
+            self._ip(f"link add name {device} type bridge")
+        else:
+            # Busybox cannot name the second device of a pair.
+            device, port = "veth0", f"port{self.holder.pid}"
+            owner._ip(f"link add name {port} type veth", f"link set {port} master bridge up")
+            owner._ip(f"link set {device} netns {self.holder.pid}")
+        self._ip(f"address add {address}/24 dev {device}", f"link set {device} up")
+
+    def _ip(self, *commands: str) -> None:
+        inside = ["nsenter", f"--target={self.holder.pid}", "--user", "--net", "--"]
+        for command in commands:
+            subprocess.run([*inside, str(self.root / "bin" / "busybox"), "ip", *command.split()], check=True)
+
+    def name_hosts(self, hosts: dict[str, str]) -> None:
+        """Adds names, as an engine does when other containers start."""
+        self._as_nobody('cat >>"$1/etc/hosts"', "".join(f"{at}\t{host}\n" for host, at in hosts.items()).encode())
+
+    def beside(self, *command: str) -> list[str]:
+        """The command line that runs a program of this machine with the network and the host names of the container."""
+        # Root stays root on its own files; anybody else has to be root in the namespace.
+        user = [] if os.getuid() == 0 else ["--user"]
+        return [
+            "nsenter", f"--target={self.holder.pid}", *user, "--net", "--",
+            "unshare", "--mount", "--propagation=private",
+            "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.root / "etc" / "hosts"), *command,
+        ]
 
     def _as_nobody(self, script: str, given: bytes) -> None:
         subprocess.run([*as_nobody(), "sh", "-c", script, "sh", str(self.root)], input=given, check=True)

@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from harness.broker import Corelane
+from harness.compose import Project
 from harness.container import Container, Image
 from harness.paths import REPOSITORY
 
@@ -31,3 +32,9 @@ def containers(image):
     # The first one may hold the network of the others.
     for container in reversed(made):
         container.end()
+
+
+@pytest.fixture
+def compose(containers):
+    """Makes a project from the variables of each service."""
+    return lambda services: Project(containers, services)

@@ -57,6 +57,28 @@ def test_one_broker(containers, image):
     assert container.stop(broker) == 0
 
 
+@pytest.mark.full_only
+def test_three_nodes(compose, image):
+    services = services_of("three.yml")
+    for name, service in services.items():
+        assert (service["image"], service["hostname"]) == ("corelane", name)
+        check_build(service, image)
+    project = compose({name: environment_of(service) for name, service in services.items()})
+    project.up()
+    for name, service in services.items():
+        container = project.containers[name]
+        is_healthy(container, service)
+        (published,) = service["ports"]
+        _, outside, inside = published.split(":")
+        assert f"localhost:{outside}" in project.brokers(name, f"localhost:{inside}")
+    project.copy_in_transaction("node-1:9092")
+    described = project.run("kafka-topics.sh", "--bootstrap-server", "node-1:9092", "--describe", "--topic", "orders")
+    assert "ReplicationFactor: 3" in described and "min.insync.replicas=2" in described
+    leader = f"node-{project.quorum('node-1:9092')['LeaderId']}"
+    assert project.stop(leader) == 0
+    project.copy_in_transaction(",".join(f"{name}:9092" for name in services if name != leader))
+
+
 class Controller:
     """A container of apache/kafka with this machine's files: its program makes the settings and formats the folder."""
 
@@ -89,8 +111,8 @@ class Controller:
 
 
 @pytest.mark.full_only
-def test_three_brokers(containers, image, tmp_path, full):
-    services = services_of("three.yml")
+def test_three_brokers_under_kafkas_controllers(containers, image, tmp_path, full):
+    services = services_of("kafka-controllers.yml")
     brokers = {name: service for name, service in services.items() if service["image"] == "corelane"}
     controllers = {name: service for name, service in services.items() if name not in brokers}
     assert len(brokers) == len(controllers) == 3
