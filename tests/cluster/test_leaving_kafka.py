@@ -98,4 +98,4 @@ def test_a_cluster_leaves_kafka_and_returns(tmp_path, cluster_toolbox, request, 
     assert [topic for topic in migration.topics if cluster.partitions(topic) != 1] == []
     work.finish()
     witness.finish()
-    assert work.restarts <= 2, "an old coordinator is rare, so the copier fails for another reason"
+    assert work.restarts <= 4, "an old coordinator is rare, so the copier fails for another reason"

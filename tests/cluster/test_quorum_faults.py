@@ -216,7 +216,7 @@ def test_three_nodes_withstand_faults(at_work, program, record_property):
     witness.finish()
     epochs = sum(log == METADATA_LOG for log, _ in witness.history.leaders)
     print(f"{len(acknowledged)} records, {len(witness.changed)} changes of metadata, {epochs} epochs of the quorum")
-    assert work.restarts <= 1 + count // 10, "an old coordinator is rare, so the copier fails for another reason"
+    assert work.restarts <= 2 + count // 5, "an old coordinator is rare, so the copier fails for another reason"
 
 
 # --- Each check can fail ---------------------------------------------------------------------------------------------

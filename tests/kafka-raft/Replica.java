@@ -93,7 +93,7 @@ final class Replica {
         this.directory = directory;
         this.time = time;
         this.out = out;
-        wire = new Wire(out);
+        wire = new Wire(time, out);
 
         // Kafka's follower refuses a response that is larger than a segment.
         Map<String, String> logSettings = new HashMap<>(settings);

@@ -32,13 +32,18 @@ final class Wire implements NetworkChannel {
     private static final List<Errors> FORBIDDEN = List.of(Errors.INVALID_REQUEST, Errors.UNKNOWN_SERVER_ERROR,
         Errors.INCONSISTENT_CLUSTER_ID, Errors.UNKNOWN_TOPIC_OR_PARTITION, Errors.UNKNOWN_TOPIC_ID);
 
+    /** Kafka asks again at once while it knows no leader. A fast network would carry 10,000 such Fetches a second. */
+    private static final long NOT_LEADER_DELAY_MS = 50;
+
     private record Pending(RaftRequest.Outbound outbound, RequestHeader header) { }
 
     private final Map<Integer, Pending> pending = new HashMap<>();
     private final PrintStream out;
+    private final VirtualTime time;
     private int nextCorrelationId = 0;
 
-    Wire(PrintStream out) {
+    Wire(VirtualTime time, PrintStream out) {
+        this.time = time;
         this.out = out;
     }
 
@@ -67,7 +72,11 @@ final class Wire implements NetworkChannel {
         Pending request = pending.remove(id);
         AbstractResponse response = AbstractResponse.parseResponse(frame, request.header);
         checkErrors(response, "Kafka gets", request.outbound.data());
-        complete(request.outbound, response.data());
+        if (response.errorCounts().containsKey(Errors.NOT_LEADER_OR_FOLLOWER)) {
+            time.failAfter(NOT_LEADER_DELAY_MS).whenComplete((none, timeout) -> complete(request.outbound, response.data()));
+        } else {
+            complete(request.outbound, response.data());
+        }
     }
 
     /** Reports a lost connection as KafkaNetworkChannel does. */

@@ -16,10 +16,8 @@ use crate::quorum::run_all;
 /// Seeds of each mix in the default tier: each scenario, with static and with dynamic voters.
 const SEEDS: u64 = 2 * Scenario::ALL.len() as u64;
 /// Kafka then fetches one batch at a time, and a snapshot in many parts.
-const SMALL_FETCHES: [(&str, &str); 2] = [
-    ("controller.quorum.fetch.max.bytes", "150"),
-    ("controller.quorum.fetch.snapshot.max.bytes", "200"),
-];
+const SMALL_FETCHES: [(&str, &str); 2] =
+    [("controller.quorum.fetch.max.bytes", "150"), ("controller.quorum.fetch.snapshot.max.bytes", "200")];
 
 /// A run in which so many of the three first voters are Kafka's.
 #[derive(Debug)]
@@ -30,10 +28,7 @@ struct Mix {
 
 impl Mix {
     fn drawn(kafka_voters: u64, seed: u64) -> Self {
-        let mut case = QuorumCase {
-            voters: 3,
-            ..QuorumCase::drawn(seed)
-        };
+        let mut case = QuorumCase { voters: 3, ..QuorumCase::drawn(seed) };
         if seed % 4 == 3 {
             case.settings.extend(SMALL_FETCHES);
         }
@@ -43,50 +38,23 @@ impl Mix {
     /// Kafka's voters take each position in turn. A fourth node, which joins later, is of the rarer kind.
     fn is_kafka(&self, index: u64) -> bool {
         let turn = self.case.seed + self.case.seed / Scenario::ALL.len() as u64;
-        if index < 3 {
-            (index + turn) % 3 < self.kafka_voters
-        } else {
-            self.kafka_voters < 2
-        }
+        if index < 3 { (index + turn) % 3 < self.kafka_voters } else { self.kafka_voters < 2 }
     }
 
     fn run(&self) -> Report {
-        let (kafka, corelane): (Rc<dyn Software>, Rc<dyn Software>) =
-            (Rc::new(Kafka::new(None)), Rc::new(Corelane));
-        let software = |index| {
-            Rc::clone(if self.is_kafka(index) {
-                &kafka
-            } else {
-                &corelane
-            })
-        };
-        self.case
-            .run_with((0..self.case.nodes() as u64).map(software).collect())
+        let (kafka, corelane): (Rc<dyn Software>, Rc<dyn Software>) = (Rc::new(Kafka::new(None)), Rc::new(Corelane));
+        let software = |index| Rc::clone(if self.is_kafka(index) { &kafka } else { &corelane });
+        self.case.run_with((0..self.case.nodes() as u64).map(software).collect())
     }
 }
 
 fn run_seeds(kafka_voters: u64) {
-    let reports = run_all(
-        chosen::seeds(SEEDS)
-            .map(|seed| Mix::drawn(kafka_voters, seed))
-            .collect(),
-        Mix::run,
-    );
+    let reports = run_all(chosen::seeds(SEEDS).map(|seed| Mix::drawn(kafka_voters, seed)).collect(), Mix::run);
     if reports.len() as u64 >= SEEDS {
-        let runs_with =
-            |has: fn(&Report) -> bool| reports.iter().filter(|report| has(report)).count();
-        assert!(
-            runs_with(|report| report.leaders > 1) > reports.len() / 3,
-            "few leaders have changed"
-        );
-        assert!(
-            runs_with(|report| report.truncations > 0) > 0,
-            "no log was truncated"
-        );
-        assert!(
-            runs_with(|report| report.snapshot_fetches > 0) > 0,
-            "no snapshot was fetched"
-        );
+        let runs_with = |has: fn(&Report) -> bool| reports.iter().filter(|report| has(report)).count();
+        assert!(runs_with(|report| report.leaders > 1) > reports.len() / 3, "few leaders have changed");
+        assert!(runs_with(|report| report.truncations > 0) > 0, "no log was truncated");
+        assert!(runs_with(|report| report.snapshot_fetches > 0) > 0, "no snapshot was fetched");
     }
 }
 
@@ -121,9 +89,7 @@ fn violations_with(corruption: Corruption) -> String {
     let mut plan = Plan::of_corelane(1, 3, false);
     plan.nodes[2] = Rc::new(Kafka::new(Some(corruption)));
     let report = plan.run(async |quorum| {
-        quorum.lose_messages(|message| {
-            matches!(message.body, Body::Vote(_)) && message.from == Some(NodeId(3))
-        });
+        quorum.lose_messages(|message| matches!(message.body, Body::Vote(_)) && message.from == Some(NodeId(3)));
         for _ in 0..3 {
             quorum.commit_change().await;
             quorum.executor().sleep_ms(100).await;
@@ -132,52 +98,29 @@ fn violations_with(corruption: Corruption) -> String {
     report.violations.join("\n")
 }
 
-fn partitions(
-    response: &mut FetchResponse,
-) -> impl Iterator<Item = &mut fetch_response::PartitionData> {
-    response
-        .responses
-        .iter_mut()
-        .flat_map(|topic| &mut topic.partitions)
+fn partitions(response: &mut FetchResponse) -> impl Iterator<Item = &mut fetch_response::PartitionData> {
+    response.responses.iter_mut().flat_map(|topic| &mut topic.partitions)
 }
 
 fn assert_found(expected: &str, corruption: Corruption) {
     let violations = violations_with(corruption);
-    assert!(
-        violations.contains(expected),
-        "`{expected}` is not among the violations:\n{violations}"
-    );
+    assert!(violations.contains(expected), "`{expected}` is not among the violations:\n{violations}");
 }
 
 #[test]
 #[ignore = "needs Java"]
 fn corrupted_answers_fail_the_run() {
     assert_eq!(violations_with(|_| {}), "");
-    assert_found("Kafka gets INVALID_REQUEST", |response| {
-        response.error_code = ErrorCode::INVALID_REQUEST
-    });
+    assert_found("Kafka gets INVALID_REQUEST", |response| response.error_code = ErrorCode::INVALID_REQUEST);
     assert_found("below the current high watermark", |response| {
-        for partition in
-            partitions(response).filter(|partition| partition.high_watermark > Offset(8))
-        {
-            (
-                partition.diverging_epoch.epoch,
-                partition.diverging_epoch.end_offset,
-            ) = (LeaderEpoch(0), Offset(0));
+        for partition in partitions(response).filter(|partition| partition.high_watermark > Offset(8)) {
+            (partition.diverging_epoch.epoch, partition.diverging_epoch.end_offset) = (LeaderEpoch(0), Offset(0));
         }
     });
     assert_found("the log of node 3 has a batch", |response| {
-        let change = |batch: Batch| {
-            batch
-                .renumbered(ProducerId(-1), ProducerEpoch(-1), Sequence(7))
-                .bytes()
-                .to_vec()
-        };
+        let change = |batch: Batch| batch.renumbered(ProducerId(-1), ProducerEpoch(-1), Sequence(7)).bytes().to_vec();
         for records in partitions(response).filter_map(|partition| partition.records.as_mut()) {
-            *records = Batches::new(records.clone())
-                .map_while(Result::ok)
-                .flat_map(change)
-                .collect();
+            *records = Batches::new(records.clone()).map_while(Result::ok).flat_map(change).collect();
         }
     });
 }

@@ -86,10 +86,7 @@ impl<T> Queue<T> {
     }
 }
 
-async fn before<T>(
-    timeout: impl Future<Output = ()>,
-    future: impl Future<Output = T>,
-) -> Option<T> {
+async fn before<T>(timeout: impl Future<Output = ()>, future: impl Future<Output = T>) -> Option<T> {
     let (mut timeout, mut future) = (pin!(timeout), pin!(future));
     poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(value) => Poll::Ready(Some(value)),
@@ -107,11 +104,7 @@ struct Connection {
 
 impl Connection {
     fn new(sys: &SimulatedSys, end: End) -> Self {
-        Self {
-            sys: sys.clone(),
-            end,
-            received: BytesMut::new(),
-        }
+        Self { sys: sys.clone(), end, received: BytesMut::new() }
     }
 
     async fn send(&self, frame: Bytes) -> Option<()> {
@@ -120,16 +113,11 @@ impl Connection {
 
     async fn receive(&mut self) -> Option<Bytes> {
         loop {
-            let missing = match next_frame(&mut self.received, FRAME_BYTES_MAX)
-                .expect("a frame of a sane length")
-            {
+            let missing = match next_frame(&mut self.received, FRAME_BYTES_MAX).expect("a frame of a sane length") {
                 Frame::Complete(frame) => return Some(frame),
                 Frame::Incomplete { missing_bytes } => missing_bytes,
             };
-            let (received, buffer) = self
-                .sys
-                .receive(&self.end, std::mem::take(&mut self.received), missing)
-                .await;
+            let (received, buffer) = self.sys.receive(&self.end, std::mem::take(&mut self.received), missing).await;
             self.received = buffer;
             received.ok().filter(|count| *count > 0)?;
         }
@@ -138,18 +126,13 @@ impl Connection {
 
 /// Hands the requests of all connections to the node.
 pub(super) async fn listen(sys: SimulatedSys, address: SocketAddr, inputs: Queue<Input>) {
-    let listener = sys
-        .listen(address)
-        .expect("the last process has closed its listener");
+    let listener = sys.listen(address).expect("the last process has closed its listener");
     while let Ok((end, _)) = sys.accept(&listener).await {
         let (mut connection, inputs) = (Connection::new(&sys, end), inputs.clone());
         sys.spawn("connection", async move {
             while let Some(frame) = connection.receive().await {
                 let answer = Slot::default();
-                inputs.push(Input::Request {
-                    frame,
-                    answer: answer.clone(),
-                });
+                inputs.push(Input::Request { frame, answer: answer.clone() });
                 if connection.send(answer.wait().await).await.is_none() {
                     return;
                 }
@@ -168,11 +151,7 @@ pub(super) async fn call_peer(
 ) {
     let mut idle = None;
     loop {
-        let Outbound {
-            id,
-            frame: request,
-            created,
-        } = requests.next().await;
+        let Outbound { id, frame: request, created } = requests.next().await;
         let exchange = async {
             let mut connection = match idle.take() {
                 Some(connection) => connection,
@@ -182,17 +161,10 @@ pub(super) async fn call_peer(
                 }
             };
             connection.send(request.clone()).await?;
-            let response = before(
-                sys.sleep_until(sys.now().plus_ms(REQUEST_TIMEOUT_MS)),
-                connection.receive(),
-            )
-            .await??;
+            let response =
+                before(sys.sleep_until(sys.now().plus_ms(REQUEST_TIMEOUT_MS)), connection.receive()).await??;
             idle = Some(connection);
-            Some(
-                corruption
-                    .and_then(|corrupt| corrupted(&request, &response, corrupt))
-                    .unwrap_or(response),
-            )
+            Some(corruption.and_then(|corrupt| corrupted(&request, &response, corrupt)).unwrap_or(response))
         };
         let frame = exchange.await;
         let has_failed = frame.is_none();
@@ -205,15 +177,10 @@ pub(super) async fn call_peer(
 
 /// The changed response, if the request is a Fetch.
 fn corrupted(request: &Bytes, response: &Bytes, corrupt: Corruption) -> Option<Bytes> {
-    let request = ReceivedRequest::parse(request.slice(size_of::<i32>()..))
-        .ok()
-        .filter(|it| it.api == ApiKey::Fetch)?;
+    let request =
+        ReceivedRequest::parse(request.slice(size_of::<i32>()..)).ok().filter(|it| it.api == ApiKey::Fetch)?;
     let mut reader = Reader::new(response.clone());
-    ResponseHeader::decode(
-        &mut reader,
-        request.api.response_header_version(request.version),
-    )
-    .ok()?;
+    ResponseHeader::decode(&mut reader, request.api.response_header_version(request.version)).ok()?;
     let mut response = FetchResponse::decode(&mut reader, request.version).ok()?;
     corrupt(&mut response);
     Some(request.answer(&response))

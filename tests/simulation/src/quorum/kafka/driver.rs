@@ -54,10 +54,7 @@ impl Driver {
 
     /// Runs until the node has stopped or failed.
     pub(super) async fn run(mut self, start_arguments: String, stop: Signal) -> Result<(), String> {
-        self.sys.spawn(
-            "listener",
-            listen(self.sys.clone(), self.address, self.inputs.clone()),
-        );
+        self.sys.spawn("listener", listen(self.sys.clone(), self.address, self.inputs.clone()));
         let inputs = self.inputs.clone();
         self.sys.spawn("stop", async move {
             stop.wait().await;
@@ -66,26 +63,16 @@ impl Driver {
         let (mut verb, mut arguments) = ("start", start_arguments);
         loop {
             let (id, now, wall) = (self.id, self.sys.now(), self.sys.wall().0);
-            let (effects, state) = self
-                .kafka
-                .judge
-                .borrow_mut()
-                .call(format_args!("{verb} {id} {wall} {arguments}"));
+            let (effects, state) = self.kafka.judge.borrow_mut().call(format_args!("{verb} {id} {wall} {arguments}"));
             effects.iter().for_each(|effect| self.copy_to_disk(effect));
             let due = match state {
                 State::Idle { ms } => now.plus_ms(ms.min(IDLE_MS_MAX)),
                 State::Stopped => return Ok(()),
                 State::Failed(why) => return Err(why),
             };
-            if effects
-                .iter()
-                .any(|effect| matches!(effect, Effect::Synced))
-            {
+            if effects.iter().any(|effect| matches!(effect, Effect::Synced)) {
                 // Slow syncs and crashes at disk points reach the node here.
-                self.sys
-                    .sync_directory(LOG_DIRECTORY.into())
-                    .await
-                    .map_err(|error| error.to_string())?;
+                self.sys.sync_directory(LOG_DIRECTORY.into()).await.map_err(|error| error.to_string())?;
             }
             effects.into_iter().for_each(|effect| self.send(effect));
             let input = self.inputs.next_before(self.sys.sleep_until(due)).await;
@@ -102,10 +89,7 @@ impl Driver {
                 self.unanswered.insert(self.next_request, answer);
                 ("request", format!("{} {}", self.next_request, hex(&frame)))
             }
-            Some(Input::Response {
-                id,
-                frame: Some(frame),
-            }) => ("response", format!("{id} {}", hex(&frame))),
+            Some(Input::Response { id, frame: Some(frame) }) => ("response", format!("{id} {}", hex(&frame))),
             Some(Input::Response { id, frame: None }) => ("disconnected", id.to_string()),
         }
     }
@@ -113,52 +97,27 @@ impl Driver {
     /// Only the checks read these files. Each process has its own, so that none hides a batch of an earlier one.
     fn copy_to_disk(&self, effect: &Effect) {
         let (name, bytes) = match effect {
-            Effect::Committed { end, batch } => {
-                (format!("{:020}-{}.log", end.0, self.start), batch)
-            }
+            Effect::Committed { end, batch } => (format!("{:020}-{}.log", end.0, self.start), batch),
             Effect::Tail(batches) => ("tail.log".to_owned(), batches),
             Effect::Snapshot { end, epoch, bytes } => (metadata_snapshot_name(*end, *epoch), bytes),
             Effect::Send { .. } | Effect::Answer { .. } | Effect::Synced => return,
         };
-        self.machine
-            .put(format!("{LOG_DIRECTORY}/{name}"), Some(bytes.clone()));
+        self.machine.put(format!("{LOG_DIRECTORY}/{name}"), Some(bytes.clone()));
     }
 
     fn send(&mut self, effect: Effect) {
         match effect {
-            Effect::Answer { id, frame } => self
-                .unanswered
-                .remove(&id)
-                .expect("Kafka answers once")
-                .fill(frame),
-            Effect::Send {
-                id,
-                peer,
-                address,
-                frame,
-            } => {
+            Effect::Answer { id, frame } => self.unanswered.remove(&id).expect("Kafka answers once").fill(frame),
+            Effect::Send { id, peer, address, frame } => {
                 let queue = self.peers.entry((peer, address)).or_insert_with(|| {
                     let (queue, inputs) = (Queue::default(), self.inputs.clone());
-                    let calling = call_peer(
-                        self.sys.clone(),
-                        address,
-                        queue.clone(),
-                        inputs,
-                        self.kafka.corruption,
-                    );
+                    let calling = call_peer(self.sys.clone(), address, queue.clone(), inputs, self.kafka.corruption);
                     self.sys.spawn("peer", calling);
                     queue
                 });
-                queue.push(Outbound {
-                    id,
-                    frame,
-                    created: self.sys.now(),
-                });
+                queue.push(Outbound { id, frame, created: self.sys.now() });
             }
-            Effect::Committed { .. }
-            | Effect::Tail(_)
-            | Effect::Snapshot { .. }
-            | Effect::Synced => {}
+            Effect::Committed { .. } | Effect::Tail(_) | Effect::Snapshot { .. } | Effect::Synced => {}
         }
     }
 }

@@ -63,46 +63,22 @@ impl Java {
     fn start() -> Self {
         static IS_COMPILED: OnceLock<bool> = OnceLock::new();
         let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let compile = || {
-            Command::new(tests.join("kafka-raft/make"))
-                .status()
-                .is_ok_and(|status| status.success())
-        };
-        assert!(
-            *IS_COMPILED.get_or_init(compile),
-            "tests/kafka-raft/make has failed; it needs a JDK and Maven"
-        );
+        let compile = || Command::new(tests.join("kafka-raft/make")).status().is_ok_and(|status| status.success());
+        assert!(*IS_COMPILED.get_or_init(compile), "tests/kafka-raft/make has failed; it needs a JDK and Maven");
         let class_path = [".work/kafka-raft", ".work/kafka/libs/*"].map(|path| tests.join(path));
-        let level =
-            std::env::var("CORELANE_SIMULATION_KAFKA_LOG").unwrap_or_else(|_| "OFF".to_owned());
+        let level = std::env::var("CORELANE_SIMULATION_KAFKA_LOG").unwrap_or_else(|_| "OFF".to_owned());
         let mut child = Command::new("java")
-            .args([
-                "-Xmx512M",
-                "-XX:+UseSerialGC",
-                "-XX:TieredStopAtLevel=1",
-                "-XX:-UsePerfData",
-                "-cp",
-            ])
+            .args(["-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp"])
             .arg(std::env::join_paths(class_path).expect("the paths have no colon"))
-            .arg(format!(
-                "-Dlog4j2.configurationFile={}",
-                tests.join("kafka/log4j2.properties").display()
-            ))
+            .arg(format!("-Dlog4j2.configurationFile={}", tests.join("kafka/log4j2.properties").display()))
             .arg(format!("-Dkafka.log.level={level}"))
             .arg("org.apache.kafka.raft.RaftJudge")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .expect("java runs");
-        let (input, output) = (
-            child.stdin.take().expect("is a pipe"),
-            child.stdout.take().expect("is a pipe"),
-        );
-        Self {
-            _child: child,
-            input,
-            output: BufReader::new(output),
-        }
+        let (input, output) = (child.stdin.take().expect("is a pipe"), child.stdout.take().expect("is a pipe"));
+        Self { _child: child, input, output: BufReader::new(output) }
     }
 }
 
@@ -125,18 +101,11 @@ impl Judge {
     pub(super) fn call(&mut self, command: fmt::Arguments<'_>) -> (Vec<Effect>, State) {
         // A panic leaves no process with unread lines for the next run.
         let mut java = self.0.take().expect("the judge has not broken down");
-        java.input
-            .write_all(format!("{command}\n").as_bytes())
-            .expect("the judge listens");
+        java.input.write_all(format!("{command}\n").as_bytes()).expect("the judge listens");
         let mut effects = Vec::new();
         let state = loop {
             let mut line = String::new();
-            assert!(
-                java.output
-                    .read_line(&mut line)
-                    .is_ok_and(|count| count > 0),
-                "the judge has ended"
-            );
+            assert!(java.output.read_line(&mut line).is_ok_and(|count| count > 0), "the judge has ended");
             match line.trim_end_matches('\n').split(' ').collect::<Vec<_>>()[..] {
                 ["idle", ms] => break State::Idle { ms: parse(ms) },
                 ["stopped"] => break State::Stopped,
@@ -151,42 +120,28 @@ impl Judge {
 
 impl Drop for Judge {
     fn drop(&mut self) {
-        IDLE.lock()
-            .expect("no panic while it is held")
-            .extend(self.0.take());
+        IDLE.lock().expect("no panic while it is held").extend(self.0.take());
     }
 }
 
 fn effect_of(words: &[&str]) -> Effect {
     match *words {
-        ["send", id, peer, address, frame] => Effect::Send {
-            id: parse(id),
-            peer: parse(peer),
-            address: parse(address),
-            frame: from_hex(frame),
-        },
-        ["answer", id, frame] => Effect::Answer {
-            id: parse(id),
-            frame: from_hex(frame),
-        },
-        ["committed", end, batch] => Effect::Committed {
-            end: Offset(parse(end)),
-            batch: from_hex(batch),
-        },
+        ["send", id, peer, address, frame] => {
+            Effect::Send { id: parse(id), peer: parse(peer), address: parse(address), frame: from_hex(frame) }
+        }
+        ["answer", id, frame] => Effect::Answer { id: parse(id), frame: from_hex(frame) },
+        ["committed", end, batch] => Effect::Committed { end: Offset(parse(end)), batch: from_hex(batch) },
         ["tail", batches] => Effect::Tail(from_hex(batches)),
-        ["snapshot", end, epoch, bytes] => Effect::Snapshot {
-            end: Offset(parse(end)),
-            epoch: LeaderEpoch(parse(epoch)),
-            bytes: from_hex(bytes),
-        },
+        ["snapshot", end, epoch, bytes] => {
+            Effect::Snapshot { end: Offset(parse(end)), epoch: LeaderEpoch(parse(epoch)), bytes: from_hex(bytes) }
+        }
         ["synced"] => Effect::Synced,
         _ => panic!("the judge says {words:?}"),
     }
 }
 
 fn parse<T: FromStr>(word: &str) -> T {
-    word.parse()
-        .unwrap_or_else(|_| panic!("the judge says {word}"))
+    word.parse().unwrap_or_else(|_| panic!("the judge says {word}"))
 }
 
 pub(super) fn hex(bytes: &[u8]) -> String {

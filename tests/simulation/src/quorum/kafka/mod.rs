@@ -44,19 +44,13 @@ impl Kafka {
     /// If the Java side cannot be compiled or started.
     #[must_use]
     pub fn new(corruption: Option<Corruption>) -> Self {
-        Self {
-            judge: Rc::new(RefCell::new(Judge::new())),
-            corruption,
-        }
+        Self { judge: Rc::new(RefCell::new(Judge::new())), corruption }
     }
 }
 
 /// A voter as `controller.quorum.voters` names it.
 fn entry_of(voter: &Voter) -> String {
-    format!(
-        "{}@{}:{}",
-        voter.id, voter.endpoints[0].host, voter.endpoints[0].port
-    )
+    format!("{}@{}:{}", voter.id, voter.endpoints[0].host, voter.endpoints[0].port)
 }
 
 fn list<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
@@ -65,19 +59,13 @@ fn list<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
 
 impl Software for Kafka {
     fn format(&self, node: &Node, membership: &Membership) {
-        ["/data", DIRECTORY, LOG_DIRECTORY]
-            .into_iter()
-            .for_each(|directory| node.machine.make_directory(directory));
+        ["/data", DIRECTORY, LOG_DIRECTORY].into_iter().for_each(|directory| node.machine.make_directory(directory));
         let voters = match membership {
-            Membership::Initial(voters) => list(voters, |voter| {
-                format!("{}:{}", entry_of(voter), voter.directory_id)
-            }),
+            Membership::Initial(voters) => list(voters, |voter| format!("{}:{}", entry_of(voter), voter.directory_id)),
             Membership::Static(_) | Membership::Joining => String::new(),
         };
         let now = wall_at(node.machine.0.executor.now());
-        self.judge
-            .borrow_mut()
-            .prepare(format_args!("format {} {} {voters}", node.id, now.0));
+        self.judge.borrow_mut().prepare(format_args!("format {} {} {voters}", node.id, now.0));
     }
 
     fn start(&self, node: &Node, launch: Launch) -> Process {
@@ -85,27 +73,15 @@ impl Software for Kafka {
             Membership::Static(voters) => {
                 format!("controller.quorum.voters={}", list(voters, entry_of))
             }
-            _ => format!(
-                "controller.quorum.bootstrap.servers={}",
-                list(&launch.bootstrap_servers, |it| it.to_string())
-            ),
+            _ => {
+                format!("controller.quorum.bootstrap.servers={}", list(&launch.bootstrap_servers, |it| it.to_string()))
+            }
         };
-        let settings: String = launch
-            .settings
-            .iter()
-            .map(|(name, value)| format!(" {name}={value}"))
-            .collect();
+        let settings: String = launch.settings.iter().map(|(name, value)| format!(" {name}={value}")).collect();
         let seed = node.machine.0.random.borrow_mut().bits();
-        let arguments = format!(
-            "{seed} {} {} {peers}{settings}",
-            node.directory_id(),
-            node.address()
-        );
+        let arguments = format!("{seed} {} {} {peers}{settings}", node.directory_id(), node.address());
         node.machine.start(1, |sys| {
-            let (driver, fail) = (
-                Driver::new(self.clone(), sys, node),
-                Rc::clone(&launch.fail),
-            );
+            let (driver, fail) = (Driver::new(self.clone(), sys, node), Rc::clone(&launch.fail));
             let running = driver.run(arguments.clone(), launch.stop.clone());
             async move {
                 if let Err(why) = running.await {
@@ -115,12 +91,7 @@ impl Software for Kafka {
         })
     }
 
-    fn propose(
-        &self,
-        quorum: &Quorum,
-        node: &Node,
-        change: u64,
-    ) -> Pin<Box<dyn Future<Output = bool>>> {
+    fn propose(&self, quorum: &Quorum, node: &Node, change: u64) -> Pin<Box<dyn Future<Output = bool>>> {
         Box::pin(quorum.clone().alter_configs(node.id, change))
     }
 
