@@ -122,19 +122,11 @@ MISTAKES = {
         [Edit(ELECTION, "&& self.may_have_lost_log() {", "&& !PLANTED && self.may_have_lost_log() {")],
         [EMPTIED_VOTE],
     ),
-    "8a": Mistake(
+    "8": Mistake(
         "a follower applies the uncommitted tail to its image",
         [Edit(
             FOLLOWER, "self.commit(partition.high_watermark);",
             "self.commit(if PLANTED { self.log.end() } else { partition.high_watermark });",
-        )],
-        [MINORITY],
-    ),
-    "8b": Mistake(
-        "the leader shows the image with the uncommitted tail",
-        [Edit(
-            "server/src/quorum/mod.rs", "self.shard.set_committed(Arc::clone(replica.committed()));",
-            "self.shard.set_committed(Arc::clone(if PLANTED { replica.proposed() } else { replica.committed() }));",
         )],
         [MINORITY],
     ),

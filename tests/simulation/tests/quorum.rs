@@ -227,7 +227,8 @@ fn a_new_voter_counts_from_the_append_of_its_record() {
         let end = quorum.synced_end(leader);
         // Two nodes are a majority of the old voters, but not of the new ones.
         quorum.crash(absent, Crash::Kill);
-        quorum.lose_messages(move |message| matches!(message.body, Body::Fetch(_)) && message.from == Some(newcomer));
+        // The leader holds a Fetch of the newcomer already, so the answers must be lost.
+        quorum.lose_messages(move |message| matches!(message.body, Body::Fetched(..)) && message.to == Some(newcomer));
         let added = quorum.call(leader, 0, &quorum.addition_of(newcomer)).await;
         assert!(quorum.synced_end(leader) > end, "the leader has refused the new voter: {added:?}");
         assert!(!quorum.propose(leader).await, "two of four voters have committed a change");

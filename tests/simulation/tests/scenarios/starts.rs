@@ -20,8 +20,15 @@ const TWO_IN_SYNC: [(&str, &str); 1] = [("min.insync.replicas", "2")];
 fn topics_are_created_while_a_broker_starts() {
     withstands(&[], async |cluster: Script| {
         for broker in 0..3 {
-            assert!(cluster.restart_among_new_topics(broker).await, "the start was over before the first new log");
-            cluster.settle().await;
+            // The window is a few milliseconds long, so a start may miss it.
+            for attempt in 1.. {
+                let has_met = cluster.restart_among_new_topics(broker).await;
+                cluster.settle().await;
+                if has_met {
+                    break;
+                }
+                assert!(attempt < 4, "every start was over before the first new log");
+            }
         }
     });
 }
