@@ -25,9 +25,11 @@ import org.apache.kafka.common.config.AbstractConfig;
 import org.apache.kafka.common.internals.Topic;
 import org.apache.kafka.common.memory.MemoryPool;
 import org.apache.kafka.common.message.FetchResponseData;
+import org.apache.kafka.common.message.FetchSnapshotResponseData;
 import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
+import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.record.internal.RecordBatch;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.FetchResponse;
@@ -66,6 +68,7 @@ final class Replica {
     private CompletableFuture<Void> stopped = new CompletableFuture<>();
     /** An exception in the callback of a future, which would hide it. */
     private Throwable failure;
+    private long removedAt = Long.MAX_VALUE;
 
     // The state at the last report.
     private OffsetAndEpoch reportedEnd;
@@ -123,7 +126,8 @@ final class Replica {
         AbstractRequest request = AbstractRequest.parseRequest(header.apiKey(), header.apiVersion(), body).request;
         CompletableFuture<ApiMessage> response = switch (header.apiKey()) {
             case FETCH -> handle(header, request).thenApply(data -> FetchResponse.of((FetchResponseData) data).data());
-            case VOTE, BEGIN_QUORUM_EPOCH, END_QUORUM_EPOCH, DESCRIBE_QUORUM, FETCH_SNAPSHOT, ADD_RAFT_VOTER,
+            case FETCH_SNAPSHOT -> handle(header, request).thenApply(data -> encodable((FetchSnapshotResponseData) data));
+            case VOTE, BEGIN_QUORUM_EPOCH, END_QUORUM_EPOCH, DESCRIBE_QUORUM, ADD_RAFT_VOTER,
                 REMOVE_RAFT_VOTER, UPDATE_RAFT_VOTER -> handle(header, request);
             default -> controller.serve(request);
         };
@@ -131,6 +135,26 @@ final class Replica {
             failure = error.getCause();
             return null;
         });
+    }
+
+    /** A partition with an error has null records, which Kafka's encoder does not take. */
+    private static ApiMessage encodable(FetchSnapshotResponseData response) {
+        response.topics().stream().flatMap(topic -> topic.partitions().stream())
+            .filter(partition -> partition.unalignedRecords() == null)
+            .forEach(partition -> partition.setUnalignedRecords(MemoryRecords.EMPTY));
+        return response;
+    }
+
+    /** Kafka's leader resigns for its own removal only if that is committed before the request times out. */
+    private void resignIfRemoved() {
+        if (!client.quorum().isLeader() || client.quorum().isVoter()) {
+            removedAt = Long.MAX_VALUE;
+            return;
+        }
+        removedAt = Math.min(removedAt, client.logEndOffset());
+        if (client.highWatermark().orElse(-1) >= removedAt) {
+            client.resign(client.quorum().epoch());
+        }
     }
 
     private CompletableFuture<ApiMessage> handle(RequestHeader header, AbstractRequest request) {
@@ -150,6 +174,7 @@ final class Replica {
 
     /** Polls until the client would wait, and returns the closing line. */
     String run() throws IOException {
+        resignIfRemoved();
         int polls = 0;
         do {
             client.poll();
