@@ -51,7 +51,7 @@ pub use state::{QuorumState, QuorumStateError};
 pub use writes::LogChange;
 
 use crate::base::{LeaderEpoch, NodeId, Offset};
-use crate::metadata::{METADATA_TOPIC_NAME, MetadataPosition, ReplayFault};
+use crate::metadata::{METADATA_TOPIC_NAME, METADATA_VERSIONS, MetadataPosition, ReplayFault};
 use crate::protocol::KafkaString;
 
 /// The role of a replica, by Kafka's names.
@@ -109,10 +109,12 @@ pub enum QuorumFault {
     #[error("the metadata log of the cluster cannot be followed: the batch at offset {offset}: {source}")]
     Batch { offset: Offset, source: ReplayFault },
     #[error(
-        "the cluster's metadata.version is {level}, and this version works with {lowest} to 33 (4.4-IV2); raise a \
-         lower level with kafka-features; a higher one needs a newer Corelane"
+        "the cluster's metadata.version is {level}, and this node works with {least} to {max} (21 is 3.9-IV0, 30 is \
+         4.3-IV0, and 33 is 4.4-IV2); raise a lower level with kafka-features; a higher one needs a newer \
+         Corelane",
+        max = METADATA_VERSIONS.end()
     )]
-    UnsupportedVersion { level: i16, lowest: &'static str },
+    UnsupportedVersion { level: i16, least: i16 },
     #[error(
         "the controllers lack committed records: their log agrees with this node's up to offset {agreed}, and offset \
          {committed} was committed; the controllers have lost data, or this directory belongs to another cluster. If \

@@ -66,7 +66,7 @@ pub struct Replica {
     pub(super) requests: Requests,
     /// Counts the fetches that went to another node than the leader.
     pub(super) searches: usize,
-    /// The voters that the next epoch of this node must write although its set does not change.
+    /// The start has chosen other voters than the log names, so the next epoch must write them.
     pub(super) has_unwritten_voters: bool,
     /// The first high watermark that a leader has reported.
     pub(super) known_at_start: Option<Offset>,
@@ -348,12 +348,9 @@ impl Replica {
     /// Rejects a `metadata.version` that this release does not support. An old log may begin with a lower one.
     pub(super) fn check_version(&self) -> Result<(), QuorumFault> {
         let level = self.committed().feature_level(METADATA_VERSION);
-        let (least, lowest) = match self.config.is_controller {
-            true => (METADATA_VERSION_LEVEL, "30 (4.3-IV0), as a controller,"),
-            false => (*METADATA_VERSIONS.start(), "21 (3.9-IV0)"),
-        };
+        let least = if self.config.is_controller { METADATA_VERSION_LEVEL } else { *METADATA_VERSIONS.start() };
         if level > *METADATA_VERSIONS.end() || (level < least && self.is_caught_up()) {
-            return Err(QuorumFault::UnsupportedVersion { level, lowest });
+            return Err(QuorumFault::UnsupportedVersion { level, least });
         }
         Ok(())
     }

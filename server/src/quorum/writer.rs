@@ -9,7 +9,7 @@ use std::sync::Arc;
 use corelane_core::base::Offset;
 use corelane_core::limits::{FULL_DISK_RESIGNATION_INTERVAL_MS, RESUME_INTERVAL_MS};
 use corelane_core::metadata::MetadataRecord;
-use corelane_core::quorum::{LogChange, Proposal, ProposeError, Replica};
+use corelane_core::quorum::{Proposal, ProposeError, Replica};
 
 use super::store::AppendFailure;
 use super::{Commit, LOGGER, Quorum};
@@ -145,7 +145,7 @@ impl<S: ShardSys> Quorum<S> {
 
     /// Makes one change of a follower's log. Returns false if none is due.
     async fn copy_next(&self) -> bool {
-        let next: Option<LogChange> = self.replica().next_change();
+        let next = self.replica().next_change();
         let Some(change) = next.filter(|_| !self.shard.stopping.get()) else { return false };
         match self.store().copy(change).await {
             Ok(()) => self.drive(Replica::changed),
