@@ -154,7 +154,9 @@ def test_standby_controllers_are_healthy_and_show_their_state(quorum_with):
     for standby in cluster.standbys():
         until_equal(partial(state_of, standby), (["follower"], leader.node_id, 3, 0))
         assert "standby controller" in standby.said()
-        assert [ask(standby.admin_port, path)[0] for path in ("/healthz", "/readyz")] == [200, 200]
+        # The health checks answer from the last poll of the node's threads.
+        until_equal(lambda port=standby.admin_port: ask(port, "/readyz")[0], 200)
+        assert ask(standby.admin_port, "/healthz")[0] == 200
     survivor, other = cluster.standbys()
     other.kill()
     leader.kill()

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import batches
-from harness.errors import TOPIC_ALREADY_EXISTS
+from harness.controller_session import ControllerSession
+from harness.errors import BROKER_NOT_AVAILABLE, TOPIC_ALREADY_EXISTS
 from harness.quorum import VOTERS, QuorumCluster
 from harness.session import Session
 from harness.topics import create_topic
@@ -137,3 +138,26 @@ def test_the_override_lets_an_emptied_voter_vote(quorum_with):
     cluster.start_nodes(emptied.node_id)
     assert cluster.active() is behind
     cluster.await_caught_up()
+
+
+def lonely_newcomer(quorum_with, settings: dict[str, object]):
+    """A controller that is to join others, of which none runs."""
+    cluster = quorum_with(is_combined=False, is_static=False)
+    voter = cluster.voters[101]
+    voter.settings |= settings
+    voter.format_options = ("--no-initial-controllers",)
+    voter.format(cluster.id, cluster.toolbox)
+    cluster.spawn(voter)
+    voter.await_output("a controller cannot be reached")
+    return voter
+
+
+def test_a_controller_that_reaches_no_other_stops_at_a_signal(quorum_with):
+    lonely_newcomer(quorum_with, {}).stop()
+
+
+def test_a_controller_denies_no_node_before_it_knows_the_acls(quorum_with):
+    """A Kafka node would exit on CLUSTER_AUTHORIZATION_FAILED."""
+    voter = lonely_newcomer(quorum_with, {"super.users": "User:other"})
+    with ControllerSession(voter.controller.address) as connection:
+        assert connection.call("BrokerHeartbeat", 1).error == BROKER_NOT_AVAILABLE

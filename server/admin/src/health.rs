@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_ready_once_it_leads() {
+    fn a_controller_is_ready_once_a_voter_leads() {
         let running = (0, Health { phase: Phase::Running, ..Health::default() });
         for (is_inactive, name) in [(true, "inactive"), (false, "running")] {
             let status = watch(&[running, (0, Health { is_inactive, ..Health::default() })]).status();

@@ -293,6 +293,19 @@ fn an_emptied_disk_does_not_count_for_a_commit() {
     }));
 }
 
+#[test]
+fn a_leader_with_a_full_disk_resigns() {
+    let leader = NODES[0];
+    // An idle record may not use the reserved space.
+    assert_good(&three_voters(true, &[("metadata.max.idle.interval.ms", "500")]).run(async move |quorum| {
+        appoint(&quorum, leader).await;
+        quorum.node(leader).machine.fill_disk();
+        quorum.until("another voter leads", || quorum.leader().is_some_and(|other| other != leader)).await;
+        assert_ne!(quorum.commit_change().await, leader);
+        quorum.node(leader).machine.free_disk();
+    }));
+}
+
 /// A leader and a follower of five voters are cut off. They append enough for several snapshots.
 #[test]
 fn images_and_snapshots_lack_the_records_of_a_minority() {

@@ -52,6 +52,19 @@ fn a_single_voter_grows_by_one_voter_at_a_time() {
 }
 
 #[test]
+fn the_only_voter_that_stops_does_not_wait_for_a_new_one() {
+    let mut nodes = Nodes::default();
+    nodes.nodes = [(1, Node::alone(controller(1))), (2, Node::newcomer(controller(2)))].into();
+    nodes.run(100);
+    assert_eq!(add(&mut nodes, 1, 2), ErrorCode::NONE);
+    let leader = nodes.get(1);
+    leader.replica.begin_stop();
+    leader.write();
+    leader.replica.run_timers();
+    assert_eq!(nodes.status(1).role, RoleName::Resigned);
+}
+
+#[test]
 fn a_leader_that_removes_itself_resigns_after_the_commit() {
     for count in [2, 3] {
         let mut nodes = Nodes::of(count, false);
