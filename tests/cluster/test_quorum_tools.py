@@ -11,6 +11,7 @@ from console.browser import Tab, chromium
 from console.site import PASSWORD
 from harness.broker import Corelane
 from harness.quorum import QuorumCluster
+from harness.voters import directory_id
 from harness.waiting import until, until_equal
 from harness.web import served
 
@@ -73,10 +74,6 @@ def quorum(shared):
     shared.await_caught_up()
     assert shared.voter_ids() == {1, 2, 3}
     return shared
-
-
-def directory_id(voter):
-    return re.search(r"directory\.id=(\S+)", (voter.directory / "meta.properties").read_text())[1]
 
 
 def status(voter):

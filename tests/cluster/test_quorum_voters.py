@@ -1,12 +1,11 @@
 """Can an operator change the voters of a running cluster with Kafka's tools, and recover when most are gone?"""
 
-import base64
-
 import pytest
 
 from harness.batch import small
 from harness.quorum import BOOTSTRAP_SERVERS, VOTERS
 from harness.session import Session
+from harness.voters import as_text, directory_id
 from harness.waiting import until, until_equal
 
 pytestmark = pytest.mark.full_only
@@ -16,13 +15,7 @@ JOINING = ("--no-initial-controllers",)
 
 
 def directory_ids(cluster) -> dict[int, str]:
-    voters = cluster.quorum().current_voters
-    return {it.replica_id: base64.urlsafe_b64encode(it.directory_id.bytes).decode().rstrip("=") for it in voters}
-
-
-def directory_id_of(voter) -> str:
-    lines = (voter.directory / "meta.properties").read_text().splitlines()
-    return next(line.partition("=")[2] for line in lines if line.startswith("directory.id="))
+    return {it.replica_id: as_text(it.directory_id) for it in cluster.quorum().current_voters}
 
 
 def start_anew(cluster, voter) -> None:
@@ -34,7 +27,7 @@ def start_anew(cluster, voter) -> None:
 
 def add(cluster, voter, through: int = 0) -> None:
     cluster.tool("kafka-metadata-quorum", "--command-config", voter.properties_path, "add-controller", through=through)
-    assert directory_ids(cluster)[voter.node_id] == directory_id_of(voter)
+    assert directory_ids(cluster)[voter.node_id] == directory_id(voter)
 
 
 def remove(cluster, number: int, through: int = 0) -> None:
@@ -65,7 +58,7 @@ def test_a_dead_voter_is_replaced(quorum_with, work_on, way):
     else:
         dead.settings["controller.quorum.auto.join.enable"] = "true"
         start_anew(cluster, dead)
-        until_equal(lambda: directory_ids(cluster).get(dead.node_id), directory_id_of(dead))
+        until_equal(lambda: directory_ids(cluster).get(dead.node_id), directory_id(dead))
     assert cluster.voter_ids() == {1, 2, 3}
     for topic in work.topics:
         for index in range(3):
@@ -80,7 +73,7 @@ def test_static_voters_become_dynamic_and_lose_their_leader(quorum_with):
     cluster = quorum_with(is_combined=False, brokers=["corelane"]).start()
     cluster.create_topic("before", [1])
     cluster.tool("kafka-features", "upgrade", "--feature", "kraft.version=1", through=1)
-    until_equal(lambda: directory_ids(cluster), {number: directory_id_of(it) for number, it in cluster.voters.items()})
+    until_equal(lambda: directory_ids(cluster), {number: directory_id(it) for number, it in cluster.voters.items()})
     cluster.name_voters([101, 102, 103], is_static=False)
     for number in (101, 102, 103, 1):
         cluster.nodes[number].stop()

@@ -3,27 +3,15 @@
 import contextlib
 import re
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Self
 
 from harness.broker import Broker, Corelane, free_port
-from harness.connection import Connection
+from harness.voters import describe_quorum
 from harness.waiting import NotYet, until
 
 # The controller listener and the listener for other brokers follow the port for clients.
 INTERNAL_PORTS = 2
 VOTERS = 3
-
-
-def describe_quorum(address: str) -> SimpleNamespace:
-    """The metadata log, as the broker at `address` describes it. Raises `NotYet` while it has no leader."""
-    topics = [{"name": "__cluster_metadata", "partitions": [{"index": 0}]}]
-    with Connection(address) as connection:
-        answer = connection.call("DescribeQuorum", 2, topics=topics)
-    if answer.error or answer.topics[0].partitions[0].error:
-        raise NotYet(answer)
-    quorum: SimpleNamespace = answer.topics[0].partitions[0]
-    return quorum
 
 
 class Machine(Broker):
@@ -96,8 +84,13 @@ class Machine(Broker):
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
     def voters(self) -> list[int]:
-        quorum = until("the metadata log has a leader", lambda: describe_quorum(self.address))
-        return sorted(voter.replica_id for voter in quorum.current_voters)
+        def listed() -> list[int]:
+            quorum = describe_quorum(self.address)
+            if quorum.error:
+                raise NotYet(quorum)
+            return sorted(voter.replica_id for voter in quorum.current_voters)
+
+        return until("the metadata log has a leader", listed)
 
     def await_voters(self, count: int) -> None:
         until(f"the quorum has {count} voters", lambda: len(self.voters()) == count)

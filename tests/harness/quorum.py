@@ -1,8 +1,5 @@
 """A cluster with several Corelane voters on loopback: combined nodes 1, 2, 3 …, or controllers 101, 102, 103 …"""
 
-import base64
-import os
-import signal
 import subprocess
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -11,21 +8,14 @@ from types import SimpleNamespace
 
 from harness.barrier import await_metadata
 from harness.broker import READY_SECONDS_MAX
-from harness.cluster import Cluster
-from harness.connection import Connection
 from harness.links import NoLinks
 from harness.nodes import CONTROLLER_ID, CONTROLLER_SETTINGS, Controller, CorelaneBroker, Node
 from harness.toolbox import Toolbox
+from harness.voters import METADATA_TOPIC, ClusterWithVoters, describe_quorum, random_id
 from harness.waiting import CHANGE_SECONDS_MAX, NotYet, until
 
 VOTERS = "controller.quorum.voters"
 BOOTSTRAP_SERVERS = "controller.quorum.bootstrap.servers"
-METADATA_TOPIC = "__cluster_metadata"
-
-
-def random_id() -> str:
-    """For a cluster or a directory."""
-    return base64.urlsafe_b64encode(b"test" + os.urandom(12)).decode().rstrip("=")
 
 
 class Voter(CorelaneBroker):
@@ -86,14 +76,10 @@ class Voter(CorelaneBroker):
         return self.said()
 
     def describe_quorum(self) -> SimpleNamespace:
-        """Only the leader answers without an error."""
-        with Connection(self.controller.address, timeout_seconds=10) as connection:
-            answer = connection.call("DescribeQuorum", 2, topics=[{"name": METADATA_TOPIC, "partitions": [{}]}])
-        described: SimpleNamespace = answer if answer.error else answer.topics[0].partitions[0]
-        return described
+        return describe_quorum(self.controller.address)
 
 
-class QuorumCluster(Cluster):
+class QuorumCluster(ClusterWithVoters):
     """`voters` has the nodes with a controller. Combined ones are among `brokers` too.
 
     `brokers`: the kinds of further nodes that are only brokers. `settings` are for all nodes. Static voters are named
@@ -169,15 +155,6 @@ class QuorumCluster(Cluster):
             self.nodes[number].wait_until_ready()
         self.settle()
 
-    def kill(self, number: int) -> None:
-        self.paused.discard(number)
-        self.nodes[number].kill()
-
-    def _signal(self, number: int, which: signal.Signals) -> None:
-        process = self.nodes[number].process
-        assert process is not None
-        process.send_signal(which)
-
     def repair(self) -> None:
         self.links.heal()
         for number in list(self.paused):
@@ -187,12 +164,6 @@ class QuorumCluster(Cluster):
             node.process = None
         self.start_nodes(*(node.node_id for node in dead))
         until("all brokers are unfenced", lambda: self.unfenced() == set(self.brokers))
-
-    def end(self) -> None:
-        for node in self.nodes.values():
-            if node.is_alive():
-                node.kill()
-        self.links.close()
 
     # --- The quorum ------------------------------------------------------------------------------------------------
 

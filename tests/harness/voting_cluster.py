@@ -1,25 +1,20 @@
 """A cluster with three brokers and three voters. Each node is Kafka's or ours, and the other program can replace it."""
 
-import base64
-import os
-import signal
 from pathlib import Path
 from types import SimpleNamespace
-from uuid import UUID, uuid4
 
 from harness.barrier import append, await_metadata
 from harness.broker import READY_SECONDS_MAX, free_port
-from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.links import NoLinks
 from harness.network import Network
 from harness.nodes import BROKER_SETTINGS, CONTROLLER_SETTINGS, ClusterBroker, CorelaneNode, KafkaNode
 from harness.toolbox import Toolbox
+from harness.voters import ClusterWithVoters, as_text, describe_quorum, directory_id, random_id
 from harness.waiting import NotYet, until
 
 BROKERS = (1, 2, 3)
 SEPARATE_VOTERS = (101, 102, 103)
-METADATA_TOPIC = "__cluster_metadata"
 INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state")
 # A node that is paused takes connections, and answers nothing.
 ANSWER_SECONDS_MAX = 2
@@ -35,15 +30,6 @@ QUORUM_SETTINGS: dict[str, object] = {
     "socket.connection.setup.timeout.max.ms": 2_000,
     "initial.broker.registration.timeout.ms": READY_SECONDS_MAX * 1_000,
 }
-
-
-def as_text(identifier: UUID) -> str:
-    return base64.urlsafe_b64encode(identifier.bytes).decode().rstrip("=")
-
-
-def new_id() -> str:
-    """Kafka's tools would take one that begins with a hyphen for an option."""
-    return as_text(UUID(bytes=b"\x01" + uuid4().bytes[1:]))
 
 
 class Member(ClusterBroker):
@@ -64,13 +50,11 @@ class Member(ClusterBroker):
 
     def led_quorum(self) -> SimpleNamespace | None:
         """The quorum as this voter describes it, if it believes that it leads."""
-        asked = [{"name": METADATA_TOPIC, "partitions": [{"index": 0}]}]
         try:
-            with Connection(self.controller_address, ANSWER_SECONDS_MAX) as connection:
-                answer = connection.call("DescribeQuorum", 2, topics=asked)
+            quorum = describe_quorum(self.controller_address, ANSWER_SECONDS_MAX)
         except (OSError, EOFError):
             return None
-        return next((each for topic in answer.topics for each in topic.partitions if each.error == 0), None)
+        return None if quorum.error else quorum
 
 
 class KafkaMember(KafkaNode, Member):
@@ -88,7 +72,7 @@ class CorelaneMember(CorelaneNode, Member):
 PROGRAMS: dict[str, type[KafkaMember | CorelaneMember]] = {"kafka": KafkaMember, "corelane": CorelaneMember}
 
 
-class VotingCluster(Cluster):
+class VotingCluster(ClusterWithVoters):
     """`voters`: the brokers themselves, or nodes of their own. Without a `network` all nodes are on loopback.
 
     It has no `controller`: requests for one go to the voter that leads.
@@ -104,20 +88,24 @@ class VotingCluster(Cluster):
         network: Network | None = None,
     ):
         self.toolbox, self.voters, self.has_static_voters, self.network = toolbox, voters, has_static_voters, network
-        self.id = new_id()
+        self.id = random_id()
         self.links = NoLinks()
         self.paused = set()
         self.is_reference = program == "kafka"
         self._directory = directory
         self._controller_addresses = {number: self._free_address(number) for number in voters}
         self._told = {number: self._all_settings(number) for number in sorted({*BROKERS, *voters})}
-        self.nodes: dict[int, KafkaMember | CorelaneMember] = {}
+        self._nodes: dict[int, KafkaMember | CorelaneMember] = {}
         self.brokers = {}
         for number in self._told:
             self._place(number, program)
         # A transaction outlasts any fault, and the copier does not wait long for a node that stands still.
         self.client_properties = directory / "client.properties"
         self.client_properties.write_text("transaction.timeout.ms=600000\nrequest.timeout.ms=5000\n")
+
+    @property
+    def nodes(self) -> dict[int, KafkaMember | CorelaneMember]:
+        return self._nodes
 
     def _free_address(self, number: int) -> str:
         return f"{self.network.host(number) if self.network else '127.0.0.1'}:{free_port()}"
@@ -140,7 +128,7 @@ class VotingCluster(Cluster):
         return settings | QUORUM_SETTINGS | {"process.roles": ",".join(listeners)}
 
     def _place(self, number: int, kind: str) -> None:
-        node = self.nodes[number] = PROGRAMS[kind](self._directory / f"node-{number}", number, self._told[number])
+        node = self._nodes[number] = PROGRAMS[kind](self._directory / f"node-{number}", number, self._told[number])
         if self.network:
             node.before = [*self.network.inside(number), *node.before]
         if number in BROKERS:
@@ -151,22 +139,13 @@ class VotingCluster(Cluster):
 
     def start(self) -> "VotingCluster":
         """Formats all nodes, and starts them."""
-        initial = ",".join(f"{voter}@{address}:{new_id()}" for voter, address in self._controller_addresses.items())
+        initial = ",".join(f"{voter}@{at}:{random_id()}" for voter, at in self._controller_addresses.items())
         for number, node in self.nodes.items():
             if number in self.voters and not self.has_static_voters:
                 node.format_options = ("--initial-controllers", initial)
             node.format(self.id, self.toolbox)
         self.repair()
         return self
-
-    def kill(self, number: int) -> None:
-        self.paused.discard(number)
-        self.nodes[number].kill()
-
-    def _signal(self, number: int, which: signal.Signals) -> None:
-        process = self.nodes[number].process
-        assert process is not None
-        os.kill(process.pid, which)
 
     def change_program(self, number: int, kind: str) -> None:
         """The node stops, and the other program starts on its directory and with its settings."""
@@ -181,8 +160,7 @@ class VotingCluster(Cluster):
         node.format(self.id, self.toolbox)
         self.spawn(node)
         others = [voter for voter in self.voters if voter != number]
-        facts = (node.directory / "meta.properties").read_text().splitlines()
-        new = next(line.removeprefix("directory.id=") for line in facts if line.startswith("directory.id="))
+        new = directory_id(node)
 
         def is_replaced() -> bool:
             # A change may be refused for now, or take effect without an answer. So the leader is asked each time.
@@ -230,11 +208,6 @@ class VotingCluster(Cluster):
             for index in range(3):
                 self.await_isr(topic, *BROKERS, index=index)
         self.change("ElectLeaders", 2, election_type=0, topics=None)
-
-    def end(self) -> None:
-        for node in self.nodes.values():
-            if node.is_alive():
-                node.kill()
 
     # --- The quorum ------------------------------------------------------------------------------------------------
 

@@ -9,7 +9,8 @@ from itertools import count
 from harness.barrier import GROUP_RESOURCE, SET, SETTING
 from harness.connection import Connection
 from harness.history import History
-from harness.voting_cluster import ANSWER_SECONDS_MAX, INTERNAL_TOPICS, METADATA_TOPIC, VotingCluster
+from harness.voters import METADATA_TOPIC
+from harness.voting_cluster import ANSWER_SECONDS_MAX, INTERNAL_TOPICS, VotingCluster
 from harness.waiting import NotYet, until
 
 METADATA_LOG = f"{METADATA_TOPIC}-0"

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from harness.quorum import random_id
+from harness.voters import random_id
 from harness.waiting import until_equal
 
 NUMBERS = (1, 2, 3)
