@@ -156,8 +156,9 @@ def test_a_controller_that_reaches_no_other_stops_at_a_signal(quorum_with):
     lonely_newcomer(quorum_with, {}).stop()
 
 
-def test_a_controller_denies_no_node_before_it_knows_the_acls(quorum_with):
-    """A Kafka node would exit on CLUSTER_AUTHORIZATION_FAILED."""
-    voter = lonely_newcomer(quorum_with, {"super.users": "User:other"})
+@pytest.mark.parametrize("is_open", ["false", "true"])
+def test_a_controller_admits_only_super_users_before_it_knows_the_acls(quorum_with, is_open):
+    """The others may try again. A Kafka node would exit on CLUSTER_AUTHORIZATION_FAILED."""
+    voter = lonely_newcomer(quorum_with, {"super.users": "User:other", "allow.everyone.if.no.acl.found": is_open})
     with ControllerSession(voter.controller.address) as connection:
         assert connection.call("BrokerHeartbeat", 1).error == BROKER_NOT_AVAILABLE

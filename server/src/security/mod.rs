@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelane_core::base::Monotonic;
+use corelane_core::base::{Monotonic, Offset};
 use corelane_core::limits::LOGGED_DENIALS_MAX;
 use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::{ApiKey, ErrorCode};
@@ -57,8 +57,14 @@ impl<S: ShardSys> Security<S> {
     pub(crate) fn access(&self, request: &Request) -> Access<'_> {
         let requester = |rules| {
             let (address, principal) = (request.origin.peer, request.peer.principal());
-            let known = self.shard.with_rights(|image| self.known_clients.get(address, principal, &image.acls));
-            Requester { rules, known, clients: &self.known_clients, now: self.shard.sys.now(), api: request.key }
+            self.shard.with_rights(|image| Requester {
+                rules,
+                known: self.known_clients.get(address, principal, &image.acls),
+                has_log: image.position.end_offset > Offset(0),
+                clients: &self.known_clients,
+                now: self.shard.sys.now(),
+                api: request.key,
+            })
         };
         Access(self.shard.settings.config.authorizer.as_ref().map(requester))
     }
@@ -76,6 +82,8 @@ pub(crate) struct Access<'a>(Option<Requester<'a>>);
 struct Requester<'a> {
     rules: &'a AclRules,
     known: Rc<KnownClient>,
+    /// False on a new controller, which listens before it has fetched the ACLs.
+    has_log: bool,
     /// The shard's cache, which also counts denials.
     clients: &'a KnownClients,
     now: Monotonic,
@@ -225,6 +233,7 @@ impl Access<'_> {
         let Some(requester) = &self.0 else { return true };
         let rule =
             requester.rules.decide(&requester.known.acls, &requester.known.client, operation, resource_type, name);
+        let rule = if !requester.has_log && rule == Rule::DefaultAllow { Rule::DefaultDeny } else { rule };
         requester.log(&rule, operation, resource_type, name, count, logged);
         rule.allows()
     }
