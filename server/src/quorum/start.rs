@@ -29,7 +29,7 @@ use corelane_core::quorum::{
 };
 
 use super::store::{self, MetadataStore, QUORUM_STATE, open_log};
-use super::{Quorum, commit_mark, first_files, sender, unfinished_write};
+use super::{LOGGER, Quorum, commit_mark, first_files, sender, unfinished_write};
 use crate::error_hints::{StartError, WithRemedy};
 use crate::metadata::METADATA_PARTITION;
 use crate::metadata::first_publication::forget_clean_stop;
@@ -41,6 +41,9 @@ const CONTROLLER_MARK: &str = ".corelane_controller";
 
 const REPLACE_VOTER: &str = "If other controllers run, empty this node's data directories and add it again as a new \
                              voter (docs/operate/cluster.md, \"Replace a dead voter\")";
+
+const TWO_VOTERS: &str = "two voters survive no failure: while either is down, no leader moves and no topic is \
+                          created; three voters survive one";
 
 impl<S: ShardSys> Quorum<S> {
     /// Reads the log. The only voter returns once it leads and the first records of its epoch are committed. Any other
@@ -62,6 +65,9 @@ impl<S: ShardSys> Quorum<S> {
         let config = ReplicaConfig::new(&settings.config, node, endpoints);
         if shard.has_controller() {
             self.open_as_controller(config).await?;
+            if self.status().voters == 2 {
+                tracing::warn!(target: LOGGER, "{TWO_VOTERS}");
+            }
         } else {
             self.open_as_broker(config).await.map_err(|error| {
                 StartError(format!(

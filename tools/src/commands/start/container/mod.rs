@@ -79,7 +79,7 @@ impl Container {
             settings.insert(0, Setting::built_in("corelane.controller.listen", "true"));
             (config, notices) = check(&settings)?;
         }
-        notices.extend(quorum::notices(&config, initial));
+        notices.extend(quorum::notice(&config, initial));
         Ok((config, [self.environment.notices.clone(), notices].concat()))
     }
 

@@ -80,22 +80,12 @@ pub(super) fn first_voters(config: &BrokerConfig, initial: Option<&str>) -> Resu
     }
 }
 
-/// Remarks on the voters that the variables name.
-pub(super) fn notices(config: &BrokerConfig, initial: Option<&str>) -> Vec<Notice> {
-    let mut notices = Vec::new();
-    let mut count = elements(config, VOTERS).count();
-    if count == 0 {
-        count = list_elements(initial.unwrap_or_default()).count();
-    } else if initial.is_some() {
-        let message = format!("it has no effect: {VOTERS} names the voters");
-        notices.push(Notice { location: SettingSource::Environment(INITIAL_CONTROLLERS.into()), message });
-    }
-    if count == 2 && config.controller.is_some() {
-        let message = "two voters survive no failure: while either is down, no leader moves and no topic is created; \
-                       three voters survive one";
-        notices.push(Notice { location: SettingSource::BuiltIn, message: message.to_owned() });
-    }
-    notices
+/// Reports `initial` if static voters override it.
+pub(super) fn notice(config: &BrokerConfig, initial: Option<&str>) -> Option<Notice> {
+    (initial.is_some() && elements(config, VOTERS).next().is_some()).then(|| Notice {
+        location: SettingSource::Environment(INITIAL_CONTROLLERS.into()),
+        message: format!("it has no effect: {VOTERS} names the voters"),
+    })
 }
 
 fn options(argument: &str) -> Result<NewCluster, Failure> {
