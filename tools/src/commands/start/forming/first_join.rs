@@ -3,6 +3,9 @@
 //! Two voters are less available than one. So the second node waits until a third has caught up too, and then each adds
 //! itself. A node that finds three voters stays an observer. Either outcome ends the join for good, so a voter that an
 //! administrator removes stays removed.
+//!
+//! AddRaftVoter has no condition, so two newcomers can both get the last seat. Each looks at the result, and withdraws
+//! from a set that is too large. If both do, they ask again in turn.
 
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
@@ -20,7 +23,7 @@ use corelane_server::node;
 use corelane_server::sys::linux::block_signals;
 
 use super::directory::{Directory, Stage};
-use super::peers::{Leader, Peers};
+use super::peers::Peers;
 use crate::support::failure::Failure;
 use crate::support::output::note;
 
@@ -77,6 +80,15 @@ enum Step {
     Wait,
     /// Ask for the vote after this many turns.
     Ask(usize),
+    /// This node's request has made one voter too many.
+    Withdraw,
+}
+
+/// The part of a join that outlasts a failed request.
+#[derive(Default)]
+struct Progress {
+    has_noted_wait: bool,
+    has_asked: bool,
 }
 
 impl FirstJoin {
@@ -103,9 +115,9 @@ impl FirstJoin {
             }
         }
         let (mut failures, mut reported) = (0_u32, String::new());
-        let mut has_noted_wait = false;
+        let mut progress = Progress::default();
         loop {
-            let Err(failure) = self.seek_vote(&mut has_noted_wait) else { return };
+            let Err(failure) = self.seek_vote(&mut progress) else { return };
             // The remedy on the second line is meant for commands.
             let why = failure.to_string().lines().next().unwrap_or_default().to_owned();
             failures = failures.saturating_add(1);
@@ -123,7 +135,7 @@ impl FirstJoin {
     }
 
     /// Returns when the join has ended, or at the first failure.
-    fn seek_vote(&mut self, has_noted_wait: &mut bool) -> Result<(), Failure> {
+    fn seek_vote(&mut self, progress: &mut Progress) -> Result<(), Failure> {
         if self.stage == Stage::Register {
             self.directory.set_stage(Some(Stage::Vote))?;
             self.stage = Stage::Vote;
@@ -131,7 +143,8 @@ impl FirstJoin {
         let (id, mut leader) = (self.config.node_id, self.peers.find_leader()?);
         let (mut last, mut since) = (Step::Wait, Instant::now());
         let outcome = loop {
-            let step = self.next_step(&mut leader)?;
+            let (quorum, controllers) = (leader.describe_quorum()?, leader.controller_ids()?);
+            let step = step((id, self.directory_id), &quorum, &controllers, progress.has_asked);
             if step != last {
                 since = Instant::now();
             }
@@ -139,10 +152,12 @@ impl FirstJoin {
                 Step::IsVoter => break "is a voter",
                 Step::StayObserver => break "stays a broker without a vote, because the cluster has three voters",
                 Step::Ask(turns) if since.elapsed() >= TURN * u32::try_from(turns).unwrap_or_default() => {
+                    progress.has_asked = true;
                     leader.add_voter(&self.config, self.directory_id)?;
-                    break "is a voter";
+                    continue;
                 }
-                Step::Wait if since.elapsed() > TURN && !std::mem::replace(has_noted_wait, true) => {
+                Step::Withdraw => leader.remove_voter(id, self.directory_id)?,
+                Step::Wait if since.elapsed() > TURN && !std::mem::replace(&mut progress.has_noted_wait, true) => {
                     note(format!("corelane: node {id} becomes a voter when three nodes have caught up"));
                 }
                 Step::Ask(_) | Step::Wait => {}
@@ -154,19 +169,13 @@ impl FirstJoin {
         note(format!("corelane: node {id} {outcome}"));
         Ok(())
     }
-
-    fn next_step(&self, leader: &mut Leader) -> Result<Step, Failure> {
-        let quorum = leader.describe_quorum()?;
-        let controllers = leader.controller_ids()?;
-        Ok(step((self.config.node_id, self.directory_id), &quorum, &controllers))
-    }
 }
 
 /// `controllers` are the nodes that could vote. Other observers are only brokers.
-fn step(own: (NodeId, Uuid), quorum: &QuorumState, controllers: &BTreeSet<NodeId>) -> Step {
+fn step(own: (NodeId, Uuid), quorum: &QuorumState, controllers: &BTreeSet<NodeId>, has_asked: bool) -> Step {
     let voters = &quorum.current_voters;
     if voters.iter().any(|voter| (voter.replica_id, voter.replica_directory_id) == own) {
-        return Step::IsVoter;
+        return if has_asked && voters.len() > VOTERS { Step::Withdraw } else { Step::IsVoter };
     }
     if voters.len() >= VOTERS {
         return Step::StayObserver;
@@ -182,5 +191,43 @@ fn step(own: (NodeId, Uuid), quorum: &QuorumState, controllers: &BTreeSet<NodeId
     match candidates.iter().position(|id| *id == own.0) {
         Some(turns) if voters.len() + candidates.len() >= VOTERS => Step::Ask(turns.min(TURNS_MAX)),
         _ => Step::Wait,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelane_core::base::Timestamp;
+    use corelane_core::protocol::messages::describe_quorum_response::ReplicaState;
+
+    use super::*;
+
+    /// The step of node 3. All nodes have caught up, and those below 10 are controllers.
+    fn step_among(voters: &[i32], observers: &[i32], has_asked: bool) -> Step {
+        let replica = |id: &i32| ReplicaState {
+            replica_id: NodeId(*id),
+            last_caught_up_timestamp: Timestamp(1),
+            ..Default::default()
+        };
+        let quorum = QuorumState {
+            current_voters: voters.iter().map(replica).collect(),
+            observers: observers.iter().map(replica).collect(),
+            ..Default::default()
+        };
+        step((NodeId(3), Uuid::ZERO), &quorum, &(1..10).map(NodeId).collect(), has_asked)
+    }
+
+    #[test]
+    fn newcomers_make_three_voters() {
+        assert_eq!(step_among(&[1], &[3, 10], false), Step::Wait);
+        assert_eq!(step_among(&[1], &[2, 3], false), Step::Ask(1));
+        assert_eq!(step_among(&[1, 2], &[3, 4], false), Step::Ask(0));
+        assert_eq!(step_among(&[1, 2, 3], &[4], true), Step::IsVoter);
+        assert_eq!(step_among(&[1, 2, 4], &[3], true), Step::StayObserver);
+    }
+
+    #[test]
+    fn a_fourth_voter_withdraws_unless_an_administrator_has_added_it() {
+        assert_eq!(step_among(&[1, 2, 3, 4], &[], true), Step::Withdraw);
+        assert_eq!(step_among(&[1, 2, 3, 4], &[], false), Step::IsVoter);
     }
 }

@@ -15,7 +15,7 @@ use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, 
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData as QuorumState;
 use corelane_core::protocol::messages::{
     AddRaftVoterRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeQuorumRequest, add_raft_voter_request,
+    DescribeQuorumRequest, RemoveRaftVoterRequest, add_raft_voter_request,
 };
 use corelane_perf::groups;
 use corelane_tls::TlsConnector;
@@ -143,6 +143,13 @@ impl Leader {
             listeners: listeners.collect(),
             ack_when_committed: true,
         };
+        let response = self.admin.call(Destination::Any, request)?;
+        refused(response.error_code, response.error_message.as_ref())
+    }
+
+    pub(super) fn remove_voter(&mut self, id: NodeId, voter_directory_id: Uuid) -> Result<(), Failure> {
+        let cluster_id = Some(KafkaString::copied(&self.cluster_id));
+        let request = RemoveRaftVoterRequest { cluster_id, voter_id: id.0, voter_directory_id };
         let response = self.admin.call(Destination::Any, request)?;
         refused(response.error_code, response.error_message.as_ref())
     }
