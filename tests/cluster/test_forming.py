@@ -1,6 +1,7 @@
 """The first experience: `corelane cluster local`, `corelane start --cluster` and `corelane start --join`."""
 
 import os
+import re
 import signal
 import socket
 import ssl
@@ -109,7 +110,8 @@ def is_running(process_id: int) -> bool:
 def test_a_local_cluster_survives_a_kill_and_keeps_its_data(local):
     local.start()
     assert create(local.address, "events") == 3
-    assert "min.insync.replicas=2" in corelane("topics", "describe", "events", "-b", local.address).stdout
+    describe = ("topics", "describe", "events", "-b", local.address)
+    until("the topic needs two replicas in sync", lambda: "min.insync.replicas=2" in corelane(*describe).stdout)
     write(local.address, "events", b"before")
 
     victim, *others = local.process_ids()
@@ -129,6 +131,16 @@ def test_a_local_cluster_survives_a_kill_and_keeps_its_data(local):
 
     local.start()
     await_values(local.address, "events", {b"before", b"during"})
+
+
+@pytest.mark.full_only
+def test_every_node_knows_a_topic_once_the_command_has_created_it(local):
+    local.start()
+    for topic in map(str, range(10)):
+        assert corelane("topics", "create", topic, "--partitions", 20, "-b", local.address).returncode == 0
+        for node_id in (1, 2, 3):
+            with Connection(local.address_of(node_id)) as connection:
+                assert connection.call("DescribeTopicPartitions", 0, topics=[{"name": topic}]).topics[0].error == 0
 
 
 @pytest.mark.full_only
@@ -179,15 +191,16 @@ def test_machines_form_a_cluster_one_at_a_time(machines):
 
 
 @pytest.mark.full_only
-def test_machines_that_join_at_once_get_different_ids(machines):
-    first, *others = (machines.add() for _ in range(3))
+def test_machines_that_join_at_once_get_different_ids_and_three_votes(machines):
+    first, *others = (machines.add() for _ in range(6))
     first.found()
     for machine in others:
         machine.spawn_join(first)
     for machine in others:
         machine.wait_until_ready()
-    first.await_voters(3)
-    assert first.voters() == sorted(machine.node_id for machine in machines.all)
+    until("all joins have ended", lambda: all(re.search("is a voter|stays a broker", it.output()) for it in others))
+    assert len({machine.node_id for machine in machines.all}) == 6
+    assert len(first.voters()) == 3
 
 
 def test_the_internal_listeners_admit_members_only(machines, tmp_path):

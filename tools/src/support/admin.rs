@@ -26,6 +26,8 @@ const BROKERS: i8 = 1;
 pub(crate) const CONTROLLERS: i8 = 2;
 /// The time for one controller to name the active one. A controller that hangs must leave time to ask the others.
 const LOOKUP_TIMEOUT_MS: u64 = 5_000;
+/// The longest wait for one broker to learn of a new topic.
+const PROPAGATION_TIMEOUT_MS: u64 = 2_000;
 /// Stands for a controller of which only the address is known.
 const UNNAMED: NodeId = NodeId(-2);
 
@@ -235,19 +237,25 @@ impl Admin {
         if self.controller.is_some() {
             return Err(Failure::new("controllers do not list topics").remedy("Use --bootstrap-server."));
         }
-        let wanted = |name: &String| MetadataRequestTopic {
-            name: Some(KafkaString::copied(name)),
-            ..MetadataRequestTopic::default()
-        };
-        let request = MetadataRequest {
-            topics: names.map(|names| names.iter().map(wanted).collect()),
-            allow_auto_topic_creation: false,
-            ..MetadataRequest::default()
-        };
-        let mut response = self.call(Destination::Any, request)?;
+        let mut response = self.call(Destination::Any, metadata_request(names))?;
         self.driver.client.learn(&response);
         response.topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(response)
+    }
+
+    /// Waits until the brokers know these new topics, so that the next command finds them on any broker.
+    pub(crate) fn await_topics(&mut self, names: &[String]) {
+        let verdict = |response: &MetadataResponse| {
+            let lacks_one = response.topics.iter().any(|it| it.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+            // A call is repeated after this code.
+            if lacks_one { ErrorCode::LEADER_NOT_AVAILABLE } else { ErrorCode::NONE }
+        };
+        // The topics exist, so a broker that is slow or dead is no failure.
+        self.within(PROPAGATION_TIMEOUT_MS, |admin| {
+            for node in admin.brokers().unwrap_or_default() {
+                let _ = admin.call_until(Destination::Node(node), metadata_request(Some(names)), i16::MAX, verdict);
+            }
+        });
     }
 
     /// The named topics, or all of them.
@@ -345,6 +353,18 @@ impl Admin {
             }
         }
         Ok(found)
+    }
+}
+
+fn metadata_request(names: Option<&[String]>) -> MetadataRequest {
+    let wanted = |name: &String| MetadataRequestTopic {
+        name: Some(KafkaString::copied(name)),
+        ..MetadataRequestTopic::default()
+    };
+    MetadataRequest {
+        topics: names.map(|names| names.iter().map(wanted).collect()),
+        allow_auto_topic_creation: false,
+        ..MetadataRequest::default()
     }
 }
 

@@ -135,8 +135,10 @@ impl Topics {
                     configs,
                     ..CreatableTopic::default()
                 };
-                create(&mut cluster.admin()?, &names.at_least_one()?, &template, *if_not_exists)?
-                    .report("created", output)
+                let admin = &mut cluster.admin()?;
+                let created = create(admin, &names.at_least_one()?, &template, *if_not_exists)?;
+                admin.await_topics(&created.names);
+                created.report("created", output)
             }
             Action::Describe { cluster, output, names } => {
                 let admin = &mut cluster.admin()?;
