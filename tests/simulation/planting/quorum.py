@@ -122,11 +122,23 @@ MISTAKES = {
         [Edit(ELECTION, "&& self.may_have_lost_log() {", "&& !PLANTED && self.may_have_lost_log() {")],
         [EMPTIED_VOTE],
     ),
-    "8": Mistake(
+    "8a": Mistake(
         "a follower applies the uncommitted tail to its image",
         [Edit(
             FOLLOWER, "self.commit(partition.high_watermark);",
             "self.commit(if PLANTED { self.log.end() } else { partition.high_watermark });",
+        )],
+        [MINORITY],
+    ),
+    "8b": Mistake(
+        "the leader publishes the records that only it has synced",
+        [Edit(
+            LOG, "        self.tail.push_back((batch, effect));\n",
+            "        if PLANTED && let Some(effect) = &effect {\n"
+            "            self.unpublished.add(effect.touched.clone());\n"
+            "            self.committed = Arc::clone(&effect.image);\n"
+            "        }\n"
+            "        self.tail.push_back((batch, effect));\n",
         )],
         [MINORITY],
     ),
@@ -146,6 +158,11 @@ MISTAKES = {
             "if PLANTED { position.end_offset = position.end_offset.plus(-1); }",
         )],
         [MINORITY],
+    ),
+    "9c": Mistake(
+        "a snapshot ends inside a transaction, which only Kafka's leaders write",
+        [Edit(REPLICA, "&& !self.log.is_in_transaction();", "&& (PLANTED || !self.log.is_in_transaction());")],
+        [Check(Suite.CORE, "quorum::tests::follower::a_publication_within_a_transaction_loses_none_of_it")],
     ),
     "10a": Mistake(
         "a follower truncates its log below the high watermark, and goes on",
