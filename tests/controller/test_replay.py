@@ -1,7 +1,8 @@
-"""Do Kafka's controllers replay the logs that ours writes in simulated clusters with faults?"""
+"""Do Kafka's controllers replay the logs that ours writes in simulated clusters and quorums with faults?"""
 
 import itertools
 import os
+import re
 import shutil
 import subprocess
 
@@ -14,29 +15,33 @@ from harness.paths import KAFKA
 
 pytestmark = pytest.mark.full_only
 
-SEEDS = 4
-SIMULATED_NODE_ID = 3000
+# Each simulation, with the number of its seeds. Those of the quorum run each scenario with static and dynamic voters.
+SEEDS = {
+    "cluster::brokers_with_faults_drawn_from_seeds": 4,
+    "cluster::busy_brokers_with_faults_drawn_from_seeds": 4,
+    "quorum::voters_with_faults_drawn_from_seeds": 18,
+}
 SIMULATION_SECONDS_MAX = 1_800
 
 
-@pytest.fixture(scope="module")
-def directories(tmp_path_factory):
-    root = tmp_path_factory.mktemp("simulated")
-    tests = ["cluster::brokers_with_faults_drawn_from_seeds", "cluster::busy_brokers_with_faults_drawn_from_seeds"]
+@pytest.fixture(scope="module", params=SEEDS)
+def directories(request, tmp_path_factory):
+    root, seeds = tmp_path_factory.mktemp("simulated"), SEEDS[request.param]
     subprocess.run(
-        ["cargo", "test", "--workspace", "--test", "simulation", "--", "--exact", *tests],
-        env=os.environ | {"CORELANE_SIMULATION_SEEDS": str(SEEDS), "CORELANE_SIMULATION_CONTROLLERS": str(root)},
+        ["cargo", "test", "--workspace", "--test", "simulation", "--", "--exact", request.param],
+        env=os.environ | {"CORELANE_SIMULATION_SEEDS": str(seeds), "CORELANE_SIMULATION_CONTROLLERS": str(root)},
         cwd=KAFKA, check=True, timeout=SIMULATION_SECONDS_MAX,
     )
     found = sorted(root.iterdir())
-    assert len(found) == SEEDS * len(tests)
+    assert len(found) == seeds
     return found
 
 
-def run_until_active(kind, directory):
+def run_until_active(kind, directory, *start_options):
     """Returns its output."""
     controller = kind(directory, NoLinks(), False, {})
-    controller.node_id = SIMULATED_NODE_ID
+    controller.start_options = list(start_options)
+    controller.node_id = int(re.search(r"node\.id=(\d+)", (directory / "meta.properties").read_text())[1])
     controller.write_properties()
     controller.log_path.unlink(missing_ok=True)
     try:
@@ -52,8 +57,8 @@ def run_until_active(kind, directory):
 def test_the_logs_are_replayed_without_an_error(directories, kind, tmp_path):
     for simulated in directories:
         directory = shutil.copytree(simulated, tmp_path / simulated.name)
-        # Our controller replaces the voter's simulated address, which Kafka would connect to, by one on loopback.
-        run_until_active(CorelaneController, directory)
+        # Our controller replaces the simulated voters, which Kafka would connect to, by itself on loopback.
+        run_until_active(CorelaneController, directory, "--recover-quorum")
         lines = run_until_active(kind, directory).splitlines()
         # Kafka logs an error for each request that comes before it is active.
         logged = [line for line, cause in itertools.pairwise([*lines, ""]) if "NotControllerException" not in cause]

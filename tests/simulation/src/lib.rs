@@ -17,6 +17,7 @@ pub mod cluster;
 pub mod controller;
 pub mod disk;
 pub mod executor;
+mod export;
 pub mod machine;
 pub mod mailbox;
 mod member;

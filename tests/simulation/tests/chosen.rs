@@ -6,7 +6,7 @@
 //! | `CORELANE_SIMULATION_SEED=s` | only the seed that a failure named |
 //! | `CORELANE_SIMULATION_POINT=n` | only the crash point that a failure named |
 //! | `CORELANE_SIMULATION_TRACE=file` | The trace of the last run is written to that file. |
-//! | `CORELANE_SIMULATION_CONTROLLERS=folder` | Each run of a cluster writes its controller's directory there. |
+//! | `CORELANE_SIMULATION_CONTROLLERS=folder` | Each run of a cluster or a quorum writes the directory of its active controller there. |
 
 use std::ops::Range;
 

@@ -37,7 +37,6 @@ use crate::machine::{Machine, Simulation};
 use crate::network::{Network, Trouble};
 use crate::signal::Signal;
 use observer::Observer;
-pub use process::DIRECTORY_VARIABLE;
 use wire::Wire;
 
 /// Name of the controller's listener, as `controller.listener.names` has it.

@@ -1,8 +1,6 @@
 //! The controller's directory and its processes.
 
-use std::path::Path;
 use std::sync::Arc;
-use std::{fs, io};
 
 use corelane_core::base::{NodeId, ShardId, Uuid};
 use corelane_core::log::MetaProperties;
@@ -16,10 +14,7 @@ use crate::case::CrashAt;
 use crate::machine::Process;
 use crate::signal::Signal;
 use crate::sys::wall_at;
-use crate::{broker, case};
-
-/// Names a directory of the real file system. Each run writes its controller's data directory into a folder there.
-pub const DIRECTORY_VARIABLE: &str = "CORELANE_SIMULATION_CONTROLLERS";
+use crate::{broker, case, export};
 
 const NODE_ID: NodeId = NodeId(3000);
 const DIRECTORY_ID: Uuid = Uuid([100; 16]);
@@ -98,29 +93,8 @@ impl Controller {
         })
     }
 
-    /// Writes the data directory, as a kill would leave it, if [`DIRECTORY_VARIABLE`] asks for that. The folder is
-    /// named after the seed and the hash of the trace. Its node has the id 3000 and the listener `CONTROLLER`.
-    ///
-    /// # Panics
-    /// If it cannot be written.
+    /// Writes the data directory to the real file system, if the environment asks for that.
     pub fn export(&self, seed: u64) {
-        if let Some(root) = std::env::var_os(DIRECTORY_VARIABLE) {
-            let target = Path::new(&root).join(format!("{seed}-{:016x}", self.executor().trace_hash().0));
-            self.copy(Path::new(DIRECTORY), &target).expect("the controller's directory can be written");
-        }
-    }
-
-    fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::create_dir_all(to)?;
-        let entries = self.0.machine.0.disk.borrow().list(from)?;
-        for entry in entries {
-            let (from, to) = (from.join(&entry.name), to.join(&entry.name));
-            if entry.is_directory {
-                self.copy(&from, &to)?;
-            } else {
-                fs::write(to, self.0.machine.file(from).unwrap_or_default())?;
-            }
-        }
-        Ok(())
+        export::data_directory(&self.0.machine, DIRECTORY, seed, self.executor());
     }
 }

@@ -35,6 +35,7 @@ use std::rc::Rc;
 use corelane_core::base::{LeaderEpoch, NodeId, Offset};
 
 use crate::executor::Executor;
+use crate::export;
 use crate::machine::Simulation;
 use crate::network::Network;
 use crate::random::Random;
@@ -140,6 +141,9 @@ impl Plan {
             }
             points
         });
+        if let Some(leader) = quorum.leader() {
+            export::data_directory(&quorum.node(leader).machine, files::DIRECTORY, self.seed, quorum.executor());
+        }
         let (seen, changes) = (quorum.0.seen.borrow(), quorum.0.changes.borrow());
         let mut violations = quorum.0.violations.take();
         violations.extend(ended.as_ref().err().map(|stuck| format!("{}{}", stuck.reason, stuck.tail)));
