@@ -19,6 +19,9 @@ use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
 use corelane_core::protocol::{KafkaString, Request};
 use corelane_core::security::client::{Credentials, Nonces};
 
+/// The longest wait for the handshake with a bootstrap address while others are left to try.
+const BOOTSTRAP_TIMEOUT_MS: u64 = 5_000;
+
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     /// Sent in every request, for the broker's logs.
@@ -192,9 +195,10 @@ impl Client {
             }
             Target::Any => self.any_address(),
         };
+        let handshake_ms = self.handshake_timeout_ms(now, &outgoing);
         let link = match self.links.iter_mut().find(|(_, link)| link.address == address) {
             Some((_, link)) => link,
-            None => self.plan_link(now, address),
+            None => self.plan_link(now, address, handshake_ms),
         };
         link.connection.send(now, outgoing);
         self.collect();
@@ -213,7 +217,17 @@ impl Client {
         }
     }
 
-    fn plan_link(&mut self, now: Monotonic, address: Address) -> &mut Link {
+    /// A silent broker must leave a request the time to try the other bootstrap addresses.
+    fn handshake_timeout_ms(&self, now: Monotonic, outgoing: &Outgoing) -> u64 {
+        let attempt = self.attempts.get(&outgoing.id).copied().unwrap_or(1);
+        if outgoing.target == Target::Any && attempt < self.config.bootstrap.len() {
+            BOOTSTRAP_TIMEOUT_MS.min(outgoing.deadline.since_ns(now) / 1_000_000 / 2)
+        } else {
+            self.config.request_timeout_ms
+        }
+    }
+
+    fn plan_link(&mut self, now: Monotonic, address: Address, handshake_ms: u64) -> &mut Link {
         let at = match self.failed_at.get(&address) {
             Some(failed) => failed.plus_ms(self.config.retry_backoff_ms).max(now),
             None => now,
@@ -221,7 +235,7 @@ impl Client {
         let id = LinkId(self.next_link);
         self.next_link += 1;
         let client_id = KafkaString::copied(&self.config.client_id);
-        let deadline = at.plus_ms(self.config.request_timeout_ms);
+        let deadline = at.plus_ms(handshake_ms);
         let credentials = self.config.credentials.clone();
         let identity = credentials.map(|credentials| Identity { credentials, nonces: Nonces::new(self.nonces.draw()) });
         let connection = Connection::new(client_id, self.config.software_version, identity, deadline);
@@ -421,7 +435,7 @@ impl Client {
         for outgoing in unsent {
             // A request for any broker is tried once at each bootstrap address.
             let attempts = self.attempts.entry(outgoing.id).or_insert(1);
-            if outgoing.target == Target::Any && *attempts < self.config.bootstrap.len() {
+            if outgoing.target == Target::Any && now < outgoing.deadline && *attempts < self.config.bootstrap.len() {
                 *attempts += 1;
                 self.route(now, outgoing);
             } else {
