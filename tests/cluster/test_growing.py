@@ -184,7 +184,8 @@ def test_a_single_node_grows_while_clients_work(tmp_path):
         assert command.output().index(OFFSETS) < command.output().index("orders"), "internal topics come first"
 
         again = corelane(cluster.first, "cluster", "grow").splitlines()
-        assert again[0] == f"These topics keep their own {MIN_ISR} of 1: loose." and len(again) == 2, again
+        assert again[0] == f"These topics keep their own {MIN_ISR} of 1: loose." and len(again) == 3, again
+        assert again[1].endswith(f"because of their {MIN_ISR}: held.")
         corelane(cluster.first, "topics", "create", "later")
         cluster.await_isr("later", 1, 2, 3)
         # The former single node is no longer needed.

@@ -1,6 +1,7 @@
 //! `corelane cluster move` and `corelane cluster moves`: plan, execute and monitor reassignments.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -262,11 +263,25 @@ fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
 }
 
 /// Sums up the moves in progress. Returns `None` if there are none.
-pub(super) fn progress(admin: &mut Admin) -> Result<Option<String>, Failure> {
+pub(super) fn progress(admin: &mut Admin) -> Result<Option<Progress>, Failure> {
     let moving = fetch_progress(admin)?;
-    let sum = |bytes: fn(&Moving) -> u64| in_mib(moving.iter().map(bytes).sum());
-    let (copied, all) = (sum(|each| each.copied_bytes), sum(|each| each.bytes));
-    Ok((!moving.is_empty()).then(|| format!("{} partitions are being moved, {copied} of {all} copied", moving.len())))
+    let sum = |bytes: fn(&Moving) -> u64| moving.iter().map(bytes).sum();
+    let (copied_bytes, bytes) = (sum(|each| each.copied_bytes), sum(|each| each.bytes));
+    Ok((!moving.is_empty()).then_some(Progress { partitions: moving.len(), copied_bytes, bytes }))
+}
+
+#[derive(PartialEq, Eq)]
+pub(super) struct Progress {
+    pub(super) partitions: usize,
+    pub(super) copied_bytes: u64,
+    bytes: u64,
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (copied, all) = (in_mib(self.copied_bytes), in_mib(self.bytes));
+        write!(f, "{} partitions are being moved, {copied} of {all} copied", self.partitions)
+    }
 }
 
 /// Prints progress until all moves are complete.
@@ -275,7 +290,7 @@ fn wait(admin: &mut Admin) -> Result<(), Failure> {
     while let Some(progress) = progress(admin)? {
         if last_report.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             last_report = Some(Instant::now());
-            line(progress)?;
+            line(progress.to_string())?;
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -21,13 +21,15 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// The source of a value that is set on the topic.
 const OF_TOPIC: i8 = 1;
+/// The sources of a value that is set on one broker: at run time, and at its start.
+const OF_BROKER: [i8; 2] = [2, 4];
 /// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// The described settings of one resource.
 #[derive(Default)]
-pub(super) struct Settings(Vec<DescribeConfigsResourceResult>);
+pub(crate) struct Settings(Vec<DescribeConfigsResourceResult>);
 
 impl Settings {
     fn of(result: DescribeConfigsResult) -> Result<Self, Failure> {
@@ -43,12 +45,17 @@ impl Settings {
         self.0.iter().map(|setting| setting.name.as_str())
     }
 
-    pub(super) fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.find(name)?.value.as_deref()
     }
 
     pub(super) fn number(&self, name: &str) -> Option<usize> {
         self.text(name)?.trim().parse().ok()
+    }
+
+    /// The text, if it is set on this broker alone.
+    pub(crate) fn broker_text(&self, name: &str) -> Option<&str> {
+        self.find(name).filter(|setting| OF_BROKER.contains(&setting.config_source))?.value.as_deref()
     }
 
     /// The number, if the topic does not inherit it.
@@ -72,20 +79,26 @@ pub(super) fn of_broker(admin: &mut Admin, id: NodeId, keys: &[&str]) -> Result<
     describe_one(admin, Destination::Node(id), resource(BROKER, &id.to_string(), Some(keys)))
 }
 
+/// All settings of the only node that `admin` is connected to.
+pub(crate) fn of_connected(admin: &mut Admin, id: NodeId) -> Result<Settings, Failure> {
+    describe_one(admin, Destination::Any, resource(BROKER, &id.to_string(), None))
+}
+
 /// The dynamic settings that apply to all brokers.
 pub(super) fn of_cluster(admin: &mut Admin) -> Result<Settings, Failure> {
     describe_one(admin, Destination::Any, resource(BROKER, "", None))
 }
 
-/// Topics that do not exist are left out.
+/// A topic inherits the defaults of the broker that is asked. Topics that do not exist are left out.
 pub(super) fn of_topics<'a>(
     admin: &mut Admin,
+    to: Destination,
     topics: impl Iterator<Item = &'a str>,
     keys: &[&str],
 ) -> Result<BTreeMap<String, Settings>, Failure> {
     let resources = topics.map(|topic| resource(TOPIC, topic, Some(keys))).collect();
     let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
-    let results = admin.call(Destination::Any, request)?.results.into_iter();
+    let results = admin.call(to, request)?.results.into_iter();
     let found = results.filter(|result| result.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     found.map(|result| Ok((result.resource_name.to_string(), Settings::of(result)?))).collect()
 }

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use corelane_client::Destination;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::replicas::Topics;
@@ -83,7 +84,7 @@ pub(super) fn restore(admin: &mut Admin, topics: &Topics, cluster: &Settings) ->
     if due.is_empty() {
         return Ok(None);
     }
-    let described = settings::of_topics(admin, due.iter().map(|note| note.topic), &[MIN_ISR])?;
+    let described = settings::of_topics(admin, Destination::Any, due.iter().map(|note| note.topic), &[MIN_ISR])?;
     // The topic may have been deleted meanwhile, or an administrator may have raised its minimum.
     let is_lowered = |note: &&Note<'_>| {
         let own = described.get(note.topic).and_then(|topic| topic.own_number(MIN_ISR));
@@ -98,7 +99,7 @@ pub(super) fn restore(admin: &mut Admin, topics: &Topics, cluster: &Settings) ->
 /// Raises the cluster's minimum, and the one that a single node has stored on the transaction log.
 pub(super) fn raise(admin: &mut Admin, topics: &Topics, cluster: &Settings) -> Result<Option<Step>, Failure> {
     let of_transactions = topics.names().filter(|name| *name == TRANSACTION_TOPIC_NAME);
-    let described = settings::of_topics(admin, of_transactions, &[MIN_ISR])?;
+    let described = settings::of_topics(admin, Destination::Any, of_transactions, &[MIN_ISR])?;
     let raised = if described.values().any(|topic| topic.own_number(MIN_ISR).is_some_and(|own| own < IN_SYNC)) {
         settings::alter_topics(admin, MIN_ISR, &[(TRANSACTION_TOPIC_NAME, Some(IN_SYNC))])?;
         TRANSACTION_TOPIC_NAME
@@ -111,12 +112,18 @@ pub(super) fn raise(admin: &mut Admin, topics: &Topics, cluster: &Settings) -> R
     Ok(Some(Step::Changed(format!("Raised {MIN_ISR} of {raised} to {IN_SYNC}."))))
 }
 
-/// Names the topics whose owners chose a lower minimum. They keep it.
-pub(super) fn remark(admin: &mut Admin, topics: &Topics) -> Result<Option<String>, Failure> {
-    let described = settings::of_topics(admin, topics.names(), &[MIN_ISR])?;
-    let low = described.iter().filter(|(_, topic)| topic.own_number(MIN_ISR).is_some_and(|own| own < IN_SYNC));
-    let low = some_of(low.map(|(name, _)| name.as_str()));
-    Ok((!low.is_empty()).then(|| format!("These topics keep their own {MIN_ISR} of 1: {low}.")))
+/// Names the topics whose owners chose another minimum. They keep it.
+pub(super) fn remarks(admin: &mut Admin, topics: &Topics) -> Result<Vec<String>, Failure> {
+    let described = settings::of_topics(admin, Destination::Any, topics.names(), &[MIN_ISR])?;
+    let remark = |text: String, applies: &dyn Fn(&str, &Settings) -> bool| {
+        let names = some_of(described.iter().filter(|(name, it)| applies(name, it)).map(|(name, _)| name.as_str()));
+        (!names.is_empty()).then(|| format!("These topics {text}: {names}."))
+    };
+    let is_low = |_: &str, topic: &Settings| topic.own_number(MIN_ISR).is_some_and(|own| own < IN_SYNC);
+    let needs_all = |name: &str, topic: &Settings| topic.number(MIN_ISR) >= Some(topics.fewest_replicas(name));
+    let low = remark(format!("keep their own {MIN_ISR} of 1"), &is_low);
+    let high = remark(format!("refuse acks=all while any replica is down, because of their {MIN_ISR}"), &needs_all);
+    Ok(low.into_iter().chain(high).collect())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! The command remembers nothing. Each round reads the cluster's state and takes the first step that is missing, so it
 //! continues in the same way after the failure of a node and after its own restart.
 
+mod checks;
 mod min_isr;
 mod nodes;
 mod replicas;
@@ -45,6 +46,7 @@ pub(crate) struct GrowArguments {
 enum Step {
     Changed(String),
     Waiting(String),
+    Copying(moves::Progress),
     Finished(String),
 }
 
@@ -62,9 +64,9 @@ impl GrowArguments {
         loop {
             let awaited = match learn_brokers(&mut admin, &mut cluster).and_then(|()| next_step(&mut admin)) {
                 Ok(Step::Finished(summary)) => return line(summary),
-                Ok(step) if last.as_ref() == Some(&step) => match step {
+                Ok(step) if last.as_ref().is_some_and(|last| step.repeats(last)) => match step {
                     Step::Changed(_) => "Waiting for the brokers to apply this change.".to_owned(),
-                    step => step.text().to_owned(),
+                    step => step.text(),
                 },
                 Ok(step) => {
                     progressed_at = Instant::now();
@@ -75,7 +77,7 @@ impl GrowArguments {
                         std::thread::sleep(ROUND_INTERVAL);
                         continue;
                     }
-                    step.text().to_owned()
+                    step.text()
                 }
                 Err(failure) if is_temporary(&failure) => {
                     // The next round asks another broker, because this one may be cut off from the controllers.
@@ -99,9 +101,21 @@ impl GrowArguments {
 }
 
 impl Step {
-    fn text(&self) -> &str {
-        let (Self::Changed(text) | Self::Waiting(text) | Self::Finished(text)) = self;
-        text
+    fn text(&self) -> String {
+        match self {
+            Self::Changed(text) | Self::Waiting(text) | Self::Finished(text) => text.clone(),
+            Self::Copying(progress) => format!("Copying: {progress}."),
+        }
+    }
+
+    /// Producers add to the size of a copy that is stuck, and that is no progress.
+    fn repeats(&self, last: &Self) -> bool {
+        match (self, last) {
+            (Self::Copying(now), Self::Copying(last)) => {
+                (now.partitions, now.copied_bytes) == (last.partitions, last.copied_bytes)
+            }
+            _ => self == last,
+        }
     }
 }
 
@@ -121,9 +135,9 @@ fn learn_brokers(admin: &mut Admin, cluster: &mut Cluster) -> Result<(), Failure
     Ok(())
 }
 
-/// A failure without a code is a lost connection. A node that has just joined may add itself as a voter.
+/// A failure without a code is a lost connection.
 fn is_temporary(failure: &Failure) -> bool {
-    failure.code().is_none_or(|code| code.is_retriable() || code == ErrorCode::DUPLICATE_VOTER)
+    failure.code().is_none_or(ErrorCode::is_retriable)
 }
 
 fn next_step(admin: &mut Admin) -> Result<Step, Failure> {
@@ -141,7 +155,7 @@ fn next_step(admin: &mut Admin) -> Result<Step, Failure> {
         return Ok(Step::Changed("Turned on eligible leader replicas.".to_owned()));
     }
     if let Some(progress) = moves::progress(admin)? {
-        return Ok(Step::Waiting(format!("Copying: {progress}.")));
+        return Ok(Step::Copying(progress));
     }
     let topics = Topics::read(admin)?;
     let defaults = settings::of_cluster(admin)?;
@@ -161,7 +175,7 @@ fn next_step(admin: &mut Admin) -> Result<Step, Failure> {
     }
     let done = format!("Done. Every partition has at least {REPLICAS} replicas in sync.");
     let lines: Vec<String> =
-        nodes.remarks().into_iter().chain(min_isr::remark(admin, &topics)?).chain([done]).collect();
+        nodes.remarks().into_iter().chain(min_isr::remarks(admin, &topics)?).chain([done]).collect();
     Ok(Step::Finished(lines.join("\n")))
 }
 

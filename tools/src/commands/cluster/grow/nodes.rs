@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use corelane_client::Destination;
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::KafkaString;
@@ -12,13 +12,14 @@ use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::replicas::Topics;
 use super::{REPLICAS, Step};
-use crate::commands::cluster::quorum::describe_quorum;
+use crate::commands::cluster::quorum::{describe_quorum, is_away};
 use crate::commands::cluster::refused;
 use crate::commands::cluster::settings::{self, Settings};
 use crate::commands::cluster::voters::{NewVoter, OF_CONTROLLER, is_controller};
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 
+const AUTHORIZER: &str = "authorizer.class.name";
 const TOPIC_FACTOR: &str = "default.replication.factor";
 const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
 const TRANSACTION_FACTOR: &str = "transaction.state.log.replication.factor";
@@ -44,7 +45,7 @@ impl Nodes {
     pub(super) fn read(admin: &mut Admin) -> Result<Self, Failure> {
         let (quorum, _) = describe_quorum(admin)?;
         let keys: Vec<&str> =
-            [TOPIC_FACTOR, OFFSETS_FACTOR, TRANSACTION_FACTOR].into_iter().chain(OF_CONTROLLER).collect();
+            [TOPIC_FACTOR, OFFSETS_FACTOR, TRANSACTION_FACTOR, AUTHORIZER].into_iter().chain(OF_CONTROLLER).collect();
         let mut brokers = BTreeMap::new();
         for broker in admin.metadata(Some(&[]))?.brokers {
             let settings = settings::of_broker(admin, broker.node_id, &keys)?;
@@ -52,6 +53,10 @@ impl Nodes {
             brokers.insert(broker.node_id, Broker { host, rack, settings });
         }
         Ok(Self { brokers, quorum })
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> {
+        self.brokers.keys().copied()
     }
 
     pub(super) fn racks(&self) -> BTreeMap<i32, Option<&str>> {
@@ -83,8 +88,13 @@ impl Nodes {
             let text = format!("Waiting for controllers: {} of {missing} have caught up.", ready.len());
             return Ok(Some(Step::Waiting(text)));
         };
-        voter.add(admin).map_err(|failure| failure.during(&format!("node {} is not a voter yet", voter.id)))?;
-        Ok(Some(Step::Changed(format!("Added node {} as a voter.", voter.id))))
+        match voter.add(admin) {
+            // A node that has just joined may add itself.
+            Err(failure) if failure.code() != Some(ErrorCode::DUPLICATE_VOTER) => {
+                Err(failure.during(&format!("node {} is not a voter yet", voter.id)))
+            }
+            _ => Ok(Some(Step::Changed(format!("Added node {} as a voter.", voter.id)))),
+        }
     }
 
     /// Whether a broker gives new topics too few replicas. Brokers read these settings only when they start.
@@ -112,6 +122,12 @@ impl Nodes {
                 "The quorum has only {voters} of {REPLICAS} voters, so it does not survive the loss of one. Start more \
                  controllers, and add them with `corelane cluster quorum add-controller`."
             ));
+        }
+        for voter in self.quorum.current_voters.iter().filter(|voter| is_away(&self.quorum, voter)) {
+            remarks.push(format!("Voter {} is away. Start or replace it before another fails.", voter.replica_id));
+        }
+        if self.brokers.values().any(|broker| broker.settings.text(AUTHORIZER).is_some_and(|it| !it.is_empty())) {
+            remarks.push("Topics that this user may not describe have not grown. A super user sees all.".to_owned());
         }
         if self.stays_low(TOPIC_FACTOR) {
             remarks.push(format!(

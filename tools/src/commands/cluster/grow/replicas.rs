@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use corelane_client::Destination;
 use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
+use super::checks::check_settings;
 use super::nodes::Nodes;
 use super::{REPLICAS, Step, min_isr, some_of};
 use crate::commands::cluster::settings::{self, Settings};
@@ -14,7 +16,6 @@ use crate::support::failure::Failure;
 
 /// The partitions that are copied at the same time.
 const BATCH_PARTITIONS_MAX: usize = 500;
-const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// All topics, by name.
 pub(super) struct Topics(BTreeMap<String, MetadataResponseTopic>);
@@ -87,7 +88,8 @@ impl Topics {
         if names.is_empty() {
             return Ok(None);
         }
-        let described = settings::of_topics(admin, names.iter().copied(), &[min_isr::MIN_ISR, UNCLEAN_ELECTION])?;
+        check_settings(admin, nodes, &names)?;
+        let described = settings::of_topics(admin, Destination::Any, names.iter().copied(), &[min_isr::MIN_ISR])?;
         if let Some(step) = min_isr::lower(admin, self, &described, cluster)? {
             return Ok(Some(step));
         }
@@ -105,12 +107,7 @@ impl Topics {
             return Err(Failure::new(error.prefixed(message)).refused(error.code, message));
         }
         let (count, later) = (batch.len(), lacking - batch.len());
-        let mut text = format!("Adding replicas to {count} partitions of {}; {later} follow later.", some_of(names));
-        let unclean = described.iter().filter(|(_, topic)| topic.text(UNCLEAN_ELECTION) == Some("true"));
-        let unclean = some_of(unclean.map(|(name, _)| name.as_str()));
-        if !unclean.is_empty() {
-            text += &format!("\nIf a leader fails now, {UNCLEAN_ELECTION} lets an empty replica lead: {unclean}.");
-        }
+        let text = format!("Adding replicas to {count} partitions of {}; {later} follow later.", some_of(names));
         Ok(Some(Step::Changed(text)))
     }
 }
