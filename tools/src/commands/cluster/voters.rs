@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{NodeId, Uuid};
@@ -22,6 +23,12 @@ use crate::support::output::line;
 /// The settings that say whether a node is a controller, and where it listens.
 pub(super) const OF_CONTROLLER: [&str; 4] =
     ["process.roles", "listeners", "advertised.listeners", "controller.listener.names"];
+
+/// The time in which a voter must fetch to count as running, and the pause between two looks.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A leader may note a Fetch again when it has held it for 500 ms, although the sender has died meanwhile.
+const HELD_FETCH_MS: i64 = 600;
 
 /// A controller that can become a voter.
 pub(crate) struct NewVoter {
@@ -46,6 +53,8 @@ impl NewVoter {
         }
         let directory = value("metadata.log.dir")
             .or_else(|| list_elements(value("log.dirs").or(value("log.dir"))?).next())
+            // The settings of `start --join` lie in the data directory, and do not name it.
+            .or_else(|| path.parent().filter(|it| it.join("meta.properties").exists())?.to_str())
             .ok_or_else(|| invalid_file("Neither metadata.log.dir nor log.dirs were found"))?;
         let meta = identity(Path::new(directory))?.ok_or_else(|| {
             Failure::new(format!("Unable to read meta.properties from {directory}"))
@@ -195,7 +204,7 @@ pub(super) fn removable(admin: &mut Admin, id: NodeId) -> Result<Uuid, Failure> 
         return Err(Failure::new("the voters come from controller.quorum.voters, and cannot be changed")
             .remedy("`kafka-features upgrade --feature kraft.version=1` moves them into the metadata log."));
     }
-    let present = others.iter().filter(|voter| !is_away(&quorum, voter)).count();
+    let present = count_running(admin, &quorum, id)?;
     if 2 * present <= others.len() {
         let left = others.len();
         return Err(Failure::new(format!(
@@ -204,4 +213,19 @@ pub(super) fn removable(admin: &mut Admin, id: NodeId) -> Result<Uuid, Failure> 
         .remedy("Start or remove the voters that are away first. `corelane cluster status` shows them."));
     }
     Ok(voter.replica_directory_id)
+}
+
+/// Counts the other voters that fetch after `before`, up to their majority. One that has just died is not away yet.
+fn count_running(admin: &mut Admin, before: &PartitionData, except: NodeId) -> Result<usize, Failure> {
+    let before_ms = before.current_voters.iter().map(|voter| voter.last_fetch_timestamp.0).max().unwrap_or_default();
+    let begun = Instant::now();
+    loop {
+        std::thread::sleep(POLL_INTERVAL);
+        let mut others = describe_quorum(admin)?.0.current_voters;
+        others.retain(|voter| voter.replica_id != except);
+        let running = others.iter().filter(|it| it.last_fetch_timestamp.0 > before_ms + HELD_FETCH_MS).count();
+        if 2 * running > others.len() || begun.elapsed() >= FETCH_TIMEOUT {
+            return Ok(running);
+        }
+    }
 }
