@@ -4,6 +4,7 @@ import pytest
 
 from crash.work import Work
 from harness.cluster import Cluster
+from harness.forming import Machines
 from harness.patient_cluster import PatientCluster
 from harness.quorum import QuorumCluster
 from harness.toolbox import Toolbox
@@ -94,3 +95,9 @@ def work_on(tmp_path):
     yield begin
     for work in begun:
         work.end()
+
+
+@pytest.fixture
+def machines(tmp_path):
+    with Machines(tmp_path) as machines:
+        yield machines

@@ -25,12 +25,6 @@ AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 
 @pytest.fixture
-def machines(tmp_path):
-    with Machines(tmp_path) as machines:
-        yield machines
-
-
-@pytest.fixture
 def local(tmp_path):
     cluster = LocalCluster(tmp_path / "local")
     yield cluster
@@ -114,13 +108,13 @@ def test_a_local_cluster_survives_a_kill_and_keeps_its_data(local):
     until("the topic needs two replicas in sync", lambda: "min.insync.replicas=2" in corelane(*describe).stdout)
     write(local.address, "events", b"before")
 
-    victim, *others = local.process_ids()
-    assert int(local.await_line(r"Kill node 1: +kill -9 (\d+)")[1]) == victim
+    *others, victim = local.process_ids()
+    assert int(local.await_line(r"Kill node 3: +kill -9 (\d+)")[1]) == victim
     os.kill(victim, signal.SIGKILL)
-    local.await_line("node 1 has ended")
+    local.await_line("node 3 has ended")
     write(local.address_of(2), "events", b"during")
     os.kill(int(local.await_line(r"Start it again: +kill -USR1 (\d+)")[1]), signal.SIGUSR1)
-    restarted = int(local.await_line(r"node 1 is ready again, as process (\d+)")[1])
+    restarted = int(local.await_line(r"node 3 is ready again, as process (\d+)")[1])
 
     # A terminal sends Ctrl-C to the whole process group.
     process, local.process = local.process, None
@@ -129,6 +123,7 @@ def test_a_local_cluster_survives_a_kill_and_keeps_its_data(local):
     assert not any(map(is_running, [restarted, *others]))
     assert len(list(local.directory.glob("node-?/.kafka_cleanshutdown"))) == 3
 
+    local.directory = local.directory.rename(local.directory.with_name("moved"))
     local.start()
     await_values(local.address, "events", {b"before", b"during"})
 
@@ -283,7 +278,7 @@ def test_a_removed_voter_stays_removed_and_a_newcomer_takes_its_seat(machines):
 
 @pytest.mark.full_only
 def test_a_replacement_with_the_id_of_a_dead_voter_gets_its_vote_and_its_replicas(machines):
-    dead, second, third = machines.form(settings=QUICK)
+    dead, second, _ = machines.form(settings=QUICK)
     create(second.address, "events")
     write(second.address, "events", b"kept")
     dead.kill()
@@ -291,7 +286,6 @@ def test_a_replacement_with_the_id_of_a_dead_voter_gets_its_vote_and_its_replica
     second.voters()
     assert "remove its entry first" in refusal(replacement, *replacement.joining_flags(second), "--override=node.id=1")
     remove_voter(second, 1)
-    until("broker 1 is fenced", lambda: dead.host not in corelane("cluster", "describe", "-b", third.address).stdout)
     replacement.join(second)
     second.await_voters(3)
     assert second.voters() == [1, 2, 3]
@@ -349,6 +343,7 @@ def test_mistakes_are_refused_before_anything_is_stored(machines, tmp_path):
         (["--cluster", first.host, "--port", first.port], "Choose the first with --port"),
         ([*founding, "--config", sample], "CONTROLLER without a login"),
         ([*founding, "--override", f"controller.quorum.voters=1@{other.controller_address}"], "fixes the voters"),
+        (["--cluster", "192.0.2.1", f"--override=listeners=PLAINTEXT://{other.address}"], "machines cannot reach"),
         ([*founding, "--join-file", first.join_file], "use --join"),
         (["--join", first.controller_address, "--join-file", sample], "no join file"),
         ([*joining, "--override", "node.id=1"], "node 1 is a voter"),

@@ -227,7 +227,8 @@ fn unusable(directory: &Path, error: &io::Error) -> StartError {
 fn lost_log(directory: &Path) -> StartError {
     StartError(format!(
         "the metadata log in {} is missing, although this node has had one. {REPLACE_VOTER}. If this is the only \
-         controller, restore its files from a backup, or format all nodes again with a new cluster id",
+         controller, restore its files from a backup, or format all nodes again with a new cluster id. If it is no \
+         voter, as after another node's --recover-quorum, remove only {CONTROLLER_MARK} from its data directory",
         directory.display()
     ))
 }

@@ -21,6 +21,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
 use signal_hook::iterator::Signals;
 
 use crate::commands::format::{Directories, random_id, write_secret};
+use crate::commands::start::hang_up::ignores_hang_up;
 use crate::support::broker_settings::{default_data_directory, read_file, refused};
 use crate::support::failure::Failure;
 use crate::support::output::{line, table};
@@ -154,7 +155,8 @@ fn create(directory: &Path, nodes: &[Node], first_port: u16, overrides: &[Settin
 }
 
 fn watch_signals(events: Sender<Event>) -> Result<(), Failure> {
-    let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGUSR1])?;
+    let hang_up = (!ignores_hang_up()?).then_some(SIGHUP);
+    let mut signals = Signals::new([SIGINT, SIGTERM, SIGUSR1].into_iter().chain(hang_up))?;
     thread::spawn(move || {
         signals.forever().try_for_each(|it| events.send(if it == SIGUSR1 { Event::Restart } else { Event::Stop }))
     });
@@ -170,7 +172,8 @@ fn announce(directory: &Path, nodes: &[Node], addresses: &[String], started: Ins
         String::new(),
         format!("Data and logs:   {}", directory.display()),
         format!("Check it:        corelane cluster status -b {servers}"),
-        format!("Kill node 1:     kill -9 {}", nodes.first().map_or(0, Node::pid)),
+        // Commands without an address ask the first node.
+        format!("Kill node {NODES}:     kill -9 {}", nodes.last().map_or(0, Node::pid)),
         format!("Start it again:  kill -USR1 {}", std::process::id()),
         "Stop all:        Ctrl-C".to_owned(),
         String::new(),
@@ -270,7 +273,9 @@ impl Node {
         let mut log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["start", "--stop-with-parent", "--cores", &format!("{core},"), "--config"]);
-        command.arg(self.settings_path()).args(overrides.iter().map(|setting| format!("--override={setting}")));
+        // The directory may have been copied or moved since the settings were written.
+        command.arg(self.settings_path()).arg(format!("--override=log.dirs={}", self.path.display()));
+        command.args(overrides.iter().map(|setting| format!("--override={setting}")));
         // In the terminal's process group, a node would get Ctrl-C too. Its second signal would end it uncleanly.
         command.process_group(0).env_remove("NOTIFY_SOCKET");
         let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.try_clone()?).spawn()?;

@@ -2,12 +2,13 @@
 //!
 //! Most output has the layout of the corresponding kafka-*.sh tool.
 
+mod elect;
 pub(crate) mod features;
 mod grow;
 mod local;
 pub(crate) mod moves;
 pub(crate) mod quorum;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod status;
 pub(crate) mod voters;
 
@@ -24,6 +25,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{ApiKey, KafkaString};
 use serde::Serialize;
 
+use self::elect::elect;
 use self::features::features;
 use self::grow::GrowArguments;
 use self::local::Local;
@@ -63,6 +65,14 @@ enum Action {
     /// It also makes three controllers voters, turns on eligible leader replicas, and raises min.insync.replicas to 2.
     /// After an interruption, repeat it.
     Grow(GrowArguments),
+    /// Return all partitions to their preferred leaders.
+    Elect {
+        #[command(flatten)]
+        common: Common,
+        /// Instead, let any running replica lead the partitions that have no leader. Records that it lacks are lost.
+        #[arg(long)]
+        unclean: bool,
+    },
     /// Move replicas off a broker or onto new brokers. Prints the plan first.
     Move {
         #[command(flatten)]
@@ -117,6 +127,7 @@ impl Cluster {
             Action::Describe(common) => common.run(describe),
             Action::Status(common) => common.run(status),
             Action::Grow(arguments) => arguments.run(),
+            Action::Elect { common, unclean } => common.run(|admin, json| elect(admin, *unclean, json)),
             Action::Move { common, arguments } => common.run(|admin, json| move_replicas(admin, arguments, json)),
             Action::Moves { common, arguments } => common.run(|admin, json| moves(admin, arguments, json)),
             Action::Unregister { common, id } => {

@@ -146,7 +146,7 @@ pub(super) fn silence_ms(quorum: &QuorumPartition, replica: &ReplicaState) -> Op
     Some(leader.last_fetch_timestamp.0.saturating_sub(replica.last_fetch_timestamp.0).max(0))
 }
 
-pub(super) fn is_away(quorum: &QuorumPartition, replica: &ReplicaState) -> bool {
+pub(crate) fn is_away(quorum: &QuorumPartition, replica: &ReplicaState) -> bool {
     // The oldest version of the response has no times.
     lag(quorum, replica).is_none() || silence_ms(quorum, replica).is_some_and(|ms| ms > AWAY_MS)
 }

@@ -12,7 +12,7 @@ use super::describe_registered_brokers;
 use super::quorum::{describe_quorum, is_away, lag, silence_ms};
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
-use crate::support::output::{line, print_json, table};
+use crate::support::output::{line, note, print_json, table};
 
 /// The timeout for DescribeQuorum. A broker would keep looking for a controller for longer.
 const QUORUM_TIMEOUT_MS: u64 = 10_000;
@@ -117,7 +117,15 @@ fn print(status: &Status) -> Result<(), Failure> {
             ids(&each.in_sync),
         ]
     });
-    print_table(&["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], lacking)
+    print_table(&["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], lacking)?;
+    let leaderless = status.lacking.iter().filter(|each| each.leader.is_none()).count();
+    if leaderless > 0 {
+        note(format!(
+            "\nPartitions without a leader: {leaderless}. Start their brokers. If those are gone for good, run \
+             `corelane cluster elect --unclean` before you replace them."
+        ));
+    }
+    Ok(())
 }
 
 fn print_quorum(quorum: &Quorum, controllers: &[Controller]) -> Result<(), Failure> {
@@ -177,12 +185,16 @@ impl Quorum {
             lag: lag(quorum, replica),
             silence_ms: silence_ms(quorum, replica),
         };
+        // The leader lists an earlier directory of a voter for some minutes.
+        let is_replaced = |observer: &ReplicaState| {
+            is_away(quorum, observer) && quorum.current_voters.iter().any(|it| it.replica_id == observer.replica_id)
+        };
         Self {
             leader: quorum.leader_id.0,
             epoch: quorum.leader_epoch.0,
             high_watermark: quorum.high_watermark.0,
             voters: quorum.current_voters.iter().map(replica).collect(),
-            observers: quorum.observers.iter().map(replica).collect(),
+            observers: quorum.observers.iter().filter(|it| !is_replaced(it)).map(replica).collect(),
         }
     }
 }

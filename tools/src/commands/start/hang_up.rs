@@ -9,8 +9,7 @@ use signal_hook::iterator::Signals;
 
 /// Makes SIGHUP stop the broker, unless the process was started with SIGHUP ignored, as by nohup.
 pub(super) fn stop_at_hang_up() -> io::Result<()> {
-    let status = fs::read_to_string("/proc/self/status")?;
-    if is_ignored(&status, SIGHUP) {
+    if ignores_hang_up()? {
         return Ok(());
     }
     // The new thread inherits the mask. SIGTERM must reach the shards; on this thread it would kill the process.
@@ -24,6 +23,10 @@ pub(super) fn stop_at_hang_up() -> io::Result<()> {
         }
     })?;
     Ok(())
+}
+
+pub(crate) fn ignores_hang_up() -> io::Result<bool> {
+    Ok(is_ignored(&fs::read_to_string("/proc/self/status")?, SIGHUP))
 }
 
 /// Whether a process ignores a signal, by the text of its `/proc/…/status`.

@@ -15,15 +15,17 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use self::container::Container;
 use self::cores::Cores;
 use self::forming::{FirstJoin, Forming, Joining, Startup};
+use self::recovery::Recovery;
 use crate::support::broker_settings::BrokerSettings;
 use crate::support::failure::Failure;
 
 mod container;
 mod cores;
 mod forming;
-mod hang_up;
+pub(crate) mod hang_up;
 mod host_name;
 mod http;
+mod recovery;
 mod service;
 
 /// Arguments of `corelane start`.
@@ -65,11 +67,7 @@ impl Start {
             Some(container) => container.read(&self.settings)?.into(),
             None => self.forming.read(&self.settings)?,
         };
-        match &mut config.controller {
-            Some(controller) => controller.quorum.recovers = self.recover_quorum,
-            None if self.recover_quorum => return Err(Failure::new("--recover-quorum: this node is no controller")),
-            None => {}
-        }
+        let recovery = Recovery::prepare(&mut config, self.recover_quorum)?;
         if let Some(container) = &container {
             container.prepare(&config)?;
         }
@@ -112,7 +110,7 @@ impl Start {
             }
         }
         let joining = first_join.map(FirstJoin::spawn).transpose()?;
-        serve(config, self.cores.clone(), self.shards, log, joining.clone())?;
+        serve(config, self.cores.clone(), self.shards, log, joining.clone(), recovery)?;
         joining.map_or(Ok(()), |joining| joining.restart_if_id_is_lost())
     }
 }
@@ -124,6 +122,7 @@ fn serve(
     shards: Option<u16>,
     log: Logging,
     joining: Option<Joining>,
+    recovery: Option<Recovery>,
 ) -> Result<(), Failure> {
     let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
     let cores: Vec<usize> = match cores {
@@ -139,6 +138,9 @@ fn serve(
     let (queries, web) = http::start(&config, cores.len())?;
     let (started, is_broker) = (std::time::Instant::now(), config.is_broker);
     let announce = move |ready: Ready| {
+        if let Some(recovery) = recovery {
+            recovery.finish();
+        }
         let listening = ready.listening.iter().map(|(name, addresses)| {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             format!("{name} on {}", addresses.join(" and "))

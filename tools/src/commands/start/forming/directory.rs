@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use corelane_core::config::{BrokerConfig, Setting};
 use corelane_core::log::MetaProperties;
+use corelane_core::metadata::METADATA_TOPIC_NAME;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::settings;
@@ -108,11 +109,6 @@ impl Directory {
         removed.and_then(|()| File::open(&self.path)?.sync_all()).map_err(|error| self.failed(error))
     }
 
-    /// Whether a broker has run here. If so, a directory without `meta.properties` may be a disk that is not mounted.
-    pub(super) fn has_run(&self) -> bool {
-        self.path.join(RUN).exists() || self.path.join("recovery-point-offset-checkpoint").exists()
-    }
-
     /// Only a single node can move the records of the first data format, and stored settings would end that state.
     pub(super) fn check_format(&self) -> Result<(), Failure> {
         let run = fs::read_to_string(self.path.join(RUN)).unwrap_or_default();
@@ -122,6 +118,32 @@ impl Directory {
         Err(Failure::new(format!("{} has the first data format", self.path.display()))
             .remedy("Start this version once without --cluster, stop it when it is ready, and repeat this command."))
     }
+}
+
+/// Whether a broker has run in any data directory. If so, one without `meta.properties` may be an unmounted disk.
+pub(super) fn has_run(config: &BrokerConfig) -> bool {
+    all(config).iter().any(|path| path.join(RUN).exists() || path.join("recovery-point-offset-checkpoint").exists())
+}
+
+pub(super) fn metadata_folder(config: &BrokerConfig) -> PathBuf {
+    Path::new(config.metadata_log_dir()).join(format!("{METADATA_TOPIC_NAME}-0"))
+}
+
+pub(super) fn has_metadata_log(config: &BrokerConfig) -> bool {
+    let is_log = |entry: fs::DirEntry| entry.path().extension().is_some_and(|extension| extension == "log");
+    fs::read_dir(metadata_folder(config)).is_ok_and(|entries| entries.flatten().any(is_log))
+}
+
+/// Refuses a node whose settings or metadata log are not where they were. It would begin its cluster again.
+pub(super) fn check_order(config: &BrokerConfig) -> Result<(), Failure> {
+    let what = if let Some(first) = all(config).iter().find(|path| path.join(SETTINGS).exists()) {
+        format!("{} has the settings of this node, and is no longer its first data directory", first.display())
+    } else if has_run(config) && !has_metadata_log(config) {
+        format!("this node has run before, and {} has no metadata log", config.metadata_log_dir())
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(what).remedy("Check that all disks are mounted, and put new directories last in log.dirs."))
 }
 
 /// The identity of the node, if one of its data directories has it.

@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use corelane_core::config::decode_properties;
+
 use crate::commands::certificates::ClusterAuthority;
 use crate::commands::format::write_secret;
 use crate::support::failure::Failure;
@@ -24,7 +26,7 @@ impl JoinFile {
                 .remedy("Name a copy of the file that `corelane start --cluster` wrote on the first node.")
         };
         let bytes = fs::read(path).map_err(|error| failed(&error))?;
-        let file = Self::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| failed(&"it is no join file"))?;
+        let file = Self::parse(&decode_properties(&bytes)).ok_or_else(|| failed(&"it is no join file"))?;
         if fs::metadata(path)?.permissions().mode() & 0o077 != 0 {
             note(format!("corelane: other users can read {name}, and so join the cluster; run `chmod 600 {name}`"));
         }
@@ -36,6 +38,8 @@ impl JoinFile {
     }
 
     fn parse(text: &str) -> Option<Self> {
+        // A file that was pasted may be indented.
+        let text = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
         let (head, stores) = text.split_at(text.find("-----BEGIN")?);
         let cluster_id = head.lines().find_map(|line| line.strip_prefix(CLUSTER_ID))?.trim().to_owned();
         Some(Self { cluster_id, authority: ClusterAuthority::parse(stores)? }).filter(|it| !it.cluster_id.is_empty())

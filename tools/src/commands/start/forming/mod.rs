@@ -3,8 +3,10 @@
 //! The first start stores ordinary Kafka settings and a certificate in the data directory. Every start reads them from
 //! there, so the flags may be repeated or left out.
 
+mod admission;
 mod directory;
 mod first_join;
+mod inherited;
 mod join_file;
 mod new_member;
 mod peers;
@@ -106,6 +108,7 @@ impl Forming {
         let Some(stored) = directory.settings()? else { return as_given() };
         let (config, notices) = settings::read(&directory.path, &stored, &user)?;
         if is_stored {
+            settings::check_later_start(&config, &stored, &user)?;
             self.check_repeated(&directory, &config, &user)?;
         }
         let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file));
@@ -171,7 +174,7 @@ impl Startup {
         let stage = if settings::chosen_id(user).is_some() { Stage::Vote } else { stage };
         if stage == Stage::Register {
             let _lock = directory.lock()?;
-            let members = peers.members().map_err(|failure| {
+            let members = peers.await_members().map_err(|failure| {
                 failure.during("this node has not joined yet").remedy("Start it again when the cluster runs.")
             })?;
             if members.has_voter(self.config.node_id) || members.rival_of(&self.config).is_some() {

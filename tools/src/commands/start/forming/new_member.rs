@@ -7,12 +7,14 @@ use std::path::Path;
 use corelane_client::Address;
 use corelane_core::base::NodeId;
 use corelane_core::config::{BrokerConfig, Setting};
-use corelane_core::metadata::METADATA_TOPIC_NAME;
 
-use super::directory::{Directory, Stage, check_empty, find_identity};
+use super::directory::{
+    Directory, Stage, check_empty, check_order, find_identity, has_metadata_log, has_run, metadata_folder,
+};
 use super::join_file::JoinFile;
-use super::peers::{Members, Peers};
+use super::peers::Peers;
 use super::settings::{self, KEY_STORE, Place, TRUST_STORE};
+use super::{admission, inherited};
 use crate::commands::certificates::{ClusterAuthority, NodeStores};
 use crate::commands::format::{Directories, random_id};
 use crate::support::failure::Failure;
@@ -47,15 +49,13 @@ impl NewMember<'_> {
             return Err(Failure::new(what)
                 .remedy("To become a member of that cluster, use --join. For a new one, name another --join-file."));
         }
-        let node_id = settings::chosen_id(self.user).or(identity.map(|it| it.node_id)).unwrap_or(FIRST_ID);
+        let node_id = settings::chosen_id(self.user).or(identity.as_ref().map(|it| it.node_id)).unwrap_or(FIRST_ID);
         let member = settings::of_member(&self.place, node_id, &cluster_id, &[]);
         let config = self.read(&member)?;
         // The first snapshot comes before meta.properties, so an interrupted format leaves its folder.
-        let metadata = Path::new(config.metadata_log_dir()).join(format!("{METADATA_TOPIC_NAME}-0"));
-        let is_log = |entry: fs::DirEntry| entry.path().extension().is_some_and(|extension| extension == "log");
-        let has_log = fs::read_dir(&metadata).is_ok_and(|entries| entries.flatten().any(is_log));
-        let leftovers: &[&Path] = if has_log { &[] } else { &[&metadata] };
-        let directories = self.scan(Directories::scan(&config, &cluster_id)?, leftovers)?;
+        let metadata = metadata_folder(&config);
+        let leftovers: &[&Path] = if has_metadata_log(&config) { &[] } else { &[&metadata] };
+        let directories = scan(&config, &cluster_id, leftovers)?;
         let is_new = existing.is_none();
         let authority = existing.map_or_else(ClusterAuthority::create, |existing| Ok(existing.authority))?;
         let join_file = JoinFile { cluster_id: cluster_id.clone(), authority };
@@ -63,6 +63,9 @@ impl NewMember<'_> {
         directories.format_empty()?;
         if is_new {
             join_file.write(self.join_file)?;
+        }
+        if identity.is_none() {
+            note(format!("corelane: this node begins the new cluster {cluster_id}; later starts need no --cluster"));
         }
         self.store(&stores, member)
     }
@@ -77,7 +80,7 @@ impl NewMember<'_> {
             return Err(of_other_cluster(self.directory, &identity.cluster_id, cluster_id));
         }
         let (stores, mut peers) = self.issue(&join_file, &config)?;
-        let members = peers.members().map_err(|failure| {
+        let members = peers.await_members().map_err(|failure| {
             failure.during(&format!("--join {address}")).remedy(
                 "Name the controller listener of a running node (port 9093 by default) by the host that this node was \
                  given, and the join file of the same cluster.",
@@ -85,15 +88,20 @@ impl NewMember<'_> {
         })?;
         let chosen = settings::chosen_id(self.user);
         let node_id = chosen.or(identity.as_ref().map(|it| it.node_id)).unwrap_or_else(|| members.lowest_unused_id());
-        controllers.extend(members.voter_addresses.iter().filter(|voter| *voter != address).cloned());
-        let member = settings::of_member(&self.place, node_id, cluster_id, &controllers);
+        controllers.extend(members.voter_addresses.values().filter(|voter| *voter != address).cloned());
+        admission::check_access(&members, &config)?;
+        let inherited = inherited::settings(&members.settings, self.user);
+        let member = [settings::of_member(&self.place, node_id, cluster_id, &controllers), inherited.clone()].concat();
         let config = self.read(&member)?;
-        let directories = self.scan(Directories::scan(&config, cluster_id)?.without_voters(), &[self.join_file])?;
+        let directories = scan(&config, cluster_id, &[self.join_file])?.without_voters();
         if identity.is_none() {
-            check_id_is_free(&members, &config)?;
+            admission::await_free_id(&mut peers, members, &config)?;
             self.directory.set_stage(Some(if chosen.is_some() { Stage::Vote } else { Stage::Register }))?;
         }
         directories.format_empty()?;
+        for Setting { name, value, .. } in inherited {
+            note(format!("corelane: this node takes {name}={value} from the cluster"));
+        }
         self.store(&stores, member)
     }
 
@@ -105,6 +113,7 @@ impl NewMember<'_> {
     fn check(&self, controllers: &[Address]) -> Result<BrokerConfig, Failure> {
         let node_id = settings::chosen_id(self.user).unwrap_or(FIRST_ID);
         let config = self.read(&settings::of_member(&self.place, node_id, "", controllers))?;
+        check_order(&config)?;
         for doubt in settings::check(&config, &self.place, self.user)? {
             note(format!("corelane: {doubt}"));
         }
@@ -121,15 +130,6 @@ impl NewMember<'_> {
         });
         bound.collect::<Result<Vec<_>, _>>()?;
         Ok(config)
-    }
-
-    /// Checks the directories that will be formatted. A node that has run gets none: its disk may not be mounted.
-    fn scan<'b>(&self, mut directories: Directories<'b>, expected: &[&Path]) -> Result<Directories<'b>, Failure> {
-        if self.directory.has_run() && !directories.formatted.is_empty() {
-            directories.empty.clear();
-        }
-        directories.empty.iter().try_for_each(|directory| check_empty(directory, expected))?;
-        Ok(directories)
     }
 
     /// Makes the stores of the node with this `config`, and opens them with its settings.
@@ -154,20 +154,14 @@ impl NewMember<'_> {
     }
 }
 
-/// The user may choose the id of a dead broker. The new node then gets its replicas.
-fn check_id_is_free(members: &Members, config: &BrokerConfig) -> Result<(), Failure> {
-    let id = config.node_id;
-    if members.has_voter(id) {
-        return Err(Failure::new(format!("node {id} is a voter of the cluster")).remedy(
-            "If it is gone for good, remove its entry first with `corelane cluster quorum remove-controller`. \
-             Otherwise leave node.id out.",
-        ));
+/// Checks the directories that will be formatted. A node that has run gets none: its disk may not be mounted.
+fn scan<'a>(config: &'a BrokerConfig, cluster_id: &'a str, expected: &[&Path]) -> Result<Directories<'a>, Failure> {
+    let mut directories = Directories::scan(config, cluster_id)?;
+    if has_run(config) && !directories.formatted.is_empty() {
+        directories.empty.clear();
     }
-    match members.rival_of(config) {
-        Some(rival) if !rival.is_fenced => Err(Failure::new(format!("node {id} runs on {}", rival.host))
-            .remedy("Leave node.id out, and this node takes an unused one.")),
-        _ => Ok(()),
-    }
+    directories.empty.iter().try_for_each(|directory| check_empty(directory, expected))?;
+    Ok(directories)
 }
 
 pub(super) fn of_other_cluster(directory: &Directory, own: &str, wanted: &str) -> Failure {

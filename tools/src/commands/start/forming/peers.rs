@@ -1,37 +1,45 @@
 //! The requests of a newcomer to its cluster. All of them are Kafka's, and go to the internal listeners.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use corelane_client::{Address, Destination, ErrorCode};
 use corelane_core::base::{NodeId, Uuid};
 use corelane_core::config::{Access, BrokerConfig, Listener, list_elements};
-use corelane_core::metadata::{ConfigResourceKind, METADATA_TOPIC_NAME};
+use corelane_core::metadata::METADATA_TOPIC_NAME;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData as QuorumState;
+use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
 use corelane_core::protocol::messages::{
-    AddRaftVoterRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
-    DescribeQuorumRequest, RemoveRaftVoterRequest, add_raft_voter_request,
+    AddRaftVoterRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumRequest,
+    RemoveRaftVoterRequest, add_raft_voter_request,
 };
 use corelane_perf::groups;
 use corelane_tls::TlsConnector;
 
 use super::settings::internal_listeners;
+use crate::commands::cluster::quorum::is_away;
+use crate::commands::cluster::settings::{Settings, of_connected};
 use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 
 const TIMEOUT_MS: u16 = 10_000;
+/// The time in which a cluster replaces a leader that has fallen silent, and the pause between two attempts.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The means to reach the other nodes.
 pub(super) struct Peers {
     cluster_id: String,
     /// The controllers that the settings name, and those that were found since.
     known: Vec<Address>,
+    /// A controller has answered, so the address and the join file are right.
+    has_reached_cluster: bool,
     to_controllers: groups::Access,
     to_brokers: groups::Access,
 }
@@ -47,9 +55,12 @@ pub(super) struct Leader {
 /// The nodes that a cluster knows.
 pub(super) struct Members {
     quorum: QuorumState,
-    pub(super) voter_addresses: Vec<Address>,
+    pub(super) voter_addresses: BTreeMap<NodeId, Address>,
     /// With the fenced ones, and with the addresses of their inter-broker listeners.
     brokers: Vec<DescribeClusterBroker>,
+    /// The settings of the active controller's node, and a connection to its broker.
+    pub(super) settings: Settings,
+    broker: Admin,
 }
 
 impl Peers {
@@ -69,6 +80,7 @@ impl Peers {
         Ok(Self {
             cluster_id: cluster_id.to_owned(),
             known: known.collect(),
+            has_reached_cluster: false,
             to_controllers: open(&cluster.controllers)?,
             to_brokers: open(&cluster.brokers)?,
         })
@@ -87,6 +99,7 @@ impl Peers {
         if response.cluster_id != *self.cluster_id {
             return Err(Failure::new(format!("it is cluster {}, and not {}", response.cluster_id, self.cluster_id)));
         }
+        self.has_reached_cluster = true;
         let mut controllers = response.brokers;
         controllers.sort_by_key(|controller| controller.broker_id != response.controller_id);
         let new: Vec<Address> = controllers.iter().map(address_of).filter(|it| !self.known.contains(it)).collect();
@@ -95,17 +108,31 @@ impl Peers {
         Ok(Leader { admin, cluster_id: self.cluster_id.clone(), controllers })
     }
 
+    /// As [`members`](Self::members), but it outlasts an election.
+    pub(super) fn await_members(&mut self) -> Result<Members, Failure> {
+        let begun = Instant::now();
+        loop {
+            let members = self.members();
+            if members.is_ok() || !self.has_reached_cluster || begun.elapsed() >= ELECTION_TIMEOUT {
+                return members;
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
     pub(super) fn members(&mut self) -> Result<Members, Failure> {
         let mut leader = self.find_leader()?;
         let quorum = leader.describe_quorum()?;
         let votes = |id| quorum.current_voters.iter().any(|voter| voter.replica_id == id);
-        let voter_addresses = leader.controllers.iter().filter(|it| votes(it.broker_id)).map(address_of).collect();
+        let voters = leader.controllers.iter().filter(|it| votes(it.broker_id));
+        let voter_addresses = voters.map(|it| (it.broker_id, address_of(it))).collect();
+        let settings = of_connected(&mut leader.admin, quorum.leader_id)?;
         // A controller listener lists no brokers, and the quorum forgets those that are down.
         let request = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
-        let mut broker = connect(vec![leader.inter_broker_address()?], &self.to_brokers)?;
+        let mut broker = connect(vec![inter_broker_address(&settings)?], &self.to_brokers)?;
         let response = broker.call(Destination::Any, request)?;
         refused(response.error_code, response.error_message.as_ref())?;
-        Ok(Members { quorum, voter_addresses, brokers: response.brokers })
+        Ok(Members { quorum, voter_addresses, brokers: response.brokers, settings, broker })
     }
 }
 
@@ -153,27 +180,6 @@ impl Leader {
         let response = self.admin.call(Destination::Any, request)?;
         refused(response.error_code, response.error_message.as_ref())
     }
-
-    /// The address of the broker in the active controller's process, from its settings.
-    fn inter_broker_address(&mut self) -> Result<Address, Failure> {
-        const NAMES: [&str; 3] =
-            ["advertised.listeners", "inter.broker.listener.name", "security.inter.broker.protocol"];
-        let resource = DescribeConfigsResource {
-            resource_type: ConfigResourceKind::BROKER.0,
-            resource_name: self.controllers.first().map(|it| it.broker_id.to_string()).unwrap_or_default().into(),
-            configuration_keys: Some(NAMES.map(KafkaString::from_static).to_vec()),
-        };
-        let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-        let result = self.admin.call(Destination::Any, request)?.results.pop().unwrap_or_default();
-        refused(result.error_code, result.error_message.as_ref())?;
-        let [advertised, name, protocol] = NAMES
-            .map(|name| result.configs.iter().find(|config| config.name == name).and_then(|it| it.value.as_deref()));
-        let name = name.or(protocol).unwrap_or_default();
-        let mut listeners = list_elements(advertised.unwrap_or_default()).filter_map(|text| Listener::parse(text).ok());
-        let found = listeners.find(|listener| listener.name.eq_ignore_ascii_case(name));
-        let found = found.ok_or_else(|| Failure::new("the active controller advertises no listener for brokers"))?;
-        Ok(Address { host: found.host, port: found.port })
-    }
 }
 
 impl Members {
@@ -187,13 +193,37 @@ impl Members {
         self.quorum.current_voters.iter().any(|voter| voter.replica_id == id)
     }
 
+    /// Whether the node follows the metadata log. A dead broker stays unfenced for longer.
+    pub(super) fn is_running(&self, id: NodeId) -> bool {
+        let mut replicas = self.quorum.current_voters.iter().chain(&self.quorum.observers);
+        replicas.any(|replica| replica.replica_id == id && !is_away(&self.quorum, replica))
+    }
+
+    pub(super) fn broker(&self, id: NodeId) -> Option<&DescribeClusterBroker> {
+        self.brokers.iter().find(|broker| broker.broker_id == id)
+    }
+
+    pub(super) fn topics(&mut self) -> Result<Vec<MetadataResponseTopic>, Failure> {
+        self.broker.topics(None)
+    }
+
     /// The broker that has the id of `config` at another address.
     pub(super) fn rival_of(&self, config: &BrokerConfig) -> Option<&DescribeClusterBroker> {
         let [_, inter_broker] = internal_listeners(config);
         let Listener { host, port, .. } = config.advertised.get(inter_broker)?.clone();
         let own = Address { host, port };
-        self.brokers.iter().find(|broker| broker.broker_id == config.node_id && address_of(broker) != own)
+        self.broker(config.node_id).filter(|broker| address_of(broker) != own)
     }
+}
+
+/// The address of the broker in the active controller's process.
+fn inter_broker_address(settings: &Settings) -> Result<Address, Failure> {
+    let name = settings.text("inter.broker.listener.name").or(settings.text("security.inter.broker.protocol"));
+    let advertised = list_elements(settings.text("advertised.listeners").unwrap_or_default());
+    let mut listeners = advertised.filter_map(|text| Listener::parse(text).ok());
+    let found = listeners.find(|listener| listener.name.eq_ignore_ascii_case(name.unwrap_or_default()));
+    let found = found.ok_or_else(|| Failure::new("the active controller advertises no listener for brokers"))?;
+    Ok(Address { host: found.host, port: found.port })
 }
 
 fn connect(addresses: Vec<Address>, access: &groups::Access) -> Result<Admin, Failure> {

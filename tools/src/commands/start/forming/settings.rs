@@ -1,7 +1,8 @@
 //! The settings that `--cluster` and `--join` store, and the way in which the user's settings override them.
 //!
 //! A single node's settings name its client listeners, and know nothing of the two internal ones. So the lists of
-//! listeners are merged by name. Every other setting of the user replaces the stored one.
+//! listeners are merged by name. The lists of super users and controllers are joined.
+//! Every other setting of the user replaces the stored one.
 
 use std::path::Path;
 
@@ -9,6 +10,7 @@ use corelane_client::Address;
 use corelane_core::base::NodeId;
 use corelane_core::config::{BrokerConfig, Listener, NodeKind, Notice, Setting, SettingSource, list_elements};
 
+use super::inherited;
 use crate::commands::certificates::NodeStores;
 use crate::support::broker_settings::refused;
 use crate::support::failure::Failure;
@@ -19,12 +21,15 @@ pub(super) const NODE_ID: &str = "node.id";
 
 const CONTROLLER: &str = "CONTROLLER";
 const INTERNAL: &str = "INTERNAL";
-const LISTENERS: &str = "listeners";
+pub(super) const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
-const PROTOCOLS: &str = "listener.security.protocol.map";
+pub(super) const PROTOCOLS: &str = "listener.security.protocol.map";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 const SUPER_USERS: &str = "super.users";
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+const CONTROLLERS: &str = "controller.quorum.bootstrap.servers";
+const REPLICATION_FACTOR: &str = "default.replication.factor";
 
 /// The host at which a node is reached, and its port for clients. The two internal ports follow that one.
 #[derive(Clone, Debug)]
@@ -66,11 +71,11 @@ pub(super) fn of_member(place: &Place, node_id: NodeId, cluster_id: &str, contro
         Setting::built_in(INTER_BROKER, INTERNAL),
         Setting::built_in(SUPER_USERS, &format!("User:CN={}", common_name(cluster_id))),
         // Topics, groups and transactions must work before three nodes exist. `corelane cluster grow` adds replicas.
-        Setting::built_in("default.replication.factor", "3"),
+        Setting::built_in(REPLICATION_FACTOR, "3"),
         Setting::built_in("corelane.replication.factor.capped", "true"),
     ];
     if !controllers.is_empty() {
-        settings.push(Setting::built_in("controller.quorum.bootstrap.servers", &comma_separated(controllers)));
+        settings.push(Setting::built_in(CONTROLLERS, &comma_separated(controllers)));
     }
     for listener in [CONTROLLER, INTERNAL].map(str::to_ascii_lowercase) {
         // Settings without a prefix are meant for clients, and must not reach these listeners.
@@ -121,9 +126,9 @@ pub(super) fn read(
 
 fn merge(stored: &[Setting], user: &[Setting]) -> Vec<Setting> {
     let applies = |setting: &&Setting| match setting.name.as_str() {
-        name if value(user, name).is_some() => false,
+        name if value(user, name).is_some() || inherited::is_replaced(name, user) => false,
         INTER_BROKER => value(user, INTER_BROKER_PROTOCOL).is_none(),
-        SUPER_USERS => value(user, "authorizer.class.name").is_some_and(|name| !name.trim().is_empty()),
+        SUPER_USERS => value(user, AUTHORIZER).is_some_and(|name| !name.trim().is_empty()),
         _ => true,
     };
     let mut settings: Vec<Setting> = stored.iter().filter(applies).chain(user).cloned().collect();
@@ -143,6 +148,11 @@ fn merge(stored: &[Setting], user: &[Setting]) -> Vec<Setting> {
     }
     if let (Some(stored), Some(user)) = (value(stored, SUPER_USERS), value(user, SUPER_USERS)) {
         replace(SUPER_USERS, format!("{user};{stored}"));
+    }
+    // Kafka's sample file names the node itself.
+    if let (Some(stored), Some(user)) = (value(stored, CONTROLLERS), value(user, CONTROLLERS)) {
+        let further = list_elements(user).filter(|own| list_elements(stored).all(|entry| entry != *own));
+        replace(CONTROLLERS, comma_separated(&list_elements(stored).chain(further).collect::<Vec<_>>()));
     }
     settings
 }
@@ -175,7 +185,7 @@ fn merge_listeners(stored: &[Setting], user: &[Setting]) -> Option<(Vec<Listener
 /// Gives the settings of a new member the values of its first start, so that later starts have the same listeners.
 pub(super) fn as_started(mut member: Vec<Setting>, user: &[Setting]) -> Vec<Setting> {
     let merged = merge(&member, user);
-    for setting in member.iter_mut().filter(|setting| setting.name != SUPER_USERS) {
+    for setting in member.iter_mut().filter(|it| ![SUPER_USERS, CONTROLLERS, REPLICATION_FACTOR].contains(&&*it.name)) {
         if let Some(value) = value(&merged, &setting.name) {
             value.clone_into(&mut setting.value);
         }
@@ -207,16 +217,14 @@ pub(super) fn check(config: &BrokerConfig, place: &Place, user: &[Setting]) -> R
         return Err(Failure::new("controller.quorum.voters fixes the voters, and --cluster and --join change them")
             .remedy("Remove it from your settings."));
     }
-    let [controller, inter_broker] = internal_listeners(config);
-    check_login(config, controller, user, &[PROTOCOLS])?;
-    let by_name = config.listeners[inter_broker].name != INTERNAL;
-    let causes: &[&str] = if by_name { &[INTER_BROKER, INTER_BROKER_PROTOCOL] } else { &[PROTOCOLS] };
-    check_login(config, inter_broker, user, causes)?;
+    check_logins(config, user, |_| true)?;
+    let mut of_broker = config.advertised.iter().take(config.broker_listeners().end);
+    let is_hidden = of_broker.all(|listener| listener.name == INTERNAL || listener.is_local());
     let mut notes = Vec::new();
     for (index, listener) in config.advertised.iter().enumerate().filter(|(_, it)| it.is_local() && !place.is_local()) {
         let what = format!("other machines cannot reach {listener}");
         let remedy = format!("it should name {} in `listeners` and advertised.listeners", place.host);
-        if [controller, inter_broker].contains(&index) {
+        if is_hidden || internal_listeners(config).contains(&index) {
             return Err(Failure::new(format!("{what}; {remedy}")));
         }
         notes.push(format!("{what}; {remedy}"));
@@ -224,14 +232,39 @@ pub(super) fn check(config: &BrokerConfig, place: &Place, user: &[Setting]) -> R
     Ok(notes)
 }
 
+/// A settings file that is added later must not turn off the mutual TLS that the node has.
+pub(super) fn check_later_start(config: &BrokerConfig, stored: &[Setting], user: &[Setting]) -> Result<(), Failure> {
+    check_logins(config, user, |name| {
+        let is_used = name == CONTROLLER || value(stored, INTER_BROKER) == Some(name);
+        let has_tls = list_elements(value(stored, PROTOCOLS).unwrap_or_default()).any(|it| it == format!("{name}:SSL"));
+        is_used && has_tls && value(stored, &client_auth(name)) == Some("required")
+    })
+}
+
+fn check_logins(config: &BrokerConfig, user: &[Setting], needs_login: impl Fn(&str) -> bool) -> Result<(), Failure> {
+    if config.kind() != NodeKind::Combined {
+        return Ok(());
+    }
+    let [controller, inter_broker] = internal_listeners(config);
+    if needs_login(CONTROLLER) {
+        check_login(config, controller, user, &[PROTOCOLS])?;
+    }
+    let by_name = config.listeners[inter_broker].name != INTERNAL;
+    let causes: &[&str] = if by_name { &[INTER_BROKER, INTER_BROKER_PROTOCOL] } else { &[PROTOCOLS] };
+    if needs_login(INTERNAL) { check_login(config, inter_broker, user, causes) } else { Ok(()) }
+}
+
+fn client_auth(listener: &str) -> String {
+    format!("listener.name.{}.ssl.client.auth", listener.to_ascii_lowercase())
+}
+
 /// Kafka's sample file has a plaintext controller listener, which a single node never opened. Such a line is no choice.
 fn check_login(config: &BrokerConfig, index: usize, user: &[Setting], causes: &[&str]) -> Result<(), Failure> {
     let (security, name) = (&config.security[index], &config.listeners[index].name);
     let has_mutual_tls = security.protocol.has_tls() && security.value("ssl.client.auth") == Some("required");
-    let client_auth = format!("listener.name.{}.ssl.client.auth", name.to_ascii_lowercase());
     let is_chosen = |setting: &Setting| {
         setting.location == SettingSource::Override
-            && (causes.contains(&setting.name.as_str()) || setting.name == client_auth)
+            && (causes.contains(&setting.name.as_str()) || setting.name == client_auth(name))
     };
     if has_mutual_tls || security.protocol.has_sasl() || user.iter().any(is_chosen) {
         return Ok(());

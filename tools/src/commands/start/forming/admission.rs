@@ -1,0 +1,103 @@
+//! Makes sure that a newcomer costs its cluster neither records nor access control.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use corelane_core::base::NodeId;
+use corelane_core::config::{BrokerConfig, Listener, list_elements};
+use corelane_core::protocol::messages::metadata_response::MetadataResponsePartition;
+
+use super::controller_listener;
+use super::peers::{Members, Peers};
+use super::settings::{AUTHORIZER, LISTENERS, PROTOCOLS};
+use crate::support::failure::Failure;
+use crate::support::output::note;
+
+/// Longer than an election and a broker's session together, with Kafka's timers.
+const FENCING_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A node without the authorizer would let everybody in. One without a listener would be hidden from its clients.
+pub(super) fn check_access(members: &Members, config: &BrokerConfig) -> Result<(), Failure> {
+    let theirs = |name| members.settings.text(name).unwrap_or_default();
+    let own = |name| config.value(name).unwrap_or_default();
+    let (wanted, present) =
+        (listeners(theirs(LISTENERS), theirs(PROTOCOLS)), listeners(own(LISTENERS), own(PROTOCOLS)));
+    let lacking = if let Some((name, protocol)) = wanted.difference(&present).next() {
+        format!("a listener {name} with the protocol {protocol}")
+    } else if config.authorizer.is_none() && !theirs(AUTHORIZER).trim().is_empty() {
+        AUTHORIZER.to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(format!("the cluster's nodes have {lacking}, and this node does not"))
+        .remedy("Give it their settings for listeners, logins and ACLs with --config, at every start."))
+}
+
+/// The name and the security protocol of each listener.
+fn listeners(listeners: &str, protocols: &str) -> BTreeSet<(String, String)> {
+    let with_protocol = |Listener { name, .. }| {
+        let mut entries = list_elements(protocols).filter_map(|entry| entry.split_once(':'));
+        let entry = entries.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(&name));
+        let protocol = entry.map_or(name.as_str(), |(_, protocol)| protocol).trim().to_ascii_uppercase();
+        (name, protocol)
+    };
+    list_elements(listeners).filter_map(|text| Listener::parse(text).ok()).map(with_protocol).collect()
+}
+
+/// The user may choose the id of a dead broker. The new node then gets its replicas, which must have other leaders.
+pub(super) fn await_free_id(peers: &mut Peers, mut members: Members, config: &BrokerConfig) -> Result<(), Failure> {
+    let id = config.node_id;
+    check_no_voter(&members, config)?;
+    if members.broker(id).is_none() {
+        return Ok(());
+    }
+    let mut waiting_since = None;
+    while let Some(obstacle) = obstacle(&mut members, id)? {
+        let since = waiting_since.get_or_insert_with(|| {
+            note(format!("corelane: waiting until other nodes have taken over from the earlier node {id}"));
+            Instant::now()
+        });
+        if since.elapsed() >= FENCING_TIMEOUT {
+            return Err(obstacle);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+        members = peers.await_members()?;
+    }
+    Ok(())
+}
+
+fn check_no_voter(members: &Members, config: &BrokerConfig) -> Result<(), Failure> {
+    let own = controller_listener(config).map(|it| (&it.host, it.port));
+    let at_own_address = members.voter_addresses.iter().find(|(_, it)| Some((&it.host, it.port)) == own);
+    let (id, what) = match at_own_address {
+        _ if members.has_voter(config.node_id) => (config.node_id, "is a voter of the cluster"),
+        Some((id, _)) => (*id, "is a voter at this address, and its data are not here"),
+        None => return Ok(()),
+    };
+    Err(Failure::new(format!("node {id} {what}")).remedy(format!(
+        "If it is gone for good, remove its entry first with `corelane cluster quorum remove-controller --id {id}`, \
+         and join with --override node.id={id}. A further node needs its own address and no node.id."
+    )))
+}
+
+/// A partition without a leader may elect the empty replica. The others would then delete their records.
+fn obstacle(members: &mut Members, id: NodeId) -> Result<Option<Failure>, Failure> {
+    if let Some(broker) = members.broker(id).filter(|broker| !broker.is_fenced) {
+        let failure = Failure::new(format!("node {id} runs on {}", broker.host));
+        return Ok(Some(failure.remedy("Leave node.id out, and this node takes an unused one.")));
+    }
+    let topics = members.topics()?;
+    let runs = |other: &NodeId| *other != id && members.is_running(*other);
+    let is_at_risk = |it: &&MetadataResponsePartition| {
+        it.replica_nodes.contains(&id) && !runs(&it.leader_id) && it.replica_nodes.iter().any(runs)
+    };
+    let count = topics.iter().flat_map(|topic| &topic.partitions).filter(is_at_risk).count();
+    Ok((count > 0).then(|| {
+        Failure::new(format!(
+            "node {id} has partitions without a leader ({count}). This empty node could be elected, and the other \
+             replicas would delete their records"
+        ))
+        .remedy("Start all nodes that still have data, run `corelane cluster elect --unclean`, and join then.")
+    }))
+}
