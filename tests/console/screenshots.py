@@ -68,7 +68,7 @@ def photograph(site: Site, tab: Tab) -> None:
     tab.sees("Shard 0")
     load = "perf producer -t page-views --num-records 8000 --record-size 500 --throughput 2000"
     subprocess.run([Corelane.binary, *load.split(), "-b", site.broker.address], check=True, capture_output=True)
-    save(tab, "cluster", 670)
+    save(tab, "cluster", 720)
 
 
 def main() -> None:
