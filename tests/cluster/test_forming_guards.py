@@ -8,11 +8,18 @@ import pytest
 
 from cluster.test_forming import AUTHORIZER, QUICK, await_values, corelane, create, refusal, write
 from cluster.test_growing import TOPIC, settings
+from harness.connection import Connection
 from harness.waiting import until, until_equal
 
 
 def cluster(machine, *arguments):
     return corelane("cluster", *arguments, "-b", machine.address)
+
+
+def create_on(machine, topic, *brokers):
+    with Connection(machine.address) as connection:
+        asked = [{"name": topic, "assignments": [{"index": 0, "broker_ids": list(brokers)}]}]
+        assert connection.call("CreateTopics", 7, topics=asked).topics[0].error == 0
 
 
 def retention(machine):
@@ -69,6 +76,8 @@ def test_a_newcomer_needs_the_listeners_and_the_authorizer_of_the_cluster(machin
     listener = (f"--override=listeners=APPS://{other.address}", f"--override={protocols}=APPS:PLAINTEXT")
     assert "have authorizer.class.name" in refusal(other, *joining, *listener)
     assert not (other.directory / "meta.properties").exists()
+    first.stop()
+    assert "your settings lack it" in refusal(first)
 
 
 def test_later_settings_neither_found_the_cluster_again_nor_open_it(machines, tmp_path):
@@ -116,12 +125,20 @@ def test_the_recovery_of_a_quorum_keeps_the_records_of_the_survivor(machines, en
     observer = machines.add(QUICK)
     observer.join(survivor)
     until("its join has ended", lambda: "stays a broker" in observer.output())
+    create_on(observer, "own", 4)
+    write(survivor.address, "own", b"kept")
     getattr(survivor, ending)()
     for machine in (*lost, observer):
         machine.kill()
 
     survivor.flags = ["--recover-quorum"]
     survivor.start()
+    for path in (observer.directory / "__cluster_metadata-0").iterdir():
+        path.unlink()
+    assert "remove .corelane_controller" in refusal(observer)
+    (observer.directory / ".corelane_controller").unlink()
+    observer.start()
+    await_values(observer.address, "own", {b"kept"})
     empty = [machines.add({"node.id": number, **QUICK}) for number in (2, 3)]
     assert "cluster elect --unclean" in refusal(empty[0], *empty[0].joining_flags(survivor), "--override=node.id=2")
     assert "Partitions without a leader: 6" in cluster(survivor, "status").stderr
@@ -130,11 +147,6 @@ def test_the_recovery_of_a_quorum_keeps_the_records_of_the_survivor(machines, en
         machine.join(survivor)
     survivor.await_voters(3)
 
-    # A node that knew later changes fetches the metadata again.
-    shutil.rmtree(observer.directory / "__cluster_metadata-0")
-    assert "remove only .corelane_controller" in refusal(observer)
-    (observer.directory / ".corelane_controller").unlink()
-    observer.start()
     until("all replicas are in sync", lambda: "All replicas are in sync" in cluster(observer, "status").stdout)
     assert cluster(survivor, "elect").returncode == 0
     survivor.stop()
@@ -144,3 +156,19 @@ def test_the_recovery_of_a_quorum_keeps_the_records_of_the_survivor(machines, en
         await_values(empty[0].address, topic, {b"kept", b"later"})
     survivor.start()
     assert survivor.voters() == [1, 2, 3]
+
+
+@pytest.mark.full_only
+def test_an_empty_node_waits_for_the_replica_that_is_down(machines):
+    first, _, third, fourth = machines.form(4, QUICK)
+    create_on(first, "pair", 4, 3)
+    write(first.address, "pair", b"kept")
+    third.kill()
+    until("broker 3 is fenced", lambda: "fenced" in cluster(first, "status").stdout)
+    fourth.kill()
+    empty = machines.add({"node.id": 4, **QUICK})
+    assert "as in topic pair" in refusal(empty, *empty.joining_flags(first), "--override=node.id=4")
+    third.start()
+    assert cluster(first, "elect", "--unclean").returncode == 0
+    empty.join(first)
+    await_values(first.address, "pair", {b"kept"})

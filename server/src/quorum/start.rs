@@ -65,8 +65,12 @@ impl<S: ShardSys> Quorum<S> {
         let config = ReplicaConfig::new(&settings.config, node, endpoints);
         if shard.has_controller() {
             self.open_as_controller(config).await?;
-            if self.status().voters == 2 {
-                tracing::warn!(target: LOGGER, "{TWO_VOTERS}");
+            match self.status().voters {
+                0 if settings.config.cluster.bootstrap_servers.is_empty() => {
+                    tracing::warn!(target: LOGGER, "this node knows no voter; set controller.quorum.bootstrap.servers");
+                }
+                2 => tracing::warn!(target: LOGGER, "{TWO_VOTERS}"),
+                _ => {}
             }
         } else {
             self.open_as_broker(config).await.map_err(|error| {
@@ -228,7 +232,7 @@ fn lost_log(directory: &Path) -> StartError {
     StartError(format!(
         "the metadata log in {} is missing, although this node has had one. {REPLACE_VOTER}. If this is the only \
          controller, restore its files from a backup, or format all nodes again with a new cluster id. If it is no \
-         voter, as after another node's --recover-quorum, remove only {CONTROLLER_MARK} from its data directory",
+         voter, as after another node's --recover-quorum, leave that folder empty, and remove {CONTROLLER_MARK} beside it",
         directory.display()
     ))
 }

@@ -1,6 +1,5 @@
 //! Makes sure that a newcomer costs its cluster neither records nor access control.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use corelane_core::base::NodeId;
@@ -21,9 +20,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) fn check_access(members: &Members, config: &BrokerConfig) -> Result<(), Failure> {
     let theirs = |name| members.settings.text(name).unwrap_or_default();
     let own = |name| config.value(name).unwrap_or_default();
-    let (wanted, present) =
+    let (mut wanted, present) =
         (listeners(theirs(LISTENERS), theirs(PROTOCOLS)), listeners(own(LISTENERS), own(PROTOCOLS)));
-    let lacking = if let Some((name, protocol)) = wanted.difference(&present).next() {
+    // In a cluster across machines, a listener on loopback serves only the tools beside that node.
+    if wanted.iter().any(|(listener, _)| !listener.is_local()) {
+        wanted.retain(|(listener, _)| !listener.is_local());
+    }
+    wanted.retain(|(listener, protocol)| !present.iter().any(|own| own.0.name == listener.name && own.1 == *protocol));
+    let lacking = if let Some((Listener { name, .. }, protocol)) = wanted.first() {
         format!("a listener {name} with the protocol {protocol}")
     } else if config.authorizer.is_none() && !theirs(AUTHORIZER).trim().is_empty() {
         AUTHORIZER.to_owned()
@@ -34,13 +38,13 @@ pub(super) fn check_access(members: &Members, config: &BrokerConfig) -> Result<(
         .remedy("Give it their settings for listeners, logins and ACLs with --config, at every start."))
 }
 
-/// The name and the security protocol of each listener.
-fn listeners(listeners: &str, protocols: &str) -> BTreeSet<(String, String)> {
-    let with_protocol = |Listener { name, .. }| {
+/// Each listener with its security protocol.
+fn listeners(listeners: &str, protocols: &str) -> Vec<(Listener, String)> {
+    let with_protocol = |listener: Listener| {
         let mut entries = list_elements(protocols).filter_map(|entry| entry.split_once(':'));
-        let entry = entries.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(&name));
-        let protocol = entry.map_or(name.as_str(), |(_, protocol)| protocol).trim().to_ascii_uppercase();
-        (name, protocol)
+        let entry = entries.find(|(name, _)| name.trim().eq_ignore_ascii_case(&listener.name));
+        let protocol = entry.map_or(listener.name.as_str(), |(_, protocol)| protocol).trim().to_ascii_uppercase();
+        (listener, protocol)
     };
     list_elements(listeners).filter_map(|text| Listener::parse(text).ok()).map(with_protocol).collect()
 }
@@ -49,9 +53,6 @@ fn listeners(listeners: &str, protocols: &str) -> BTreeSet<(String, String)> {
 pub(super) fn await_free_id(peers: &mut Peers, mut members: Members, config: &BrokerConfig) -> Result<(), Failure> {
     let id = config.node_id;
     check_no_voter(&members, config)?;
-    if members.broker(id).is_none() {
-        return Ok(());
-    }
     let mut waiting_since = None;
     while let Some(obstacle) = obstacle(&mut members, id)? {
         let since = waiting_since.get_or_insert_with(|| {
@@ -88,16 +89,20 @@ fn obstacle(members: &mut Members, id: NodeId) -> Result<Option<Failure>, Failur
         return Ok(Some(failure.remedy("Leave node.id out, and this node takes an unused one.")));
     }
     let topics = members.topics()?;
-    let runs = |other: &NodeId| *other != id && members.is_running(*other);
-    let is_at_risk = |it: &&MetadataResponsePartition| {
-        it.replica_nodes.contains(&id) && !runs(&it.leader_id) && it.replica_nodes.iter().any(runs)
+    let may_have_records = |other: &NodeId| *other != id && members.broker(*other).is_some();
+    let is_at_risk = |it: &MetadataResponsePartition| {
+        let is_led = it.leader_id != id && members.is_running(it.leader_id);
+        !is_led && it.replica_nodes.contains(&id) && it.replica_nodes.iter().any(may_have_records)
     };
-    let count = topics.iter().flat_map(|topic| &topic.partitions).filter(is_at_risk).count();
-    Ok((count > 0).then(|| {
+    Ok(topics.iter().find(|topic| topic.partitions.iter().any(is_at_risk)).map(|topic| {
         Failure::new(format!(
-            "node {id} has partitions without a leader ({count}). This empty node could be elected, and the other \
-             replicas would delete their records"
+            "node {id} has partitions without a leader, as in topic {}. This empty node could be elected, and the \
+             other replicas would delete their records",
+            topic.name.as_deref().unwrap_or_default()
         ))
-        .remedy("Start all nodes that still have data, run `corelane cluster elect --unclean`, and join then.")
+        .remedy(
+            "Start all nodes that still have data, run `corelane cluster elect --unclean`, and join then. If all \
+             replicas of a partition are lost, remove their brokers with `kafka-cluster unregister` first.",
+        )
     }))
 }

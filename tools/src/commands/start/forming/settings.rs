@@ -190,6 +190,8 @@ pub(super) fn as_started(mut member: Vec<Setting>, user: &[Setting]) -> Vec<Sett
             value.clone_into(&mut setting.value);
         }
     }
+    let authorizer = value(user, AUTHORIZER).filter(|name| !name.trim().is_empty());
+    member.extend(authorizer.map(|name| Setting::built_in(AUTHORIZER, name)));
     member
 }
 
@@ -232,8 +234,13 @@ pub(super) fn check(config: &BrokerConfig, place: &Place, user: &[Setting]) -> R
     Ok(notes)
 }
 
-/// A settings file that is added later must not turn off the mutual TLS that the node has.
+/// A settings file that is forgotten or added later must not turn off the node's ACLs or its mutual TLS.
 pub(super) fn check_later_start(config: &BrokerConfig, stored: &[Setting], user: &[Setting]) -> Result<(), Failure> {
+    if value(stored, AUTHORIZER).is_some() && value(user, AUTHORIZER).is_none() {
+        return Err(Failure::new(format!("this node has had {AUTHORIZER}, and your settings lack it")).remedy(
+            "Name its settings file with --config. To turn ACLs off, remove that line from cluster.properties.",
+        ));
+    }
     check_logins(config, user, |name| {
         let is_used = name == CONTROLLER || value(stored, INTER_BROKER) == Some(name);
         let has_tls = list_elements(value(stored, PROTOCOLS).unwrap_or_default()).any(|it| it == format!("{name}:SSL"));
@@ -272,7 +279,7 @@ fn check_login(config: &BrokerConfig, index: usize, user: &[Setting], causes: &[
     Err(Failure::new(format!("by your settings file, nodes would use the listener {name} without a login")).remedy(
         format!(
             "Remove {name} from {} there, and they use mutual TLS. If you want no login, repeat the setting with \
-             --override for this start.",
+             --override. Only a node's first start stores that choice.",
             causes.join(" or ")
         ),
     ))
