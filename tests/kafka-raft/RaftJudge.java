@@ -20,7 +20,7 @@
 //   synced                          it has waited for its disk
 //
 //   idle MS                         closing: it needs a `poll` after that time
-//   stopped                         closing: the clean stop is complete
+//   stopped                         closing: the clean stop is complete, or one of KafkaFaults has ended the process
 //   failed TEXT                     closing: an exception, or an error code that no correct peer causes
 
 package org.apache.kafka.raft;
@@ -50,6 +50,7 @@ public final class RaftJudge {
 
     private final PrintStream out = new PrintStream(new BufferedOutputStream(new FileOutputStream(FileDescriptor.out)));
     private final Map<Integer, Replica> replicas = new HashMap<>();
+    private final Map<Integer, String> kafkaAddresses = new HashMap<>();
     private final Path root;
     private String clusterId;
 
@@ -80,6 +81,7 @@ public final class RaftJudge {
         if (words[0].equals("reset")) {
             replicas.values().forEach(Replica::close);
             replicas.clear();
+            kafkaAddresses.clear();
             clusterId = words[1];
             return "idle 0";
         }
@@ -99,7 +101,10 @@ public final class RaftJudge {
                 .collect(Collectors.toMap(pair -> pair[0], pair -> pair[1]));
             var identity = new Replica.Identity(clusterId, node, Uuid.fromString(words[4]), words[5]);
             long seed = Long.parseUnsignedLong(words[3]);
-            replicas.put(node, new Replica(identity, directory, settings, seed, new VirtualTime(now), out));
+            var time = new VirtualTime(now);
+            var wire = new Wire(time, kafkaAddresses, out);
+            kafkaAddresses.put(node, identity.address());
+            replicas.put(node, new Replica(identity, directory, settings, seed, time, wire, out));
         }
         Replica replica = replicas.get(node);
         replica.time.advanceTo(now);

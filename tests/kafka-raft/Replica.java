@@ -29,7 +29,6 @@ import org.apache.kafka.common.message.FetchSnapshotResponseData;
 import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
-import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.record.internal.RecordBatch;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.FetchResponse;
@@ -65,10 +64,10 @@ final class Replica {
     private final KafkaRaftLog log;
     private final KafkaRaftClient<ApiMessageAndVersion> client;
     private final Controller controller;
+    private final KafkaFaults faults;
     private CompletableFuture<Void> stopped = new CompletableFuture<>();
     /** An exception in the callback of a future, which would hide it. */
     private Throwable failure;
-    private long removedAt = Long.MAX_VALUE;
 
     // The state at the last report.
     private OffsetAndEpoch reportedEnd;
@@ -91,12 +90,12 @@ final class Replica {
         }
     }
 
-    Replica(Identity identity, Path directory, Map<String, String> settings, long seed, VirtualTime time, PrintStream out)
-        throws IOException {
+    Replica(Identity identity, Path directory, Map<String, String> settings, long seed, VirtualTime time, Wire wire,
+        PrintStream out) throws IOException {
         this.directory = directory;
         this.time = time;
         this.out = out;
-        wire = new Wire(time, out);
+        this.wire = wire;
 
         // Kafka's follower refuses a response that is larger than a segment.
         Map<String, String> logSettings = new HashMap<>(settings);
@@ -118,6 +117,7 @@ final class Replica {
         long snapshotBytes = logConfig.getLong(MetadataLogConfig.METADATA_SNAPSHOT_MAX_NEW_RECORD_BYTES_CONFIG);
         controller = new Controller(client, snapshotBytes, this::reportCommitted);
         client.register(controller);
+        faults = new KafkaFaults(client, log, wire);
     }
 
     void serve(long id, ByteBuffer frame) {
@@ -126,7 +126,8 @@ final class Replica {
         AbstractRequest request = AbstractRequest.parseRequest(header.apiKey(), header.apiVersion(), body).request;
         CompletableFuture<ApiMessage> response = switch (header.apiKey()) {
             case FETCH -> handle(header, request).thenApply(data -> FetchResponse.of((FetchResponseData) data).data());
-            case FETCH_SNAPSHOT -> handle(header, request).thenApply(data -> encodable((FetchSnapshotResponseData) data));
+            case FETCH_SNAPSHOT -> handle(header, request)
+                .thenApply(data -> KafkaFaults.encodable((FetchSnapshotResponseData) data));
             case VOTE, BEGIN_QUORUM_EPOCH, END_QUORUM_EPOCH, DESCRIBE_QUORUM, ADD_RAFT_VOTER,
                 REMOVE_RAFT_VOTER, UPDATE_RAFT_VOTER -> handle(header, request);
             default -> controller.serve(request);
@@ -135,26 +136,6 @@ final class Replica {
             failure = error.getCause();
             return null;
         });
-    }
-
-    /** A partition with an error has null records, which Kafka's encoder does not take. */
-    private static ApiMessage encodable(FetchSnapshotResponseData response) {
-        response.topics().stream().flatMap(topic -> topic.partitions().stream())
-            .filter(partition -> partition.unalignedRecords() == null)
-            .forEach(partition -> partition.setUnalignedRecords(MemoryRecords.EMPTY));
-        return response;
-    }
-
-    /** Kafka's leader resigns for its own removal only if that is committed before the request times out. */
-    private void resignIfRemoved() {
-        if (!client.quorum().isLeader() || client.quorum().isVoter()) {
-            removedAt = Long.MAX_VALUE;
-            return;
-        }
-        removedAt = Math.min(removedAt, client.logEndOffset());
-        if (client.highWatermark().orElse(-1) >= removedAt) {
-            client.resign(client.quorum().epoch());
-        }
     }
 
     private CompletableFuture<ApiMessage> handle(RequestHeader header, AbstractRequest request) {
@@ -174,10 +155,21 @@ final class Replica {
 
     /** Polls until the client would wait, and returns the closing line. */
     String run() throws IOException {
-        resignIfRemoved();
+        try {
+            return pollAndReport();
+        } catch (RuntimeException error) {
+            if (failure == null && faults.explains(error, inbox.lastRead)) {
+                return "stopped";
+            }
+            throw error;
+        }
+    }
+
+    private String pollAndReport() throws IOException {
+        faults.resignIfRemoved();
         int polls = 0;
         do {
-            client.poll();
+            faults.pollAndRewindVoters();
         } while (!stopped.isDone() && inbox.waitMs() == 0 && ++polls < POLLS_PER_COMMAND_MAX);
         if (failure != null) {
             throw new IllegalStateException("a request has failed", failure);
@@ -233,6 +225,7 @@ final class Replica {
         private final Queue<RaftMessage> messages = new ArrayDeque<>();
         private boolean isWoken;
         private long timeoutMs;
+        private RaftMessage lastRead;
 
         long waitMs() {
             return isWoken || !messages.isEmpty() ? 0 : timeoutMs;
@@ -242,7 +235,8 @@ final class Replica {
         public RaftMessage poll(long wantedMs) {
             timeoutMs = isWoken || !messages.isEmpty() ? 0 : wantedMs;
             isWoken = false;
-            return messages.poll();
+            lastRead = messages.poll();
+            return lastRead;
         }
 
         @Override

@@ -32,19 +32,30 @@ final class Wire implements NetworkChannel {
     private static final List<Errors> FORBIDDEN = List.of(Errors.INVALID_REQUEST, Errors.UNKNOWN_SERVER_ERROR,
         Errors.INCONSISTENT_CLUSTER_ID, Errors.UNKNOWN_TOPIC_OR_PARTITION, Errors.UNKNOWN_TOPIC_ID);
 
-    /** Kafka asks again at once while it knows no leader. A fast network would carry 10,000 such Fetches a second. */
-    private static final long NOT_LEADER_DELAY_MS = 50;
+    /** It tells the requests of Kafka's nodes from Corelane's. */
+    private static final String CLIENT_ID = "kafka-judge";
 
     private record Pending(RaftRequest.Outbound outbound, RequestHeader header) { }
 
     private final Map<Integer, Pending> pending = new HashMap<>();
     private final PrintStream out;
     private final VirtualTime time;
+    private final Map<Integer, String> kafkaAddresses;
     private int nextCorrelationId = 0;
 
-    Wire(VirtualTime time, PrintStream out) {
+    Wire(VirtualTime time, Map<Integer, String> kafkaAddresses, PrintStream out) {
         this.time = time;
+        this.kafkaAddresses = kafkaAddresses;
         this.out = out;
+    }
+
+    boolean isKafka(int node) {
+        return kafkaAddresses.containsKey(node);
+    }
+
+    /** The id of a bootstrap server is not that of its node. */
+    boolean isKafka(Node peer) {
+        return kafkaAddresses.containsValue(peer.host() + ":" + peer.port());
     }
 
     @Override
@@ -61,7 +72,7 @@ final class Wire implements NetworkChannel {
     public void send(RaftRequest.Outbound outbound) {
         AbstractRequest request = KafkaNetworkChannel.buildRequest(outbound.data()).build();
         int id = outbound.correlationId();
-        RequestHeader header = new RequestHeader(request.apiKey(), request.version(), "raft-client", id);
+        RequestHeader header = new RequestHeader(request.apiKey(), request.version(), CLIENT_ID, id);
         pending.put(id, new Pending(outbound, header));
         Node peer = outbound.destination();
         String frame = HexFormat.of().formatHex(bytesOf(request.toSend(header)));
@@ -71,9 +82,10 @@ final class Wire implements NetworkChannel {
     void responded(int id, ByteBuffer frame) {
         Pending request = pending.remove(id);
         AbstractResponse response = AbstractResponse.parseResponse(frame, request.header);
-        checkErrors(response, "Kafka gets", request.outbound.data());
+        checkErrors(response, "Kafka gets", request.outbound.data(), isKafka(request.outbound.destination()));
         if (response.errorCounts().containsKey(Errors.NOT_LEADER_OR_FOLLOWER)) {
-            time.failAfter(NOT_LEADER_DELAY_MS).whenComplete((none, timeout) -> complete(request.outbound, response.data()));
+            time.failAfter(KafkaFaults.NOT_LEADER_DELAY_MS)
+                .whenComplete((none, timeout) -> complete(request.outbound, response.data()));
         } else {
             complete(request.outbound, response.data());
         }
@@ -88,7 +100,8 @@ final class Wire implements NetworkChannel {
     void answer(long id, RequestHeader header, ApiMessage request, ApiMessage response) {
         byte[] frame = bytesOf(SendBuilder.buildResponseSend(header.toResponseHeader(), response, header.apiVersion()));
         ByteBuffer withoutSize = ByteBuffer.wrap(frame).position(Integer.BYTES);
-        checkErrors(AbstractResponse.parseResponse(withoutSize, header), "Kafka answers", request);
+        boolean isPeerKafka = CLIENT_ID.equals(header.clientId());
+        checkErrors(AbstractResponse.parseResponse(withoutSize, header), "Kafka answers", request, isPeerKafka);
         out.println("answer " + id + " " + HexFormat.of().formatHex(frame));
     }
 
@@ -97,9 +110,10 @@ final class Wire implements NetworkChannel {
         outbound.completion.complete(inbound);
     }
 
-    private static void checkErrors(AbstractResponse response, String action, ApiMessage request) {
+    private static void checkErrors(AbstractResponse response, String action, ApiMessage request, boolean isPeerKafka) {
         for (Errors error : FORBIDDEN) {
-            if (response.errorCounts().containsKey(error)) {
+            boolean isKnown = error == Errors.INVALID_REQUEST && isPeerKafka && KafkaFaults.isVoteInDecidedEpoch(request);
+            if (response.errorCounts().containsKey(error) && !isKnown) {
                 throw new IllegalStateException(action + " " + error + " for " + request + ": " + response.data());
             }
         }

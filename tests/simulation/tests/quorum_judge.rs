@@ -35,10 +35,10 @@ impl Mix {
         Self { kafka_voters, case }
     }
 
-    /// Kafka's voters take each position in turn. A fourth node, which joins later, is of the rarer kind.
+    /// Kafka's voters take each position in turn. A fourth node, which joins later, is Corelane beside two of them.
     fn is_kafka(&self, index: u64) -> bool {
         let turn = self.case.seed + self.case.seed / Scenario::ALL.len() as u64;
-        if index < 3 { (index + turn) % 3 < self.kafka_voters } else { self.kafka_voters < 2 }
+        if index < 3 { (index + turn) % 3 < self.kafka_voters } else { self.kafka_voters != 2 }
     }
 
     fn run(&self) -> Report {
@@ -115,6 +115,12 @@ fn corrupted_answers_fail_the_run() {
     assert_found("below the current high watermark", |response| {
         for partition in partitions(response).filter(|partition| partition.high_watermark > Offset(8)) {
             (partition.diverging_epoch.epoch, partition.diverging_epoch.end_offset) = (LeaderEpoch(0), Offset(0));
+        }
+    });
+    // The judge forgives this answer only if a Kafka node gives it.
+    assert_found("inconsistent with current leader", |response| {
+        for partition in partitions(response) {
+            (partition.error_code, partition.current_leader.leader_id) = (ErrorCode::NOT_LEADER_OR_FOLLOWER, NodeId(3));
         }
     });
     assert_found("the log of node 3 has a batch", |response| {
