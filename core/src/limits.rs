@@ -172,6 +172,13 @@ pub const REPLICA_TIMEOUT_MS: u64 = 30_000;
 /// partitions without them. It also caps the fetch's long poll while a step runs.
 pub const REPLICA_STEP_WAIT_MS_MAX: u16 = 10;
 
+/// A follower's first wait for a leader that has not heard of its election. It doubles up to the usual back-off.
+pub const REPLICA_BACKOFF_MS_MIN: u64 = 5;
+
+/// For this long after a broker has gained a partition, it holds a follower's Fetch for only
+/// [`REPLICA_STEP_WAIT_MS_MAX`]. The follower learns of the election in that time.
+pub const NEW_LEADER_SHORT_POLLS_MS: u64 = 500;
+
 /// Maximum-size responses of one leader that a shard may hold for unfinished appends. At this limit it stops fetching.
 pub const REPLICA_UNSTORED_RESPONSES_MAX: usize = 3;
 

@@ -14,7 +14,7 @@ use super::PartitionKey;
 use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
-use crate::limits::REPLICA_STEP_WAIT_MS_MAX;
+use crate::limits::{REPLICA_BACKOFF_MS_MIN, REPLICA_STEP_WAIT_MS_MAX};
 use crate::log::epochs::EpochEnd;
 use crate::metadata::BrokerEpoch;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -30,6 +30,13 @@ const VERSION_WITH_BROKER_EPOCH: i16 = 15;
 const LATEST: i64 = -1;
 /// In ListOffsets: the start of the log.
 const EARLIEST: i64 = -2;
+/// The errors of a leader whose metadata are older than the follower's. It usually catches up within milliseconds.
+const LEADER_IS_BEHIND: [ErrorCode; 4] = [
+    ErrorCode::UNKNOWN_LEADER_EPOCH,
+    ErrorCode::NOT_LEADER_OR_FOLLOWER,
+    ErrorCode::UNKNOWN_TOPIC_ID,
+    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+];
 
 /// The settings that all requests of a fetcher share.
 #[derive(Clone, Copy, Debug)]
@@ -117,6 +124,8 @@ struct Followed {
     /// The leader's high watermark, once it was reported in this epoch.
     high_watermark: Option<Offset>,
     phase: Phase,
+    /// The last wait for the leader to learn of this epoch.
+    backoff_ms: u64,
     /// Number of the last response that had records of it. Full requests begin with the partitions that have waited
     /// longest.
     served: u64,
@@ -187,7 +196,15 @@ impl Fetcher {
         self.enter(partition, Phase::Fetching);
         self.partitions.insert(
             partition,
-            Followed { topic, leader_epoch, log, high_watermark: None, phase: Phase::Fetching, served: 0 },
+            Followed {
+                topic,
+                leader_epoch,
+                log,
+                high_watermark: None,
+                phase: Phase::Fetching,
+                backoff_ms: 0,
+                served: 0,
+            },
         );
     }
 
@@ -287,16 +304,17 @@ impl Fetcher {
         let is_fetchable = |(key, followed): (&PartitionKey, &Followed)| {
             followed.phase == Phase::Fetching && !self.held_back.contains(key)
         };
-        self.partitions.iter().any(is_fetchable).then(|| self.fetch())
+        self.partitions.iter().any(is_fetchable).then(|| self.fetch(now))
     }
 
-    fn fetch(&mut self) -> ReplicaRequest {
+    fn fetch(&mut self, now: Monotonic) -> ReplicaRequest {
         let settings = &self.settings;
         let version = fetch_version(settings.metadata_version);
-        // A partition whose step ends meanwhile can only join the next request.
-        let wait_ms_max = if self.performing > 0 { REPLICA_STEP_WAIT_MS_MAX.into() } else { i32::MAX };
+        // A partition whose step or back-off ends meanwhile can only join the next request.
+        let step_ms = (self.performing > 0).then_some(REPLICA_STEP_WAIT_MS_MAX.into());
+        let rest_ms = self.resting.first().and_then(|(at, _)| at.since_ns(now).div_ceil(1_000_000).try_into().ok());
         let mut request = FetchRequest {
-            max_wait_ms: settings.wait_ms_max.min(wait_ms_max),
+            max_wait_ms: step_ms.into_iter().chain(rest_ms).fold(settings.wait_ms_max, i32::min),
             min_bytes: settings.bytes_min,
             max_bytes: settings.bytes_max,
             ..FetchRequest::default()
@@ -447,7 +465,12 @@ impl Fetcher {
 
     fn refused(&mut self, key: PartitionKey, code: ErrorCode, now: Monotonic) -> FollowerStep {
         let is_fenced = code == ErrorCode::FENCED_LEADER_EPOCH;
-        self.enter(key, if is_fenced { Phase::Stopped } else { Phase::Resting(now.plus_ms(self.settings.backoff_ms)) });
+        let mut backoff_ms = self.settings.backoff_ms;
+        if let Some(followed) = self.partitions.get_mut(&key).filter(|_| LEADER_IS_BEHIND.contains(&code)) {
+            backoff_ms = followed.backoff_ms.saturating_mul(2).max(REPLICA_BACKOFF_MS_MIN).min(backoff_ms);
+            followed.backoff_ms = backoff_ms;
+        }
+        self.enter(key, if is_fenced { Phase::Stopped } else { Phase::Resting(now.plus_ms(backoff_ms)) });
         FollowerStep::Refused(code)
     }
 

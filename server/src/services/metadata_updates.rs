@@ -7,7 +7,7 @@ use std::sync::Arc;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
-use corelane_core::metadata::MetadataDelta;
+use corelane_core::metadata::{self, MetadataDelta};
 use corelane_core::protocol::KafkaString;
 
 use super::Services;
@@ -70,6 +70,9 @@ impl<S: ShardSys> Services<S> {
         }
         // Requests see the new leaders first, and are refused here until the logs have changed their roles.
         self.change_roles(self.changed_roles(&before, &catalog, delta)).await;
+        if self.gains_followers(delta) {
+            self.fetches.subscriptions.shorten_follower_polls(self.shard.sys.now());
+        }
         for coordinator in self.coordination.groups.all() {
             coordinator.metadata_changed(&metadata, delta);
         }
@@ -85,6 +88,18 @@ impl<S: ShardSys> Services<S> {
                 coordinator.topics_deleted(&topics_gone);
             }
         }
+    }
+
+    /// Whether this broker begins to lead a replicated partition, on any shard.
+    fn gains_followers(&self, delta: &MetadataDelta) -> bool {
+        let node = Some(self.shard.settings.config.node_id);
+        let leads = |topic: Option<&metadata::Topic>, index| {
+            topic.and_then(|topic| topic.partition(index)).is_some_and(|it| it.leader == node && it.replicas.len() > 1)
+        };
+        delta.topics.iter().any(|change| {
+            let (before, after) = (change.before.as_deref(), change.after.as_deref());
+            change.partitions.iter().any(|index| leads(after, *index) && !leads(before, *index))
+        })
     }
 
     /// Returns the removed and the added partitions of this shard.

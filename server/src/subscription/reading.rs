@@ -4,7 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::{SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX};
+use corelane_core::limits::{
+    REPLICA_STEP_WAIT_MS_MAX, SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX,
+};
 
 use super::state::{Fetches, Subscription};
 use super::table::Router;
@@ -79,6 +81,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 subscription.table.borrow_mut().route(&router(), again);
             }
             self.read_from_owners(std::mem::take(&mut is_fresh)).await;
+            let deadline = self.shortened(deadline);
             let may_wait = fetches.shard.sys.now() < deadline && !fetches.shard.stopping.get() && !peer.has_ended();
             if !may_wait || subscription.table.borrow().is_enough(bytes_min) {
                 return;
@@ -93,6 +96,16 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 }
             }
             self.collect_here().await;
+        }
+    }
+
+    /// The deadline of this request, which is earlier for a follower while this broker is a new leader.
+    fn shortened(&self, deadline: Monotonic) -> Monotonic {
+        let (board, until) = (&self.subscription.board, self.fetches.subscriptions.short_polls_until.get());
+        if board.reader.replica.is_some() && board.requested_at() < until {
+            deadline.min(board.requested_at().plus_ms(REPLICA_STEP_WAIT_MS_MAX.into()))
+        } else {
+            deadline
         }
     }
 

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::ShardId;
+use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::fetch_session::{SessionCache, SessionVersion, Wanted};
+use corelane_core::limits::NEW_LEADER_SHORT_POLLS_MS;
 
 use super::table::Table;
 use crate::replication::roles::Leading;
@@ -85,11 +86,19 @@ pub(crate) struct Subscriptions<File> {
     pub(super) routing: Cell<u64>,
     /// Rows of the subscriptions that are kept between requests: of consumers, and of followers.
     kept_rows: [Cell<usize>; 2],
+    /// The fetches of followers wait only briefly if they begin before this time.
+    pub(super) short_polls_until: Cell<Monotonic>,
 }
 
 impl<File> Default for Subscriptions<File> {
     fn default() -> Self {
-        Self { all: RefCell::default(), next: Cell::new(0), routing: Cell::new(0), kept_rows: Default::default() }
+        Self {
+            all: RefCell::default(),
+            next: Cell::new(0),
+            routing: Cell::new(0),
+            kept_rows: Default::default(),
+            short_polls_until: Cell::default(),
+        }
     }
 }
 
@@ -133,6 +142,13 @@ impl<File> Subscriptions<File> {
     /// Makes every subscription route its partitions again before its next read.
     pub(crate) fn reroute(&self) {
         self.routing.set(self.routing.get() + 1);
+    }
+
+    /// This broker has gained a partition. A follower can ask for it only after its present Fetch, and may learn of the
+    /// election a little later. So the waiting fetches of followers end, and their next ones are short.
+    pub(crate) fn shorten_follower_polls(&self, now: Monotonic) {
+        self.short_polls_until.set(now.plus_ms(NEW_LEADER_SHORT_POLLS_MS));
+        self.all.borrow().values().filter(|it| it.board.reader.replica.is_some()).for_each(|it| it.news.raise());
     }
 
     /// Wakes every long poll, when the node stops.

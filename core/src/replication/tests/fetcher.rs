@@ -177,6 +177,20 @@ fn a_response_counts_only_for_what_was_requested() {
 }
 
 #[test]
+fn a_leader_that_is_behind_is_asked_again_soon() {
+    let (mut fetcher, mut now) = (fetcher(2), NOW);
+    for backoff_ms in [5_u16, 10, 20, 40, 80, 160, 320, 640, 1_000, 1_000] {
+        let usual_ms = next_fetch(&mut fetcher, now).max_wait_ms;
+        fetcher.fetched(response(7, vec![refused(0, ErrorCode::UNKNOWN_LEADER_EPOCH), quiet(1)]), now);
+        fetcher.performed(key(1), EPOCH, log(100));
+        assert_eq!(next_fetch(&mut fetcher, now).max_wait_ms, usual_ms.min(backoff_ms.into()));
+        now = now.plus_ms(backoff_ms.into());
+        fetcher.fetched(response(7, vec![]), now);
+        assert_eq!(fetcher.retry_at(), Some(now));
+    }
+}
+
+#[test]
 fn errors_stop_one_partition_and_no_other() {
     let mut fetcher = fetcher(3);
     next_fetch(&mut fetcher, NOW);

@@ -58,9 +58,14 @@ impl Script {
 
     /// Elects an in-sync replica, and waits until the brokers know.
     pub async fn elect(&self, partition: Partition, broker: usize) {
+        self.appoint(partition, broker).await;
+        self.settle().await;
+    }
+
+    /// Elects an in-sync replica. The brokers may not know yet.
+    pub async fn appoint(&self, partition: Partition, broker: usize) {
         assert!(self.in_sync(partition).contains(&broker), "broker {} is not in sync", node_id(broker));
         self.0.clients.controller.appoint_leader(partition, node_id(broker)).await;
-        self.settle().await;
     }
 
     /// The leader of a partition, as the controller knows it.
