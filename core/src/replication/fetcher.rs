@@ -14,7 +14,7 @@ use super::PartitionKey;
 use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
-use crate::limits::{REPLICA_BACKOFF_MS_MIN, REPLICA_STEP_WAIT_MS_MAX};
+use crate::limits::REPLICA_STEP_WAIT_MS_MAX;
 use crate::log::epochs::EpochEnd;
 use crate::metadata::BrokerEpoch;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -57,6 +57,8 @@ pub struct FetcherSettings {
     pub partition_bytes_max: i32,
     /// Wait after an error (`replica.fetch.backoff.ms`).
     pub backoff_ms: u64,
+    /// First wait for a leader whose metadata are behind.
+    pub backoff_ms_min: u64,
 }
 
 /// A request to the leader, and the version in which it is sent.
@@ -467,7 +469,7 @@ impl Fetcher {
         let is_fenced = code == ErrorCode::FENCED_LEADER_EPOCH;
         let mut backoff_ms = self.settings.backoff_ms;
         if let Some(followed) = self.partitions.get_mut(&key).filter(|_| LEADER_IS_BEHIND.contains(&code)) {
-            backoff_ms = followed.backoff_ms.saturating_mul(2).max(REPLICA_BACKOFF_MS_MIN).min(backoff_ms);
+            backoff_ms = followed.backoff_ms.saturating_mul(2).max(self.settings.backoff_ms_min).min(backoff_ms);
             followed.backoff_ms = backoff_ms;
         }
         self.enter(key, if is_fenced { Phase::Stopped } else { Phase::Resting(now.plus_ms(backoff_ms)) });

@@ -9,8 +9,8 @@ use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
 use corelane_core::limits::{
-    REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_TIMEOUT_MS, REPLICA_UNSTORED_RESPONSES_MAX,
-    RESUME_INTERVAL_MS,
+    REPLICA_BACKOFF_MS_MIN, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_TIMEOUT_MS,
+    REPLICA_UNSTORED_RESPONSES_MAX, RESUME_INTERVAL_MS,
 };
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
@@ -59,6 +59,7 @@ pub(super) fn fetcher_settings<S: ShardSys>(shard: &Shard<S>) -> FetcherSettings
         bytes_max: int(config.response_bytes_max.min(u32::try_from(share).unwrap_or(u32::MAX))),
         partition_bytes_max: int(config.partition_bytes_max),
         backoff_ms: config.backoff_ms,
+        backoff_ms_min: REPLICA_BACKOFF_MS_MIN,
     }
 }
 

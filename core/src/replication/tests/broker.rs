@@ -32,6 +32,8 @@ pub(super) fn settings(replica: NodeId, broker_epoch: BrokerEpoch) -> FetcherSet
         bytes_max: 10_000_000,
         partition_bytes_max: 1_000_000,
         backoff_ms: 1_000,
+        // The named seeds of `cluster` reach their races with a constant back-off.
+        backoff_ms_min: 1_000,
     }
 }
 

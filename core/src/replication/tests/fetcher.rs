@@ -179,6 +179,7 @@ fn a_response_counts_only_for_what_was_requested() {
 #[test]
 fn a_leader_that_is_behind_is_asked_again_soon() {
     let (mut fetcher, mut now) = (fetcher(2), NOW);
+    fetcher.set_settings(FetcherSettings { backoff_ms_min: 5, ..settings(NodeId(2), BrokerEpoch(77)) });
     for backoff_ms in [5_u16, 10, 20, 40, 80, 160, 320, 640, 1_000, 1_000] {
         let usual_ms = next_fetch(&mut fetcher, now).max_wait_ms;
         fetcher.fetched(response(7, vec![refused(0, ErrorCode::UNKNOWN_LEADER_EPOCH), quiet(1)]), now);
