@@ -1,77 +1,105 @@
-"""The time from kill -9 of a leader to the next acknowledgement, without the timers of a client library.
+"""The longest wait of a record when one of three combined nodes is killed, falls silent or restarts.
 
-The gaps that cluster.py measures with librdkafka differ by whole seconds. This program sends one record with acks=all
-to each remaining broker in turn, until one of them acknowledges it. Needs what cluster.py needs.
+Nodes and clients have default settings. Each fault gets a series of trials on a new cluster, which must have every
+acknowledged record in the end. Needs the Python of tests/.work/venv, network namespaces, and the machine for itself.
 """
 
-import random
-import statistics
-import tempfile
-import time
+import argparse
+import hashlib
+import json
+import resource
+import signal
+import sys
+from contextlib import ExitStack
+from datetime import datetime
 from pathlib import Path
 
-from brokers import one_record
+from brokers import REPOSITORY
+from outage import cases, clients, table
+from outage.trials import Trials
 
-from harness.cluster import Cluster
-from harness.connection import Connection
-from harness.links import NoLinks
+from harness.broker import Corelane
 from harness.paths import WORK
-from harness.toolbox import Toolbox
 
-KINDS = ("kafka", "corelane")
-REPLICAS = ([1, 2, 3], [2, 3, 1], [3, 1, 2])
-ROUNDS = 5
-SECONDS_MAX = 60
-TOPIC = "failover"
+SUBJECTS = ("kafka", "corelane")
 
 
-def await_acknowledgement(cluster: Cluster) -> None:
-    topics = [{"name": TOPIC, "partitions": [{"index": 0, "records": one_record()}]}]
-    deadline = time.monotonic() + SECONDS_MAX
-    while time.monotonic() < deadline:
-        for broker in cluster.running():
-            with Connection(broker.address) as connection:
-                answer = connection.call("Produce", 9, acks=-1, timeout_ms=5000, topics=topics)
-            if answer.topics[0].partitions[0].error == 0:
-                return
-        time.sleep(0.01)
-    raise SystemExit(f"no broker acknowledged a record within {SECONDS_MAX} s")
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, epilog="If any count is given, only those faults run.")
+    add = parser.add_argument
+    results = REPOSITORY / "tests" / ".work" / "reports" / f"{datetime.now():%F-%H%M%S}-failover.jsonl"
+    add("--subject", choices=SUBJECTS, help="both by default")
+    add("--binary", type=Path, default=Corelane.binary, help="Corelane's program; the release build by default")
+    for name, fault in cases.FAULTS.items():
+        counts = f"{fault.trials['corelane']}, and {fault.trials['kafka']} for Kafka"
+        add(fault.flag, dest=name, type=int, metavar="N", help=f"trials of {fault.label} ({counts})")
+    add("--patient-losses", type=int, default=2, metavar="N", help="silent losses that wait for every client (2)")
+    add("--partitions", type=int, default=100, help="of the topic (100)")
+    add("--rate", type=int, default=1_000, help="records a second, shared by the four producers (1,000)")
+    add("--tick-ms", type=int, help="clients send this often ({corelane}; Kafka {kafka})".format(**cases.TICK_MS))
+    add("--tail-seconds", type=float, default=1, help="a trial goes on this long after the cluster has recovered (1)")
+    add("--override", action="append", default=[], metavar="NAME=VALUE", help="a setting for all nodes")
+    add("--results", type=Path, default=results, help="trials are appended to this file; logs go beside it")
+    add("--report", type=Path, nargs="+", metavar="RESULTS", help="only print the tables of these files")
+    options = parser.parse_args()
+    if not options.report and options.subject != "kafka" and not options.binary.is_file():
+        parser.error(f"{options.binary} does not exist")
+    if options.tick_ms is not None and not 1 <= options.tick_ms <= 1_000:
+        parser.error("--tick-ms must be from 1 to 1000")
+    options.binary, options.results = options.binary.resolve(), options.results.resolve()
+    return options
 
 
-def gap_seconds(cluster: Cluster) -> float:
-    cluster.elect_preferred_leaders()
-    cluster.await_leader(TOPIC, 1)
-    await_acknowledgement(cluster)
-    # The kill must not keep step with the heartbeats.
-    time.sleep(random.uniform(0.5, 1))
-    killed = time.monotonic()
-    cluster.kill(1)
-    await_acknowledgement(cluster)
-    gap = time.monotonic() - killed
-    cluster.start_broker(1)
-    for index in range(len(REPLICAS)):
-        cluster.await_isr(TOPIC, 1, 2, 3, index=index)
-    return gap
+def build_of(subject: str, binary: Path) -> str:
+    if subject == "kafka":
+        return next((WORK / "kafka" / "libs").glob("kafka-clients-*.jar")).stem.split("-")[2]
+    return f"SHA-256 {hashlib.sha256(binary.read_bytes()).hexdigest()[:8]}"
 
 
-def measure(kind: str, toolbox: Toolbox) -> list[float]:
-    with tempfile.TemporaryDirectory(dir=WORK) as directory:
-        cluster = Cluster(Path(directory), [kind] * 3, toolbox, links=NoLinks)
-        try:
-            cluster.start().create_topic(TOPIC, *REPLICAS, min_insync_replicas=2)
-            return [gap_seconds(cluster) for _ in range(ROUNDS)]
-        finally:
-            cluster.end()
+def run_series(subject: str, fault: str, count: int, options: argparse.Namespace) -> None:
+    series = f"{datetime.now():%F-%H%M%S}-{subject}-{fault}"
+    directory = options.results.with_suffix(".logs") / series
+    directory.mkdir(parents=True)
+    setup = {
+        "series": series, "subject": subject, "build": build_of(subject, options.binary), "fault": fault,
+        "partitions": options.partitions, "rate": options.rate, "overrides": options.override,
+    }
+    with open(options.results, "a", buffering=1) as results, ExitStack() as stack:
+        trials = Trials(subject, fault, options, directory, stack)
+        for index in range(count):
+            trial = trials.run(index)
+            clock = datetime.fromtimestamp(trial["at"]).time().isoformat("milliseconds")
+            print(json.dumps(setup | {"clock": clock} | trial), file=results)
+            times = (f"{'>' * it['is_open']}{it['seconds']:.2f}" for it in trial["figures"].values())
+            node = f"{'controller' if trial['was_controller'] else 'node'} {trial['node']}"
+            print(f"{clock} {subject} {fault} {index + 1}/{count}, {node}:", *times, file=sys.stderr)
+        # The last restarted node leads again, so that its logs are read too.
+        trials.cluster.elect_preferred_leaders()
+        acknowledged, lost = trials.clients.finish()
+        print(json.dumps(setup | {"acknowledged": acknowledged, "lost": len(lost)}), file=results)
+        assert not lost, f"{len(lost)} acknowledged records are lost, such as {lost[:5]}; see {directory}"
+        trials.remove_records()
 
 
 def main() -> None:
-    toolbox = Toolbox()
+    options = parse_options()
+    if options.report:
+        print(table.report(options.report))
+        return
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    clients.build()
+    given = {name: count for name in cases.FAULTS if (count := getattr(options, name)) is not None}
     try:
-        for kind in KINDS:
-            gaps = measure(kind, toolbox)
-            print(f"{kind}: median {statistics.median(gaps):.2f} s ({min(gaps):.2f} to {max(gaps):.2f})", flush=True)
+        for subject in [options.subject] if options.subject else SUBJECTS:
+            for fault, count in (given or {name: it.trials[subject] for name, it in cases.FAULTS.items()}).items():
+                if count > 0:
+                    run_series(subject, fault, count, options)
     finally:
-        toolbox.close()
+        if options.results.exists():
+            print(table.report([options.results]))
+            print(f"The trials are in {options.results}.", file=sys.stderr)
 
 
 if __name__ == "__main__":

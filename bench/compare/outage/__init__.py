@@ -1,0 +1,8 @@
+"""The parts of failover.py.
+
+cases.py      the faults, the clients with their settings, and the goals
+trials.py     a cluster under load, and one trial of each fault
+clients.py    the clients as processes, the times of their records, and the check for losses
+table.py      the report
+librdkafka.py, Outage.java and tests/clients/go/outage are the client programs.
+"""
