@@ -34,7 +34,7 @@ pub(crate) struct Leading<S: ShardSys> {
     pub(super) fetched: Signal,
     /// The numbers of requested ISR shrinks and expansions.
     pub(crate) isr_changes: Cell<IsrChanges>,
-    /// Partitions whose leadership change failed, because the log could not write the epoch or finish a truncation.
+    /// Partitions whose leadership change failed, because the log could not finish a truncation.
     pub(crate) delayed: RefCell<BTreeSet<PartitionKey>>,
 }
 

@@ -1,13 +1,13 @@
 //! Makes each log of a shard a leader or a follower, as the metadata says.
 //!
-//! A role change may wait for the disk: for a truncation, the leader epoch file, or the sync of a strict topic. A
-//! publication of metadata waits only [a while](super::slow_logs) for it. The change then continues in the background,
-//! and later metadata may overtake it.
+//! A role change may wait for the disk: for a truncation, or a new follower's last appends. A publication of metadata
+//! waits only [a while](super::slow_logs) for it. The change then continues in the background, and later metadata may
+//! overtake it.
 //!
 //! | the partition is | the log | visible to |
 //! | --- | --- | --- |
-//! | to be led, and its epoch is not in the file yet | refuses producers, and does not fetch | clients, which get an error and retry |
-//! | led as before, in a new epoch | takes records; its recovery point stays below the epoch until the file has it | nobody |
+//! | to be led, and is being truncated | refuses producers, and does not fetch | clients, which get an error and retry |
+//! | led in a new epoch | takes records; its recovery point stays below the epoch until the file has it | nobody |
 //! | led elsewhere by newer metadata | refuses producers at once, and never takes the outdated role | clients, which get an error and retry |
 //! | to be followed, and its last appends are not stored yet | refuses producers, and does not fetch | the new leader, which has no fetch and removes it from the ISR |
 
@@ -168,8 +168,8 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Retries the leadership changes that failed because a log could not write the leader epoch or finish a
-    /// truncation. The controllers do not repeat an election.
+    /// Retries the leadership changes that failed because a log could not finish a truncation. The controllers do not
+    /// repeat an election.
     pub(crate) async fn lead_delayed(self: &Rc<Self>) {
         if self.leading.delayed.borrow().is_empty() {
             return;

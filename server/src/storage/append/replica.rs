@@ -45,8 +45,10 @@ impl<S: Sys> PartitionLog<S> {
         all_of(appended).await.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// Applies a change of leadership. A follower that is elected writes its epoch to the checkpoint file before it
-    /// writes a batch. Changes nothing in memory once `is_current` reports newer metadata.
+    /// Applies a change of leadership. Changes nothing once `is_current` reports newer metadata.
+    ///
+    /// An election waits for no file, unless the log is being truncated. The epoch reaches its checkpoint file before
+    /// the recovery point or a producer snapshot passes it. Until then a start finds it in the batches.
     pub(crate) async fn set_leadership(
         self: &Rc<Self>,
         leadership: Leadership,
@@ -54,13 +56,6 @@ impl<S: Sys> PartitionLog<S> {
     ) -> io::Result<()> {
         self.truncations_ended().await;
         self.check_truncation()?;
-        // A log that is led already takes appends during a wait, so the start of its new epoch is known only at the
-        // switch.
-        if let (Leadership::Ours(epoch), Err(_)) = (leadership, self.check_leads()) {
-            let mut epochs = self.machine.borrow().epochs().clone();
-            epochs.assign(epoch, self.machine.borrow().log_end());
-            self.retry_opening(|| self.leader_epoch_file.update(&self.sys, &self.directory, epochs.clone())).await?;
-        }
         if !is_current() {
             return Ok(());
         }
@@ -70,7 +65,7 @@ impl<S: Sys> PartitionLog<S> {
             self.queue.drained().await;
         }
         self.high_watermark_moved();
-        self.write_leader_epochs().await
+        Ok(())
     }
 
     /// Ends the leadership of this node without a wait for the disk. False if it does not lead.

@@ -20,7 +20,7 @@ const FILE_NAME: &str = "leader-epoch-checkpoint";
 pub(in crate::storage) struct LeaderEpochFile {
     /// The contents as they were last read or written.
     contents: RefCell<LeaderEpochs>,
-    /// Syncs, retention and changes of leadership all replace the file, through one temporary name.
+    /// Syncs, retention and truncations all replace the file, through one temporary name.
     writing: Mutex,
 }
 
@@ -87,6 +87,10 @@ impl<S: Sys> PartitionLog<S> {
         self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await
     }
 
+    pub(in crate::storage) fn has_unwritten_epoch_below(&self, end: Offset) -> bool {
+        self.leader_epoch_file.lacks_from(self.machine.borrow().epochs()).is_some_and(|start| start < end)
+    }
+
     /// Forgets the leader epochs that begin at `offset` or later.
     pub(in crate::storage) async fn truncate_leader_epochs(&self, offset: Offset) -> io::Result<()> {
         let _writing = self.leader_epoch_file.writing.lock().await;
@@ -129,7 +133,6 @@ mod tests {
         assert_eq!(file.lacks_from(&epochs), Some(Offset(20)));
     }
 
-    /// An election during a sync: if its update failed, the broker would not begin to lead.
     #[test]
     fn updates_at_the_same_time_all_succeed_and_the_last_one_stays() {
         let epochs = |epoch| {

@@ -151,8 +151,7 @@ impl<S: Sys> PartitionLog<S> {
         // Order: recovery trusts indexes and snapshots below the recovery point, so they are synced before it moves.
         self.sync_files().await?;
         self.retry_sync(|| self.unsynced.sync_names(&self.sys, &self.directory)).await?;
-        // A follower learns of new leader epochs by their batches. The recovery point waits for those that are not
-        // written down.
+        // The recovery point waits for the leader epochs that are not written down.
         if let Err(error) = self.write_leader_epochs().await {
             tracing::warn!(partition = %self.name, %error, "leader epochs could not be written down; tried again at the next sync");
         }

@@ -68,6 +68,10 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Writes a snapshot as of `end`, and removes the oldest above [`SNAPSHOTS_KEPT`].
     pub(in crate::storage) async fn store_producer_snapshot(&self, end: Offset, contents: Bytes) -> io::Result<()> {
+        // Order: after a kill, a start reads only the batches from the last snapshot on.
+        if self.has_unwritten_epoch_below(end) {
+            self.write_leader_epochs().await?;
+        }
         let path = path_of(&self.directory, end, SegmentFileKind::ProducerSnapshot);
         let file = self.open_files.open(&self.sys, path, OpenMode::Create).await?;
         self.sys.truncate(&file, 0).await?;
