@@ -6,6 +6,7 @@
 pub mod config;
 pub mod controller;
 pub mod coordinator;
+pub mod failover;
 pub mod group;
 pub mod limits;
 pub mod log;

@@ -10,6 +10,7 @@ mod controller;
 mod coordination;
 pub mod counters;
 mod error_hints;
+mod failover;
 mod inter_node;
 pub mod logging;
 mod metadata;

@@ -131,6 +131,7 @@ pub static BROKER: &[Definition] = &[
     long("corelane.console.search.bytes.per.second").default("67108864").at_least(1_048_576).acts(),
     boolean("corelane.controller.listen").default("false").acts().of_controllers(Acts),
     list("corelane.core.direct.listeners").default("").acts(),
+    boolean("corelane.fast.failover.enable").default("true").idle(SINGLE_NODE).acts_in_cluster().of_controllers(Acts),
     string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).idle(FETCH_PATH),
     string("corelane.io.engine").default("auto").one_of(&["auto", "io_uring", "epoll"]).acts(),
     list("corelane.oauthbearer.allowed.urls").default("").acts(),

@@ -31,6 +31,8 @@ pub struct ClusterConfig {
     pub replica_lag_ms_max: u64,
     /// Whether consumers are sent to a replica in their rack (`replica.selector.class`).
     pub reads_by_rack: bool,
+    /// Whether evidence of a lost node acts before Kafka's timers (`corelane.fast.failover.enable`).
+    pub has_fast_failover: bool,
     /// How followers fetch from leaders.
     pub replica_fetch: ReplicaFetchConfig,
 }
@@ -95,7 +97,8 @@ impl Reader {
             NodeKind::Single | NodeKind::Controller => Self::default().among_brokers(&[]),
         };
         let controllers = self.access_to_controllers();
-        ClusterConfig { bootstrap_servers, voters, controller_listener, controllers, ..of_broker }
+        let has_fast_failover = self.kind != NodeKind::Single && self.flag("corelane.fast.failover.enable");
+        ClusterConfig { bootstrap_servers, voters, controller_listener, controllers, has_fast_failover, ..of_broker }
     }
 
     /// The addresses at which a node first looks for the active controller.
@@ -138,6 +141,7 @@ impl Reader {
             registration_timeout_ms: self.at_least("initial.broker.registration.timeout.ms", 0),
             replica_lag_ms_max: self.at_least("replica.lag.time.max.ms", 0),
             reads_by_rack: self.reads_by_rack(),
+            has_fast_failover: false,
             replica_fetch: self.replica_fetch(),
         }
     }
@@ -304,6 +308,7 @@ mod tests {
             registration_timeout_ms: 60_000,
             replica_lag_ms_max: 30_000,
             reads_by_rack: false,
+            has_fast_failover: true,
             replica_fetch: ReplicaFetchConfig {
                 wait_ms_max: 500,
                 bytes_min: 1,

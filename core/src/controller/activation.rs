@@ -5,6 +5,7 @@ use super::min_isr::elr_start_records;
 use super::registration::controller_record;
 use crate::base::Uuid;
 use crate::config::BrokerConfig;
+use crate::failover::announced_feature;
 use crate::metadata::{
     ELR_VERSION, Endpoint, KRAFT_VERSION, METADATA_VERSION, MetadataImage, MetadataRecord, SupportedFeature,
     bootstrap_records, scram_record,
@@ -72,7 +73,7 @@ pub fn controller_registration(
         min_supported_version: 0,
         max_supported_version: *level,
     });
-    let features = controller_features().into_iter().chain(inherited).collect();
+    let features = controller_features().into_iter().chain(inherited).chain(announced_feature(config)).collect();
     controller_record(config.node_id, incarnation_id, endpoints, features).into()
 }
 

@@ -54,7 +54,7 @@ fn alter(changes: &mut Changes<'_>, sender: NodeId, topic_id: TopicId, wanted: &
     let isr = checked_isr(image, &partition, sender, wanted)?;
 
     let mut change = changes.begin(topic, index, &partition);
-    change.election = changes.election(topic);
+    change.election = changes.election(topic, &partition);
     change.isr = isr;
     change.recovery_state = wanted.leader_recovery_state;
     let mut answer = Answer {

@@ -67,13 +67,14 @@ impl<'a> Changes<'a> {
         self.context.image.feature_level(ELR_VERSION) > 0
     }
 
-    pub(super) fn allows_unclean(&self, topic: &Topic) -> bool {
+    fn allows_unclean(&self, topic: &Topic) -> bool {
         self.topic_setting(topic, UNCLEAN_ELECTIONS).unwrap_or(self.default_allows_unclean)
     }
 
-    /// The kind of election that the topic's settings allow.
-    pub(super) fn election(&self, topic: &Topic) -> Election {
-        if self.allows_unclean(topic) { Election::Unclean } else { Election::Clean }
+    /// The kind of election that the topic's settings allow, unless a suspect may return with all records.
+    pub(super) fn election(&self, topic: &Topic, partition: &Partition) -> Election {
+        let waits = self.context.suspects.iter().any(|id| partition.replicas.contains(id));
+        if !waits && self.allows_unclean(topic) { Election::Unclean } else { Election::Clean }
     }
 
     /// A partition after the records so far. A request may name it twice, and two changes of the same state could
@@ -136,7 +137,7 @@ impl<'a> Changes<'a> {
 
     pub(super) fn revise_one(&mut self, topic: &Topic, index: PartitionIndex, partition: &Partition, cause: Cause) {
         let mut change = self.begin(topic, index, partition);
-        change.election = self.election(topic);
+        change.election = self.election(topic, partition);
         change.cause = Some(cause);
         if let Cause::Leaves(id) | Cause::StoppedUncleanly(id) = cause {
             change.isr.retain(|member| *member != id);

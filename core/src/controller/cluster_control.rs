@@ -5,11 +5,13 @@
 //! it.
 
 use super::requests::{Context, Request, Response, Sender};
-use super::sessions::Sessions;
+use super::sessions::{Sessions, registered};
+use super::suspects::Suspects;
 use super::{alter_partition, directories, elections, heartbeats, producer_ids, reassignment, registration};
 use crate::base::Monotonic;
+use crate::failover::{Evidence, Suspicion};
 use crate::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS};
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::metadata::{BrokerRegistration, ELR_VERSION, MetadataImage, MetadataRecord};
 
 /// Sessions are checked this many times in their timeout, and also when one ends.
 const CHECKS_PER_SESSION: u64 = 8;
@@ -25,6 +27,7 @@ pub struct ElectionCounts {
 pub struct ClusterControl {
     cluster_id: String,
     sessions: Sessions,
+    suspects: Suspects,
     next_check: Monotonic,
     preferred_elections: Option<Periodic>,
     unclean_elections: Periodic,
@@ -46,6 +49,7 @@ impl ClusterControl {
         Self {
             cluster_id: cluster_id.to_owned(),
             sessions: Sessions::new(context, config.session_timeout_ms),
+            suspects: Suspects::inherited(context, config.session_timeout_ms),
             next_check: context.now,
             preferred_elections: config.preferred_election_interval_ms.map(periodic),
             unclean_elections: periodic(config.unclean_election_interval_ms),
@@ -69,6 +73,7 @@ impl ClusterControl {
         ) -> (Vec<MetadataRecord>, Response) {
             (records, wrap(response))
         }
+        let context = &Context { suspects: &self.suspects.ids(), ..*context };
         let (records, response) = match request {
             Request::BrokerRegistration(request) => {
                 let is_repeated = registration::same_incarnation(context.image, &request).is_some();
@@ -112,10 +117,38 @@ impl ClusterControl {
         (records, response)
     }
 
+    /// Notes evidence against a broker, so that a new process on its directories may register at once.
+    pub fn suspect(&mut self, context: &Context<'_>, broker: &BrokerRegistration) {
+        let timeout_ms = self.sessions.timeout_ms();
+        let session = self.sessions.of(context.image, broker);
+        session.is_suspected = true;
+        if let Some(contact) = session.contact.filter(|_| !broker.fenced) {
+            self.suspects.add(broker.broker_id, contact.plus_ms(timeout_ms));
+        }
+    }
+
+    /// Fences a broker before the end of its session. Only clean elections follow.
+    pub fn fence_early(&mut self, context: &Context<'_>, lost: Suspicion) -> Vec<MetadataRecord> {
+        // Silence is often a mistake. Without an ELR, the last member of a shrunken ISR leads even after a power loss.
+        // Nor may a live broker leave its partitions to one that is dead.
+        let is_enough = lost.evidence == Some(Evidence::Closed)
+            || (context.image.feature_level(ELR_VERSION) > 0 && !self.sessions.is_another_overdue(context, lost.node));
+        let broker = registered(context.image, lost.node, lost.broker_epoch);
+        let Some(broker) = broker.filter(|broker| is_enough && !broker.fenced) else { return Vec::new() };
+        self.suspect(context, broker);
+        self.expired_sessions += 1;
+        let records = heartbeats::fence_silent(&Context { suspects: &self.suspects.ids(), ..*context }, broker);
+        self.count_elections(context.image, &records);
+        records
+    }
+
     /// Does one piece of the work that is due: first fencing, one broker at a time, and then elections. Call it again
     /// with the next image for as long as it returns records.
     pub fn tick(&mut self, context: &Context<'_>) -> Vec<MetadataRecord> {
-        let records = self.due_records(context);
+        if self.suspects.expire(context.now) {
+            self.unclean_elections.due = context.now;
+        }
+        let records = self.due_records(&Context { suspects: &self.suspects.ids(), ..*context });
         let regular = context.now.plus_ms((self.sessions.timeout_ms() / CHECKS_PER_SESSION).max(1));
         self.next_check = self.sessions.first_end().map_or(regular, |end| end.min(regular));
         self.count_elections(context.image, &records);
@@ -126,10 +159,10 @@ impl ClusterControl {
     #[must_use]
     pub fn next_tick(&self) -> Monotonic {
         let elections = self.preferred_elections.iter().chain([&self.unclean_elections]);
-        elections.map(|periodic| periodic.due).fold(self.next_check, Ord::min)
+        elections.map(|periodic| periodic.due).chain(self.suspects.first_end()).fold(self.next_check, Ord::min)
     }
 
-    /// Brokers that were fenced because their heartbeats stopped.
+    /// Brokers that were fenced because their heartbeats stopped, or on evidence.
     #[must_use]
     pub fn expired_sessions(&self) -> u64 {
         self.expired_sessions

@@ -94,7 +94,7 @@ fn elect_where_needed(context: &Context<'_>, election: Election, records_max: us
             if changes.record_count() >= records_max {
                 return changes.into_records();
             }
-            if election != Election::Unclean || changes.allows_unclean(topic) {
+            if election != Election::Unclean || changes.election(topic, partition) == election {
                 run(&mut changes, topic, index, partition, election);
             }
         }

@@ -79,6 +79,7 @@ pub(super) fn heartbeat(
 
     let session = sessions.of(image, broker);
     session.contact = Some(context.now);
+    session.is_suspected = false;
     // As in Kafka, a changed registration makes controlled shutdowns wait for this broker's next heartbeat.
     let is_changed = records.iter().any(|record| matches!(record, MetadataRecord::BrokerRegistrationChange(_)));
     session.applied = if is_changed { NOTHING_APPLIED } else { applied };
@@ -134,7 +135,7 @@ fn next_step(
     }
 }
 
-/// The records that fence a broker whose session has ended.
+/// The records that fence a broker which seems lost.
 pub(super) fn fence_silent(context: &Context<'_>, broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let mut changes = Changes::new(context);
     fence(&mut changes, broker);

@@ -21,6 +21,7 @@ mod registration;
 mod requests;
 mod scram;
 mod sessions;
+mod suspects;
 mod tokens;
 mod topics;
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::changes::Changes;
-use super::partition_change::{PartitionChange, without};
+use super::partition_change::{Election, PartitionChange, without};
 use super::requests::Context;
 use crate::base::{NodeId, PartitionIndex};
 use crate::limits::{METADATA_CHANGE_RECORDS_MAX, REPEATS_ANSWERED_MAX};
@@ -88,8 +88,8 @@ fn alter_one(
         if !is_moving(&partition) {
             return Err((ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, None));
         }
-        change.election = changes.election(topic);
-        if !cancel(&mut change, changes.allows_unclean(topic)) {
+        change.election = changes.election(topic, &partition);
+        if !cancel(&mut change) {
             let message = format!(
                 "Unable to revert partition assignment for {}:{index} because it would require an unclean leader \
                  election.",
@@ -143,12 +143,12 @@ fn start(change: &mut PartitionChange<'_>, target: Vec<NodeId>) {
 }
 
 /// Returns to the old replicas; `false` if none of them is in sync and the topic does not allow the loss.
-fn cancel(change: &mut PartitionChange<'_>, allows_unclean: bool) -> bool {
+fn cancel(change: &mut PartitionChange<'_>) -> bool {
     let adding = std::mem::take(&mut change.adding);
     change.removing.clear();
     change.replicas = without(&change.replicas, &adding);
     change.isr = without(&change.isr, &adding);
-    if change.isr.is_empty() && allows_unclean {
+    if change.isr.is_empty() && change.election == Election::Unclean {
         change.isr.extend(change.replicas.first());
     }
     !change.isr.is_empty()

@@ -70,7 +70,9 @@ pub(super) fn register_broker(
     let has_rival = sender == Sender::Network
         && same.is_none()
         && (is_own_broker(context.config, id)
-            || image.broker(id).is_some_and(|existing| sessions.is_alive(existing, context.now)));
+            || image.broker(id).is_some_and(|existing| {
+                sessions.is_alive(existing, context.now) && !is_restart(context, sessions, existing, &request)
+            }));
     let is_clean = (version >= VERSION_WITH_PREVIOUS_EPOCH || sender == Sender::OwnProcess)
         && image.broker(id).is_some_and(|existing| existing.broker_epoch == request.previous_broker_epoch);
     let checked = if request.cluster_id != cluster_id {
@@ -99,6 +101,18 @@ pub(super) fn register_broker(
     let response = BrokerRegistrationResponse { broker_epoch: broker.broker_epoch, ..Default::default() };
     records.push(broker.into());
     (records, response)
+}
+
+/// Whether a request comes from the same directories as a process that has stopped cleanly, or seems lost.
+fn is_restart(
+    context: &Context<'_>,
+    sessions: &Sessions,
+    existing: &BrokerRegistration,
+    request: &BrokerRegistrationRequest,
+) -> bool {
+    context.config.cluster.has_fast_failover
+        && request.log_dirs.iter().any(|directory| existing.log_dirs.contains(directory))
+        && (request.previous_broker_epoch == existing.broker_epoch || sessions.is_suspected(existing))
 }
 
 /// Takes the previous incarnation out of the ISRs. After an unclean stop it may lack records, so it leaves the ELRs

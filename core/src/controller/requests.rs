@@ -1,6 +1,6 @@
 //! The requests about brokers and partitions, and the circumstances in which one is decided.
 
-use crate::base::Monotonic;
+use crate::base::{Monotonic, NodeId};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
 use crate::protocol::messages;
@@ -66,6 +66,15 @@ pub struct Context<'a> {
     /// The controller's settings, with the dynamic ones.
     pub config: &'a BrokerConfig,
     pub now: Monotonic,
+    /// The [brokers](super::suspects) whose partitions get no unclean election yet.
+    pub(super) suspects: &'a [NodeId],
+}
+
+impl<'a> Context<'a> {
+    #[must_use]
+    pub fn new(image: &'a MetadataImage, config: &'a BrokerConfig, now: Monotonic) -> Self {
+        Self { image, config, now, suspects: &[] }
+    }
 }
 
 /// The origin of a request.

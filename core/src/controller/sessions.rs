@@ -26,6 +26,8 @@ pub(super) struct Session {
     pub(super) handed_over_at: Option<Offset>,
     /// Its last heartbeat caused elections, which the log may have dropped.
     pub(super) has_caused_elections: bool,
+    /// There has been evidence against the broker since its last heartbeat.
+    pub(super) is_suspected: bool,
 }
 
 impl Session {
@@ -37,6 +39,7 @@ impl Session {
             applied: NOTHING_APPLIED,
             handed_over_at: None,
             has_caused_elections: false,
+            is_suspected: false,
         }
     }
 
@@ -96,6 +99,17 @@ impl Sessions {
         contact.is_some_and(|contact| now < end(contact, self.timeout_ms))
     }
 
+    pub(super) fn is_suspected(&self, broker: &BrokerRegistration) -> bool {
+        self.get(broker).is_some_and(|session| session.is_suspected)
+    }
+
+    /// Whether another unfenced broker has been silent for a third of its session. That exceeds Kafka's interval.
+    pub(super) fn is_another_overdue(&self, context: &Context<'_>, id: NodeId) -> bool {
+        let others = context.image.brokers.values().filter(|broker| broker.broker_id != id && !broker.fenced);
+        let others = others.filter(|broker| !is_own_broker(context.config, broker.broker_id));
+        others.filter_map(|broker| self.get(broker)?.contact).any(|at| context.now >= end(at, self.timeout_ms / 3))
+    }
+
     /// Whether every broker that serves clients and stays has applied `offset`.
     pub(super) fn have_all_applied(&self, image: &MetadataImage, offset: Offset) -> bool {
         image.brokers.values().filter(|broker| !broker.fenced).all(|broker| {
@@ -106,9 +120,10 @@ impl Sessions {
     /// Ends the session of one silent broker, and returns that broker. As in Kafka, it may be fenced already. An
     /// unfenced one is returned until the image shows it fenced.
     pub(super) fn take_silent<'a>(&mut self, context: &Context<'a>) -> Option<&'a BrokerRegistration> {
-        let Context { image, config, now } = *context;
-        let had_contact =
-            |broker: &BrokerRegistration| self.get(broker).is_some_and(|session| session.contact.is_some());
+        let Context { image, config, now, .. } = *context;
+        let had_contact = |broker: &BrokerRegistration| {
+            self.get(broker).is_some_and(|session| session.contact.is_some() && !session.is_suspected)
+        };
         let silent = image.brokers.values().filter(|broker| {
             (had_contact(broker) || !broker.fenced)
                 && !self.is_alive(broker, now)

@@ -115,6 +115,9 @@ impl Replica {
         self.learn(epoch, None, Vec::new()).map_err(|_| ErrorCode::INCONSISTENT_VOTER_SET)?;
         self.check_recipient((NodeId(voter_id), wanted.voter_directory_id))?;
         let is_up_to_date = (last_epoch, log_end) >= (self.log.last_epoch(), self.log.end());
+        if !is_up_to_date {
+            self.overtake_candidate();
+        }
         let is_granted = match (&self.role, self.state.voted) {
             (Role::Leader(_), _) => false,
             (Role::Follower(follower), _) => wanted.pre_vote && is_up_to_date && !follower.hears_leader,
@@ -255,6 +258,9 @@ impl Replica {
 
     pub(super) fn voted(&mut self, voter: NodeId, response: &VoteResponse) -> Result<(), Trouble> {
         let is_granted = current_partition!(self, response).vote_granted;
+        if !is_granted && self.asks_again(voter) {
+            return Err(Trouble::NotLeader);
+        }
         if let Role::Prospective(ballot) | Role::Candidate(ballot) = &mut self.role {
             if is_granted { &mut ballot.granted } else { &mut ballot.rejected }.insert(voter);
             self.count_votes();

@@ -74,7 +74,7 @@ impl Replica {
             false if self.writes.may_run_ahead() && self.appending.is_none() => NodeId::NONE,
             false => return None,
         };
-        let is_ready = |to: &Address| self.requests.is_ready(Purpose::Fetch, to, self.now);
+        let is_ready = |to: &Address| self.requests.is_ready(Purpose::Fetch, to, self.now) && !self.is_avoided(to);
         if let Role::Follower(follower) = &self.role
             && let Some(to) = self.leader_address().filter(is_ready)
         {
@@ -182,6 +182,7 @@ impl Replica {
         let (true, Role::Follower(follower)) = (is_current, &mut self.role) else { return Err(Trouble::NotLeader) };
         if !follower.has_leader_resigned {
             (follower.hears_leader, follower.is_leader_there) = (true, true);
+            self.early_election = None;
             self.deadline = self.now.plus_ms(self.config.quorum.fetch_timeout_ms);
         }
         self.led_at = self.now;

@@ -22,6 +22,7 @@
 
 mod config;
 mod describe;
+mod early_election;
 mod election;
 mod fetch;
 mod fetch_snapshot;

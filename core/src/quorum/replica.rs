@@ -3,7 +3,7 @@
 //! | role | ends by | then |
 //! | --- | --- | --- |
 //! | unattached: no leader is known | the election timeout, on a voter | prospective |
-//! | follower | the fetch timeout, on a voter | prospective |
+//! | follower | the fetch timeout or evidence against the leader, on a voter | prospective |
 //! | prospective: collects pre-votes, in the same epoch | a majority | candidate |
 //! | | a lost pre-vote, or the election timeout | follower or unattached, as before |
 //! | candidate: has voted for itself in a new epoch | a majority | leader |
@@ -15,6 +15,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::early_election::EarlyElection;
 use super::election::Ballot;
 use super::follower::Follower;
 use super::leader::{Appending, Leader};
@@ -57,6 +58,7 @@ pub struct Replica {
     pub(super) role_changes: u64,
     /// The end of the role's election timeout or fetch timeout.
     pub(super) deadline: Monotonic,
+    pub(super) early_election: Option<EarlyElection>,
     /// The addresses of this epoch's leader that messages have named. They take precedence over its voter entry.
     leader_endpoints: Vec<VoterEndpoint>,
     pub(super) log: ReplicatedLog,
@@ -100,6 +102,7 @@ impl Replica {
             role: Role::Unattached,
             role_changes: 0,
             deadline: now,
+            early_election: None,
             leader_endpoints: Vec::new(),
             log,
             // A process that was killed may have replaced the file without syncing it, so it is written again.
@@ -165,6 +168,7 @@ impl Replica {
 
     /// Makes the transitions that are due.
     pub fn run_timers(&mut self) {
+        self.early_election.take_if(|election| self.now >= election.until);
         let is_due = self.now >= self.deadline;
         match self.role {
             _ if self.fault.is_some() => {}
@@ -198,7 +202,8 @@ impl Replica {
             Role::Follower(follower) => vec![self.deadline, follower.next_own_change],
             _ => vec![self.deadline],
         };
-        of_role.into_iter().chain(self.requests.backoff_ends()).filter(|at| *at > self.now).min()
+        let early = self.early_election.as_ref().map(|election| election.until);
+        of_role.into_iter().chain(early).chain(self.requests.backoff_ends()).filter(|at| *at > self.now).min()
     }
 
     /// Takes a role, and starts its timer.
@@ -271,6 +276,7 @@ impl Replica {
             known => known != Some(leader),
         };
         self.state.leader = Some(leader);
+        self.early_election.take_if(|_| is_news);
         if is_news || !endpoints.is_empty() {
             self.leader_endpoints = endpoints;
         }
@@ -331,7 +337,17 @@ impl Replica {
         others.filter_map(|voter| Some((voter, on_listener(&voter.endpoints, &self.config.listener)?.into())))
     }
 
-    fn random_below(&mut self, end: u64) -> u64 {
+    /// The addresses of the other voters. A broker of a static quorum may only know the registered controllers.
+    #[must_use]
+    pub fn voter_addresses(&self) -> Vec<(NodeId, Address)> {
+        let registered = self.committed().controllers().filter(|_| self.voters().is_empty()).filter_map(|it| {
+            let endpoint = it.end_points.iter().find(|it| it.name.eq_ignore_ascii_case(&self.config.listener))?;
+            Some((it.controller_id, Address { host: endpoint.host.to_string(), port: endpoint.port }))
+        });
+        self.reachable_voters().map(|(voter, address)| (voter.id, address)).chain(registered).collect()
+    }
+
+    pub(super) fn random_below(&mut self, end: u64) -> u64 {
         // Knuth's linear congruential generator. Its upper bits are good enough for a timeout.
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.random >> 32).checked_rem(end).unwrap_or(0)

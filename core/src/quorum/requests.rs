@@ -159,7 +159,8 @@ impl Replica {
             self.requests.backoffs.remove(&lane);
         } else if self.role_changes == role_changes {
             let least_ms = self.config.quorum.retry_backoff_ms;
-            let doubled_ms = self.requests.backoffs.get(&lane).map_or(0, |(_, ms)| ms * 2);
+            let last = self.requests.backoffs.get(&lane).filter(|_| self.early_election.is_none());
+            let doubled_ms = last.map_or(0, |(_, ms)| ms * 2);
             let backoff_ms = doubled_ms.min(CONTROLLER_BACKOFF_MS_MAX).max(least_ms);
             self.requests.backoffs.insert(lane, (self.now.plus_ms(backoff_ms), backoff_ms));
         }

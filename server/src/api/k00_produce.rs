@@ -28,6 +28,7 @@ use crate::request::response::Response;
 use crate::security::Access;
 use crate::services::Services;
 use crate::shard::calls::Append;
+use crate::shard::partitions::PROMPT;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
@@ -41,6 +42,9 @@ const VERSION_MAX_WITH_MESSAGES: i16 = 2;
 const ADMIN_CLIENT: &str = "__admin_client";
 /// First version whose response names the leader with some errors (KIP-951).
 const VERSION_WITH_LEADER_HINTS: i16 = 10;
+/// First version whose clients get a prompt. KafkaJS stops at 7. After an error in one partition it reuses the
+/// sequences of all in the request, so new records would pass for duplicates.
+const VERSION_WITH_PROMPTS: i16 = 10;
 /// First version whose clients know TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 11;
 /// First version whose clients let the broker add partitions to their transactions (KIP-890).
@@ -92,6 +96,10 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for answer in topic.partition_responses.iter_mut().filter(|answer| wants_leader(answer.error_code)) {
+            // A hint would spare the client the request for metadata.
+            if answer.error_message.as_deref() == Some(PROMPT) {
+                continue;
+            }
             let known = catalog.topic_by_id(topic.topic_id).or_else(|| catalog.topic_by_name(&topic.name));
             let index = PartitionIndex(answer.index);
             let leader = known.and_then(|known| view.leader(PartitionKey { topic: known.image.id, index }));
@@ -220,7 +228,22 @@ impl<S: ShardSys> Produce<'_, S> {
         let Some(batch) = self.check_records(&topic.settings.append, records)? else { return Ok(None) };
         let verification = self.verification(&batch);
         let acks = if self.acks == -1 { Acks::All } else { Acks::Leader };
-        Ok(Some(AppendItem { partition, batch, verification, acks }))
+        let prompts = self.takes_prompt(&batch);
+        Ok(Some(AppendItem { partition, batch, verification, acks, prompts }))
+    }
+
+    /// Whether this batch gets the connection's [prompt](crate::failover::clients). Only an idempotent producer is sure
+    /// to send it again, and in order.
+    fn takes_prompt(&self, batch: &Incoming) -> bool {
+        let (failover, peer) = (&self.services.failover, &self.request.peer);
+        let prompts = failover.is_prompt_due(peer)
+            && self.request.version >= VERSION_WITH_PROMPTS
+            && self.acks == -1
+            && batch.header().is_some_and(|header| header.base_sequence().0 > 0);
+        if prompts {
+            failover.note_informed(peer);
+        }
+        prompts
     }
 
     fn has_valid_acks(&self) -> bool {

@@ -7,8 +7,8 @@
 use corelane_core::base::{BrokerEpoch, NodeId};
 use corelane_core::fetch_session::SessionFetch;
 use corelane_core::limits::FETCH_SESSION_ERRORS_MAX;
-use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::{FetchRequest, FetchResponse};
+use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use super::k01_records::{ReadPartition, read_found};
 use super::k01_response::{outcome, respond};
@@ -20,13 +20,17 @@ use crate::request::handover::SessionKey;
 use crate::services::Services;
 use crate::shard::notices::Reader;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::read::ReadResult;
 use crate::subscription::reading::Lease;
 use crate::subscription::state::Subscription;
+use crate::subscription::table::Taken;
 
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 /// First version whose consumers may read from any replica (KIP-392).
 const VERSION_WITH_ANY_REPLICA: i16 = 11;
+/// First version whose clients get a prompt. KafkaJS stops at 11, and would rejoin its group.
+const VERSION_WITH_PROMPTS: i16 = 12;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: FetchRequest = request.decode()?;
@@ -42,7 +46,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let has_long_name = k01_session::has_long_name(&body);
     body.topics = Vec::new();
 
-    let deadline = now.plus_ms(u64::try_from(body.max_wait_ms).unwrap_or(0));
+    let prompts =
+        !is_of_follower && request.version >= VERSION_WITH_PROMPTS && services.failover.is_prompt_due(&request.peer);
+    let deadline = if prompts { now } else { now.plus_ms(u64::try_from(body.max_wait_ms).unwrap_or(0)) };
     let quota_bytes = if is_of_follower { usize::MAX } else { services.quotas.fetch_bytes_max(request) };
     let bytes_max = usize::try_from(body.max_bytes).unwrap_or(0).min(shard.settings.fetch_bytes_max()).min(quota_bytes);
     let bytes_min = u64::try_from(body.min_bytes).unwrap_or(0).min(bytes_max as u64);
@@ -50,6 +56,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let router = || FetchRouter::new(services, request, is_of_follower);
     let (mut read, reservation) = loop {
         subscribe(services, &lease.subscription, &fetch);
+        if prompts {
+            lease.subscription.table.borrow_mut().touch_all();
+        }
         lease.find(router, services.security.logs_each_decision(), bytes_min, deadline).await;
         request.peer.affinity.note(lease.subscription.table.borrow().owners());
         let mut read = lease.subscription.table.borrow_mut().take(fetch.is_full(), ReadPartition::new);
@@ -59,10 +68,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             break (read, reservation);
         }
     };
+    if prompts {
+        prompt(services, request, &mut read);
+    }
     // Any client can name partitions that it cannot read, so a subscription with many errors is not kept.
     let errors = read.iter().filter(|partition| !partition.taken.result.error.is_none()).count();
     let errors_max = FETCH_SESSION_ERRORS_MAX.min(lease.subscription.table.borrow().len() / 2);
-    let is_worth_keeping = !has_long_name && errors <= errors_max;
+    let is_worth_keeping = !has_long_name && !prompts && errors <= errors_max;
     if !is_of_follower && request.meter.is_some() && services.quotas.holds_back(request, response_bytes(&read)).await {
         lease.end(is_worth_keeping);
         // As in Kafka, the session stays as it was, and none begins.
@@ -74,6 +86,18 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     lease.end(is_worth_keeping);
     request.peer.fetch_session.set(session_id);
     respond(shard, request, session_id, body.isolation_level == READ_COMMITTED, read, reservation)
+}
+
+/// Refuses one partition, so that the client [asks for metadata](crate::failover::clients). A hint at the leader would
+/// spare it that. The subscription takes the records for delivered, so it must not be kept.
+fn prompt<S: ShardSys>(services: &Services<S>, request: &Request, read: &mut [ReadPartition<S::File>]) {
+    let served = read.iter_mut().filter(|partition| partition.taken.result.error.is_none());
+    if let Some(partition) = served.min_by_key(|partition| partition.records.len()) {
+        let (key, wanted) = (partition.taken.key.clone(), partition.taken.wanted);
+        let result = ReadResult::failed(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        *partition = ReadPartition::new(Taken { key, wanted, partition: None, result });
+    }
+    services.failover.note_informed(&request.peer);
 }
 
 fn reader<S: ShardSys>(shard: &Shard<S>, request: &Request, body: &FetchRequest, bytes_max: usize) -> Reader {

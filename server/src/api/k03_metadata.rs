@@ -1,8 +1,9 @@
 //! Metadata: lists brokers, topics and the leaders of partitions. Creates topics that do not exist, if that is allowed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use corelane_core::base::Uuid;
+use corelane_core::base::{NodeId, Uuid};
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -55,6 +56,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     {
         uncreatable = create_missing(services, request, &access, wanted).await;
     }
+    services.failover.hold(|suspect| has_replica(&shard.catalog(), wanted, suspect)).await;
+    if wanted.is_none_or(|wanted| !wanted.is_empty()) {
+        services.failover.note_informed(&request.peer);
+    }
 
     let catalog = shard.catalog();
     let view = shard.view(request.origin);
@@ -74,8 +79,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let allowed = name.map(|name| access.operations(ResourceType::TOPIC, name, TOPIC_OPERATIONS));
         topic.topic_authorized_operations = allowed.unwrap_or(NO_OPERATIONS);
     }
+    let killed = view.fenced_brokers().into_iter().filter(|broker| services.failover.is_still_listed(broker.id));
     request.respond(&MetadataResponse {
         brokers: brokers(shard, request)
+            .chain(killed.map(Broker::from))
             .map(|Broker { id: node_id, host, port, rack }| MetadataResponseBroker { node_id, host, port, rack })
             .collect(),
         cluster_id: Some(shard.cluster_id().to_string().into()),
@@ -90,6 +97,18 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         },
         ..Default::default()
     })
+}
+
+/// Whether a broker has a replica of one of these topics. `None` stands for all topics.
+fn has_replica(catalog: &Catalog, wanted: Option<&[MetadataRequestTopic]>, broker: NodeId) -> bool {
+    let is_on_broker = |topic: &Arc<Topic>| topic.image.partitions().any(|(_, it)| it.replicas.contains(&broker));
+    let find = |it: &MetadataRequestTopic| {
+        catalog.topic_by_id(it.topic_id).or_else(|| catalog.topic_by_name(it.name.as_deref()?))
+    };
+    match wanted {
+        None => catalog.topics().any(is_on_broker),
+        Some(wanted) => once_each(wanted).filter_map(find).any(is_on_broker),
+    }
 }
 
 fn has_id(wanted: &MetadataRequestTopic) -> bool {

@@ -84,6 +84,9 @@ async fn locate<S: ShardSys>(
     let unavailable = |why: String| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
     let (index, owner) =
         coordinator::find(&services.shard, topic, key).await.map_err(|error| unavailable(error.to_string()))?;
+    let catalog = services.shard.catalog();
+    let partition = catalog.topic_by_name(topic).and_then(|topic| topic.image.partition(index));
+    services.failover.hold(|suspect| partition.is_some_and(|it| it.replicas.contains(&suspect))).await;
     let endpoint = services.shard.view(request.origin).coordinator(topic, index, owner);
     endpoint
         .ok_or_else(|| unavailable("no broker coordinates it now, or this listener has no address to tell".to_owned()))

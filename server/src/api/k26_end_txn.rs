@@ -1,6 +1,7 @@
 //! EndTxn: commits or aborts a transaction.
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
+use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use corelane_core::security::acl::Operation;
 use corelane_core::transaction::{EndTxn, TransactionVersion};
@@ -28,6 +29,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Ok(()) => transactions::call(services, request, &body.transactional_id, end).await,
         Err(code) => Err(code),
     };
+    let answer = answer.map_err(|code| match code {
+        // These are fatal. A replaced coordinator would give them for a transaction that its successor has begun.
+        ErrorCode::PRODUCER_FENCED | ErrorCode::INVALID_TXN_STATE if services.failover.may_be_replaced() => {
+            ErrorCode::NOT_COORDINATOR
+        }
+        code => code,
+    });
     request.respond(&match answer {
         Ok(producer) => {
             EndTxnResponse { producer_id: producer.id, producer_epoch: producer.epoch, ..Default::default() }

@@ -7,7 +7,7 @@ pub(crate) mod ranks;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
@@ -73,6 +73,8 @@ pub struct StartFacts {
     pub(crate) controller_versions: Arc<OnceLock<ApiRanges>>,
     /// This node is not the only voter of the metadata quorum. Set by the control thread.
     pub(crate) has_other_voters: Arc<AtomicBool>,
+    /// If the clock passes this, the process [was paused](crate::failover::own_pause). Set by the control thread.
+    pub(crate) pause_deadline_ns: Arc<AtomicU64>,
     /// The bound ports of each listener: one, or one for each shard. The system chooses them where the setting is 0.
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.

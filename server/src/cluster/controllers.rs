@@ -96,8 +96,11 @@ impl<S: Sys> ControllerChannel<S> {
             if self.sys.now().plus_ms(backoff_ms) >= deadline {
                 return Err(failure);
             }
-            self.sys.sleep_until(self.sys.now().plus_ms(backoff_ms)).await;
-            backoff_ms = (backoff_ms * 2).min(CONTROLLER_BACKOFF_MS_MAX);
+            let pause = self.sys.sleep_until(self.sys.now().plus_ms(backoff_ms));
+            backoff_ms = match first_of(self.leader.changed(), pause).await {
+                Either::First(()) => CONTROLLER_BACKOFF_MS_MIN,
+                Either::Second(()) => (backoff_ms * 2).min(CONTROLLER_BACKOFF_MS_MAX),
+            };
         }
     }
 

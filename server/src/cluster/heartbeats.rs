@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelane_core::limits::HEARTBEAT_URGENT_MS;
+use corelane_core::limits::{HEARTBEAT_URGENT_MS, LIVENESS_INTERVAL_MS};
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
@@ -97,6 +97,18 @@ pub(super) async fn send<S: ShardSys>(
         // Startup or shutdown waits until the desired state is granted.
         let is_urgent = desired != DesiredState::Fenced && !cluster.lifecycle.is_granted.get();
         let pause_ms = if is_urgent { HEARTBEAT_URGENT_MS } else { interval_ms };
-        first_of(changed, shard.sys.sleep_until(shard.sys.now().plus_ms(pause_ms))).await;
+        first_of(changed, pause(&shard, &cluster, pause_ms)).await;
+    }
+}
+
+/// Waits for the next heartbeat. That is due sooner if the active controller takes silence for evidence.
+async fn pause<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, pause_ms: u64) {
+    let (sys, end) = (&shard.sys, shard.sys.now().plus_ms(pause_ms));
+    let step_ms = if shard.settings.config.cluster.has_fast_failover { LIVENESS_INTERVAL_MS } else { pause_ms };
+    loop {
+        sys.sleep_until(end.min(sys.now().plus_ms(step_ms))).await;
+        if sys.now() >= end || cluster.failover.has_fast_leader() {
+            return;
+        }
     }
 }

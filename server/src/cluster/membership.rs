@@ -11,6 +11,7 @@ use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionRes
 use super::controllers::ControllerChannel;
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
+use crate::failover::Failover;
 use crate::quorum::Quorum;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
@@ -20,6 +21,7 @@ use crate::task_sync::Signal;
 /// The membership state and the channels to the controllers, on the control thread.
 pub(crate) struct Cluster<S: ShardSys> {
     pub(super) quorum: Rc<Quorum<S>>,
+    pub(super) failover: Rc<Failover<S>>,
     /// Epoch of this broker's registration; −1 before there is one.
     pub(super) broker_epoch: Cell<BrokerEpoch>,
     pub(super) lifecycle: Lifecycle,
@@ -38,11 +40,12 @@ pub(crate) struct Cluster<S: ShardSys> {
 }
 
 impl<S: ShardSys> Cluster<S> {
-    pub(crate) fn new(shard: &Shard<S>, quorum: &Rc<Quorum<S>>) -> Rc<Self> {
+    pub(crate) fn new(shard: &Shard<S>, quorum: &Rc<Quorum<S>>, failover: &Rc<Failover<S>>) -> Rc<Self> {
         let channel =
             || ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &quorum.leader, &quorum.access);
         Rc::new(Self {
             quorum: Rc::clone(quorum),
+            failover: Rc::clone(failover),
             broker_epoch: Cell::new(BrokerEpoch::NONE),
             lifecycle: Lifecycle::default(),
             offline: RefCell::default(),

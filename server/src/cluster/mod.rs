@@ -28,6 +28,7 @@ mod topic_creation;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
+use corelane_core::failover::announced_feature;
 use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS, HOUSEKEEPING_INTERVAL_MS};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features};
@@ -146,7 +147,7 @@ fn registration<S: ShardSys>(
         let security_protocol = settings.config.security.get(index)?.protocol.number();
         Some(Listener { name: listener.name.clone().into(), host: host.into(), port, security_protocol })
     });
-    let features = cluster_features().into_iter().map(|feature| Feature {
+    let features = cluster_features().into_iter().chain(announced_feature(&settings.config)).map(|feature| Feature {
         name: feature.name,
         min_supported_version: feature.min_supported_version,
         max_supported_version: feature.max_supported_version,

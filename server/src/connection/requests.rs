@@ -73,6 +73,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     ) -> Self {
         let shard = &*connections.shard;
         let (large, now) = (LargeRequest::default(), shard.sys.now());
+        peer.informed_at.set(now);
         let (read_ahead, deferred) = (ReadAhead::default(), Vec::new());
         Self {
             shard,
@@ -250,6 +251,13 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             if request.key != ApiKey::SaslHandshake && session.has_ended(self.received_at) {
                 return Err(End::Broker("the client has not logged in anew in time".to_owned()));
             }
+        }
+        let pause = &connections.services.failover.pause;
+        if pause.is_closed(shard, self.now) && !shard.is_control() && request.key != ApiKey::ApiVersions {
+            self.write_deferred();
+            responses.flush().await;
+            Box::pin(pause.opened(shard)).await;
+            self.now = shard.sys.now();
         }
         // A client with a quota gets no pipelining: nothing more is read until its throttle time is known.
         let overlaps =

@@ -11,7 +11,6 @@
 //! reserves.
 
 mod admin_queue;
-mod clock;
 pub(crate) mod decisions;
 mod timers;
 
@@ -24,13 +23,15 @@ use corelane_core::base::LeaderEpoch;
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{ClusterControl, Context, Request, Response, Sender, activation_records};
 use corelane_core::metadata::{ConfigOverrides, MetadataImage, MetadataRecord};
+use corelane_core::protocol::messages::BrokerRegistrationRequest;
 use corelane_core::quorum::{Proposal, ProposeError};
 
 use self::admin_queue::{AdminQueue, Precedence};
-use self::clock::SessionClock;
 use self::decisions::{Change, Decided};
 use crate::catalog::broker_resource;
 use crate::cluster::controller_registration::Incarnation;
+use crate::failover::Failover;
+use crate::failover::clock::SessionClock;
 use crate::logging::loggers;
 use crate::quorum::{CommitError, Quorum};
 use crate::shard::errors::{ChangeError, Changed};
@@ -40,6 +41,7 @@ use crate::shard::{Shard, ShardSys};
 pub(crate) struct Controller<S: ShardSys> {
     shard: Rc<Shard<S>>,
     quorum: Rc<Quorum<S>>,
+    failover: Rc<Failover<S>>,
     epoch: Option<LeaderEpoch>,
     /// The counts of this node's earlier epochs.
     earlier: ControllerCounters,
@@ -84,6 +86,7 @@ impl<S: ShardSys> Controller<S> {
     pub(crate) async fn activate(
         shard: &Rc<Shard<S>>,
         quorum: &Rc<Quorum<S>>,
+        failover: &Rc<Failover<S>>,
         incarnation: &Incarnation,
         earlier: ControllerCounters,
     ) -> Changed<Rc<Self>> {
@@ -91,10 +94,11 @@ impl<S: ShardSys> Controller<S> {
         warn_of_ignored_acls(fixed, &image);
         let mut settings = ProposedSettings { overrides: [None, None], config: Rc::new(fixed.clone()) };
         let config = settings.of(fixed, &image);
-        let context = Context { image: &image, config: &config, now: shard.sys.now() };
+        let context = Context::new(&image, &config, shard.sys.now());
         let controller = Rc::new(Self {
             shard: Rc::clone(shard),
             quorum: Rc::clone(quorum),
+            failover: Rc::clone(failover),
             epoch: quorum.active_epoch(),
             earlier,
             cluster: RefCell::new(ClusterControl::activate(&shard.cluster_id(), &context)),
@@ -139,9 +143,33 @@ impl<S: ShardSys> Controller<S> {
             | Request::AssignReplicasToDirs(_)
             | Request::ControllerRegistration(_) => Precedence::AtOnce,
         };
-        let decide =
-            |context: &Context<'_>| Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender));
+        let _pending = match &request {
+            Request::BrokerHeartbeat(request) => Some(self.failover.heartbeat(request.broker_id, request.broker_epoch)),
+            // A running broker sends this in place of a heartbeat.
+            Request::BrokerRegistration(request) => {
+                let image = self.quorum.committed();
+                let same = image.broker(request.broker_id).filter(|it| it.incarnation_id == request.incarnation_id);
+                same.map(|broker| self.failover.heartbeat(broker.broker_id, broker.broker_epoch))
+            }
+            _ => None,
+        };
+        let decide = |context: &Context<'_>| {
+            if let Request::BrokerRegistration(request) = &request {
+                self.check_predecessor(context, request, sender);
+            }
+            Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender))
+        };
         self.commit(how, precedence, decide).await
+    }
+
+    /// Tells the decisions if the previous process of a registering broker seems to have ended.
+    fn check_predecessor(&self, context: &Context<'_>, request: &BrokerRegistrationRequest, sender: Sender) {
+        let previous = context.image.broker(request.broker_id).filter(|it| it.incarnation_id != request.incarnation_id);
+        let Some(previous) = previous.filter(|_| context.config.cluster.has_fast_failover) else { return };
+        let has_stopped = sender == Sender::OwnProcess || request.previous_broker_epoch == previous.broker_epoch;
+        if has_stopped || self.failover.has_ended(previous) {
+            self.cluster.borrow_mut().suspect(context, previous);
+        }
     }
 
     /// The precedence of an administrative request. A timeout of 0 sets no deadline, because librdkafka then reports
@@ -200,7 +228,7 @@ impl<S: ShardSys> Controller<S> {
     fn on_proposed<T>(&self, decide: impl FnOnce(&Context<'_>) -> T) -> T {
         let image = self.quorum.proposed();
         let config = self.settings.borrow_mut().of(&self.shard.settings.config, &image);
-        decide(&Context { image: &image, config: &config, now: self.clock.now(self.shard.sys.now()) })
+        decide(&Context::new(&image, &config, self.clock.now(self.shard.sys.now())))
     }
 
     /// Proposes records at once. The future waits for their commit.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use corelane_core::controller::TokenChange;
+use corelane_core::failover::Evidence;
 use corelane_core::limits::RESUME_INTERVAL_MS;
 use corelane_core::metadata::MetadataRecord;
 use corelane_core::protocol::records::NoOpRecord;
@@ -12,6 +13,7 @@ use super::Controller;
 use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
+use crate::task_sync::first_of;
 
 impl<S: ShardSys> Controller<S> {
     /// Starts the tasks. They end with the epoch, or when the node stops.
@@ -41,13 +43,33 @@ impl<S: ShardSys> Controller<S> {
 
     async fn fence_and_elect(self: Rc<Self>) {
         while self.is_active() && !self.shard.stopping.get() {
-            let records = self.on_proposed(|context| self.cluster.borrow_mut().tick(context));
-            warn_of_ended_sessions(&records);
+            let suspected = self.failover.suspected.next();
+            let records = self.fence_lost().unwrap_or_else(|| self.tick());
             let due = self.clock.run_until(self.cluster.borrow().next_tick(), self.shard.sys.now());
             if records.is_empty() {
-                self.shard.sys.sleep_until(due).await;
+                first_of(suspected, self.shard.sys.sleep_until(due)).await;
             } else if self.record(records, Proposal { is_atomic: false, may_use_reserve: true }).await.is_err() {
                 self.pause(RESUME_INTERVAL_MS).await;
+            }
+        }
+    }
+
+    fn tick(&self) -> Vec<MetadataRecord> {
+        let records = self.on_proposed(|context| self.cluster.borrow_mut().tick(context));
+        warn_of_ended_sessions(&records);
+        records
+    }
+
+    /// The records that fence one broker on evidence.
+    fn fence_lost(&self) -> Option<Vec<MetadataRecord>> {
+        loop {
+            let lost = self.failover.take_lost()?;
+            let records = self.on_proposed(|context| self.cluster.borrow_mut().fence_early(context, lost));
+            if !records.is_empty() {
+                let what =
+                    if lost.evidence == Some(Evidence::Silent) { "fallen silent" } else { "closed its connection" };
+                tracing::warn!(target: loggers::CONTROLLER, broker = %lost.node, "a broker has {what}, and is fenced");
+                return Some(records);
             }
         }
     }

@@ -245,7 +245,10 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         let partition = self.key(index);
         for batch in batches(moved).map_err(io::Error::other)? {
             let batch = Incoming::Valid(ValidBatch::internal(batch));
-            let append = Append(vec![AppendItem { partition, batch, verification: None, acks: Acks::All }], None);
+            let append = Append(
+                vec![AppendItem { partition, batch, verification: None, acks: Acks::All, prompts: false }],
+                None,
+            );
             let results = self.shard.call(self.shard.owner_of(partition), append).await;
             if let Some(Err(error)) = results.into_iter().next() {
                 return Err(self.failed(index, &error.message));

@@ -7,6 +7,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -24,6 +25,16 @@ use crate::task_sync::{Either, first_of};
 
 /// The version of SaslAuthenticate that each node of a KRaft cluster has.
 const AUTHENTICATE_VERSION: i16 = 2;
+
+/// Likewise for ApiVersions.
+const API_VERSIONS_VERSION: i16 = 3;
+
+fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: KafkaString::from_static("corelane"),
+        client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
+    }
+}
 
 /// A connection to another node.
 pub(crate) struct Channel<S: Sys> {
@@ -147,17 +158,30 @@ impl<S: Sys> Channel<S> {
 
     /// Fetches the other node's API versions.
     pub(crate) async fn negotiate(&mut self) -> io::Result<()> {
-        const VERSION: i16 = 3;
-        let request = ApiVersionsRequest {
-            client_software_name: KafkaString::from_static("corelane"),
-            client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
-        };
-        let response = self.call_with_version(VERSION, &request).await?;
+        let response = self.call_with_version(API_VERSIONS_VERSION, &api_versions_request()).await?;
         if !response.error_code.is_none() {
             return Err(io::Error::other(format!("ApiVersions: {}", response.error_code)));
         }
         self.versions = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect();
         Ok(())
+    }
+
+    /// Sends a request after a pause, and waits for its answer. Fails at once if the node closes the connection during
+    /// the pause.
+    pub(crate) async fn ping_after(&mut self, pause_ms: u64) -> io::Result<()> {
+        if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
+            self.log_in().await?;
+        }
+        let due = self.renewal_at.into_iter().fold(self.sys.now().plus_ms(pause_ms), Ord::min);
+        let correlation_id = self.take_correlation_id();
+        let mut received = std::mem::take(&mut self.received);
+        // A receive cannot be cancelled, so the one that would notice the close also takes the answer.
+        let mut answer = pin!(self.receive(&mut received));
+        if let Either::First(unrequested) = first_of(answer.as_mut(), self.sys.sleep_until(due)).await {
+            return unrequested.and(Err(io::Error::new(io::ErrorKind::InvalidData, "an answer without a request")));
+        }
+        self.send(correlation_id, API_VERSIONS_VERSION, &api_versions_request()).await?;
+        answer.await.map(drop)
     }
 
     /// The other node's API versions, by API key.
@@ -183,15 +207,25 @@ impl<S: Sys> Channel<S> {
         self.exchange(version, request).await
     }
 
-    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
-        let correlation_id = self.next_correlation_id;
-        self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
+    fn take_correlation_id(&mut self) -> i32 {
+        let next = self.next_correlation_id.wrapping_add(1) & i32::MAX;
+        std::mem::replace(&mut self.next_correlation_id, next)
+    }
+
+    async fn send<R: Request>(&self, correlation_id: i32, version: i16, request: &R) -> io::Result<()> {
         let slices = self.encode(correlation_id, version, request).map_err(io::Error::other)?;
         match &self.tls {
-            None => self.sys.send(&self.connection, slices).await?,
-            Some(tls) => Box::pin(tls.send(&self.sys, &self.connection, slices)).await?,
+            None => self.sys.send(&self.connection, slices).await,
+            Some(tls) => Box::pin(tls.send(&self.sys, &self.connection, slices)).await,
         }
-        let mut reader = Reader::new(self.receive().await?);
+    }
+
+    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
+        let correlation_id = self.take_correlation_id();
+        self.send(correlation_id, version, request).await?;
+        let mut received = std::mem::take(&mut self.received);
+        let mut reader = Reader::new(self.receive(&mut received).await?);
+        self.received = received;
         let malformed = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let header = ResponseHeader::decode(&mut reader, R::API.response_header_version(version)).map_err(malformed)?;
         if header.correlation_id != correlation_id {
@@ -214,20 +248,20 @@ impl<S: Sys> Channel<S> {
     }
 
     /// Receives one frame. A large one comes straight into its buffer.
-    async fn receive(&mut self) -> io::Result<Bytes> {
+    async fn receive(&self, received: &mut BytesMut) -> io::Result<Bytes> {
         loop {
-            let missing = match next_frame(&mut self.received, CLIENT_FRAME_BYTES_MAX) {
+            let missing = match next_frame(received, CLIENT_FRAME_BYTES_MAX) {
                 Ok(Frame::Complete(frame)) => return Ok(frame),
                 Ok(Frame::Incomplete { missing_bytes }) => missing_bytes,
                 Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
             };
-            self.received.reserve(missing);
-            let buffer = std::mem::take(&mut self.received);
+            received.reserve(missing);
+            let buffer = std::mem::take(received);
             let (count, buffer) = match &self.tls {
                 None => self.sys.receive(&self.connection, buffer, missing).await,
                 Some(tls) => Box::pin(tls.receive(&self.sys, &self.connection, buffer, missing)).await,
             };
-            self.received = buffer;
+            *received = buffer;
             if count? == 0 {
                 // A TLS or SASL listener closes the connection if the first bytes are of another protocol.
                 let hint = if self.next_correlation_id <= 1 { "; compare the protocol of its listener" } else { "" };

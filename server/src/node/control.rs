@@ -34,6 +34,9 @@ pub(super) async fn join<S: ShardSys>(
     let endpoints: Vec<Endpoint> = listeners.iter().filter_map(|listener| endpoint(shard, listener)).collect();
     quorum.open(meta, endpoints.iter().map(voter_endpoint).collect()).await?;
     shard.sys.spawn("housekeeping", run_housekeeping(Rc::clone(connections)));
+    if config.cluster.has_fast_failover {
+        shard.sys.spawn("failure detector", Rc::clone(&control.failover).run());
+    }
     if shard.has_controller() {
         let incarnation = Incarnation { id: Uuid::from_random(shard.random_bits()), endpoints };
         start_controller(connections, incarnation, listeners).await?;
@@ -60,7 +63,7 @@ async fn start_controller<S: ShardSys>(
     let quorum = &control.quorum;
     if shard.decides_alone() {
         let absent = absent_members::find(shard, &quorum.committed())?;
-        let controller = Controller::activate(shard, quorum, &incarnation, Default::default()).await;
+        let controller = Controller::activate(shard, quorum, &control.failover, &incarnation, Default::default()).await;
         let controller = controller.map_err(|error| unusable_log(shard, &error))?;
         absent_members::fence(&controller, absent).await.map_err(|error| unusable_log(shard, &error))?;
         control.controller.replace(Some(controller));
@@ -85,7 +88,7 @@ async fn activate_when_elected<S: ShardSys>(connections: Rc<Connections<S>>, inc
     loop {
         quorum.activation(control.active_controller().and(quorum.active_epoch())).await;
         let earlier = control.controller.borrow().as_ref().map(|it| it.counters()).unwrap_or_default();
-        match Controller::activate(shard, quorum, &incarnation, earlier).await {
+        match Controller::activate(shard, quorum, &control.failover, &incarnation, earlier).await {
             Ok(controller) => {
                 controller.start_fencing();
                 control.controller.replace(Some(controller));

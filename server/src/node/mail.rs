@@ -35,6 +35,8 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Subscribe(subscribe) => services.fetches.subscribe(from, subscribe),
             Mail::Notice(notice) => services.fetches.subscriptions.noticed(from, notice),
             Mail::Unsubscribe(id) => services.fetches.unsubscribe(from, id),
+            Mail::FastFailover(is_on) => services.failover.is_on.set(is_on),
+            Mail::Suspicion(suspicion) => services.failover.note(suspicion),
             Mail::Exit => exit.fill(()),
             Mail::Call(ticket, call) => {
                 let is_append = matches!(call, Call::Append(..));

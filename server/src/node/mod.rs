@@ -165,6 +165,7 @@ async fn lead<S: ShardSys>(
         cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
         has_other_voters: Arc::default(),
+        pause_deadline_ns: Arc::default(),
         cluster_node: config.is_broker.then_some(config.node_id),
         incarnation_id: config.is_broker.then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),

@@ -65,6 +65,11 @@ impl QuorumLeader {
         }
     }
 
+    /// Resolves at the next change of the active controller.
+    pub(crate) async fn changed(&self) {
+        self.updated.next().await;
+    }
+
     /// Resolves when a controller other than `previous` is active.
     pub(crate) async fn replaced(&self, previous: &ActiveController) {
         while self.active.borrow().as_ref().is_none_or(|active| active == previous) {

@@ -48,10 +48,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
+use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset};
 use corelane_core::config::QuorumConfig;
 use corelane_core::metadata::MetadataImage;
-use corelane_core::quorum::{QuorumStatus, Replica, RoleName};
+use corelane_core::quorum::{Address, QuorumStatus, Replica, RoleName};
 
 pub(crate) use self::active::{ActiveController, QuorumLeader};
 use self::publisher::Publication;
@@ -251,6 +251,19 @@ impl<S: ShardSys> Quorum<S> {
     pub(crate) fn has_lost_majority(&self) -> bool {
         let QuorumConfig { fetch_timeout_ms, election_timeout_ms, .. } = self.config();
         self.replica().leaderless_ms() >= fetch_timeout_ms + 3 * election_timeout_ms
+    }
+
+    pub(crate) fn voter_addresses(&self) -> Vec<(NodeId, Address)> {
+        self.replica().voter_addresses()
+    }
+
+    /// Looks for another leader, if that node leads.
+    pub(crate) fn suspect(&self, node: NodeId) {
+        self.drive(|replica| replica.suspect(node));
+    }
+
+    pub(crate) fn trust(&self, node: NodeId) {
+        self.drive(|replica| replica.trust(node));
     }
 
     /// Lets another voter lead, if there is one.

@@ -44,6 +44,8 @@ pub(crate) struct Peer {
     pub(crate) subscription: Cell<Option<SubscriptionId>>,
     /// The end of its throttle time. Nothing is read from the connection until then.
     pub(crate) muted_until: Cell<Option<Monotonic>>,
+    /// The client needs no [prompt](crate::failover::clients) for a broker that was lost before this time.
+    pub(crate) informed_at: Cell<Monotonic>,
 }
 
 impl Peer {
@@ -60,6 +62,7 @@ impl Peer {
             fetch_session: Cell::new(0),
             subscription: Cell::new(None),
             muted_until: Cell::new(None),
+            informed_at: Cell::default(),
         }
     }
 

@@ -12,6 +12,7 @@ use corelane_core::protocol::ApiError;
 use crate::cluster::membership::Cluster;
 use crate::controller::Controller;
 use crate::controller::decisions::Change;
+use crate::failover::Failover;
 use crate::quorum::Quorum;
 use crate::quota::state::ConnectionQuotas;
 use crate::security::Security;
@@ -26,6 +27,7 @@ pub(crate) struct ControlServices<S: ShardSys> {
     pub(crate) quorum: Rc<Quorum<S>>,
     /// The controller of the last epoch that this node has led.
     pub(crate) controller: RefCell<Option<Rc<Controller<S>>>>,
+    pub(crate) failover: Rc<Failover<S>>,
     pub(crate) cluster: Rc<Cluster<S>>,
     /// As in Kafka, the controller listeners count their connections apart from the broker's.
     pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
@@ -37,10 +39,12 @@ pub(crate) struct ControlServices<S: ShardSys> {
 impl<S: ShardSys> ControlServices<S> {
     pub(super) fn new(shard: &Rc<Shard<S>>, security: &Rc<Security<S>>) -> Self {
         let quorum = Quorum::new(shard);
+        let failover = Failover::new(shard, &quorum);
         Self {
             shard: Rc::clone(shard),
             controller: RefCell::default(),
-            cluster: Cluster::new(shard, &quorum),
+            cluster: Cluster::new(shard, &quorum, &failover),
+            failover,
             connection_quotas: ConnectionQuotas::new(shard),
             key_renewal: KeyRenewal::new(security),
             refused_topics: RefCell::default(),

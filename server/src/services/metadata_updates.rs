@@ -19,6 +19,7 @@ use crate::shard::topology::owner_of;
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::recovery::unusable;
 use crate::storage::{PartitionKey, PartitionLog};
+use crate::subscription::state::Fetcher;
 use crate::task_sync::all_of;
 
 impl<S: ShardSys> Services<S> {
@@ -68,10 +69,13 @@ impl<S: ShardSys> Services<S> {
             // New producers then get their ids even if the controllers go away.
             self.coordination.producer_ids.fetch_ahead();
         }
-        // Requests see the new leaders first, and are refused here until the logs have changed their roles.
+        // Order: nothing has waited since requests can see the new leaders, so they find the logs in their roles.
         self.change_roles(self.changed_roles(&before, &catalog, delta)).await;
         if self.gains_followers(delta) {
-            self.fetches.subscriptions.shorten_follower_polls(self.shard.sys.now());
+            self.fetches.subscriptions.shorten_polls(Fetcher::Follower, self.shard.sys.now());
+        }
+        if self.failover.metadata_changed(&before.image, &metadata, delta) {
+            self.fetches.subscriptions.shorten_polls(Fetcher::Consumer, self.shard.sys.now());
         }
         for coordinator in self.coordination.groups.all() {
             coordinator.metadata_changed(&metadata, delta);

@@ -21,6 +21,7 @@ use corelane_core::base::ShardId;
 use self::control::ControlServices;
 use self::node::NodeServices;
 use crate::coordination::Coordination;
+use crate::failover::clients::ClientFailover;
 use crate::metrics::Metrics;
 use crate::metrics::queries::MetricsInbox;
 use crate::quota::state::{ConnectionQuotas, Quotas};
@@ -41,6 +42,7 @@ pub(crate) struct Services<S: ShardSys> {
     pub(crate) following: Following<S>,
     pub(crate) fetches: Rc<Fetches<S>>,
     pub(crate) coordination: Rc<Coordination<S>>,
+    pub(crate) failover: ClientFailover<S>,
     pub(crate) quotas: Rc<Quotas<S>>,
     pub(crate) security: Rc<Security<S>>,
     pub(crate) metrics: Metrics,
@@ -61,6 +63,7 @@ impl<S: ShardSys> Services<S> {
             following: Following::new(&shard),
             fetches: Fetches::new(&shard, &leading),
             coordination: Coordination::new(&shard, &leading),
+            failover: ClientFailover::new(&shard),
             quotas: Quotas::new(&shard),
             metrics: Metrics::new(&shard.settings.config, queries),
             node: (shard.sys.shard() == FIRST_SHARD).then(|| NodeServices::new(&shard, &security)),

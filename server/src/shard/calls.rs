@@ -22,6 +22,7 @@ use corelane_core::base::{BrokerEpoch, Monotonic, Offset, PartitionIndex, ShardI
 use corelane_core::controller::{
     self, AlteredQuotas, CreatedTopic, FeatureUpdate, Sender, TokenChange, TopicAnswer, TopicDeletion,
 };
+use corelane_core::failover::Suspicion;
 use corelane_core::group::{self, RequestContext};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
@@ -86,6 +87,10 @@ pub enum Mail<File, Socket> {
     Notice(Notice<File>),
     /// A subscription has ended.
     Unsubscribe(SubscriptionId),
+    /// Whether the active controller takes part in fast failover.
+    FastFailover(bool),
+    /// The control thread has a new opinion of another node.
+    Suspicion(Suspicion),
     /// The node has stopped; the shard ends.
     Exit,
 }

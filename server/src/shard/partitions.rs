@@ -14,6 +14,9 @@ use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{InProgress, Signal, all_until};
 
+/// The message for a batch that is refused only to make its producer ask for metadata.
+pub(crate) const PROMPT: &str = "another broker is lost; refresh the metadata, and send the batch again";
+
 /// The checkpoint offsets of a log, with the index of its data directory.
 fn checkpoint_offsets_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> CheckpointOffsets {
     CheckpointOffsets { directory: start.directories.index_of(log), ..log.checkpoint_offsets() }
@@ -194,11 +197,14 @@ impl<S: ShardSys> Partitions<S> {
         are_coordinators_relocated: bool,
         timeout: impl Future<Output = ()>,
     ) -> Vec<AppendResult> {
-        let appends = items.into_iter().map(|AppendItem { partition, batch, verification, acks }| {
+        let appends = items.into_iter().map(|AppendItem { partition, batch, verification, acks, prompts }| {
             // The batch joins the partition's queue, or its pending verifications, before anything is awaited.
             let appended = self.served(partition).map(|log| {
                 if !are_coordinators_relocated {
                     trust_relocated(&log, &batch);
+                }
+                if prompts && batch.header().is_some_and(|it| log.machine.borrow().producers().enforces_order(&it)) {
+                    return Err(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, PROMPT));
                 }
                 // A follower must not add the partition to a transaction.
                 log.check_leads().map(|()| log.append_verified(batch, verification, acks))

@@ -99,10 +99,10 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         }
     }
 
-    /// The deadline of this request, which is earlier for a follower while this broker is a new leader.
+    /// The deadline of this request, which is earlier just after leaders have moved.
     fn shortened(&self, deadline: Monotonic) -> Monotonic {
-        let (board, until) = (&self.subscription.board, self.fetches.subscriptions.short_polls_until.get());
-        if board.reader.replica.is_some() && board.requested_at() < until {
+        let (board, fetcher) = (&self.subscription.board, self.subscription.fetcher());
+        if board.requested_at() < self.fetches.subscriptions.short_polls_until[fetcher as usize].get() {
             deadline.min(board.requested_at().plus_ms(REPLICA_STEP_WAIT_MS_MAX.into()))
         } else {
             deadline

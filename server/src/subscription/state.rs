@@ -69,7 +69,18 @@ pub(crate) struct Subscription<File> {
     pub(super) kept_rows: Cell<usize>,
 }
 
+/// The two kinds of readers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fetcher {
+    Consumer,
+    Follower,
+}
+
 impl<File> Subscription<File> {
+    pub(super) fn fetcher(&self) -> Fetcher {
+        if self.board.reader.replica.is_some() { Fetcher::Follower } else { Fetcher::Consumer }
+    }
+
     pub(super) fn take_notice(&self, from: ShardId, notice: Notice<File>) {
         let mut table = self.table.borrow_mut();
         notice.findings.into_iter().for_each(|finding| table.note(finding));
@@ -86,8 +97,8 @@ pub(crate) struct Subscriptions<File> {
     pub(super) routing: Cell<u64>,
     /// Rows of the subscriptions that are kept between requests: of consumers, and of followers.
     kept_rows: [Cell<usize>; 2],
-    /// The fetches of followers wait only briefly if they begin before this time.
-    pub(super) short_polls_until: Cell<Monotonic>,
+    /// Fetches wait only briefly if they begin before this time: those of consumers, and those of followers.
+    pub(super) short_polls_until: [Cell<Monotonic>; 2],
 }
 
 impl<File> Default for Subscriptions<File> {
@@ -97,7 +108,7 @@ impl<File> Default for Subscriptions<File> {
             next: Cell::new(0),
             routing: Cell::new(0),
             kept_rows: Default::default(),
-            short_polls_until: Cell::default(),
+            short_polls_until: Default::default(),
         }
     }
 }
@@ -124,7 +135,7 @@ impl<File> Subscriptions<File> {
 
     /// The budget that a subscription counts against. Consumers cannot use up that of followers.
     pub(super) fn kept_rows(&self, subscription: &Subscription<File>) -> &Cell<usize> {
-        &self.kept_rows[usize::from(subscription.board.reader.replica.is_some())]
+        &self.kept_rows[subscription.fetcher() as usize]
     }
 
     pub(super) fn get(&self, id: SubscriptionId) -> Option<Rc<Subscription<File>>> {
@@ -144,11 +155,11 @@ impl<File> Subscriptions<File> {
         self.routing.set(self.routing.get() + 1);
     }
 
-    /// This broker has gained a partition. A follower can ask for it only after its present Fetch, and may learn of the
-    /// election a little later. So the waiting fetches of followers end, and their next ones are short.
-    pub(crate) fn shorten_follower_polls(&self, now: Monotonic) {
-        self.short_polls_until.set(now.plus_ms(NEW_LEADER_SHORT_POLLS_MS));
-        self.all.borrow().values().filter(|it| it.board.reader.replica.is_some()).for_each(|it| it.news.raise());
+    /// Leaders have moved. A reader can ask for more partitions only after its present Fetch, and may learn of the
+    /// election a little later. So the waiting fetches end, and the next ones are short.
+    pub(crate) fn shorten_polls(&self, of: Fetcher, now: Monotonic) {
+        self.short_polls_until[of as usize].set(now.plus_ms(NEW_LEADER_SHORT_POLLS_MS));
+        self.all.borrow().values().filter(|it| it.fetcher() == of).for_each(|it| it.news.raise());
     }
 
     /// Wakes every long poll, when the node stops.

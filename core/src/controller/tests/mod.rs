@@ -1,6 +1,7 @@
 //! A cluster that exists only as an image and its controller, and the tests that use it.
 
 mod brokers;
+mod early_fencing;
 mod history;
 mod partitions;
 
@@ -62,7 +63,7 @@ impl World {
             unclean_election_interval_ms: ELECTION_INTERVAL_MS,
         });
         let (image, now) = (MetadataImage::default(), Monotonic(0));
-        let control = ClusterControl::activate("c", &Context { image: &image, config: &config, now });
+        let control = ClusterControl::activate("c", &Context::new(&image, &config, now));
         let (sender, version) = (Sender::Network, 3);
         let mut world =
             Self { image, config, now, control, sender, version, kept: None, written: Vec::new(), images: Vec::new() };
@@ -138,14 +139,14 @@ impl World {
     }
 
     fn ask<R: TypedRequest<Request, Response>>(&mut self, request: R) -> R::Answer {
-        let context = Context { image: &self.image, config: &self.config, now: self.now };
+        let context = Context::new(&self.image, &self.config, self.now);
         let (records, response) = self.control.decide(&context, request.into_request(), self.version, self.sender);
         self.write(records);
         R::response_from(response)
     }
 
     fn restart_controller(&mut self) {
-        let context = Context { image: &self.image, config: &self.config, now: self.now };
+        let context = Context::new(&self.image, &self.config, self.now);
         self.control = ClusterControl::activate("c", &context);
     }
 
@@ -158,7 +159,7 @@ impl World {
         }
         self.kept = kept;
         while self.control.next_tick() <= self.now {
-            let records = self.control.tick(&Context { image: &self.image, config: &self.config, now: self.now });
+            let records = self.control.tick(&Context::new(&self.image, &self.config, self.now));
             self.write(records);
         }
         self.kept = None;

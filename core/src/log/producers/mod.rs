@@ -318,6 +318,13 @@ impl ProducerStates {
         }
     }
 
+    /// Whether the later batches of its producer would be refused without this one.
+    #[must_use]
+    pub fn enforces_order(&self, batch: &BatchHeader) -> bool {
+        let entry = self.entries.get(&batch.producer_id());
+        entry.is_some_and(|entry| entry.epoch == batch.producer_epoch() && !entry.batches.is_empty())
+    }
+
     /// Whether a transaction begins here with this batch: then it must be [`verified`](Self::verify) before.
     #[must_use]
     pub fn begins_transaction(&self, batch: &BatchHeader) -> bool {

@@ -72,6 +72,7 @@ impl Replica {
         let id = self.config.node.id;
         let mut followers = Followers::new(self.config.quorum.fetch_timeout_ms / 2);
         followers.set_voters(self.voters(), id, self.now);
+        self.early_election = None;
         self.state = QuorumState::leading(id, self.state.epoch);
         self.take_role(Role::Leader(Box::new(Leader {
             followers,

@@ -185,3 +185,31 @@ fn a_survivor_recovers_the_quorum_alone() {
         assert_eq!(nodes.get(9).replica.voters(), [controller(1).own_voter()]);
     }
 }
+
+#[test]
+fn evidence_replaces_a_leader_soon_after_the_second_voter_has_it() {
+    for (first, second) in [(0, 1), (1, 0)] {
+        let mut nodes = Nodes::of(3, false);
+        let (old, followers) = (nodes.elect(), nodes.followers());
+        let epoch = nodes.status(old).epoch;
+        nodes.isolated.insert(old);
+        nodes.get(followers[first]).replica.suspect(NodeId(old.into()));
+        nodes.run(400);
+        assert!(followers.iter().all(|id| nodes.status(*id).epoch == epoch));
+        nodes.get(followers[second]).replica.suspect(NodeId(old.into()));
+        nodes.run(80);
+        assert!(followers.iter().any(|id| nodes.status(*id).role == RoleName::Leader));
+    }
+}
+
+#[test]
+fn false_evidence_on_one_voter_deposes_nobody() {
+    let mut nodes = Nodes::of(3, false);
+    let leader = nodes.elect();
+    let before = nodes.status(leader);
+    for id in nodes.followers() {
+        nodes.get(id).replica.suspect(NodeId(leader.into()));
+        nodes.run(200);
+        assert_eq!((nodes.status(leader), nodes.status(id).role), (before, RoleName::Follower));
+    }
+}

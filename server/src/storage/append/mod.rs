@@ -45,6 +45,8 @@ pub struct AppendItem {
     /// The transaction that the batch belongs to.
     pub verification: Option<TransactionVerification>,
     pub acks: Acks,
+    /// Refuse the batch if that cannot reorder records, so that its producer asks for metadata.
+    pub prompts: bool,
 }
 
 /// The replicas that must have a batch before it is acknowledged.

@@ -3,6 +3,10 @@
 //! Some bounds that concern one file stand in that file. A queue, cache, list or timeout without a named bound is a
 //! defect. Names end in their unit and `_MAX`.
 
+mod failover;
+
+pub use failover::*;
+
 /// Partitions that one CreateTopics request may ask for in all, as in Kafka.
 pub const CREATE_TOPICS_PARTITIONS_MAX: usize = 10_000;
 

@@ -1,0 +1,53 @@
+//! The timers of [fast failover](crate::failover).
+
+/// Time between two pings or heartbeats of a node whose silence counts as evidence.
+pub const LIVENESS_INTERVAL_MS: u64 = 100;
+
+/// Time between two pings of any other node. They only keep the connection from being closed as idle.
+pub const KEEPALIVE_INTERVAL_MS: u64 = 5_000;
+
+/// Time for a ping, or for a new connection with its login.
+pub const PING_TIMEOUT_MS: u64 = 3_000;
+
+/// The longest pause between attempts to watch a node. The node may log each failed login.
+pub const WATCH_BACKOFF_MS_MAX: u64 = 60_000;
+
+/// The least time that a node gets to answer on a new connection, after it has closed the last one.
+pub const PROBE_MS_MIN: u64 = 100;
+
+/// The shortest silence that counts as evidence.
+pub const SILENCE_MS_MIN: u64 = 1_000;
+
+/// A longer `broker.session.timeout.ms` raises that limit to this fraction of the session.
+pub const SILENCES_PER_SESSION: u64 = 9;
+
+/// A limit that false suspicions have doubled is halved after this time without one.
+pub const SILENCE_RECOVERY_MS: u64 = 600_000;
+
+/// A frequent heartbeat is overdue this long after the last one.
+pub const HEARTBEAT_OVERDUE_MS: u64 = 2 * LIVENESS_INTERVAL_MS;
+
+/// A heartbeat that arrives this soon after a closed connection may have been sent before it.
+pub const LATE_HEARTBEAT_MS_MAX: u64 = 500;
+
+/// Time between the early candidacies of two voters, and the least wait after a split vote.
+pub const EARLY_ELECTION_STEP_MS: u64 = 50;
+
+/// The longest time for which requests of clients wait for the outcome of a failover.
+pub const FAILOVER_HOLD_MS_MAX: u64 = 500;
+
+/// Answers that name new leaders wait this long, so that other shards and brokers have taken their roles.
+pub const FAILOVER_SETTLE_MS: u64 = 10;
+
+/// Time for which Metadata still lists a killed broker.
+pub const KILLED_BROKER_LISTED_MS: u64 = 3_000;
+
+/// Time after a silent loss in which each connection gets one error that makes its client refresh the metadata.
+pub const PROMPT_MS_MAX: u64 = 10_000;
+
+/// Time after another node has fallen silent in which this one may be the one that is cut off and replaced. Kafka's
+/// timers would have replaced it by then too.
+pub const CUT_OFF_MS_MAX: u64 = 15_000;
+
+const _: () = assert!(LIVENESS_INTERVAL_MS * 4 <= SILENCE_MS_MIN / 2, "a healthy node never seems half silent");
+const _: () = assert!(PROBE_MS_MIN + EARLY_ELECTION_STEP_MS < FAILOVER_HOLD_MS_MAX);

@@ -1,0 +1,71 @@
+//! Holds requests back for a moment after a pause of this process.
+//!
+//! The others have probably replaced this broker meanwhile. Until it has read that, it would acknowledge records with
+//! acks=1 and then truncate them. The wait is bounded, so a broker without controllers goes on serving.
+//!
+//! A shard may run before the control thread after the pause. So the control thread keeps a deadline ahead of the
+//! clock, and the shards compare it with theirs.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use corelane_core::base::Monotonic;
+use corelane_core::limits::{FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS};
+
+use crate::quorum::Quorum;
+use crate::shard::{Shard, ShardSys};
+
+/// The shared value while no pause is looked for.
+const NO_DEADLINE: u64 = 0;
+
+/// The deadline, if it has passed.
+fn missed_deadline<S: ShardSys>(shard: &Shard<S>, now: Monotonic) -> Option<u64> {
+    Some(shard.catalog().start.pause_deadline_ns.load(Ordering::Relaxed)).filter(|ns| *ns != NO_DEADLINE && now.0 > *ns)
+}
+
+/// The control thread's side.
+pub(super) struct PauseDetector {
+    pause_ms: u64,
+    noticed_at: Option<Monotonic>,
+}
+
+impl PauseDetector {
+    pub(super) fn new(pause_ms: u64) -> Self {
+        Self { pause_ms, noticed_at: None }
+    }
+
+    /// Moves the deadline on. After a pause it first waits until the shards know that this broker is fenced.
+    pub(super) fn tick<S: ShardSys>(&mut self, shard: &Shard<S>, quorum: &Quorum<S>, is_on: bool) {
+        let (now, start) = (shard.sys.now(), Arc::clone(&shard.catalog().start));
+        if missed_deadline(shard, now).is_some() {
+            let serves = quorum.published_image().broker(shard.settings.config.node_id).is_some_and(|it| !it.fenced);
+            if serves && now < self.noticed_at.get_or_insert(now).plus_ms(FAILOVER_HOLD_MS_MAX) {
+                return;
+            }
+        }
+        self.noticed_at = None;
+        let deadline = if is_on { now.plus_ms(self.pause_ms).0 } else { NO_DEADLINE };
+        start.pause_deadline_ns.store(deadline, Ordering::Relaxed);
+    }
+}
+
+/// A shard's side: the last missed deadline, and the end of the wait for it.
+#[derive(Default)]
+pub(crate) struct PauseGate(Cell<(u64, Monotonic)>);
+
+impl PauseGate {
+    pub(crate) fn is_closed<S: ShardSys>(&self, shard: &Shard<S>, now: Monotonic) -> bool {
+        let Some(missed) = missed_deadline(shard, now) else { return false };
+        if self.0.get().0 != missed {
+            self.0.set((missed, now.plus_ms(FAILOVER_HOLD_MS_MAX)));
+        }
+        now < self.0.get().1
+    }
+
+    pub(crate) async fn opened<S: ShardSys>(&self, shard: &Shard<S>) {
+        while self.is_closed(shard, shard.sys.now()) {
+            shard.sys.sleep_until(shard.sys.now().plus_ms(FAILOVER_SETTLE_MS)).await;
+        }
+    }
+}

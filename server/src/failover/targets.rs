@@ -1,0 +1,67 @@
+//! Chooses the nodes to watch, and the listener of each.
+//!
+//! A voter is watched at its controller listener, which waits for no shard and no disk. Any other broker is watched at
+//! its inter-broker listener, and only for a closed connection. Its heartbeats show whether it is silent.
+
+use std::collections::BTreeMap;
+
+use corelane_core::base::{BrokerEpoch, NodeId};
+use corelane_core::config::BrokerConfig;
+use corelane_core::failover::is_fast_controller;
+use corelane_core::metadata::{BrokerRegistration, Endpoint};
+use corelane_core::quorum::Address;
+
+use crate::quorum::Quorum;
+use crate::shard::{Shard, ShardSys};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Target {
+    pub(super) broker_epoch: BrokerEpoch,
+    /// `None` if this node has no settings for any of its listeners.
+    pub(super) route: Option<(Address, Login)>,
+    pub(super) is_voter: bool,
+    /// Its silence is evidence.
+    pub(super) is_frequent: bool,
+}
+
+/// The security settings for a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Login {
+    AsToControllers,
+    AsToBrokers,
+}
+
+pub(super) fn all<S: ShardSys>(shard: &Shard<S>, quorum: &Quorum<S>) -> BTreeMap<NodeId, Target> {
+    let (config, image) = (&shard.settings.config, quorum.committed());
+    let brokers = image.brokers.iter().map(|(id, broker)| {
+        let route = route_to_broker(config, broker);
+        (*id, Target { broker_epoch: broker.broker_epoch, route, is_voter: false, is_frequent: false })
+    });
+    let mut targets: BTreeMap<NodeId, Target> = brokers.collect();
+    targets.extend(quorum.voter_addresses().into_iter().map(|(id, address)| {
+        let broker_epoch = image.broker(id).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch);
+        let route = Some((address, Login::AsToControllers));
+        (id, Target { broker_epoch, route, is_voter: true, is_frequent: is_fast_controller(&image, id) })
+    }));
+    targets.remove(&config.node_id);
+    targets
+}
+
+fn route_to_broker(config: &BrokerConfig, broker: &BrokerRegistration) -> Option<(Address, Login)> {
+    let cluster = &config.cluster;
+    let route = |endpoint: &Endpoint, login| (Address { host: endpoint.host.to_string(), port: endpoint.port }, login);
+    // A controller without a broker has no such listener, but its settings often name it.
+    let name = match config.is_broker {
+        true => Some(config.listeners.get(cluster.inter_broker_listener)?.name.as_str()),
+        false => config.value("inter.broker.listener.name"),
+    };
+    let named = broker.end_points.iter().find(|it| name.is_some_and(|name| it.name.eq_ignore_ascii_case(name)));
+    if config.is_broker {
+        return named.map(|endpoint| route(endpoint, Login::AsToBrokers));
+    }
+    let logins = [(&cluster.brokers, Login::AsToBrokers), (&cluster.controllers, Login::AsToControllers)];
+    named.into_iter().chain(&broker.end_points).find_map(|endpoint| {
+        let fitting = logins.iter().find(|(access, _)| access.security.protocol.number() == endpoint.security_protocol);
+        fitting.map(|(_, login)| route(endpoint, *login))
+    })
+}
