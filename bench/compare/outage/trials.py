@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import time
 from argparse import Namespace
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -50,7 +50,8 @@ class Trials:
         self.network = Network()
         stack.callback(self.network.close)
         self.network.add_hosts([*BROKERS, CLIENT_HOST])
-        self.cluster = self.start_cluster(subject, directory, stack)
+        with closing(Toolbox()) as toolbox:
+            self.cluster = self.start_cluster(subject, directory, toolbox, stack)
         self.cluster.create_spread_topic(cases.TOPIC, options.partitions)
         self.cluster.create_spread_topic(cases.TRANSACTIONS_TOPIC, cases.TRANSACTIONS_PARTITIONS)
         clients = cases.record_clients(options.partitions, options.rate, self.tick_ms, with_tuned=fault == "silence")
@@ -61,9 +62,7 @@ class Trials:
         self.clients.start(self.network.inside(CLIENT_HOST))
         self.clients.await_records(time.time() + 5)
 
-    def start_cluster(self, subject: str, directory: Path, stack: ExitStack) -> DefaultCluster:
-        toolbox = Toolbox()
-        stack.callback(toolbox.close)
+    def start_cluster(self, subject: str, directory: Path, toolbox: Toolbox, stack: ExitStack) -> DefaultCluster:
         cluster = DefaultCluster(directory, subject, toolbox, network=self.network)
         stack.callback(cluster.end)
         for node in cluster.nodes.values():
