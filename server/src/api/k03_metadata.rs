@@ -1,9 +1,8 @@
 //! Metadata: lists brokers, topics and the leaders of partitions. Creates topics that do not exist, if that is allowed.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use corelane_core::base::{NodeId, Uuid};
+use corelane_core::base::Uuid;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -56,8 +55,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     {
         uncreatable = create_missing(services, request, &access, wanted).await;
     }
-    services.failover.hold(|suspect| has_replica(&shard.catalog(), wanted, suspect)).await;
-    if wanted.is_none_or(|wanted| !wanted.is_empty()) {
+    if services.failover.is_on.get() && wanted.is_none_or(|wanted| !wanted.is_empty()) {
+        await_failover(services, wanted).await;
         services.failover.note_informed(&request.peer);
     }
 
@@ -99,16 +98,19 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     })
 }
 
-/// Whether a broker has a replica of one of these topics. `None` stands for all topics.
-fn has_replica(catalog: &Catalog, wanted: Option<&[MetadataRequestTopic]>, broker: NodeId) -> bool {
-    let is_on_broker = |topic: &Arc<Topic>| topic.image.partitions().any(|(_, it)| it.replicas.contains(&broker));
+/// Waits while the answer might name a lost leader. `None` stands for all topics.
+async fn await_failover<S: ShardSys>(services: &Services<S>, wanted: Option<&[MetadataRequestTopic]>) {
+    let catalog = services.shard.catalog();
     let find = |it: &MetadataRequestTopic| {
         catalog.topic_by_id(it.topic_id).or_else(|| catalog.topic_by_name(it.name.as_deref()?))
     };
-    match wanted {
-        None => catalog.topics().any(is_on_broker),
-        Some(wanted) => once_each(wanted).filter_map(find).any(is_on_broker),
-    }
+    let topics: Vec<_> = match wanted {
+        None => catalog.topics().collect(),
+        Some(wanted) => once_each(wanted).filter_map(find).collect(),
+    };
+    let partitions = || topics.iter().flat_map(|topic| topic.image.partitions()).map(|(_, partition)| partition);
+    services.failover.check(partitions().filter_map(|it| it.leader)).await;
+    services.failover.hold(|suspect| partitions().any(|it| it.replicas.contains(&suspect))).await;
 }
 
 fn has_id(wanted: &MetadataRequestTopic) -> bool {

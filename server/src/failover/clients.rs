@@ -2,23 +2,25 @@
 //!
 //! | measure | when | why |
 //! | --- | --- | --- |
+//! | check: Metadata waits for a ping of the leaders that it names | always | A killed process closes its sockets one by one, so a client often notices first. |
 //! | hold: Metadata and FindCoordinator wait | from a suspicion until the new leaders are known | After a stale answer, librdkafka waits up to 1 s and franz-go 5 s. |
 //! | keep listing the fenced broker | after a closed connection | librdkafka can forget a new leader if the same answer drops the old one. |
 //! | prompt: one NOT_LEADER_OR_FOLLOWER on each connection | after any other loss | Clients wait on a dead socket, and would ask for no metadata. |
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
 use corelane_core::failover::{Evidence, Suspicion};
 use corelane_core::limits::{
-    CUT_OFF_MS_MAX, FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS, KILLED_BROKER_LISTED_MS, PROMPT_MS_MAX,
+    CUT_OFF_MS_MAX, FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS, KILLED_BROKER_LISTED_MS, PROBE_MS_MIN, PROMPT_MS_MAX,
 };
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 
 use super::own_pause::PauseGate;
 use crate::request::peer::Peer;
+use crate::shard::calls::CheckNodes;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Signal, first_of};
 
@@ -120,6 +122,17 @@ impl<S: ShardSys> ClientFailover<S> {
             }
         }
         is_any_lost
+    }
+
+    /// Makes sure that a broker which was killed before this call is suspected.
+    pub(crate) async fn check(&self, brokers: impl Iterator<Item = NodeId>) {
+        let (sys, mut others) = (&self.shard.sys, BTreeSet::new());
+        others.extend(brokers.filter(|id| *id != self.shard.settings.config.node_id));
+        if !others.is_empty() {
+            let deadline = sys.now().plus_ms(PROBE_MS_MIN);
+            // The control thread may be busy.
+            first_of(self.shard.call(sys.control(), CheckNodes(others, deadline)), sys.sleep_until(deadline)).await;
+        }
     }
 
     /// Waits for the outcome of the suspicions against those brokers that an answer depends on.

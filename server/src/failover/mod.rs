@@ -13,7 +13,7 @@ mod targets;
 mod watch;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
@@ -23,6 +23,7 @@ use corelane_core::metadata::BrokerRegistration;
 use self::clock::SessionClock;
 use self::own_pause::PauseDetector;
 use self::targets::Target;
+use self::watch::Pings;
 use crate::quorum::Quorum;
 use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
@@ -38,6 +39,9 @@ pub(crate) struct Failover<S: ShardSys> {
     active_epoch: Cell<Option<LeaderEpoch>>,
     /// The last known leader of the quorum takes part in fast failover.
     has_fast_leader: Cell<bool>,
+    pings: RefCell<BTreeMap<NodeId, Rc<Pings>>>,
+    /// Raised when a ping has ended, or its answer is no longer expected.
+    pinged: Signal,
     /// Raised when there is new evidence against a node.
     pub(crate) suspected: Signal,
 }
@@ -55,6 +59,8 @@ impl<S: ShardSys> Failover<S> {
             clock: SessionClock::stopped_at(shard.sys.now()),
             active_epoch: Cell::default(),
             has_fast_leader: Cell::default(),
+            pings: RefCell::default(),
+            pinged: Signal::default(),
             suspected: Signal::default(),
         })
     }
@@ -95,6 +101,8 @@ impl<S: ShardSys> Failover<S> {
             let stays = wanted.get(id) == Some(target);
             if !stays {
                 end.fill(());
+                self.stop_expecting(*id);
+                self.pings.borrow_mut().remove(id);
                 // Pings that nobody sends must not be missed.
                 self.detect(|detector, now| detector.answered(*id, false, now));
             }
@@ -103,7 +111,9 @@ impl<S: ShardSys> Failover<S> {
         for (id, target) in wanted {
             watches.entry(id).or_insert_with(|| {
                 let end = Rc::new(Slot::default());
-                let (ended, watched) = (Rc::clone(&end).take(), watch::run(Rc::clone(self), id, target.clone()));
+                let pings = Rc::clone(self.pings.borrow_mut().entry(id).or_default());
+                let ended = Rc::clone(&end).take();
+                let watched = watch::run(Rc::clone(self), id, target.clone(), pings);
                 self.shard.sys.spawn("watch of a node", async move {
                     first_of(ended, watched).await;
                 });
@@ -135,8 +145,25 @@ impl<S: ShardSys> Failover<S> {
             Some(Evidence::Closed) => tracing::info!(%node, "a node has closed its connection, and takes no new one"),
             Some(Evidence::Silent) => tracing::info!(%node, "a node has fallen silent"),
         }
+        self.stop_expecting(node);
         self.quorum.suspect(node);
         self.suspected.raise();
+    }
+
+    fn stop_expecting(&self, node: NodeId) {
+        if let Some(pings) = self.pings.borrow().get(&node) {
+            pings.are_answered.set(false);
+            self.pinged.raise();
+        }
+    }
+
+    /// Returns when each of these nodes has answered a new ping, or the shards have been sent a suspicion of it.
+    pub(crate) async fn check_nodes(&self, nodes: &BTreeSet<NodeId>, deadline: Monotonic) {
+        let sys = &self.shard.sys;
+        let pings = Vec::from_iter(nodes.iter().filter_map(|id| self.pings.borrow().get(id).map(Pings::request)));
+        while pings.iter().any(|is_expected| is_expected()) && sys.now() < deadline {
+            first_of(self.pinged.next(), sys.sleep_until(deadline)).await;
+        }
     }
 
     /// A broker that the active controller should fence.

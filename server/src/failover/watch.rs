@@ -3,6 +3,7 @@
 //! Only an address that has answered gives evidence. A probe needs an answer, because the listener of a killed process
 //! may accept connections for a moment longer.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
 
@@ -16,15 +17,37 @@ use super::Failover;
 use super::targets::{Login, Target};
 use crate::inter_node::channel::{Channel, within};
 use crate::shard::ShardSys;
+use crate::task_sync::{Signal, first_of};
 
 /// A probe may take this many times as long as the quickest connection so far.
 const PROBE_PATIENCE: u64 = 4;
+
+/// Pings on demand. One ping serves all requests that came before it was sent.
+#[derive(Default)]
+pub(super) struct Pings {
+    /// The node answers, and is not suspected.
+    pub(super) are_answered: Cell<bool>,
+    requested: Cell<u64>,
+    served: Cell<u64>,
+    wanted: Signal,
+}
+
+impl Pings {
+    /// Requests a ping. The result tells whether its answer is still expected.
+    pub(super) fn request(self: &Rc<Self>) -> impl Fn() -> bool + use<> {
+        let (this, number) = (Rc::clone(self), self.requested.get() + 1);
+        self.requested.set(number);
+        self.wanted.raise();
+        move || this.are_answered.get() && this.served.get() < number
+    }
+}
 
 struct Watch<S: ShardSys> {
     failover: Rc<Failover<S>>,
     node: NodeId,
     route: (Address, Login),
     is_frequent: bool,
+    pings: Rc<Pings>,
     /// The time of the quickest connection. `None` unless the node has answered since the last evidence.
     connect_ms: Option<u64>,
     /// It doubles after each probe that has timed out, in case the node is only slow.
@@ -32,10 +55,10 @@ struct Watch<S: ShardSys> {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn run<S: ShardSys>(failover: Rc<Failover<S>>, node: NodeId, target: Target) {
+pub(super) async fn run<S: ShardSys>(failover: Rc<Failover<S>>, node: NodeId, target: Target, pings: Rc<Pings>) {
     let Target { route: Some(route), is_voter, is_frequent, .. } = target else { return };
     let (sys, quorum) = (failover.shard.sys.clone(), Rc::clone(&failover.quorum));
-    let mut watch = Watch { failover, node, route, is_frequent, connect_ms: None, probe_ms_min: PROBE_MS_MIN };
+    let mut watch = Watch { failover, node, route, is_frequent, pings, connect_ms: None, probe_ms_min: PROBE_MS_MIN };
     let (mut backoff_ms, mut is_probe) = (LIVENESS_INTERVAL_MS, false);
     loop {
         while !is_probe && !is_voter && quorum.committed().broker(node).is_none_or(|broker| broker.fenced) {
@@ -90,13 +113,36 @@ impl<S: ShardSys> Watch<S> {
 
     /// Pings until the connection fails.
     async fn ping(&self, mut channel: Channel<S>) -> io::Error {
+        let (sys, pings) = (&self.failover.shard.sys, &self.pings);
         let pause_ms = if self.is_frequent { LIVENESS_INTERVAL_MS } else { KEEPALIVE_INTERVAL_MS };
         loop {
             self.failover.detect(|detector, now| detector.answered(self.node, self.is_frequent, now));
-            let sys = &self.failover.shard.sys;
-            if let Err(error) = within(sys, pause_ms + PING_TIMEOUT_MS, channel.ping_after(pause_ms)).await {
+            pings.are_answered.set(true);
+            let due = channel.renewal_at().into_iter().fold(sys.now().plus_ms(pause_ms), Ord::min);
+            let mut served = 0;
+            let pause = async {
+                first_of(self.demand(), sys.sleep_until(due)).await;
+                served = pings.requested.get();
+            };
+            let answered = within(sys, pause_ms + PING_TIMEOUT_MS, channel.ping_after(pause)).await;
+            self.failover.pinged.raise();
+            if let Err(error) = answered {
+                pings.are_answered.set(false);
                 return error;
             }
+            pings.served.set(served);
+        }
+    }
+
+    /// Resolves when a ping is requested. All watches together send one such ping in a millisecond at most.
+    async fn demand(&self) {
+        let sys = &self.failover.shard.sys;
+        let earliest = sys.now().plus_ms(self.failover.pings.borrow().len() as u64);
+        while self.pings.served.get() == self.pings.requested.get() {
+            self.pings.wanted.next().await;
+        }
+        if sys.now() < earliest {
+            sys.sleep_until(earliest).await;
         }
     }
 

@@ -166,18 +166,22 @@ impl<S: Sys> Channel<S> {
         Ok(())
     }
 
+    /// When the next login is due, if the session has an end.
+    pub(crate) fn renewal_at(&self) -> Option<Monotonic> {
+        self.renewal_at
+    }
+
     /// Sends a request after a pause, and waits for its answer. Fails at once if the node closes the connection during
     /// the pause.
-    pub(crate) async fn ping_after(&mut self, pause_ms: u64) -> io::Result<()> {
+    pub(crate) async fn ping_after(&mut self, pause: impl Future<Output = ()>) -> io::Result<()> {
         if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
             self.log_in().await?;
         }
-        let due = self.renewal_at.into_iter().fold(self.sys.now().plus_ms(pause_ms), Ord::min);
         let correlation_id = self.take_correlation_id();
         let mut received = std::mem::take(&mut self.received);
         // A receive cannot be cancelled, so the one that would notice the close also takes the answer.
         let mut answer = pin!(self.receive(&mut received));
-        if let Either::First(unrequested) = first_of(answer.as_mut(), self.sys.sleep_until(due)).await {
+        if let Either::First(unrequested) = first_of(answer.as_mut(), pause).await {
             return unrequested.and(Err(io::Error::new(io::ErrorKind::InvalidData, "an answer without a request")));
         }
         self.send(correlation_id, API_VERSIONS_VERSION, &api_versions_request()).await?;

@@ -10,9 +10,9 @@ use crate::cluster;
 use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
-    AlterPartition, AwaitLogs, Call, Charge, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List,
-    ListGroups, ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments,
-    ServingCall, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
+    AlterPartition, AwaitLogs, Call, Charge, CheckNodes, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group,
+    Join, List, ListGroups, ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys,
+    Reply, Segments, ServingCall, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -100,6 +100,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
             let control = services.control();
             control.quorum.close().await.map(|offsets| (offsets, control.cluster.broker_epoch()))
         },
+        CheckNodes(CheckNodes(nodes, deadline)) => services.control().failover.check_nodes(&nodes, deadline).await,
         Ping(_) => (),
 
         GetCheckpointOffsets(_) => shard.partitions.checkpoint_offsets(&shard.catalog()),

@@ -9,7 +9,7 @@
 //! is full. Messages that still find their ring full wait in the [outbox](crate::outbox).
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,7 +18,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::base::{BrokerEpoch, Monotonic, Offset, PartitionIndex, ShardId, TopicId};
+use corelane_core::base::{BrokerEpoch, Monotonic, NodeId, Offset, PartitionIndex, ShardId, TopicId};
 use corelane_core::controller::{
     self, AlteredQuotas, CreatedTopic, FeatureUpdate, Sender, TokenChange, TopicAnswer, TopicDeletion,
 };
@@ -237,6 +237,8 @@ calls! { <File>
     Leave -> ();
     /// Closes the metadata log. Returns its offsets, and the epoch of this broker's registration.
     CloseMetadataLog -> io::Result<(CheckpointOffsets, BrokerEpoch)>;
+    /// Has the control thread ping these nodes, until the deadline at most. Any suspicion arrives before the reply.
+    CheckNodes(BTreeSet<NodeId>, Monotonic) -> ();
     /// Shows that the shard runs.
     Ping -> ();
 
