@@ -349,7 +349,9 @@ impl Broker {
 pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]) -> Settings {
     let listeners = Setting::built_in("listeners", &format!("PLAINTEXT://{address}"));
     let listeners = further.iter().all(|(name, _)| *name != "listeners").then_some(listeners);
-    let further = further.iter().map(|(name, value)| Setting::built_in(name, value));
+    let forced = std::env::var("CORELANE_SIMULATION_SETTINGS").unwrap_or_default();
+    let forced = forced.split(' ').filter_map(|setting| setting.split_once('='));
+    let further = further.iter().copied().chain(forced).map(|(name, value)| Setting::built_in(name, value));
     let all: Vec<Setting> = further.chain(listeners).collect();
     let (config, _notices) = BrokerConfig::from_settings(&all).expect("is a configuration");
     Settings {

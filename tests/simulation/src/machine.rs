@@ -63,6 +63,7 @@ impl Simulation {
             mail_count: Cell::new(0),
             stalls_mail: Cell::new(false),
             slow_sync_ms_max: Cell::new(0),
+            sync_delay_ms: Cell::new(0),
             name: name.into(),
             address: IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)),
         }));
@@ -111,6 +112,7 @@ pub(crate) struct MachineInner {
     pub(crate) mail_count: Cell<usize>,
     pub(crate) stalls_mail: Cell<bool>,
     pub(crate) slow_sync_ms_max: Cell<u64>,
+    pub(crate) sync_delay_ms: Cell<u64>,
     name: String,
     pub(crate) address: IpAddr,
 }
@@ -203,6 +205,11 @@ impl Machine {
     /// Makes each sync from now on take up to so much longer.
     pub fn slow_syncs(&self, ms_max: u64) {
         self.0.slow_sync_ms_max.set(ms_max);
+    }
+
+    /// Makes each sync from now on take exactly so much longer.
+    pub fn delay_syncs(&self, ms: u64) {
+        self.0.sync_delay_ms.set(ms);
     }
 
     /// Its name in the trace.

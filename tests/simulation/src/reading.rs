@@ -71,7 +71,9 @@ pub(crate) async fn fetch(
     Ok(part.unwrap_or(fetch_response::PartitionData { error_code: response.error_code, ..Default::default() }))
 }
 
-fn request(partition: Partition, offset: i64, wait_ms: i32) -> FetchRequest {
+/// A consumer's Fetch of one partition.
+#[must_use]
+pub fn request(partition: Partition, offset: i64, wait_ms: i32) -> FetchRequest {
     FetchRequest {
         max_wait_ms: wait_ms,
         min_bytes: 1,

@@ -93,7 +93,8 @@ impl SimulatedSys {
     /// The time that a sync takes in addition to the usual.
     fn slow_sync_ns(&self) -> u64 {
         let ms_max = self.machine().slow_sync_ms_max.get();
-        if ms_max == 0 { 0 } else { self.machine().random.borrow_mut().below(ms_max * 1_000_000) }
+        let drawn_ns = if ms_max == 0 { 0 } else { self.machine().random.borrow_mut().below(ms_max * 1_000_000) };
+        self.machine().sync_delay_ms.get() * 1_000_000 + drawn_ns
     }
 
     fn chance(&self, per_mille: u64) -> bool {

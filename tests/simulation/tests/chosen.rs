@@ -5,6 +5,7 @@
 //! | `CORELANE_SIMULATION_SEEDS=n` | n seeds wherever runs are drawn from seeds, and all crash points instead of a sample |
 //! | `CORELANE_SIMULATION_SEED=s` | only the seed that a failure named |
 //! | `CORELANE_SIMULATION_POINT=n` | only the crash point that a failure named |
+//! | `CORELANE_SIMULATION_SETTINGS="a=1 b=2"` | Every node gets these settings too. |
 //! | `CORELANE_SIMULATION_TRACE=file` | The trace of the last run is written to that file. |
 //! | `CORELANE_SIMULATION_CONTROLLERS=folder` | Each run of a cluster or a quorum writes the directory of its active controller there. |
 

@@ -12,6 +12,7 @@ mod controller_crashes;
 mod device_errors;
 mod every_point;
 mod failed_syncs;
+mod failover;
 mod flush_ms;
 mod found;
 mod full_disk;

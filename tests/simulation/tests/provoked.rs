@@ -16,18 +16,28 @@ const SEEDS: u64 = 2;
 const SHORT_LAG: [(&str, &str); 1] = [("replica.lag.time.max.ms", "5000")];
 
 fn withstands(settings: &[(&'static str, &'static str)], faults: &[Planned]) {
+    assert_good(&run_all(&cases(settings, faults)));
+}
+
+/// The same for a plan in which a lost broker must keep its session.
+fn withstands_with_sessions(settings: &[(&'static str, &'static str)], faults: &[Planned]) {
+    let cases = cases(settings, faults).into_iter().map(ClusterCase::without_fast_failover);
+    assert_good(&run_all(&cases.collect::<Vec<_>>()));
+}
+
+fn cases(settings: &[(&'static str, &'static str)], faults: &[Planned]) -> Vec<ClusterCase> {
     let case = |seed| ClusterCase {
         settings: settings.to_vec(),
         faults: faults.to_vec(),
         ..ClusterCase::quiet(seed, Software::Corelane)
     };
-    assert_good(&run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()));
+    (0..SEEDS).map(case).collect()
 }
 
 /// The leader's request to shrink the ISR does not reach the controller, which elects the lagging follower.
 #[test]
 fn a_smaller_isr_that_was_only_asked_for() {
-    withstands(
+    withstands_with_sessions(
         &SHORT_LAG,
         &[
             (10_000, Fault::Cut { brokers: (0, 1), one_way: false, ms: 40_000 }),
@@ -67,7 +77,7 @@ fn a_leader_that_is_alone_shows_nothing_new() {
 /// A broker is elected while it reaches no other. Its records as the leader must be removed, and so must the epoch.
 #[test]
 fn a_leader_epoch_that_is_forgotten() {
-    withstands(
+    withstands_with_sessions(
         &[],
         &[
             (10_000, Fault::CutFromBrokers { broker: 1, ms: 40_000 }),
@@ -90,7 +100,7 @@ fn records_of_earlier_leader_epochs() {
 /// both elections at once.
 #[test]
 fn a_new_leader_epoch_of_the_same_leader() {
-    withstands(
+    withstands_with_sessions(
         &[],
         &[
             (10_000, Fault::Kill { broker: 2, down_ms: 40_000 }),
@@ -114,7 +124,7 @@ fn a_controller_that_ends_during_a_failover() {
     let restart = |crash| Fault::RestartController { crash, down_ms: 1000 };
     let kill = Fault::Kill { broker: 0, down_ms: 22_000 };
     let (power_loss, killed) = (restart(Some(Crash::PowerLoss)), restart(Some(Crash::Kill)));
-    withstands(&[], &[(2000, kill), (8000, power_loss), (14_010, killed), (3000, restart(None))]);
+    withstands_with_sessions(&[], &[(2000, kill), (8000, power_loss), (14_010, killed), (3000, restart(None))]);
 }
 
 /// A follower cannot store the fetched records. It resumes at the end of its log once the disk has space.

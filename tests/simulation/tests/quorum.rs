@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use corelane_core::base::{LeaderEpoch, NodeId};
 use corelane_core::record::Batches;
+use corelane_simulation::controller::NO_FAST_FAILOVER;
 use corelane_simulation::disk::Crash;
 use corelane_simulation::plans::RESTLESS_METADATA;
 use corelane_simulation::quorum::{Body, Message, Plan, Quorum, QuorumCase, Report};
@@ -188,8 +189,9 @@ fn has_records_from(message: &Message, epoch: LeaderEpoch) -> bool {
 #[test]
 fn a_record_of_an_old_epoch_on_a_majority_is_not_committed() {
     let [first, second, third] = NODES;
-    let small_segments = [("internal.metadata.log.segment.bytes", "200")];
-    assert_good(&three_voters(false, &small_segments).run(async move |quorum| {
+    // The followers must not elect anybody while the first proposal waits.
+    let settings = [("internal.metadata.log.segment.bytes", "200"), NO_FAST_FAILOVER];
+    assert_good(&three_voters(false, &settings).run(async move |quorum| {
         appoint(&quorum, first).await;
         let (before, next_epoch) = (quorum.committed_end(), LeaderEpoch(quorum.epoch().0 + 1));
         let elect = |id| quorum.lose_messages(move |it| is_vote_of_another(it, id) || has_records_from(it, next_epoch));

@@ -7,6 +7,7 @@ use corelane_core::protocol::ApiKey;
 use super::Cluster;
 use crate::controller::Conduct;
 use crate::disk::{AfterTruncation, Crash, Faults};
+use crate::network::FalseEvidence;
 use crate::random::Random;
 
 /// A fault or an administrative event. Brokers are identified by their index, from 0.
@@ -72,6 +73,8 @@ pub enum Fault {
     CutFromController { broker: usize, ms: u64 },
     /// The network between two brokers is slow for a time.
     Delay { brokers: (usize, usize), delay_ms: u64, ms: u64 },
+    /// Other nodes get false evidence against a broker's node for a time.
+    Mislead { broker: usize, evidence: FalseEvidence, observers: Observers, ms: u64 },
     /// The controller ends, and leads in a new epoch after a time.
     RestartController {
         /// `None` is a clean stop.
@@ -95,6 +98,14 @@ pub enum Fault {
     PreferFirstReplicas,
 }
 
+/// The nodes that get false evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Observers {
+    All,
+    ActiveController,
+    Broker(usize),
+}
+
 /// A fault, and the time that passes before it.
 pub type Planned = (u64, Fault);
 
@@ -112,6 +123,18 @@ impl Cluster {
         let (network, address) = (self.clients.network.clone(), self.address(broker));
         others.iter().for_each(|other| network.cut(address, *other));
         self.later(ms, move || others.iter().for_each(|other| network.heal(address, *other)));
+    }
+
+    fn mislead(&self, broker: usize, evidence: FalseEvidence, observers: Observers, ms: u64) {
+        let controller = self.clients.controller.machine().address();
+        let observers = match observers {
+            Observers::All => (0..self.nodes.len()).map(|other| self.address(other)).chain([controller]).collect(),
+            Observers::ActiveController => vec![controller],
+            Observers::Broker(other) => vec![self.address(other)],
+        };
+        for observer in observers {
+            self.clients.network.mislead(observer, self.address(broker), evidence, ms);
+        }
     }
 
     /// Injects a fault. One that is impossible now, such as killing a stopped broker, is skipped.
@@ -178,6 +201,7 @@ impl Cluster {
                 network.delay(one, other, delay_ms);
                 self.later(ms, move || network.heal(one, other));
             }
+            Fault::Mislead { broker, evidence, observers, ms } => self.mislead(broker, evidence, observers, ms),
             Fault::RestartController { crash, down_ms } => self.clients.controller.restart(crash, down_ms),
             Fault::TroubleController { answer_ms_max, lost_answers_per_mille, commit_ms_max, ms } => {
                 self.clients.controller.behave(Conduct { answer_ms_max, lost_answers_per_mille, commit_ms_max });
@@ -225,4 +249,30 @@ pub(super) fn draw(random: &mut Random, brokers: usize) -> Fault {
         14 => Fault::PauseController { ms: ms / 4 },
         _ => Fault::PreferFirstReplicas,
     }
+}
+
+/// Draws false evidence, which a restart or a crash of any node may follow. Each is much shorter than a session.
+pub(super) fn draw_false_evidence(random: &mut Random, brokers: usize) -> Vec<Planned> {
+    let broker = random.index(brokers);
+    let other = Observers::Broker((broker + 1 + random.index(brokers - 1)) % brokers);
+    let observers = [Observers::All, Observers::All, Observers::ActiveController, other][random.index(4)];
+    let evidence = FalseEvidence::ALL[random.index(FalseEvidence::ALL.len())];
+    let noticed_ms = match evidence {
+        FalseEvidence::RefusedProbe => 0,
+        FalseEvidence::UnansweredProbe => 100,
+        FalseEvidence::Silence => 950,
+    };
+    let ms = noticed_ms + random.between(10, 2000);
+    let mut faults = vec![(random.below(3000), Fault::Mislead { broker, evidence, observers, ms })];
+    let (broker, down_ms) = (random.index(brokers), random.below(1500));
+    let end = match random.below(6) {
+        0 => Fault::Kill { broker, down_ms },
+        1 => Fault::Restart { broker, down_ms },
+        2 | 3 => Fault::LosePower { broker, down_ms },
+        _ => return faults,
+    };
+    // It hits the fencing itself, or the time until the broker is back in sync.
+    let within_ms = [10, 100, 1000][random.index(3)];
+    faults.push((noticed_ms + random.below(within_ms), end));
+    faults
 }

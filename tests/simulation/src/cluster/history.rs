@@ -68,6 +68,9 @@ pub struct History {
     void: BTreeMap<Partition, Void>,
     /// Crashed brokers, with their broker epoch and their loss.
     stopped: BTreeMap<NodeId, (BrokerEpoch, Loss)>,
+    /// The registrations that are neither fenced nor in a controlled shutdown.
+    serving: BTreeSet<(NodeId, BrokerEpoch)>,
+    live_fencings: usize,
     violations: Vec<String>,
 }
 
@@ -219,6 +222,29 @@ impl History {
     #[must_use]
     pub fn may_have_lost(&self, partition: Partition) -> bool {
         self.void.contains_key(&partition)
+    }
+
+    /// Counts the live brokers that a new image fences.
+    pub fn note_fencings(&mut self, image: &MetadataImage) {
+        for broker in image.brokers.values() {
+            let (id, epoch) = (broker.broker_id, broker.broker_epoch);
+            if !broker.fenced && !broker.in_controlled_shutdown {
+                self.serving.insert((id, epoch));
+            } else if self.serving.remove(&(id, epoch)) && !broker.in_controlled_shutdown {
+                self.live_fencings += usize::from(self.stopped.get(&id).is_none_or(|(crashed, _)| *crashed != epoch));
+            }
+        }
+    }
+
+    /// Notes that a broker was asked to stop. Without partitions to hand over, it is fenced at once.
+    pub fn stopping(&mut self, broker: NodeId) {
+        self.serving.retain(|(id, _)| *id != broker);
+    }
+
+    /// How often a broker was fenced that had neither crashed nor begun to stop.
+    #[must_use]
+    pub fn live_fencings(&self) -> usize {
+        self.live_fencings
     }
 
     /// Notes a broker's crash.

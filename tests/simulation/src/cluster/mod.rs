@@ -38,7 +38,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use corelane_core::base::NodeId;
 use corelane_core::metadata::MetadataImage;
 
-use crate::controller::{Conduct, Controller};
+use crate::controller::{Conduct, Controller, NO_FAST_FAILOVER};
 use crate::executor::{Executor, Stuck};
 use crate::machine::{Machine, Simulation};
 use crate::plans::RESTLESS_METADATA;
@@ -78,6 +78,8 @@ pub struct ClusterCase {
     pub software: Software,
     /// Brokers, each of which has a replica of every partition.
     pub brokers: usize,
+    /// Each broker is also a voter, and there is no separate controller.
+    pub is_combined: bool,
     /// Shards of each broker.
     pub shards: u16,
     /// Topics, which need two replicas in sync.
@@ -107,6 +109,8 @@ pub struct Report {
     pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
+    /// Fencings of brokers that had neither crashed nor begun to stop.
+    pub live_fencings: usize,
     /// Hash and number of the trace's lines.
     pub trace: (u64, u64),
     tail: String,
@@ -137,6 +141,7 @@ impl ClusterCase {
             seed,
             software,
             brokers: 3,
+            is_combined: false,
             shards: 1,
             // The toy syncs nothing.
             topics: if software == Software::Corelane { vec![plain, strict] } else { vec![plain] },
@@ -204,6 +209,26 @@ impl ClusterCase {
         case
     }
 
+    /// A case with false evidence among restarts and crashes. Three of four seeds have combined nodes.
+    #[must_use]
+    pub fn drawn_misled(seed: u64) -> Self {
+        let mut random = Random::new(seed, "false evidence");
+        let mut case = Self { is_combined: seed % 4 != 3, rest_ms: 3000, ..Self::quiet(seed, Software::Corelane) };
+        case.controller_settings = [&[][..], &RESTLESS_METADATA, &REBALANCING][random.index(3)].to_vec();
+        case.shards = crate::plans::draw_shards(&mut random);
+        case.has_transactions = random.chance(300);
+        case.faults = (0..10).flat_map(|_| faults::draw_false_evidence(&mut random, case.brokers)).collect();
+        case
+    }
+
+    /// The same case, in which a lost broker keeps its partitions until its session ends.
+    #[must_use]
+    pub fn without_fast_failover(mut self) -> Self {
+        self.settings.push(NO_FAST_FAILOVER);
+        self.controller_settings.push(NO_FAST_FAILOVER);
+        self
+    }
+
     #[must_use]
     pub fn run(&self) -> Report {
         self.run_script(async |_| {})
@@ -236,6 +261,7 @@ impl ClusterCase {
             committed: cluster.clients.history.borrow().committed(),
             deletions: cluster.clients.deletions.get(),
             may_have_lost: may_have_lost.count(),
+            live_fencings: cluster.clients.history.borrow().live_fencings(),
             trace: simulation.executor.trace_hash(),
             tail: simulation.executor.trace_tail(),
         }
@@ -267,7 +293,12 @@ struct Cluster {
 
 impl Cluster {
     fn new(simulation: &Simulation, case: &ClusterCase) -> Self {
-        let controller = Controller::start(simulation, CLUSTER_ID, &case.controller_settings);
+        let settings = &case.controller_settings;
+        let separate = (!case.is_combined).then(|| Controller::start(simulation, CLUSTER_ID, settings));
+        let machine = |id| (id, simulation.machine(&format!("broker {id}")));
+        let machines: BTreeMap<NodeId, Machine> = (0..case.brokers).map(node_id).map(machine).collect();
+        let controller =
+            separate.unwrap_or_else(|| Controller::combined(simulation, CLUSTER_ID, settings, machines.clone()));
         let history = Rc::new(RefCell::new(History::default()));
         let common = Common {
             seed: case.seed,
@@ -278,11 +309,13 @@ impl Cluster {
             controller: controller.clone(),
             history: Rc::clone(&history),
         };
-        let node = |id| Node::on(simulation.machine(&format!("broker {id}")), id, &common);
-        let nodes: Vec<Node> = (0..case.brokers).map(node_id).map(node).collect();
+        let nodes: Vec<Node> = machines.into_iter().map(|(id, machine)| Node::on(machine, id, &common)).collect();
         let spare = simulation.machine("spare");
         let (reviewed, executor) = (Rc::clone(&history), simulation.executor.clone());
-        controller.watch(move |image| reviewed.borrow_mut().review(executor.now(), image));
+        controller.watch(move |image| {
+            reviewed.borrow_mut().note_fencings(image);
+            reviewed.borrow_mut().review(executor.now(), image);
+        });
         let clients = Clients {
             network: simulation.network.clone(),
             brokers: nodes.iter().map(Node::address).collect(),
@@ -375,6 +408,8 @@ pub struct Outcome {
     pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
+    /// Fencings of brokers that had neither crashed nor begun to stop.
+    pub live_fencings: usize,
     /// A description of each failed case, by its seed.
     pub failures: BTreeMap<u64, String>,
 }
@@ -393,6 +428,7 @@ pub fn run_all(cases: &[ClusterCase]) -> Outcome {
             outcome.acknowledged += report.acknowledged;
             outcome.committed += report.committed;
             outcome.deletions += report.deletions;
+            outcome.live_fencings += report.live_fencings;
             outcome.may_have_lost += report.may_have_lost;
             if !report.violations.is_empty() {
                 outcome.failures.insert(case.seed, format!("{case:?}:\n{report}"));

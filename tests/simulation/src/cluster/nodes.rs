@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{NodeId, ShardId, Uuid};
 use corelane_core::log::MetaProperties;
+use corelane_server::settings::Settings;
 use corelane_server::sys::Sys as _;
 
 use super::history::{History, Loss};
@@ -119,6 +120,9 @@ impl Node {
         self.0.machine.make_directory("/data");
         self.0.machine.make_directory(DIRECTORY);
         self.0.machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
+        if self.0.controller.is_combined() {
+            self.0.controller.put_bootstrap_checkpoint(&self.0.machine);
+        }
     }
 
     /// Starts the broker, and restarts it whenever it exits.
@@ -171,15 +175,7 @@ impl Node {
                 async move { toy::run(sys, settings, async move { stop.wait().await }).await }
             });
         }
-        let (id, servers) = (self.0.id.to_string(), self.0.controller.address().to_string());
-        let further = [
-            ("process.roles", "broker"),
-            ("node.id", id.as_str()),
-            ("controller.quorum.bootstrap.servers", servers.as_str()),
-            ("controller.listener.names", LISTENER),
-        ];
-        let further: Vec<(&str, &str)> = further.into_iter().chain(self.0.settings.iter().copied()).collect();
-        let settings = Arc::new(case::settings(&self.0.machine, self.address(), &further));
+        let settings = Arc::new(self.settings());
         let node = self.clone();
         self.0.machine.start_node(self.0.shards, move |sys| {
             let (settings, stop, node) = (Arc::clone(&settings), stop.clone(), node.clone());
@@ -194,6 +190,21 @@ impl Node {
                 }
             }
         })
+    }
+
+    fn settings(&self) -> Settings {
+        if self.0.controller.is_combined() {
+            return self.0.controller.combined_settings(self.0.id, self.address(), &self.0.settings);
+        }
+        let (id, servers) = (self.0.id.to_string(), self.0.controller.address().to_string());
+        let further = [
+            ("process.roles", "broker"),
+            ("node.id", id.as_str()),
+            ("controller.quorum.bootstrap.servers", servers.as_str()),
+            ("controller.listener.names", LISTENER),
+        ];
+        let further: Vec<(&str, &str)> = further.into_iter().chain(self.0.settings.iter().copied()).collect();
+        case::settings(&self.0.machine, self.address(), &further)
     }
 
     /// Handles a process that exited with an error. The only excuse is a completely full disk, on which the broker can
@@ -240,6 +251,7 @@ impl Node {
     /// Stops the process cleanly, and starts it after a time.
     pub(super) fn restart(&self, down_ms: u64) {
         self.0.down_ms.set(down_ms);
+        self.0.history.borrow_mut().stopping(self.0.id);
         self.0.stop.borrow().raise();
     }
 }

@@ -4,6 +4,7 @@
 //! the script, the run ends with the usual checks.
 
 use bytes::Bytes;
+use corelane_core::protocol::messages::ProduceRequest;
 use corelane_core::protocol::{ApiKey, ErrorCode, Request};
 use corelane_core::record::BatchOptions;
 
@@ -13,6 +14,7 @@ use super::nodes::DIRECTORY;
 use super::transactions::Transaction;
 use super::{Cluster, broker_of, logs, node_id};
 use crate::client::Link;
+use crate::controller::Controller;
 use crate::disk::Crash;
 use crate::executor::Executor;
 use crate::machine::Machine;
@@ -26,12 +28,24 @@ const LOOK_MS: u64 = 20;
 const PRODUCE_TIMEOUT_MS: i32 = 2000;
 
 /// A running cluster.
+#[derive(Clone)]
 pub struct Script(pub(super) Cluster);
 
 impl Script {
     #[must_use]
     pub fn executor(&self) -> &Executor {
         self.0.executor()
+    }
+
+    #[must_use]
+    pub fn controller(&self) -> &Controller {
+        &self.0.clients.controller
+    }
+
+    /// How often a broker was fenced that had neither crashed nor begun to stop.
+    #[must_use]
+    pub fn live_fencings(&self) -> usize {
+        self.0.clients.history.borrow().live_fencings()
     }
 
     /// Waits for a condition, which `what` describes.
@@ -115,6 +129,12 @@ impl Script {
         self.until("the broker ends", || !node.runs()).await;
     }
 
+    /// Crashes a broker, and lets no time pass. It stays down until it is [started](Self::start).
+    pub fn crash(&self, broker: usize, crash: Crash) {
+        self.0.nodes[broker].keep_down();
+        self.0.nodes[broker].crash(crash, 0);
+    }
+
     /// Starts a broker, and waits until it serves clients.
     pub async fn start(&self, broker: usize) {
         let node = &self.0.nodes[broker];
@@ -165,17 +185,29 @@ impl Script {
 
     /// Sends one record of about that size to the leader, once. It must stay if it is acknowledged with acks=all.
     pub async fn produce(&self, partition: Partition, acks: i16, bytes: usize) -> ErrorCode {
+        self.produce_at(self.leader(partition).expect("the partition has a leader"), partition, acks, bytes).await
+    }
+
+    /// The same for a broker that the caller takes for the leader.
+    pub async fn produce_at(&self, leader: usize, partition: Partition, acks: i16, bytes: usize) -> ErrorCode {
         let clients = &self.0.clients;
         let (value, records) = clients.single_record(partition, "script", bytes, BatchOptions::default());
         let mut request = produce_request(partition, records);
         (request.acks, request.timeout_ms) = (acks, PRODUCE_TIMEOUT_MS);
-        let (leader, sent_at) = (self.leader(partition).expect("the partition has a leader"), self.executor().now());
+        let sent_at = self.executor().now();
         let response = self.call(leader, PRODUCE_VERSION, &request).await;
         let part = &response.responses[0].partition_responses[0];
         if part.error_code.is_none() && acks == -1 {
             clients.note_written(partition, &[value], part.base_offset.0, sent_at);
         }
         part.error_code
+    }
+
+    /// A request with one new record, for a connection of the caller.
+    #[must_use]
+    pub fn produce_request(&self, partition: Partition, acks: i16, options: BatchOptions) -> ProduceRequest {
+        let (_, records) = self.0.clients.single_record(partition, "script", 0, options);
+        ProduceRequest { acks, ..produce_request(partition, records) }
     }
 
     /// Produces `records` records of about `bytes` bytes with acks=all, one in each batch.

@@ -3,6 +3,8 @@
 //! It is the product's code, and is restarted whenever it ends. Tests steer it by Kafka's requests and settings, and
 //! see its state as a broker does.
 //!
+//! In a cluster of combined nodes it stands for the active one of their controllers, and the cluster runs the processes.
+//!
 //! | file | job |
 //! | --- | --- |
 //! | `process` | formats its directory, starts it, and copies the directory out of the simulation |
@@ -16,9 +18,12 @@ mod process;
 mod wire;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 
 use corelane_core::base::{NodeId, Offset, PartitionIndex};
 use corelane_core::metadata::MetadataImage;
@@ -43,6 +48,8 @@ use wire::Wire;
 pub const LISTENER: &str = "CONTROLLER";
 /// `broker.session.timeout.ms`.
 pub const SESSION_MS: u64 = 9000;
+/// The setting that leaves all failovers to Kafka's timers.
+pub const NO_FAST_FAILOVER: (&str, &str) = ("corelane.fast.failover.enable", "false");
 
 const PORT: u16 = 9093;
 /// Wait before a request of the test is repeated.
@@ -70,7 +77,9 @@ pub struct Controller(Rc<Inner>);
 
 struct Inner {
     network: Network,
-    machine: Machine,
+    voters: BTreeMap<NodeId, Machine>,
+    /// The latest known epoch of the quorum, and its leader.
+    leader: Cell<(i32, NodeId)>,
     cluster_id: String,
     settings: Vec<(&'static str, &'static str)>,
     /// Raised to stop the running process.
@@ -92,9 +101,36 @@ impl Controller {
     /// Formats a new machine. The controller starts on it when the simulation runs.
     #[must_use]
     pub fn start(simulation: &Simulation, cluster_id: &str, settings: &[(&'static str, &'static str)]) -> Self {
+        let voters = [(process::NODE_ID, simulation.machine("controller"))].into();
+        let controller = Self::new(simulation, cluster_id, settings, voters);
+        controller.format();
+        simulation.executor.spawn_client("controller", controller.clone().run());
+        simulation.executor.spawn_client("observer", controller.clone().observe());
+        controller
+    }
+
+    /// Observes the controllers of several combined nodes.
+    pub(crate) fn combined(
+        simulation: &Simulation,
+        cluster_id: &str,
+        settings: &[(&'static str, &'static str)],
+        voters: BTreeMap<NodeId, Machine>,
+    ) -> Self {
+        let controller = Self::new(simulation, cluster_id, settings, voters);
+        simulation.executor.spawn_client("observer", controller.clone().observe());
+        controller
+    }
+
+    fn new(
+        simulation: &Simulation,
+        cluster_id: &str,
+        settings: &[(&'static str, &'static str)],
+        voters: BTreeMap<NodeId, Machine>,
+    ) -> Self {
         let controller = Self(Rc::new(Inner {
             network: simulation.network.clone(),
-            machine: simulation.machine("controller"),
+            leader: Cell::new((0, *voters.keys().next().expect("there is a voter"))),
+            voters,
             cluster_id: cluster_id.to_owned(),
             settings: settings.to_vec(),
             stop: RefCell::default(),
@@ -106,26 +142,46 @@ impl Controller {
             wire: RefCell::default(),
             faults: RefCell::default(),
         }));
-        controller.format();
-        // A strong reference would form a cycle between the network and the controller.
-        let tapping = Rc::downgrade(&controller.0);
-        simulation.network.tap(controller.0.machine.address(), move |frame| {
-            tapping.upgrade().map(Self).into_iter().for_each(|controller| controller.check_request(frame.clone()));
-        });
-        simulation.executor.spawn_client("controller", controller.clone().run());
-        simulation.executor.spawn_client("observer", controller.clone().observe());
+        for (&id, machine) in &controller.0.voters {
+            // A strong reference would form a cycle between the network and the controller.
+            let tapping = Rc::downgrade(&controller.0);
+            simulation.network.tap(machine.address(), move |frame| {
+                tapping
+                    .upgrade()
+                    .map(Self)
+                    .into_iter()
+                    .for_each(|controller| controller.check_request(id, frame.clone()));
+            });
+        }
         controller
     }
 
     /// Where it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        SocketAddr::new(self.0.machine.address(), PORT)
+        SocketAddr::new(self.machine().address(), PORT)
     }
 
     #[must_use]
     pub fn machine(&self) -> &Machine {
-        &self.0.machine
+        &self.0.voters[&self.id()]
+    }
+
+    /// The node that has last been known as the active controller.
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.0.leader.get().1
+    }
+
+    pub(crate) fn is_combined(&self) -> bool {
+        self.0.voters.len() > 1
+    }
+
+    fn note_leader(&self, epoch: i32, id: NodeId) {
+        if self.is_combined() && epoch > self.0.leader.get().0 && self.0.voters.contains_key(&id) {
+            self.0.leader.set((epoch, id));
+            self.0.changes.announce();
+        }
     }
 
     fn executor(&self) -> &Executor {
@@ -135,18 +191,21 @@ impl Controller {
     /// Sets the delays and losses from now on.
     pub fn behave(&self, conduct: Conduct) {
         let trouble = Trouble { delay_ms_max: conduct.answer_ms_max, lost_per_mille: conduct.lost_answers_per_mille };
-        self.0.network.trouble_answers(self.0.machine.address(), trouble);
-        self.0.machine.slow_syncs(conduct.commit_ms_max);
+        for machine in self.0.voters.values() {
+            self.0.network.trouble_answers(machine.address(), trouble);
+            machine.slow_syncs(conduct.commit_ms_max);
+        }
     }
 
     /// Ends the process, cleanly or by a crash, and starts it after a time. It then leads in a new epoch.
     pub fn restart(&self, crash: Option<Crash>, down_ms: u64) {
-        if !self.0.machine.runs_process() {
+        assert!(!self.is_combined(), "a combined node is restarted as a broker");
+        if !self.machine().runs_process() {
             return;
         }
         self.0.down_ms.set(down_ms);
         match crash {
-            Some(crash) => self.0.machine.crash(crash),
+            Some(crash) => self.machine().crash(crash),
             None => self.0.stop.borrow().raise(),
         }
     }
@@ -199,7 +258,8 @@ impl Controller {
     pub fn is_applied_below(&self, end: Offset) -> bool {
         let (image, wire) = (self.0.image.borrow(), self.0.wire.borrow());
         let mut live = image.brokers.values().filter(|broker| !broker.fenced && !broker.in_controlled_shutdown);
-        live.all(|broker| wire.applied_end(broker.broker_id) >= end)
+        // The heartbeats of the active controller's own broker do not cross the network.
+        live.all(|broker| broker.broker_id == self.id() || wire.applied_end(broker.broker_id) >= end)
     }
 
     /// The cluster as it is committed. It may lag behind an answer of the controller by a round trip.
@@ -262,7 +322,14 @@ impl Controller {
             self.0.changes.announce();
         };
         loop {
-            observer.advance(show).await;
+            // A deposed leader may never answer.
+            let asked = self.id();
+            let (mut advanced, mut deposed) = (pin!(observer.advance(show)), pin!(self.until(|_| self.id() != asked)));
+            poll_fn(|context| match advanced.as_mut().poll(context) {
+                Poll::Pending if self.is_combined() => deposed.as_mut().poll(context),
+                polled => polled,
+            })
+            .await;
         }
     }
 }

@@ -1,7 +1,9 @@
 //! An observer of the metadata log whose connection has no faults.
 //!
-//! A sole voter shows only records that it has synced, and these are committed. So the observer applies all that it
-//! gets, and any answer that takes a record back is a fault of the controller.
+//! A sole voter shows only records that it has synced, and these are committed. With several voters, a batch waits
+//! for the high watermark. Any answer that takes an applied record back is a fault of the controller.
+
+use std::collections::VecDeque;
 
 use corelane_core::base::{NodeId, Offset};
 use corelane_core::metadata::{MetadataImage, MetadataPosition};
@@ -22,11 +24,13 @@ pub(super) struct Observer<'a> {
     link: Option<Link>,
     leader_epoch: i32,
     image: MetadataImage,
+    /// The batches after the image that have come over this link.
+    uncommitted: VecDeque<Batch>,
 }
 
 impl<'a> Observer<'a> {
     pub(super) fn new(controller: &'a Controller) -> Self {
-        Self { controller, link: None, leader_epoch: 0, image: MetadataImage::default() }
+        Self { controller, link: None, leader_epoch: 0, image: MetadataImage::default(), uncommitted: VecDeque::new() }
     }
 
     pub(super) fn image(&self) -> &MetadataImage {
@@ -37,7 +41,10 @@ impl<'a> Observer<'a> {
     pub(super) async fn advance(&mut self, show: impl Fn(&MetadataImage)) {
         let mut link = match self.link.take() {
             Some(link) => link,
-            None => Link::connect(&self.controller.0.network, self.controller.address()).await,
+            None => {
+                self.uncommitted.clear();
+                Link::connect(&self.controller.0.network, self.controller.address()).await
+            }
         };
         match self.fetch(&mut link, show).await {
             Some(()) => self.link = Some(link),
@@ -49,12 +56,16 @@ impl<'a> Observer<'a> {
     async fn fetch(&mut self, link: &mut Link, show: impl Fn(&MetadataImage)) -> Option<()> {
         let follower = Follower { cluster_id: &self.controller.0.cluster_id, id: NODE_ID };
         let position = self.image.position;
-        let partition = FetchPartition {
+        let mut partition = FetchPartition {
             current_leader_epoch: self.leader_epoch,
             fetch_offset: position.end_offset.0,
             last_fetched_epoch: position.epoch.0.max(0),
             ..Default::default()
         };
+        if let Some(last) = self.uncommitted.back().map(Batch::header) {
+            (partition.fetch_offset, partition.last_fetched_epoch) = (last.last_offset().0 + 1, last.leader_epoch().0);
+            partition.high_watermark = position.end_offset.0;
+        }
         let response = link.call(FETCH_VERSION, &follower.fetch_request(partition, FETCH_WAIT_MS)).await.ok()?;
         let part = response.responses.first().and_then(|topic| topic.partitions.first());
         let Some(part) = part.filter(|part| !self.takes_back(part)) else {
@@ -63,6 +74,8 @@ impl<'a> Observer<'a> {
             return None;
         };
         if !part.error_code.is_none() {
+            self.uncommitted.clear();
+            self.controller.note_leader(part.current_leader.leader_epoch.0, part.current_leader.leader_id);
             let known = std::mem::replace(&mut self.leader_epoch, part.current_leader.leader_epoch.0);
             return (known < self.leader_epoch).then_some(());
         }
@@ -70,12 +83,16 @@ impl<'a> Observer<'a> {
             let (id, batches) =
                 (&part.snapshot_id, follower.fetch_snapshot(link, self.leader_epoch, &part.snapshot_id));
             let batches = batches.await?;
+            self.uncommitted.clear();
             self.image = MetadataImage::default();
             batches.iter().for_each(|batch| self.apply(batch));
             self.image.position = MetadataPosition { end_offset: id.end_offset, epoch: id.epoch, ..position };
             show(&self.image);
         }
-        for batch in Batches::new(part.records.clone().unwrap_or_default()).map_while(Result::ok) {
+        self.uncommitted.extend(Batches::new(part.records.clone().unwrap_or_default()).map_while(Result::ok));
+        let committed_end = if self.controller.is_combined() { part.high_watermark } else { Offset(i64::MAX) };
+        while self.uncommitted.front().is_some_and(|batch| batch.header().last_offset() < committed_end) {
+            let batch = self.uncommitted.pop_front()?;
             let header = batch.header();
             assert_eq!(header.base_offset(), self.image.position.end_offset, "the metadata log has no gap");
             self.apply(&batch);
@@ -93,6 +110,8 @@ impl<'a> Observer<'a> {
                 let end = self.image.position.end_offset;
                 part.diverging_epoch.end_offset >= Offset(0) || (Offset(0)..end).contains(&part.snapshot_id.end_offset)
             }
+            // That voter does not lead, or not yet.
+            _ if self.controller.is_combined() => false,
             // A leader that stops gives the second one.
             ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::BROKER_NOT_AVAILABLE => {
                 part.current_leader.leader_epoch.0 < self.leader_epoch

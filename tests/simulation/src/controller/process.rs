@@ -1,5 +1,7 @@
 //! The controller's directory and its processes.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, ShardId, Uuid};
@@ -7,16 +9,17 @@ use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{
     ELR_VERSION, MetadataRecord, Voter, VoterEndpoint, bootstrap_checkpoint, bootstrap_records, voters_snapshot,
 };
+use corelane_server::settings::Settings;
 use corelane_server::sys::Sys as _;
 
 use super::{Controller, LISTENER, PORT};
 use crate::case::CrashAt;
-use crate::machine::Process;
+use crate::machine::{Machine, Process};
 use crate::signal::Signal;
 use crate::sys::wall_at;
 use crate::{broker, case, export};
 
-const NODE_ID: NodeId = NodeId(3000);
+pub(super) const NODE_ID: NodeId = NodeId(3000);
 const DIRECTORY_ID: Uuid = Uuid([100; 16]);
 const DIRECTORY: &str = "/data/corelane";
 const LOG_DIRECTORY: &str = "/data/corelane/__cluster_metadata-0";
@@ -32,14 +35,12 @@ const SETTINGS: [(&str, &str); 2] = [
 impl Controller {
     /// Formats the directory, like `kafka-storage format --standalone`.
     pub(super) fn format(&self) {
-        let (machine, now) = (&self.0.machine, wall_at(self.executor().now()));
+        let (machine, now) = (self.machine(), wall_at(self.executor().now()));
         ["/data", DIRECTORY, LOG_DIRECTORY].into_iter().for_each(|directory| machine.make_directory(directory));
         let cluster_id = self.0.cluster_id.clone();
         let meta = MetaProperties { cluster_id, node_id: NODE_ID, directory_id: Some(DIRECTORY_ID) };
         machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
-        let features = [bootstrap_records(), vec![MetadataRecord::feature_level(ELR_VERSION, 1)]].concat();
-        let bootstrap = bootstrap_checkpoint(&features, now).expect("is small");
-        machine.put(format!("{DIRECTORY}/bootstrap.checkpoint"), Some(bootstrap));
+        self.put_bootstrap_checkpoint(machine);
         let endpoint = VoterEndpoint { listener: LISTENER.to_owned(), host: machine.address().to_string(), port: PORT };
         let voter = Voter {
             id: NODE_ID,
@@ -52,9 +53,32 @@ impl Controller {
         machine.put(format!("{LOG_DIRECTORY}/00000000000000000000-0000000000.checkpoint"), Some(snapshot));
     }
 
+    pub(crate) fn put_bootstrap_checkpoint(&self, machine: &Machine) {
+        let features = [bootstrap_records(), vec![MetadataRecord::feature_level(ELR_VERSION, 1)]].concat();
+        let bootstrap = bootstrap_checkpoint(&features, wall_at(self.executor().now())).expect("is small");
+        machine.put(format!("{DIRECTORY}/bootstrap.checkpoint"), Some(bootstrap));
+    }
+
+    /// The settings of a combined node whose broker listens at `address`, and has the settings `further`.
+    pub(crate) fn combined_settings(&self, id: NodeId, address: SocketAddr, further: &[(&str, &str)]) -> Settings {
+        let voters = self.0.voters.iter().map(|(id, machine)| format!("{id}@{}:{PORT}", machine.address()));
+        let (voters, own_address) = (voters.collect::<Vec<_>>().join(","), SocketAddr::new(address.ip(), PORT));
+        let (node_id, listeners) = (id.to_string(), format!("PLAINTEXT://{address},{LISTENER}://{own_address}"));
+        let own = [
+            ("process.roles", "broker,controller"),
+            ("node.id", node_id.as_str()),
+            ("listeners", listeners.as_str()),
+            ("controller.listener.names", LISTENER),
+            ("controller.quorum.voters", voters.as_str()),
+        ];
+        let all = BTreeMap::from_iter([&own[..], &SETTINGS, &self.0.settings, further].concat());
+        let settings = case::settings(&self.0.voters[&id], address, &Vec::from_iter(all));
+        Settings { addresses: vec![vec![address], vec![own_address]], ..settings }
+    }
+
     /// Starts the controller, and restarts it whenever it ends. A failure ends that.
     pub(super) async fn run(self) {
-        let (machine, has_failed) = (&self.0.machine, Signal::default());
+        let (machine, has_failed) = (self.machine(), Signal::default());
         while !has_failed.is_raised() {
             if let Some(CrashAt { point, crash }) = self.0.crashes.borrow_mut().pop_front() {
                 machine.crash_at(machine.points() + point, crash);
@@ -77,8 +101,8 @@ impl Controller {
         ];
         let is_kept = |(name, _): &(&str, &str)| self.0.settings.iter().all(|(other, _)| other != name);
         let all: Vec<_> = own.into_iter().chain(SETTINGS).filter(is_kept).chain(self.0.settings.clone()).collect();
-        let settings = Arc::new(case::settings(&self.0.machine, self.address(), &all));
-        self.0.machine.start_node(1, |sys| {
+        let settings = Arc::new(case::settings(self.machine(), self.address(), &all));
+        self.machine().start_node(1, |sys| {
             let (leads, stop) = (sys.shard() == ShardId(0), self.0.stop.borrow().clone());
             let running = broker::run(sys, Arc::clone(&settings), stop, Signal::default());
             let (controller, has_failed) = (self.clone(), has_failed.clone());
@@ -95,6 +119,6 @@ impl Controller {
 
     /// Writes the data directory to the real file system, if the environment asks for that.
     pub fn export(&self, seed: u64) {
-        export::data_directory(&self.0.machine, DIRECTORY, seed, self.executor());
+        export::data_directory(self.machine(), DIRECTORY, seed, self.executor());
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use corelane_core::base::{BrokerEpoch, NodeId, Offset, Timestamp};
+use corelane_core::base::{BrokerEpoch, NodeId, Offset, Timestamp, Uuid};
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest};
@@ -46,20 +46,33 @@ impl Wire {
 
 impl Controller {
     /// Checks a request that another machine sends. `frame` lacks its size.
-    pub(super) fn check_request(&self, frame: Bytes) {
-        let checked = ReceivedRequest::parse(frame).and_then(|request| self.check_by_api(&request));
+    pub(super) fn check_request(&self, to: NodeId, frame: Bytes) {
+        let checked = ReceivedRequest::parse(frame).and_then(|request| self.check_by_api(to, &request));
         checked.unwrap_or_else(|error| self.fault(error.to_string()));
     }
 
-    fn check_by_api(&self, request: &ReceivedRequest) -> Result<(), MalformedRequest> {
+    fn check_by_api(&self, to: NodeId, request: &ReceivedRequest) -> Result<(), MalformedRequest> {
         match request.api {
-            ApiKey::Fetch => self.check_fetch(&request.decode()?),
             ApiKey::BrokerRegistration => self.check_registration(&request.decode()?),
             ApiKey::BrokerHeartbeat => self.note_heartbeat(&request.decode()?),
+            ApiKey::Fetch if self.is_combined() => self.find_leader(to, &request.decode()?),
+            // Such a machine also gets the requests of voters and of replicas.
+            _ if self.is_combined() => {}
+            ApiKey::Fetch => self.check_fetch(&request.decode()?),
             api if UNCHECKED.contains(&api) => {}
             api => self.fault(format!("the controller was asked for {}", api.name())),
         }
         Ok(())
+    }
+
+    /// A follower that has a record of the present epoch fetches from the leader. No commit comes before that request.
+    fn find_leader(&self, to: NodeId, request: &FetchRequest) {
+        let topics = request.topics.iter().filter(|topic| topic.topic_id == Uuid::METADATA_TOPIC);
+        for partition in topics.flat_map(|topic| &topic.partitions) {
+            if partition.last_fetched_epoch == partition.current_leader_epoch {
+                self.note_leader(partition.current_leader_epoch, to);
+            }
+        }
     }
 
     fn check_fetch(&self, request: &FetchRequest) {

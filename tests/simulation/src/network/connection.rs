@@ -63,6 +63,8 @@ pub(super) struct Connection {
     pub(super) pipes: [Pipe; 2],
     /// Delay of the next answer.
     pub(super) answer_delay_ms: u64,
+    /// A node pings or probes another over it.
+    pub(super) is_watch: bool,
 }
 
 impl Connection {

@@ -8,6 +8,7 @@
 //! peers: they find out when they send something after it is back.
 
 mod connection;
+mod evidence;
 mod links;
 mod requests;
 
@@ -26,6 +27,8 @@ use corelane_server::sys::is_zero_copy_receive;
 use crate::executor::{Executor, Group};
 use crate::random::Random;
 use connection::{Connection, Parcel, Pipe};
+pub use evidence::FalseEvidence;
+use evidence::Misled;
 use links::Links;
 use requests::Requests;
 pub use requests::{Fate, Sent, Trouble};
@@ -91,6 +94,7 @@ struct State {
     connections: BTreeMap<Id, Connection>,
     links: Links,
     requests: Requests,
+    misled: Misled,
     next_id: Id,
     next_port: u16,
     random: Random,
@@ -113,6 +117,7 @@ impl Network {
                 connections: BTreeMap::new(),
                 links: Links::default(),
                 requests: Requests::default(),
+                misled: Misled::default(),
                 next_id: 0,
                 next_port: 40_000,
                 random,

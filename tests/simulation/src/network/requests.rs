@@ -132,7 +132,7 @@ impl Network {
 
     /// Looks at a frame before it is sent. The side that has connected sends requests, and the other one answers.
     pub(super) fn inspect(&self, end: &End, frame: &[Bytes]) -> Fate {
-        let State { connections, requests, random, .. } = &mut *self.state.borrow_mut();
+        let State { connections, requests, misled, random, .. } = &mut *self.state.borrow_mut();
         let Some(connection) = connections.get_mut(&end.0.id) else { return Fate::Sent };
         let Some((from, to)) = connection.direction(end.0.side) else { return Fate::Sent };
         if end.0.side == 0 {
@@ -142,7 +142,8 @@ impl Network {
             if let Some(tap) = requests.taps.get(&to) {
                 tap(&Bytes::from(frame.concat()).slice(SIZE_BYTES..));
             }
-            return if requests.lost.contains(&(from, api)) { Fate::Lost } else { Fate::Sent };
+            let fate = misled.inspect(connection, api, frame, self.executor.now());
+            return if requests.lost.contains(&(from, api)) { Fate::Lost } else { fate };
         }
         let mut delay_ms = std::mem::take(&mut connection.answer_delay_ms);
         requests.late_answers += u64::from(delay_ms > 0);

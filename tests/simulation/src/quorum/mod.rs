@@ -37,7 +37,7 @@ use corelane_core::base::{LeaderEpoch, NodeId, Offset};
 use crate::executor::Executor;
 use crate::export;
 use crate::machine::Simulation;
-use crate::network::Network;
+use crate::network::{FalseEvidence, Network};
 use crate::random::Random;
 use checks::Seen;
 use clients::Changes;
@@ -261,6 +261,12 @@ impl Quorum {
                 self.network().cut(one.machine.address(), other.machine.address());
             }
         }
+    }
+
+    /// Gives some nodes false evidence against another for a time.
+    pub fn mislead(&self, observers: &[NodeId], suspect: NodeId, evidence: FalseEvidence, ms: u64) {
+        let address = |id| self.node(id).machine.address();
+        observers.iter().for_each(|id| self.network().mislead(address(*id), address(suspect), evidence, ms));
     }
 
     /// Waits for something that must happen.

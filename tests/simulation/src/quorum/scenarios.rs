@@ -6,6 +6,7 @@ use corelane_core::base::NodeId;
 
 use super::{Corelane, MessageFaults, Plan, Quorum, Report, Software};
 use crate::disk::Crash;
+use crate::network::FalseEvidence;
 use crate::plans::RESTLESS_METADATA;
 use crate::random::Random;
 use crate::signal::Signal;
@@ -27,9 +28,12 @@ pub enum Scenario {
     VoterChanges,
     /// Crashes at disk operations, stops, pauses and cut links, at any node.
     MixedFaults,
+    /// False evidence against leaders, among mixed faults.
+    FalseEvidence,
 }
 
 impl Scenario {
+    /// The scenarios that seeds take in turn. False evidence has seeds of its own.
     pub const ALL: [Self; 9] = [
         Self::FirstElection,
         Self::LeaderKilled,
@@ -119,6 +123,7 @@ impl QuorumCase {
             Scenario::BackToBackFailures => quorum.fail_leaders(leader).await,
             Scenario::DiskLost => quorum.replace_a_disk(&self).await,
             Scenario::VoterChanges => quorum.change_voters().await,
+            Scenario::FalseEvidence => quorum.mislead_voters().await,
             Scenario::MixedFaults => {
                 for _ in 0..quorum.between(3, 8) {
                     quorum.inject_fault().await;
@@ -228,6 +233,22 @@ impl Quorum {
                 self.add_voter(self.one_of(&observers)).await;
             }
             changes += 1;
+        }
+    }
+
+    async fn mislead_voters(&self) {
+        for _ in 0..self.between(3, 6) {
+            let leader = self.commit_change().await;
+            let (evidence, ms) = (self.one_of(&FalseEvidence::ALL), self.between(200, 3000));
+            let mut observers = self.voters_but(leader);
+            observers.retain(|_| self.chance(800));
+            self.mislead(&observers, leader, evidence, ms);
+            if self.chance(500) {
+                self.wait_up_to(if evidence == FalseEvidence::Silence { 1200 } else { 200 }).await;
+                self.inject_fault().await;
+            } else {
+                self.executor().sleep_ms(ms).await;
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use corelane_simulation::cluster::Script;
 use corelane_simulation::cluster::faults::Fault;
 use corelane_simulation::promises::Partition;
 
-use super::withstands;
+use super::withstands_with_sessions;
 
 const ORDERS: Partition = ("orders", 0);
 const LAG_MS: u64 = 5_000;
@@ -12,7 +12,7 @@ const LAG_MS: u64 = 5_000;
 /// A follower gets the first record after the idle time late, but well within the time that it may lag.
 #[test]
 fn a_follower_was_caught_up_while_its_partition_was_idle() {
-    withstands(&[("replica.lag.time.max.ms", "5000")], async |cluster: Script| {
+    withstands_with_sessions(&[("replica.lag.time.max.ms", "5000")], async |cluster: Script| {
         cluster.create(ORDERS.0, &[&[0, 1, 2]], &[]).await;
         cluster.settle().await;
         cluster.fill(ORDERS, 3, 0).await;
@@ -29,7 +29,7 @@ fn a_follower_was_caught_up_while_its_partition_was_idle() {
 /// The high watermark moves between two fetches of the follower, and the log does not grow again.
 #[test]
 fn a_follower_that_was_paused_at_the_end_returns_to_the_isr() {
-    withstands(&[], async |cluster: Script| {
+    withstands_with_sessions(&[], async |cluster: Script| {
         cluster.create(ORDERS.0, &[&[0, 1, 2]], &[]).await;
         cluster.settle().await;
         cluster.fill(ORDERS, 3, 0).await;

@@ -20,6 +20,22 @@ const SEEDS_MAX: usize = 10;
 
 /// Runs a script on three brokers that have no topics and no clients.
 fn withstands(settings: &[(&'static str, &'static str)], script: impl AsyncFnOnce(Script) + Copy + 'static) {
+    withstands_in(|case| case, settings, script);
+}
+
+/// The same for a script in which a lost or paused broker must keep its session.
+fn withstands_with_sessions(
+    settings: &[(&'static str, &'static str)],
+    script: impl AsyncFnOnce(Script) + Copy + 'static,
+) {
+    withstands_in(ClusterCase::without_fast_failover, settings, script);
+}
+
+fn withstands_in(
+    adapt: fn(ClusterCase) -> ClusterCase,
+    settings: &[(&'static str, &'static str)],
+    script: impl AsyncFnOnce(Script) + Copy + 'static,
+) {
     for seed in seeds(SEEDS).take(SEEDS_MAX) {
         let case = ClusterCase {
             shards: if seed.is_multiple_of(2) { 1 } else { 2 },
@@ -28,7 +44,7 @@ fn withstands(settings: &[(&'static str, &'static str)], script: impl AsyncFnOnc
             rest_ms: 0,
             ..ClusterCase::quiet(seed, Software::Corelane)
         };
-        let report = case.run_script(script);
+        let report = adapt(case).run_script(script);
         assert!(report.violations.is_empty(), "seed {seed}:\n{report}");
     }
 }

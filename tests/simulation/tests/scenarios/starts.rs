@@ -10,7 +10,7 @@ use corelane_simulation::cluster::faults::Fault;
 use corelane_simulation::disk::Crash;
 use corelane_simulation::promises::Partition;
 
-use super::withstands;
+use super::{withstands, withstands_with_sessions};
 
 const ORDERS: Partition = ("orders", 0);
 const OFFSETS: Partition = ("__consumer_offsets", 0);
@@ -72,7 +72,7 @@ fn a_second_process_has_the_id_of_a_follower() {
 #[test]
 fn a_coordinator_loses_its_last_records_and_is_back_within_its_session() {
     let settings = [("group.min.session.timeout.ms", "1000"), ("group.initial.rebalance.delay.ms", "0")];
-    withstands(&settings, async |cluster: Script| {
+    withstands_with_sessions(&settings, async |cluster: Script| {
         cluster.create(ORDERS.0, &[&[0, 1]], &[]).await;
         cluster.create(OFFSETS.0, &[&[0, 1]], &TWO_IN_SYNC).await;
         cluster.settle().await;

@@ -10,7 +10,7 @@ use corelane_simulation::cluster::faults::Fault;
 use corelane_simulation::cluster::transactions::{TRANSACTION_TOPIC, Transaction};
 use corelane_simulation::promises::Partition;
 
-use super::withstands;
+use super::{withstands, withstands_with_sessions};
 
 const ORDERS: Partition = ("orders", 0);
 const OFFSETS: Partition = ("__consumer_offsets", 0);
@@ -116,7 +116,7 @@ fn an_abort_marker_overtakes_the_verification_of_an_offset_commit() {
 fn a_marker_that_waits_for_a_follower_delays_no_other_transaction() {
     const SLOW: Partition = ("slow", 0);
     const PAUSE_MS: u64 = 6000;
-    withstands(&[], async |cluster: Script| {
+    withstands_with_sessions(&[], async |cluster: Script| {
         cluster.create(SLOW.0, &[&[1, 2]], &[]).await;
         // Each shard has a partition, and so one shares the connections of the coordinator.
         cluster.create(ORDERS.0, &[&[0], &[0]], &[]).await;

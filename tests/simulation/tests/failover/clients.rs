@@ -1,0 +1,169 @@
+//! The answers with which the survivors lead clients to the new leaders.
+
+use corelane_core::base::{NodeId, ProducerEpoch, ProducerId, Sequence};
+use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::messages::FindCoordinatorRequest;
+use corelane_core::record::BatchOptions;
+use corelane_simulation::client::Link;
+use corelane_simulation::cluster::faults::Fault;
+use corelane_simulation::disk::Crash;
+use corelane_simulation::reading;
+
+use super::{KEPT, MOVED, Role, Trial, for_each_role, node_id};
+
+/// Time in which the end of a connection reaches all shards of another node.
+const NOTICE_MS: u64 = 2;
+/// An error code, and the leader that the answer hints at.
+type Answer = (ErrorCode, NodeId);
+const SERVED: Answer = (ErrorCode::NONE, NodeId(-1));
+const PROMPTED: Answer = (ErrorCode::NOT_LEADER_OR_FOLLOWER, NodeId(-1));
+
+/// Crashes the victim, and waits until the survivors know its successor.
+async fn lose_victim(trial: &Trial, crash: Crash) {
+    trial.cluster.crash(trial.victim, crash);
+    trial.cluster.until("a survivor leads", || trial.cluster.leader(MOVED) != Some(trial.victim)).await;
+    trial.sleep_ms(50).await;
+}
+
+#[test]
+fn answers_right_after_a_kill_name_the_new_leaders() {
+    for_each_role(async |trial: &Trial| {
+        let (cluster, victim) = (&trial.cluster, node_id(trial.victim));
+        trial.create("__consumer_offsets", 1).await;
+        // The failover must take longer than the way of the requests.
+        (0..3).map(|it| cluster.machine(it)).chain([cluster.controller().machine()]).for_each(|it| it.delay_syncs(5));
+        cluster.crash(trial.victim, Crash::Kill);
+        trial.sleep_ms(NOTICE_MS).await;
+        assert_eq!(cluster.leader(MOVED), Some(trial.victim));
+        let mut link = cluster.connect(trial.survivors[1]);
+        link.send(3, &FindCoordinatorRequest { key: "group".into(), ..Default::default() }).await.expect("it is open");
+        let partitions = trial.metadata().await.topics.into_iter().flat_map(|topic| topic.partitions);
+        let stale = partitions.filter(|it| it.leader_id == victim || !it.error_code.is_none()).count();
+        trial.expect("partitions without a live leader", stale as u64, 0..=0);
+        let found = link.answer::<FindCoordinatorRequest>().await.expect("the broker answers");
+        assert_eq!(found.node_id, node_id(trial.survivors[0]), "the coordinator");
+    });
+}
+
+/// A client sees the end of its connection before the survivor does.
+#[test]
+fn metadata_that_overtakes_the_close_names_the_new_leaders() {
+    for_each_role(async |trial: &Trial| {
+        trial.cluster.strike(Fault::Delay { brokers: (trial.victim, trial.survivors[0]), delay_ms: 20, ms: 1000 });
+        trial.cluster.crash(trial.victim, Crash::Kill);
+        let partitions = trial.metadata().await.topics.into_iter().flat_map(|topic| topic.partitions);
+        let stale = partitions.filter(|it| it.leader_id == node_id(trial.victim)).count();
+        trial.expect("partitions with the killed leader", stale as u64, 0..=0);
+    });
+}
+
+#[test]
+fn the_hold_ends_without_a_quorum() {
+    for_each_role(async |trial: &Trial| {
+        match trial.role {
+            Role::Broker => trial.cluster.controller().restart(Some(Crash::Kill), 1000),
+            _ => trial.cluster.crash(trial.survivors[1], Crash::Kill),
+        }
+        trial.cluster.crash(trial.victim, Crash::Kill);
+        trial.sleep_ms(NOTICE_MS).await;
+        for (what, range) in [("ms of the hold", 490..=505), ("ms of the next answer", 0..=5)] {
+            let asked = trial.now();
+            trial.metadata().await;
+            trial.expect(what, trial.ms_since(asked), range);
+        }
+    });
+}
+
+#[test]
+fn only_a_killed_broker_stays_listed() {
+    for (crash, ms_min, ms_max) in [(Crash::Kill, 2900, 3000), (Crash::PowerLoss, 0, 5)] {
+        for_each_role(async move |trial: &Trial| {
+            lose_victim(trial, crash).await;
+            let fenced = trial.now();
+            while trial.metadata().await.brokers.iter().any(|broker| broker.node_id == node_id(trial.victim)) {
+                trial.sleep_ms(25).await;
+            }
+            trial.expect(&format!("ms in the list after {crash:?}"), trial.ms_since(fenced), ms_min..=ms_max);
+        });
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Consumer,
+    Producer { acks: i16 },
+    IdempotentProducer { id: i64, sequence: i32 },
+}
+
+/// A connection to the leader of [`KEPT`].
+struct Client {
+    link: Link,
+    kind: Kind,
+}
+
+impl Client {
+    fn connect(trial: &Trial, kind: Kind) -> Self {
+        Self { link: trial.cluster.connect(trial.survivors[0]), kind }
+    }
+
+    /// Sends one request, in a version that has hints.
+    async fn call(&mut self, trial: &Trial) -> Answer {
+        let (acks, options) = match self.kind {
+            Kind::Consumer => {
+                let response = self.link.call(12, &reading::request(KEPT, 0, 0)).await.expect("the broker answers");
+                let part = &response.responses[0].partitions[0];
+                return (part.error_code, part.current_leader.leader_id);
+            }
+            Kind::Producer { acks } => (acks, BatchOptions::default()),
+            Kind::IdempotentProducer { id, sequence } => {
+                let (producer_id, producer_epoch, base_sequence) =
+                    (ProducerId(id), ProducerEpoch(0), Sequence(sequence));
+                (-1, BatchOptions { producer_id, producer_epoch, base_sequence, ..BatchOptions::default() })
+            }
+        };
+        let stored = || trial.cluster.stored(trial.survivors[0], KEPT).len();
+        let (before, request) = (stored(), trial.cluster.produce_request(KEPT, acks, options));
+        let response = self.link.call(11, &request).await.expect("the broker answers");
+        let part = &response.responses[0].partition_responses[0];
+        assert_eq!(stored() - before, usize::from(part.error_code.is_none()), "records appended for {part:?}");
+        if let Kind::IdempotentProducer { sequence, .. } = &mut self.kind {
+            *sequence += i32::from(part.error_code.is_none());
+        }
+        (part.error_code, part.current_leader.leader_id)
+    }
+
+    /// Checks the next answer, and that the two after it are normal.
+    async fn expect(mut self, trial: &Trial, first: Answer) {
+        let answers = [self.call(trial).await, self.call(trial).await, self.call(trial).await];
+        if answers != [first, SERVED, SERVED] {
+            trial.cluster.violation(format!("{:?} gets {answers:?}, and must first get {first:?}", self.kind));
+        }
+    }
+}
+
+#[test]
+fn only_a_silent_loss_prompts_old_connections_once() {
+    for (crash, prompt) in [(Crash::PowerLoss, PROMPTED), (Crash::Kill, SERVED)] {
+        for_each_role(async move |trial: &Trial| {
+            let idempotent = |id, sequence| Kind::IdempotentProducer { id, sequence };
+            let prompted = [Kind::Consumer, Kind::Consumer, idempotent(1, 0), idempotent(2, 0)].map(|it| (it, prompt));
+            let plain = [1, -1].map(|acks| (Kind::Producer { acks }, SERVED));
+            let mut clients = Vec::new();
+            for (kind, first) in prompted.into_iter().chain(plain) {
+                let mut client = Client::connect(trial, kind);
+                assert_eq!(client.call(trial).await, SERVED);
+                clients.push((client, first));
+            }
+            // The partition does not know these producers, so it could not keep their batches in order.
+            let unknown = [idempotent(3, 0), idempotent(4, 7)].map(|kind| Client::connect(trial, kind));
+            lose_victim(trial, crash).await;
+            for mut client in unknown {
+                assert_eq!(client.call(trial).await, SERVED, "{:?}", client.kind);
+            }
+            clients.push((Client::connect(trial, Kind::Consumer), SERVED));
+            for (client, first) in clients {
+                client.expect(trial, first).await;
+            }
+        });
+    }
+}

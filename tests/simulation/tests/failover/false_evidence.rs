@@ -1,0 +1,79 @@
+//! False evidence fences live brokers and deposes live leaders, and nothing that was acknowledged is lost.
+
+use corelane_simulation::cluster::faults::{Fault, Observers};
+use corelane_simulation::cluster::{self, ClusterCase};
+use corelane_simulation::network::FalseEvidence;
+use corelane_simulation::quorum::{Plan, QuorumCase, Scenario};
+
+use super::{MOVED, Role, SETTLE_MS, Trial, for_each_role};
+use crate::chosen::seeds;
+use crate::cluster::assert_good;
+use crate::quorum;
+
+/// Seeds of the default tier.
+const CLUSTER_SEEDS: u64 = 4;
+const QUORUM_SEEDS: u64 = 4;
+/// Longer than the silence that counts, and shorter than Kafka's timers.
+const MISLED_MS: u64 = 1500;
+
+#[test]
+fn brokers_with_faults_drawn_from_seeds() {
+    let cases = Vec::from_iter(seeds(CLUSTER_SEEDS).map(ClusterCase::drawn_misled));
+    let outcome = cluster::run_all(&cases);
+    assert_good(&outcome);
+    if cases.len() as u64 >= CLUSTER_SEEDS {
+        assert!(outcome.live_fencings >= cases.len(), "few live brokers were fenced: {outcome:?}");
+        assert!(outcome.may_have_lost <= cases.len(), "the rules excuse too many partitions: {outcome:?}");
+    }
+}
+
+#[test]
+fn voters_with_faults_drawn_from_seeds() {
+    // The kind of the quorum changes with each seed.
+    let drawn = |seed| QuorumCase::drawn(seed * Scenario::ALL.len() as u64);
+    let cases = seeds(QUORUM_SEEDS).map(|seed| QuorumCase { seed, scenario: Scenario::FalseEvidence, ..drawn(seed) });
+    quorum::run_all(cases.collect(), QuorumCase::run);
+}
+
+#[test]
+fn each_kind_fences_a_live_broker() {
+    for evidence in FalseEvidence::ALL {
+        for_each_role(async move |trial: &Trial| {
+            let cluster = &trial.cluster;
+            cluster.fill(MOVED, 3, 0).await;
+            cluster.strike(Fault::Mislead { broker: trial.victim, evidence, observers: Observers::All, ms: MISLED_MS });
+            trial.sleep_ms(MISLED_MS + SETTLE_MS).await;
+            let fencings = match (trial.role, evidence) {
+                // It may win its voters back.
+                (Role::ActiveController, _) => 0..=1,
+                // Its heartbeats refute the evidence.
+                (Role::Broker, FalseEvidence::RefusedProbe) => 0..=0,
+                _ => 1..=1,
+            };
+            trial.expect(&format!("fencings after {evidence:?}"), cluster.live_fencings() as u64, fencings);
+            cluster.fill(MOVED, 3, 0).await;
+        });
+    }
+}
+
+/// Whether false evidence deposes the leader of three voters, in one of so many runs without other faults.
+fn deposes(evidence: FalseEvidence, observers: usize, runs: u64) -> bool {
+    let run = |seed: &u64| {
+        Plan::of_corelane(*seed, 3, seed.is_multiple_of(2)).run(async move |quorum| {
+            let leader = quorum.commit_change().await;
+            quorum.executor().sleep_ms(SETTLE_MS).await;
+            quorum.start_clients();
+            quorum.mislead(&quorum.voters_but(leader)[..observers], leader, evidence, MISLED_MS);
+            quorum.executor().sleep_ms(MISLED_MS).await;
+        })
+    };
+    (0..runs).any(|seed| quorum::run_all(vec![seed], run)[0].leaders > 1)
+}
+
+#[test]
+fn only_a_misled_majority_deposes_a_live_leader() {
+    for evidence in FalseEvidence::ALL {
+        assert!(!deposes(evidence, 1, 2), "one voter with {evidence:?} deposes the leader");
+        assert!(deposes(evidence, 2, 20), "{evidence:?} deposes no leader");
+    }
+}
