@@ -172,29 +172,37 @@ def test_a_slow_cut_delays_neither_other_partitions_nor_metadata(cluster):
     cluster.await_equal_logs("stalled")
 
 
-def test_a_slow_election_delays_no_metadata_and_is_overtaken_by_the_next(cluster):
-    cluster.create_topic("hesitant", [1, 2], min_insync_replicas=2)
-    produce(cluster, 1, "hesitant")
-    until("the follower shows the record", lambda: ask(cluster, 2, "fetch", "hesitant", 0).records)
-    with stalling(folder(cluster, 2, "hesitant") / EPOCHS_IN_WRITING) as is_stalled:
-        cluster.elect("hesitant", 2, 1)
-        assert is_stalled()
-        cluster.create_topic("during-election", [2, 1], min_insync_replicas=2)
-        produce(cluster, 2, "during-election")
-        assert ask(cluster, 2, "produce", "hesitant", small(b"early"), acks=1).error == NOT_LEADER_OR_FOLLOWER
-        cluster.elect("hesitant", 1, 2)
-    until("both have a new record", lambda: ask(cluster, 1, "produce", "hesitant", small(b"new")).error == 0)
-    assert ask(cluster, 2, "produce", "hesitant", small(b"late"), acks=1).error == NOT_LEADER_OR_FOLLOWER
-    cluster.await_equal_logs("hesitant")
+def send_unanswered(cluster, number, topic, value=b"value"):
+    """The disk may hold the answer back."""
+    topics = [{"name": topic, "partitions": [{"index": 0, "records": small(value).encode()}]}]
+    ask(cluster, number, "call", "Produce", PRODUCE_VERSION, timeout_ms=1, topics=topics)
+
+
+def test_an_election_waits_for_no_file_and_its_epoch_survives_a_kill(cluster):
+    """The kill comes during a roll, whose producer snapshot would make the next start skip the epoch's first batch."""
+    cluster.create_topic("prompt", [1, 2], segment_bytes=SEGMENT_BYTES)
+    produce(cluster, 1, "prompt")
+    with stalling(folder(cluster, 2, "prompt") / EPOCHS_IN_WRITING) as is_stalled:
+        cluster.elect("prompt", 2, 1)
+        epoch = cluster.partition("prompt").leader_epoch
+        for _ in range(4):
+            produce(cluster, 2, "prompt", bytes(SEGMENT_BYTES // 5))
+        assert not is_stalled()
+        send_unanswered(cluster, 2, "prompt", bytes(SEGMENT_BYTES // 2))
+        until("the roll writes the epochs", is_stalled)
+        cluster.kill(2)
+    cluster.start_broker(2)
+    assert f"\n{epoch} 1\n" in (folder(cluster, 2, "prompt") / "leader-epoch-checkpoint").read_text()
 
 
 def test_a_leader_steps_down_although_its_disk_is_slow(cluster):
-    cluster.create_topic("deposed", [2, 1, 3])
+    cluster.create_topic("deposed", [2, 1, 3], flush_messages=1)
     produce(cluster, 2, "deposed")
     with stalling(folder(cluster, 2, "deposed") / EPOCHS_IN_WRITING) as is_stalled:
         # The removal of a replica begins a new epoch under the same leader.
         cluster.elect("deposed", 2, 1)
-        assert is_stalled()
+        send_unanswered(cluster, 2, "deposed")
+        until("the sync writes the epoch", is_stalled)
         cluster.elect("deposed", 1, 2)
         assert ask(cluster, 2, "produce", "deposed", small(b"late"), acks=1).error == NOT_LEADER_OR_FOLLOWER
     produce(cluster, 1, "deposed")
@@ -207,7 +215,9 @@ def test_a_slow_deletion_delays_only_the_next_topic_of_its_name(cluster):
     produce(cluster, 1, "reborn", b"old")
     with stalling(folder(cluster, 2, "reborn") / EPOCHS_IN_WRITING) as is_stalled:
         cluster.elect("reborn", 2, 1)
-        assert is_stalled()
+        cluster.elect("reborn", 1, 2)
+        until("the follower cuts its log", is_stalled)
+        cluster.elect("reborn", 2, 1)
         cluster.delete_topic("reborn")
         create_without_waiting(cluster, "reborn", 2)
         cluster.create_topic("during-deletion", [2, 1], min_insync_replicas=2)

@@ -61,6 +61,7 @@ def test_a_restart_waits_for_the_end_of_the_old_session(cluster):
     cluster.kill(OURS)
     said = len(broker.log_path.read_text())
     cluster.start_broker(OURS)
-    # Apache Kafka has hardly started by then.
-    if not broker.is_reference:
+    assert OURS in cluster.unfenced()
+    # Apache Kafka has hardly started by then. Corelane's controller needs no wait (test_fast_failover.py).
+    if not broker.is_reference and cluster.controller_kind == "kafka":
         assert "the controllers still have a session of broker 2" in broker.log_path.read_text()[said:]

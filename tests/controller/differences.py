@@ -4,6 +4,9 @@ A function of `DIFFERENCES` gets a step, and says whether its difference has mad
 then sits out the rest of the round. Otherwise the function removes its difference, and all that remains must be equal.
 
 A function of `UNSENT` recognises requests that are not sent at all. `Script.round` avoids one more fault of Kafka's.
+
+Fast failover is off here. It lets a restarted broker register sooner, and delays unclean elections for a session after
+the controller's start (`core/src/controller/suspects.rs`).
 """
 
 from collections import Counter

@@ -31,6 +31,7 @@ SETTINGS: dict[str, object] = {
     "broker.session.timeout.ms": DAY_MS,
     "unclean.leader.election.interval.ms": DAY_MS,
     "metadata.log.max.snapshot.interval.ms": DAY_MS,
+    "corelane.fast.failover.enable": "false",
     "metadata.max.idle.interval.ms": 0,
     "controller.quorum.append.linger.ms": 0,
 }

@@ -1,0 +1,66 @@
+"""Is a killed node replaced, and its next process taken in, without any timeout? The simulator checks the times."""
+
+import pytest
+
+from harness.batch import small
+from harness.session import Session
+from harness.waiting import until
+
+# Neither these timeouts nor the limit of silence can end before a test gives up.
+DAY_MS = 86_400_000
+ENDLESS = {"controller.quorum.fetch.timeout.ms": DAY_MS, "broker.session.timeout.ms": DAY_MS}
+OLD_SESSION = "the controllers still have a session"
+
+
+def await_watches(cluster):
+    """Only a node that has answered a ping gives evidence. The others connect when it registers."""
+    cluster.await_isr("orders", *cluster.brokers)
+    cluster.settle()
+
+
+def produce(cluster, *leaders):
+    with Session(cluster.await_leader("orders", *leaders).address) as session:
+        assert session.produce("orders", small(b"value")).error == 0
+
+
+def test_killed_nodes_are_replaced_and_return(quorum_with):
+    cluster = quorum_with(settings=ENDLESS).start()
+    cluster.create_topic("orders", [1, 2, 3], min_insync_replicas=2)
+    for is_active in (True, False):
+        active = cluster.active().node_id
+        lost = next(number for number in cluster.brokers if (number == active) == is_active)
+        others = sorted(cluster.brokers.keys() - {lost})
+        await_watches(cluster)
+        cluster.elect("orders", lost, *others)
+        cluster.kill(lost)
+        produce(cluster, *others)
+        cluster.start_nodes(lost)
+    cluster.brokers[1].stop()
+    cluster.start_nodes(1)
+    cluster.await_equal_logs("orders")
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("kind", ["corelane", "kafka"])
+def test_dedicated_controllers_replace_a_killed_broker(quorum_with, kind):
+    cluster = quorum_with(is_combined=False, brokers=[kind, "corelane"], settings=ENDLESS).start()
+    lost, other = sorted(cluster.brokers)
+    cluster.create_topic("orders", [lost, other])
+    await_watches(cluster)
+    cluster.kill(lost)
+    produce(cluster, other)
+    cluster.start_broker(lost)
+    cluster.await_isr("orders", lost, other)
+
+
+@pytest.mark.full_only
+def test_the_setting_leaves_only_the_session(quorum_with):
+    cluster = quorum_with(settings=ENDLESS | {"corelane.fast.failover.enable": "false"}).start()
+    active = cluster.active().node_id
+    lost, other = sorted(cluster.brokers.keys() - {active})
+    cluster.create_topic("orders", [lost, other, active])
+    await_watches(cluster)
+    cluster.kill(lost)
+    cluster.spawn(cluster.brokers[lost])
+    until("the new process is refused", lambda: OLD_SESSION in cluster.brokers[lost].log_path.read_text())
+    assert cluster.partition("orders", told_by=cluster.brokers[active]).leader_id == lost
