@@ -45,6 +45,9 @@ const VERSION_WITH_LEADER_HINTS: i16 = 10;
 /// First version whose clients get a prompt. KafkaJS stops at 7. After an error in one partition it reuses the
 /// sequences of all in the request, so new records would pass for duplicates.
 const VERSION_WITH_PROMPTS: i16 = 10;
+/// This producer gets no prompt. It would keep a batch on the dead socket, and send later ones to the new leader. That
+/// leader then no longer recognizes the retry of the first as a duplicate.
+const JAVA_CLIENT: &str = "apache-kafka-java";
 /// First version whose clients know TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 11;
 /// First version whose clients let the broker add partitions to their transactions (KIP-890).
@@ -238,6 +241,7 @@ impl<S: ShardSys> Produce<'_, S> {
         let (failover, peer) = (&self.services.failover, &self.request.peer);
         let prompts = failover.is_prompt_due(peer)
             && self.request.version >= VERSION_WITH_PROMPTS
+            && peer.software().name != JAVA_CLIENT
             && self.acks == -1
             && batch.header().is_some_and(|header| header.base_sequence().0 > 0);
         if prompts {

@@ -41,7 +41,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     let (name, version) = (&body.client_software_name, &body.client_software_version);
     let has_telemetry = services.metrics.telemetry().is_some();
-    if has_telemetry && request.version >= 3 && name.len().max(version.len()) <= SOFTWARE_NAME_BYTES_MAX {
+    if request.version >= 3 && name.len().max(version.len()) <= SOFTWARE_NAME_BYTES_MAX {
         request
             .peer
             .set_software(ClientSoftware { name: KafkaString::copied(name), version: KafkaString::copied(version) });
