@@ -101,8 +101,8 @@ pub(super) async fn send<S: ShardSys>(
     }
 }
 
-/// Waits for the next heartbeat. That is due sooner if the active controller takes silence for evidence.
-async fn pause<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, pause_ms: u64) {
+/// Waits before the next heartbeat or registration. The wait is short if the active controller acts on evidence.
+pub(super) async fn pause<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, pause_ms: u64) {
     let (sys, end) = (&shard.sys, shard.sys.now().plus_ms(pause_ms));
     let step_ms = if shard.settings.config.cluster.has_fast_failover { LIVENESS_INTERVAL_MS } else { pause_ms };
     loop {

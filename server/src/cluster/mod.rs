@@ -222,7 +222,7 @@ async fn register<S: ShardSys>(
             tracing::warn!(%why, "not registered yet");
             last_reason = Some(why);
         }
-        shard.sys.sleep_until(shard.sys.now().plus_ms(config.heartbeat_interval_ms.min(REGISTRATION_RETRY_MS))).await;
+        heartbeats::pause(shard, cluster, config.heartbeat_interval_ms.min(REGISTRATION_RETRY_MS)).await;
     }
 }
 
