@@ -172,7 +172,7 @@ def test_a_slow_cut_delays_neither_other_partitions_nor_metadata(cluster):
     cluster.await_equal_logs("stalled")
 
 
-def send_unanswered(cluster, number, topic, value=b"value"):
+def send_unanswered(cluster, number, topic, value):
     """The disk may hold the answer back."""
     topics = [{"name": topic, "partitions": [{"index": 0, "records": small(value).encode()}]}]
     ask(cluster, number, "call", "Produce", PRODUCE_VERSION, timeout_ms=1, topics=topics)
@@ -196,13 +196,14 @@ def test_an_election_waits_for_no_file_and_its_epoch_survives_a_kill(cluster):
 
 
 def test_a_leader_steps_down_although_its_disk_is_slow(cluster):
-    cluster.create_topic("deposed", [2, 1, 3], flush_messages=1)
+    cluster.create_topic("deposed", [2, 1, 3], segment_bytes=SEGMENT_BYTES)
     produce(cluster, 2, "deposed")
     with stalling(folder(cluster, 2, "deposed") / EPOCHS_IN_WRITING) as is_stalled:
         # The removal of a replica begins a new epoch under the same leader.
         cluster.elect("deposed", 2, 1)
-        send_unanswered(cluster, 2, "deposed")
-        until("the sync writes the epoch", is_stalled)
+        produce(cluster, 2, "deposed", bytes(SEGMENT_BYTES * 2 // 3))
+        send_unanswered(cluster, 2, "deposed", bytes(SEGMENT_BYTES * 2 // 3))
+        until("the roll writes the epochs", is_stalled)
         cluster.elect("deposed", 1, 2)
         assert ask(cluster, 2, "produce", "deposed", small(b"late"), acks=1).error == NOT_LEADER_OR_FOLLOWER
     produce(cluster, 1, "deposed")

@@ -134,8 +134,7 @@ fn a_follower_whose_disk_was_full() {
     withstands(&[], &[fill(1), fill(2), fill(1), fill(0)]);
 }
 
-/// The last replica in sync is elected while it cannot write the new leader epoch. It must lead once the disk has
-/// space, although the metadata does not change again.
+/// The last replica in sync is elected while its disk is full. It must take records once the disk has space.
 #[test]
 fn a_leader_that_is_elected_on_a_full_disk() {
     let restart = |broker| (2000, Fault::Restart { broker, down_ms: 100 });
