@@ -3,7 +3,7 @@
 //! It is the product's code, and is restarted whenever it ends. Tests steer it by Kafka's requests and settings, and
 //! see its state as a broker does.
 //!
-//! In a cluster of combined nodes it stands for the active one of their controllers, and the cluster runs the processes.
+//! In a cluster of combined nodes it stands for the active controller, and the cluster runs the processes.
 //!
 //! | file | job |
 //! | --- | --- |
