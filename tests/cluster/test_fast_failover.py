@@ -1,8 +1,12 @@
 """Is a killed node replaced, and its next process taken in, without any timeout? The simulator checks the times."""
 
+import subprocess
+from itertools import count
+
 import pytest
 
 from harness.batch import small
+from harness.broker import Corelane
 from harness.session import Session
 from harness.waiting import until
 
@@ -64,3 +68,32 @@ def test_the_setting_leaves_only_the_session(quorum_with):
     cluster.spawn(cluster.brokers[lost])
     until("the new process is refused", lambda: OLD_SESSION in cluster.brokers[lost].log_path.read_text())
     assert cluster.partition("orders", told_by=cluster.brokers[active]).leader_id == lost
+
+
+@pytest.mark.full_only
+def test_our_producer_keeps_its_order_when_a_paused_leader_is_replaced(quorum_with):
+    """A prompt tells it of the new leader while the old one still has its batches."""
+    cluster = quorum_with().start()
+    cluster.create_topic("orders", [1, 2, 3], [2, 3, 1])
+    command = [Corelane.binary, "produce", "-b", cluster.address, "--topic", "orders", "--key-separator", ":"]
+    keys = count()
+    with subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0) as producer:
+        def feed():
+            producer.stdin.write("".join(f"{next(keys)}:value\n" for _ in range(10)).encode())
+            return len(cluster.log(2, "orders", 1))
+
+        def feed_some():
+            before = feed()
+            until("records arrive", lambda: feed() > before + 5_000)
+
+        try:
+            feed_some()
+            cluster.pause(1)
+            feed()
+            cluster.await_leader("orders", 2, 3)
+            feed_some()
+            cluster.resume(1)
+            producer.stdin.close()
+            assert producer.wait(120) == 0
+        finally:
+            producer.kill()

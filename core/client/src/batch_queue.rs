@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use super::delivery::{RecordId, RecordToSend};
-use corelane_core::base::{Monotonic, ProducerEpoch, ProducerId, Sequence};
+use corelane_core::base::{Monotonic, NodeId, ProducerEpoch, ProducerId, Sequence};
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::{Batch, BatchBuilder, BatchOptions, CodecError, Compression, Header};
 
@@ -89,6 +89,8 @@ pub(crate) struct BatchQueue {
     waiting: VecDeque<OutgoingBatch>,
     /// In the order sent.
     in_flight: VecDeque<OutgoingBatch>,
+    /// The broker that has got them.
+    pub(crate) sent_to: Option<NodeId>,
     /// Batches that got a retriable error. To keep the order, they are resent first, once nothing is in flight.
     failed: Vec<OutgoingBatch>,
     next_sequence: Sequence,
@@ -127,6 +129,11 @@ impl BatchQueue {
 
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.len()
+    }
+
+    /// Responses are matched to batches by their order, so a new leader gets none while the old one may still answer.
+    pub(crate) fn may_go_to(&self, node: NodeId) -> bool {
+        self.in_flight.is_empty() || self.sent_to == Some(node)
     }
 
     /// When the first batch may be sent. An open batch waits for the linger time, a full or resent one does not. `None`

@@ -341,6 +341,7 @@ impl Producer {
                 continue;
             }
             match client.cluster().leader(&key.0, key.1) {
+                Some(node) if !queue.may_go_to(node) => {}
                 Some(node) if self.in_flight.get(&node).copied().unwrap_or(0) < self.options.in_flight_max => {
                     return Some(node);
                 }
@@ -375,9 +376,10 @@ impl Producer {
             {
                 continue;
             }
-            if !partitions.is_empty() && queue.first_size_bytes() > left_bytes {
+            if !queue.may_go_to(node) || (!partitions.is_empty() && queue.first_size_bytes() > left_bytes) {
                 continue;
             }
+            queue.sent_to = Some(node);
             left_bytes = left_bytes.saturating_sub(queue.first_size_bytes());
             let batch = match queue.take(sending.identity(), self.transactions.is_some()) {
                 Some(Ok(batch)) => batch,
