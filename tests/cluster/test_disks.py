@@ -6,7 +6,10 @@ import pytest
 
 from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
 from crash.test_kill import Load
+from harness.batch import small
+from harness.errors import KAFKA_STORAGE_ERROR
 from harness.nodes import ClusterBroker
+from harness.session import Session
 from harness.waiting import until
 
 DISK_BYTES = 256 << 20
@@ -76,7 +79,7 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
 
 @pytest.mark.alone
 def test_a_broker_that_is_elected_on_a_full_disk_hands_over(cluster, small_disk):
-    """No record is written, so the file of the leader epochs is the first to find the disk full."""
+    """An election writes nothing, so the first record finds the disk full."""
     disk = small_disk(DISK_BYTES)
     cluster.add_broker(NEW, "corelane", lambda broker: broker.live_on(disk))
     try:
@@ -87,6 +90,8 @@ def test_a_broker_that_is_elected_on_a_full_disk_hands_over(cluster, small_disk)
         cluster.await_leader(IDLE, 1, 2)
         disk.fill()
         cluster.elect_preferred_leaders()
+        with Session(cluster.await_leader(IDLE, NEW).address) as session:
+            assert session.produce(IDLE, small(bytes(500_000))).error == KAFKA_STORAGE_ERROR
         cluster.await_isr(IDLE, 1, 2)
         cluster.await_leader(IDLE, 1, 2)
     finally:
