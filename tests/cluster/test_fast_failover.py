@@ -74,7 +74,7 @@ def test_the_setting_leaves_only_the_session(quorum_with):
 def test_our_producer_keeps_its_order_when_a_paused_leader_is_replaced(quorum_with):
     """A prompt tells it of the new leader while the old one still has its batches."""
     cluster = quorum_with().start()
-    cluster.create_topic("orders", [1, 2, 3], [2, 3, 1])
+    cluster.create_topic("orders", [3, 2, 1], [2, 3, 1])
     command = [Corelane.binary, "produce", "-b", cluster.address, "--topic", "orders", "--key-separator", ":"]
     keys = count()
     with subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0) as producer:
@@ -88,11 +88,15 @@ def test_our_producer_keeps_its_order_when_a_paused_leader_is_replaced(quorum_wi
 
         try:
             feed_some()
-            cluster.pause(1)
+            cluster.pause(3)
             feed()
-            cluster.await_leader("orders", 2, 3)
+            cluster.await_leader("orders", 2)
+            # One more batch meets the prompt. Five on the old connection would keep the next one back anyway.
+            before = len(cluster.log(2, "orders", 1))
+            feed()
+            until("the refused batch arrives", lambda: len(cluster.log(2, "orders", 1)) > before)
             feed_some()
-            cluster.resume(1)
+            cluster.resume(3)
             producer.stdin.close()
             assert producer.wait(120) == 0
         finally:
