@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use corelane_core::base::{BrokerEpoch, NodeId};
 use corelane_core::config::BrokerConfig;
-use corelane_core::failover::is_fast_controller;
+use corelane_core::failover::{is_fast_broker, is_fast_controller};
 use corelane_core::metadata::{BrokerRegistration, Endpoint};
 use corelane_core::quorum::Address;
 
@@ -20,8 +20,8 @@ pub(super) struct Target {
     /// `None` if this node has no settings for any of its listeners.
     pub(super) route: Option<(Address, Login)>,
     pub(super) is_voter: bool,
-    /// Its silence is evidence.
-    pub(super) is_frequent: bool,
+    /// It takes part in fast failover.
+    pub(super) is_fast: bool,
 }
 
 /// The security settings for a connection.
@@ -35,13 +35,16 @@ pub(super) fn all<S: ShardSys>(shard: &Shard<S>, quorum: &Quorum<S>) -> BTreeMap
     let (config, image) = (&shard.settings.config, quorum.committed());
     let brokers = image.brokers.iter().map(|(id, broker)| {
         let route = route_to_broker(config, broker);
-        (*id, Target { broker_epoch: broker.broker_epoch, route, is_voter: false, is_frequent: false })
+        (
+            *id,
+            Target { broker_epoch: broker.broker_epoch, route, is_voter: false, is_fast: is_fast_broker(&image, *id) },
+        )
     });
     let mut targets: BTreeMap<NodeId, Target> = brokers.collect();
     targets.extend(quorum.voter_addresses().into_iter().map(|(id, address)| {
         let broker_epoch = image.broker(id).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch);
         let route = Some((address, Login::AsToControllers));
-        (id, Target { broker_epoch, route, is_voter: true, is_frequent: is_fast_controller(&image, id) })
+        (id, Target { broker_epoch, route, is_voter: true, is_fast: is_fast_controller(&image, id) })
     }));
     targets.remove(&config.node_id);
     targets

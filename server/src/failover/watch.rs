@@ -46,6 +46,10 @@ struct Watch<S: ShardSys> {
     failover: Rc<Failover<S>>,
     node: NodeId,
     route: (Address, Login),
+    /// A probe that times out is evidence. That would be wrong for Kafka: a busy JVM is slow to take a connection, and
+    /// sends no frequent heartbeats that would refute it.
+    is_fast: bool,
+    /// Its silence is evidence.
     is_frequent: bool,
     pings: Rc<Pings>,
     /// The time of the quickest connection. `None` unless the node has answered since the last evidence.
@@ -56,9 +60,11 @@ struct Watch<S: ShardSys> {
 
 /// Runs until it is dropped.
 pub(super) async fn run<S: ShardSys>(failover: Rc<Failover<S>>, node: NodeId, target: Target, pings: Rc<Pings>) {
-    let Target { route: Some(route), is_voter, is_frequent, .. } = target else { return };
+    let Target { route: Some(route), is_voter, is_fast, .. } = target else { return };
     let (sys, quorum) = (failover.shard.sys.clone(), Rc::clone(&failover.quorum));
-    let mut watch = Watch { failover, node, route, is_frequent, pings, connect_ms: None, probe_ms_min: PROBE_MS_MIN };
+    let is_frequent = is_fast && is_voter;
+    let mut watch =
+        Watch { failover, node, route, is_fast, is_frequent, pings, connect_ms: None, probe_ms_min: PROBE_MS_MIN };
     let (mut backoff_ms, mut is_probe) = (LIVENESS_INTERVAL_MS, false);
     loop {
         while !is_probe && !is_voter && quorum.committed().broker(node).is_none_or(|broker| broker.fenced) {
@@ -156,7 +162,7 @@ impl<S: ShardSys> Watch<S> {
             // A node that refuses a login or a certificate is alive.
             self.connect_ms = None;
             self.failover.detect(|detector, now| detector.answered(node, false, now));
-        } else if (is_probe || is_closed(error)) && self.connect_ms.take().is_some() {
+        } else if ((is_probe && self.is_fast) || is_closed(error)) && self.connect_ms.take().is_some() {
             self.failover.detect(|detector, now| {
                 if !is_probe {
                     detector.disconnected(node, now);
