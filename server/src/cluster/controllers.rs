@@ -110,7 +110,20 @@ impl<S: Sys> ControllerChannel<S> {
     }
 
     async fn try_once<R: Request>(&self, request: &R, timeout_ms: u64) -> io::Result<R::Response> {
-        let leader = self.leader.get()?;
+        self.try_at(self.leader.get()?, request, timeout_ms).await
+    }
+
+    /// The active controller, or else the one that has answered last. A failed metadata Fetch must not stop heartbeats.
+    fn active_or_connected(&self) -> io::Result<ActiveController> {
+        self.leader.get().or_else(|unknown| self.open.borrow().as_ref().map(|(to, _)| to.clone()).ok_or(unknown))
+    }
+
+    async fn try_at<R: Request>(
+        &self,
+        leader: ActiveController,
+        request: &R,
+        timeout_ms: u64,
+    ) -> io::Result<R::Response> {
         let exchange = within(&self.sys, timeout_ms, self.exchange(&leader, request));
         let answered = match first_of(exchange, self.leader.replaced(&leader)).await {
             Either::First(answered) => answered,
@@ -162,11 +175,11 @@ impl<S: ShardSys> ControllerChannel<S> {
                 decided => return decided,
             }
         }
-        let attempt = async |timeout_ms| match self.leader.get()? {
+        let attempt = async |timeout_ms| match self.active_or_connected()? {
             leader if leader.id == shard.settings.config.node_id => {
                 within(&self.sys, timeout_ms, async { locally().await.map_err(io::Error::other) }).await
             }
-            _ => self.try_once(request, timeout_ms).await,
+            leader => self.try_at(leader, request, timeout_ms).await,
         };
         self.retry(patience_ms, error_of, attempt).await.map_err(|error| ChangeError::Unanswered(error.into()))
     }

@@ -1,6 +1,6 @@
 //! A node is slow, and not lost.
 
-use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_core::record::BatchOptions;
 use corelane_simulation::cluster::faults::Fault;
 
@@ -25,6 +25,17 @@ fn slow_syncs_fence_nobody() {
         machines.iter().for_each(|machine| machine.delay_syncs(0));
         trial.sleep_ms(3000).await;
         trial.expect("fencings under slow syncs", cluster.live_fencings() as u64, 0..=0);
+    });
+}
+
+#[test]
+fn heartbeats_outlast_a_failed_metadata_fetch() {
+    const LATE_MS: u64 = 7000;
+    for_each_role(async |trial: &Trial| {
+        trial.cluster.delay_answers(trial.victim, ApiKey::Fetch, LATE_MS);
+        trial.sleep_ms(LATE_MS).await;
+        trial.expect("fencings under late fetches", trial.cluster.live_fencings() as u64, 0..=0);
+        trial.cluster.heal();
     });
 }
 
