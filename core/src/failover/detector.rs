@@ -110,6 +110,12 @@ impl Detector {
         (self.session_ms / SILENCES_PER_SESSION).max(SILENCE_MS_MIN)
     }
 
+    /// The silence that now counts as evidence against this node.
+    #[must_use]
+    pub fn silence_ms_of(&self, node: NodeId) -> u64 {
+        self.peers.get(&node).map_or(self.silence_ms(), |peer| peer.limit_ms)
+    }
+
     /// Sets the other nodes. A new broker epoch means a new process, which inherits no evidence.
     pub fn set_peers(&mut self, peers: &BTreeMap<NodeId, BrokerEpoch>) {
         let limit_ms = self.silence_ms();

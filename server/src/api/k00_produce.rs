@@ -48,6 +48,9 @@ const VERSION_WITH_PROMPTS: i16 = 10;
 /// This producer gets no prompt. It would keep a batch on the dead socket, and send later ones to the new leader. That
 /// leader then no longer recognizes the retry of the first as a duplicate.
 const JAVA_CLIENT: &str = "apache-kafka-java";
+const FRANZ_GO: &str = "kgo";
+/// From this version on, it backs off after a hint that names no newer leader. Each back-off may refresh its metadata.
+const FRANZ_GO_WITH_STALE_HINTS: [u32; 3] = [1, 21, 7];
 /// First version whose clients know TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 11;
 /// First version whose clients let the broker add partitions to their transactions (KIP-890).
@@ -99,8 +102,7 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for answer in topic.partition_responses.iter_mut().filter(|answer| wants_leader(answer.error_code)) {
-            // A hint would spare the client the request for metadata.
-            if answer.error_message.as_deref() == Some(PROMPT) {
+            if answer.error_message.as_deref() == Some(PROMPT) && !wants_hint_in_prompt(request) {
                 continue;
             }
             let known = catalog.topic_by_id(topic.topic_id).or_else(|| catalog.topic_by_name(&topic.name));
@@ -116,6 +118,14 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
         .into_iter()
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
+}
+
+/// A hint would spare most clients the request for metadata. franz-go sends it all the same, and retries after 250 ms.
+/// Without a hint, a second broker's prompt would stop a healthy partition until its next refresh, which takes 5 s.
+fn wants_hint_in_prompt(request: &Request) -> bool {
+    let software = request.peer.software();
+    let version = software.version.trim_start_matches('v').split('.').map_while(|part| part.parse::<u32>().ok());
+    software.name == FRANZ_GO && version.ge(FRANZ_GO_WITH_STALE_HINTS)
 }
 
 /// The position of a result in the response.

@@ -29,8 +29,9 @@ use crate::subscription::table::Taken;
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 /// First version whose consumers may read from any replica (KIP-392).
 const VERSION_WITH_ANY_REPLICA: i16 = 11;
-/// First version whose clients get a prompt. KafkaJS stops at 11, and would rejoin its group.
-const VERSION_WITH_PROMPTS: i16 = 12;
+/// First version whose clients get a prompt. KafkaJS stops at 11, and would rejoin its group. Sarama stops at 12,
+/// and would leave a healthy partition unread for 2 s.
+const VERSION_WITH_PROMPTS: i16 = 13;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: FetchRequest = request.decode()?;

@@ -109,7 +109,7 @@ async fn await_failover<S: ShardSys>(services: &Services<S>, wanted: Option<&[Me
         Some(wanted) => once_each(wanted).filter_map(find).collect(),
     };
     let partitions = || topics.iter().flat_map(|topic| topic.image.partitions()).map(|(_, partition)| partition);
-    services.failover.check(partitions().filter_map(|it| it.leader)).await;
+    services.failover.check.run(&services.shard, partitions().filter_map(|it| it.leader)).await;
     services.failover.hold(|suspect| partitions().any(|it| it.replicas.contains(&suspect))).await;
 }
 

@@ -45,7 +45,8 @@ enum End<S: ShardSys> {
 pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Handover<S::Socket>) {
     let this = Rc::clone(connections);
     connections.shard.sys.spawn("connection", async move {
-        let Handover { socket, origin, principal, software, login, received, received_at, session } = handover;
+        let Handover { socket, origin, principal, software, login, received, received_at, informed_at, session } =
+            handover;
         let mut moves = None;
         match Transport::adopt(&this.shard.sys, socket) {
             Ok(transport) => {
@@ -60,6 +61,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
                         Ok(principal) => {
                             let peer = Rc::new(Peer::new(origin, principal, login));
                             peer.set_software(software);
+                            peer.informed_at.set(informed_at);
                             log_in(&this, &transport, &responses, peer, received).await
                         }
                         Err(end) => Err(end),
@@ -123,6 +125,7 @@ async fn log_in<S: ShardSys>(
     let (principal, session) = Box::pin(login.run(&mut received)).await?;
     let client = Peer::new(peer.origin, Arc::new(principal), Some(session));
     client.set_software(peer.software());
+    client.informed_at.set(peer.informed_at.get());
     Ok((Rc::new(client), received))
 }
 

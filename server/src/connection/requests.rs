@@ -73,7 +73,6 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     ) -> Self {
         let shard = &*connections.shard;
         let (large, now) = (LargeRequest::default(), shard.sys.now());
-        peer.informed_at.set(now);
         let (read_ahead, deferred) = (ReadAhead::default(), Vec::new());
         Self {
             shard,
@@ -106,8 +105,18 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                     self.connections.services.fetches.sessions.borrow_mut().release(self.peer.fetch_session.get());
                 let Self { peer, buffer: received, received_at, .. } = self;
                 let (origin, principal, software) = (peer.origin, peer.principal(), peer.software());
-                let login = peer.login.get();
-                let handover = Handover { socket, origin, principal, software, login, received, received_at, session };
+                let (login, informed_at) = (peer.login.get(), peer.informed_at.get());
+                let handover = Handover {
+                    socket,
+                    origin,
+                    principal,
+                    software,
+                    login,
+                    received,
+                    received_at,
+                    informed_at,
+                    session,
+                };
                 return End::Moves(to, Box::new(handover));
             }
         };

@@ -4,23 +4,23 @@
 //! | --- | --- | --- |
 //! | check: Metadata waits for a ping of the leaders that it names | always | A killed process closes its sockets one by one, so a client often notices first. |
 //! | hold: Metadata and FindCoordinator wait | from a suspicion until the new leaders are known | After a stale answer, librdkafka waits up to 1 s and franz-go 5 s. |
-//! | keep listing the fenced broker | after a closed connection | librdkafka can forget a new leader if the same answer drops the old one. |
-//! | prompt: one NOT_LEADER_OR_FOLLOWER on each connection | after any other loss | Clients wait on a dead socket, and would ask for no metadata. |
+//! | keep listing the fenced broker | after a leader's closed connection | librdkafka can forget a new leader if the same answer drops the old one. |
+//! | prompt: one NOT_LEADER_OR_FOLLOWER on each connection | after any other loss of a leader | Clients wait on a dead socket, and would ask for no metadata. |
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
 use corelane_core::failover::{Evidence, Suspicion};
 use corelane_core::limits::{
-    CUT_OFF_MS_MAX, FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS, KILLED_BROKER_LISTED_MS, PROBE_MS_MIN, PROMPT_MS_MAX,
+    CUT_OFF_MS_MAX, FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS, KILLED_BROKER_LISTED_MS, PROMPT_MS_MAX,
 };
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 
+use super::leader_check::LeaderCheck;
 use super::own_pause::PauseGate;
 use crate::request::peer::Peer;
-use crate::shard::calls::CheckNodes;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Signal, first_of};
 
@@ -45,6 +45,7 @@ pub(crate) struct ClientFailover<S: ShardSys> {
     /// Until then this broker may be the one that is cut off.
     doubtful_until: Cell<Monotonic>,
     pub(crate) pause: PauseGate,
+    pub(crate) check: Rc<LeaderCheck>,
 }
 
 fn serves(image: &MetadataImage, id: NodeId, epoch: BrokerEpoch) -> bool {
@@ -65,12 +66,15 @@ impl<S: ShardSys> ClientFailover<S> {
             silent_loss_at,
             doubtful_until,
             pause,
+            check: Rc::default(),
         }
     }
 
     /// Takes the control thread's opinion of a node.
     pub(crate) fn note(&self, Suspicion { node, broker_epoch, evidence }: Suspicion) {
-        if self.is_on.get() && evidence == Some(Evidence::Silent) {
+        // A broker that has learnt of the other's fencing is not the one that is cut off.
+        let is_fenced = self.shard.catalog().image.broker(node).is_some_and(|broker| broker.fenced);
+        if self.is_on.get() && evidence == Some(Evidence::Silent) && !is_fenced {
             self.doubtful_until.set(self.shard.sys.now().plus_ms(CUT_OFF_MS_MAX));
         }
         let mut suspects = self.suspects.borrow_mut();
@@ -110,11 +114,16 @@ impl<S: ShardSys> ClientFailover<S> {
             // After a controlled shutdown, the broker itself has sent its clients away.
             let has_stopped = after.broker(*id).is_some_and(|it| it.in_controlled_shutdown);
             let is_own = *id == self.shard.settings.config.node_id;
-            if !self.is_on.get() || has_stopped || is_own || (suspect.is_none() && !has_led(delta, *id)) {
+            let was_leader = has_led(delta, *id);
+            if !self.is_on.get() || has_stopped || is_own || (suspect.is_none() && !was_leader) {
                 continue;
             }
             is_any_lost = true;
             self.doubtful_until.take();
+            // No client waits for a broker that led nothing. It also stops without a controlled shutdown.
+            if !was_leader {
+                continue;
+            }
             if suspect.is_some_and(|it| it.has_closed) {
                 self.listed_until.borrow_mut().insert(*id, now.plus_ms(KILLED_BROKER_LISTED_MS));
             } else {
@@ -122,17 +131,6 @@ impl<S: ShardSys> ClientFailover<S> {
             }
         }
         is_any_lost
-    }
-
-    /// Makes sure that a broker which was killed before this call is suspected.
-    pub(crate) async fn check(&self, brokers: impl Iterator<Item = NodeId>) {
-        let (sys, mut others) = (&self.shard.sys, BTreeSet::new());
-        others.extend(brokers.filter(|id| *id != self.shard.settings.config.node_id));
-        if !others.is_empty() {
-            let deadline = sys.now().plus_ms(PROBE_MS_MIN);
-            // The control thread may be busy.
-            first_of(self.shard.call(sys.control(), CheckNodes(others, deadline)), sys.sleep_until(deadline)).await;
-        }
     }
 
     /// Waits for the outcome of the suspicions against those brokers that an answer depends on.

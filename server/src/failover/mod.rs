@@ -8,6 +8,7 @@
 
 pub(crate) mod clients;
 pub(crate) mod clock;
+mod leader_check;
 pub(crate) mod own_pause;
 mod targets;
 mod watch;
@@ -39,6 +40,8 @@ pub(crate) struct Failover<S: ShardSys> {
     active_epoch: Cell<Option<LeaderEpoch>>,
     /// The last known leader of the quorum takes part in fast failover.
     has_fast_leader: Cell<bool>,
+    /// The watched nodes whose loss has been logged.
+    logged: RefCell<BTreeSet<NodeId>>,
     pings: RefCell<BTreeMap<NodeId, Rc<Pings>>>,
     /// Raised when a ping has ended, or its answer is no longer expected.
     pinged: Signal,
@@ -59,6 +62,7 @@ impl<S: ShardSys> Failover<S> {
             clock: SessionClock::stopped_at(shard.sys.now()),
             active_epoch: Cell::default(),
             has_fast_leader: Cell::default(),
+            logged: RefCell::default(),
             pings: RefCell::default(),
             pinged: Signal::default(),
             suspected: Signal::default(),
@@ -103,6 +107,7 @@ impl<S: ShardSys> Failover<S> {
                 end.fill(());
                 self.stop_expecting(*id);
                 self.pings.borrow_mut().remove(id);
+                self.logged.borrow_mut().remove(id);
                 // Pings that nobody sends must not be missed.
                 self.detect(|detector, now| detector.answered(*id, false, now));
             }
@@ -140,14 +145,23 @@ impl<S: ShardSys> Failover<S> {
         let Suspicion { node, evidence, .. } = suspicion;
         self.shard.all_shards().for_each(|to| self.shard.outbox.post(to, Mail::Suspicion(suspicion)));
         match evidence {
-            None => return self.quorum.trust(node),
+            None => return self.trust(node),
             Some(Evidence::Disconnected) => return,
             Some(Evidence::Closed) => tracing::info!(%node, "a node has closed its connection, and takes no new one"),
             Some(Evidence::Silent) => tracing::info!(%node, "a node has fallen silent"),
         }
+        self.logged.borrow_mut().insert(node);
         self.stop_expecting(node);
         self.quorum.suspect(node);
         self.suspected.raise();
+    }
+
+    fn trust(&self, node: NodeId) {
+        if self.logged.borrow_mut().remove(&node) {
+            let silence_limit_ms = self.detector.borrow().silence_ms_of(node);
+            tracing::info!(%node, silence_limit_ms, "a suspected node answers again");
+        }
+        self.quorum.trust(node);
     }
 
     fn stop_expecting(&self, node: NodeId) {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use corelane_core::base::Monotonic;
-use corelane_core::limits::{FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS};
+use corelane_core::limits::{FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS, LIVENESS_INTERVAL_MS};
 
 use crate::quorum::Quorum;
 use crate::shard::{Shard, ShardSys};
@@ -31,14 +31,19 @@ pub(super) struct PauseDetector {
 }
 
 impl PauseDetector {
-    pub(super) fn new(pause_ms: u64) -> Self {
-        Self { pause_ms, noticed_at: None }
+    pub(super) fn new(silence_ms: u64) -> Self {
+        // The others count the silence from their last ping, which may precede the pause.
+        Self { pause_ms: silence_ms - LIVENESS_INTERVAL_MS, noticed_at: None }
     }
 
     /// Moves the deadline on. After a pause it first waits until the shards know that this broker is fenced.
     pub(super) fn tick<S: ShardSys>(&mut self, shard: &Shard<S>, quorum: &Quorum<S>, is_on: bool) {
         let (now, start) = (shard.sys.now(), Arc::clone(&shard.catalog().start));
-        if missed_deadline(shard, now).is_some() {
+        if let Some(deadline) = missed_deadline(shard, now) {
+            if self.noticed_at.is_none() {
+                let pause_ms = self.pause_ms + now.since_ns(Monotonic(deadline)) / 1_000_000;
+                tracing::warn!(pause_ms, "this node did not run for a while; others may have taken its partitions");
+            }
             let serves = quorum.published_image().broker(shard.settings.config.node_id).is_some_and(|it| !it.fenced);
             if serves && now < self.noticed_at.get_or_insert(now).plus_ms(FAILOVER_HOLD_MS_MAX) {
                 return;

@@ -28,6 +28,8 @@ pub struct Handover<Socket> {
     pub(crate) received: BytesMut,
     /// When the last of them came.
     pub(crate) received_at: Monotonic,
+    /// The client needs no prompt for a broker that was lost before this time.
+    pub(crate) informed_at: Monotonic,
     /// The fetch session that it used last.
     pub(crate) session: Option<ReleasedSession<SessionKey>>,
 }
@@ -38,6 +40,16 @@ impl<Socket> Handover<Socket> {
         let principal = Arc::new(Principal::anonymous());
         let socket = Released::new(socket);
         let (software, received) = (ClientSoftware::default(), BytesMut::new());
-        Self { socket, origin, principal, software, login: None, received, received_at: now, session: None }
+        Self {
+            socket,
+            origin,
+            principal,
+            software,
+            login: None,
+            received,
+            received_at: now,
+            informed_at: now,
+            session: None,
+        }
     }
 }

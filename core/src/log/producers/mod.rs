@@ -318,11 +318,11 @@ impl ProducerStates {
         }
     }
 
-    /// Whether the later batches of its producer would be refused without this one.
+    /// Whether this batch is new, and the later ones of its producer would be refused without it.
     #[must_use]
     pub fn enforces_order(&self, batch: &BatchHeader) -> bool {
         let entry = self.entries.get(&batch.producer_id());
-        entry.is_some_and(|entry| entry.epoch == batch.producer_epoch() && !entry.batches.is_empty())
+        entry.is_some_and(|it| it.epoch == batch.producer_epoch() && !it.batches.is_empty() && it.find(batch).is_none())
     }
 
     /// Whether a transaction begins here with this batch: then it must be [`verified`](Self::verify) before.

@@ -2,10 +2,11 @@
 
 use corelane_core::base::{NodeId, ProducerEpoch, ProducerId, Sequence};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::FindCoordinatorRequest;
+use corelane_core::protocol::messages::{ApiVersionsRequest, EndTxnRequest, FindCoordinatorRequest};
 use corelane_core::record::BatchOptions;
 use corelane_simulation::client::Link;
 use corelane_simulation::cluster::faults::Fault;
+use corelane_simulation::cluster::transactions::{TRANSACTION_TOPIC, Transaction};
 use corelane_simulation::disk::Crash;
 use corelane_simulation::reading;
 
@@ -88,6 +89,42 @@ fn only_a_killed_broker_stays_listed() {
     }
 }
 
+/// Its clean stop can look like a kill, and tools would then try to reach it.
+#[test]
+fn a_broker_that_led_nothing_does_not_stay_listed() {
+    for_each_role(async |trial: &Trial| {
+        let cluster = &trial.cluster;
+        cluster.elect(MOVED, trial.survivors[0]).await;
+        cluster.crash(trial.victim, Crash::Kill);
+        cluster.until("it is fenced", || !cluster.in_sync(MOVED).contains(&trial.victim)).await;
+        cluster.settle().await;
+        trial.expect("listed brokers", trial.metadata().await.brokers.len() as u64, 2..=2);
+    });
+}
+
+/// The old coordinator does not know the producer's new epoch. PRODUCER_FENCED would end the application.
+#[test]
+fn a_replaced_coordinator_sends_the_producer_away() {
+    const CUT_MS: u64 = 4000;
+    for_each_role(async |trial: &Trial| {
+        let (cluster, broker, coordinator) = (&trial.cluster, trial.victim, (TRANSACTION_TOPIC, 0));
+        let end = async |at, transaction: &Transaction| {
+            let Transaction { name, producer_id, producer_epoch, .. } = *transaction;
+            let request = EndTxnRequest { transactional_id: name.into(), producer_id, producer_epoch, committed: true };
+            cluster.call(at, 4, &request).await.error_code
+        };
+        trial.create(TRANSACTION_TOPIC, 1).await;
+        let old = cluster.begin("a", coordinator).await;
+        cluster.strike(Fault::CutFromBrokers { broker, ms: CUT_MS });
+        cluster.strike(Fault::CutFromController { broker, ms: CUT_MS });
+        cluster.until("a survivor coordinates", || cluster.leader(coordinator) != Some(broker)).await;
+        trial.sleep_ms(200).await;
+        let new = cluster.begin("a", coordinator).await;
+        assert_eq!(end(broker, &new).await, ErrorCode::NOT_COORDINATOR);
+        assert_eq!(end(trial.survivors[0], &old).await, ErrorCode::PRODUCER_FENCED);
+    });
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Consumer,
@@ -95,35 +132,47 @@ enum Kind {
     IdempotentProducer { id: i64, sequence: i32 },
 }
 
+fn idempotent_batch(id: i64, sequence: i32) -> BatchOptions {
+    let (producer_id, producer_epoch, base_sequence) = (ProducerId(id), ProducerEpoch(0), Sequence(sequence));
+    BatchOptions { producer_id, producer_epoch, base_sequence, ..BatchOptions::default() }
+}
+
 /// A connection to the leader of [`KEPT`].
 struct Client {
     link: Link,
     kind: Kind,
+    version: i16,
 }
 
 impl Client {
+    /// Its requests have a version with hints.
     fn connect(trial: &Trial, kind: Kind) -> Self {
-        Self { link: trial.cluster.connect(trial.survivors[0]), kind }
+        let version = if matches!(kind, Kind::Consumer) { 13 } else { 11 };
+        Self { link: trial.cluster.connect(trial.survivors[0]), kind, version }
     }
 
-    /// Sends one request, in a version that has hints.
+    async fn named(mut self, name: &'static str, version: &'static str) -> Self {
+        let request = ApiVersionsRequest { client_software_name: name.into(), client_software_version: version.into() };
+        self.link.call(3, &request).await.expect("the broker answers");
+        self
+    }
+
+    /// Sends one request.
     async fn call(&mut self, trial: &Trial) -> Answer {
         let (acks, options) = match self.kind {
             Kind::Consumer => {
-                let response = self.link.call(12, &reading::request(KEPT, 0, 0)).await.expect("the broker answers");
+                let mut request = reading::request(KEPT, 0, 0);
+                request.topics[0].topic_id = trial.metadata().await.topics[0].topic_id;
+                let response = self.link.call(self.version, &request).await.expect("the broker answers");
                 let part = &response.responses[0].partitions[0];
                 return (part.error_code, part.current_leader.leader_id);
             }
             Kind::Producer { acks } => (acks, BatchOptions::default()),
-            Kind::IdempotentProducer { id, sequence } => {
-                let (producer_id, producer_epoch, base_sequence) =
-                    (ProducerId(id), ProducerEpoch(0), Sequence(sequence));
-                (-1, BatchOptions { producer_id, producer_epoch, base_sequence, ..BatchOptions::default() })
-            }
+            Kind::IdempotentProducer { id, sequence } => (-1, idempotent_batch(id, sequence)),
         };
         let stored = || trial.cluster.stored(trial.survivors[0], KEPT).len();
         let (before, request) = (stored(), trial.cluster.produce_request(KEPT, acks, options));
-        let response = self.link.call(11, &request).await.expect("the broker answers");
+        let response = self.link.call(self.version, &request).await.expect("the broker answers");
         let part = &response.responses[0].partition_responses[0];
         assert_eq!(stored() - before, usize::from(part.error_code.is_none()), "records appended for {part:?}");
         if let Kind::IdempotentProducer { sequence, .. } = &mut self.kind {
@@ -166,4 +215,56 @@ fn only_a_silent_loss_prompts_old_connections_once() {
             }
         });
     }
+}
+
+/// These are the Java producer, and the versions of KafkaJS and Sarama.
+#[test]
+fn clients_that_a_prompt_would_harm_get_none() {
+    for_each_role(async |trial: &Trial| {
+        let producer = |id| Client::connect(trial, Kind::IdempotentProducer { id, sequence: 0 });
+        let java = producer(1).named("apache-kafka-java", "4.3.1").await;
+        let consumer = Client::connect(trial, Kind::Consumer);
+        let mut clients = [java, Client { version: 7, ..producer(2) }, Client { version: 12, ..consumer }];
+        for client in &mut clients {
+            assert_eq!(client.call(trial).await, SERVED);
+        }
+        lose_victim(trial, Crash::PowerLoss).await;
+        for client in clients {
+            client.expect(trial, SERVED).await;
+        }
+    });
+}
+
+#[test]
+fn only_a_recent_franz_go_gets_a_hint_in_its_prompt() {
+    for_each_role(async |trial: &Trial| {
+        let hinted = (ErrorCode::NOT_LEADER_OR_FOLLOWER, node_id(trial.survivors[0]));
+        let mut clients = Vec::new();
+        for (id, version, first) in [(1, "v1.22.2", hinted), (2, "v1.9.1", PROMPTED), (3, "unknown", PROMPTED)] {
+            let client = Client::connect(trial, Kind::IdempotentProducer { id, sequence: 0 });
+            let mut client = client.named("kgo", version).await;
+            assert_eq!(client.call(trial).await, SERVED);
+            clients.push((client, first));
+        }
+        lose_victim(trial, Crash::PowerLoss).await;
+        for (client, first) in clients {
+            client.expect(trial, first).await;
+        }
+    });
+}
+
+/// A producer takes the prompt to mean that its batch is not stored.
+#[test]
+fn a_duplicate_gets_no_prompt() {
+    for_each_role(async |trial: &Trial| {
+        let mut client = Client::connect(trial, Kind::IdempotentProducer { id: 1, sequence: 0 });
+        assert_eq!(client.call(trial).await, SERVED);
+        let request = trial.cluster.produce_request(KEPT, -1, idempotent_batch(1, 1));
+        let first = client.link.call(11, &request).await.expect("the broker answers");
+        lose_victim(trial, Crash::PowerLoss).await;
+        let second = client.link.call(11, &request).await.expect("the broker answers");
+        for response in [first, second] {
+            assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+        }
+    });
 }
