@@ -10,6 +10,7 @@ done       The record was acknowledged. A consumer reports the receipt of the ea
 failed     The library gave the record up.
 repeated   The library returned an error, and the program tries again.
 refreshed  franz-go has asked for metadata.
+backoff    franz-go has asked a dead node for metadata, and sleeps before it asks the next one.
 """
 
 import subprocess
@@ -53,6 +54,7 @@ class Figure(TypedDict):
     due_at: float
     partition: int
     errors: int
+    backoffs: int
 
 
 def build() -> None:
@@ -71,12 +73,15 @@ class Progress:
         self.times = array("d")
         self.failed: set[int] = set()
         self.errors: list[int] = []
+        self.backoffs: list[float] = []
         self.first_open = 0
         self.refreshed_at = 0.0
 
     def note(self, event: str, sequence: int, at: float) -> None:
         if event == "refreshed":
             self.refreshed_at = at
+        if event == "backoff":
+            self.backoffs.append(at)
         if event in ("failed", "repeated"):
             self.errors.append(sequence)
         if event == "failed":
@@ -109,6 +114,7 @@ class Progress:
             due_at=self.due_at(slowest),
             partition=slowest % self.client.partitions,
             errors=sum(each in counted for each in self.errors),
+            backoffs=sum(begin <= at < self.due_at(slowest) + seconds for at in self.backoffs),
         )
 
 

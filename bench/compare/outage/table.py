@@ -40,6 +40,16 @@ def row(label: str, times: list[Time], goal: tuple[float, float] | None = None, 
     return f"| {' | '.join(cells)} |"
 
 
+def rows_by_backoffs(label: str, figures: list[Line]) -> Iterator[str]:
+    """Shows how much of a client's time is its own sleep."""
+    groups: dict[int, list[Time]] = {}
+    for figure in figures:
+        groups.setdefault(figure.get("backoffs", 0), []).append((figure["seconds"], figure["is_open"]))
+    if any(groups):
+        for count, times in sorted(groups.items()):
+            yield row(f"{label}, back-offs: {count}, trials: {len(times)}", times)
+
+
 def section(trials: list[Line], checks: dict[str, Line]) -> Iterator[str]:
     first, series = trials[0], {trial["series"] for trial in trials}
     checked = [checks[each] for each in series if each in checks]
@@ -57,6 +67,8 @@ def section(trials: list[Line], checks: dict[str, Line]) -> Iterator[str]:
         figures = [trial["figures"][label] for trial in trials]
         goal = GOALS.get((first["fault"], label)) if has_goals else None
         yield row(label, [(it["seconds"], it["is_open"]) for it in figures], goal, sum(it["errors"] for it in figures))
+        if goal:
+            yield from rows_by_backoffs(label, figures)
     yield row("a node, from its start until unfenced", [(it["seconds"], False) for t in trials for it in t["restarts"]])
 
 

@@ -20,9 +20,27 @@ func (c client) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, _ kgo.BrokerE2E) {
 	}
 }
 
+// backoffLogger tells the benchmark when franz-go sleeps before it sends a failed Metadata request elsewhere.
+type backoffLogger struct {
+	client client
+	rest   kgo.Logger
+}
+
+func (backoffLogger) Level() kgo.LogLevel { return kgo.LogLevelDebug }
+
+func (l backoffLogger) Log(level kgo.LogLevel, message string, fields ...any) {
+	isBackoff := message == "retrying request" && fields[1] == kmsg.Metadata.Name()
+	if isBackoff {
+		l.client.report("backoff", 0)
+	}
+	if isBackoff || level <= l.rest.Level() {
+		l.rest.Log(level, message, fields...)
+	}
+}
+
 func (c client) open(options ...kgo.Opt) *kgo.Client {
 	prefix := func() string { return time.Now().Format("15:04:05.000 ") + c.name + " " }
-	logger := kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, prefix)
+	logger := backoffLogger{c, kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, prefix)}
 	options = append(options, kgo.SeedBrokers(c.addresses...), kgo.ClientID(c.name), kgo.WithHooks(c), kgo.WithLogger(logger))
 	for _, setting := range c.settings {
 		name, text, _ := strings.Cut(setting, "=")
