@@ -38,6 +38,7 @@ GOALS = {("kill", f"{library} {role}"): (0.3, 0.6) for library in LIBRARIES for 
 }
 
 FRANZ_TIMEOUTS = "RequestTimeoutOverhead=1s DialTimeout=1s MetadataMinAge=250ms"
+COORDINATED_TUNING = "request.timeout.ms=1500 socket.connection.setup.timeout.ms=1000"
 TUNINGS = (
     ("librdkafka", "producer", "enable.idempotence=true"),
     ("librdkafka", "producer", "socket.timeout.ms=1500"),
@@ -78,9 +79,14 @@ def record_clients(partitions: int, total_rate: int, tick_ms: int, with_tuned: b
     return clients
 
 
-def coordinated_clients(groups: list[str], transactional_ids: list[str], tick_ms: int) -> list[Client]:
+def coordinated_clients(groups: list[str], transactional_ids: list[str], tick_ms: int, tuning: str) -> list[Client]:
     load = TRANSACTIONS_TOPIC, TRANSACTIONS_PARTITIONS, min(1_000 // tick_ms, COORDINATED_RATE_MAX)
-    return [Client(it, "Java offset commits", "Java", "commits", *load, f"group.id={it}") for it in groups] + [
-        Client(it, "Java transactions", "Java", "transactions", *load, f"transactional.id={it}")
-        for it in transactional_ids
+    kinds = (
+        ("Java offset commits", "commits", "group.id", groups),
+        ("Java transactions", "transactions", "transactional.id", transactional_ids),
+    )
+    return [
+        Client(key, f"{label}, `{tuning}`" if tuning else label, "Java", role, *load, f"{setting}={key} {tuning}")
+        for label, role, setting, keys in kinds
+        for key in keys
     ]

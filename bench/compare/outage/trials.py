@@ -55,8 +55,9 @@ class Trials:
         self.cluster.create_spread_topic(cases.TOPIC, options.partitions)
         self.cluster.create_spread_topic(cases.TRANSACTIONS_TOPIC, cases.TRANSACTIONS_PARTITIONS)
         clients = cases.record_clients(options.partitions, options.rate, self.tick_ms, with_tuned=fault == "silence")
-        keys = self.keys("group", GROUP_KEY), self.keys("transactor", TRANSACTION_KEY)
-        clients += cases.coordinated_clients(*keys, self.tick_ms)
+        for index, tuning in enumerate(["", cases.COORDINATED_TUNING] if fault == "silence" else [""]):
+            keys = self.keys(f"group-{index}", GROUP_KEY), self.keys(f"transactor-{index}", TRANSACTION_KEY)
+            clients += cases.coordinated_clients(*keys, self.tick_ms, tuning)
         self.clients = Clients(clients, self.tick_ms, self.cluster.address, directory)
         stack.callback(self.clients.end)
         self.clients.start(self.network.inside(CLIENT_HOST))
