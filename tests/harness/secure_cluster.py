@@ -111,6 +111,9 @@ class SecureCluster(Cluster):
         controller = super().make_controller(directory, has_static_voters)
         self.secure_controller_address, controller.port = controller.address, free_port()
         controller.settings |= self.security.of_all | {"controller.listener.names": "CONTROLLER,ASKED"}
+        # Kafka gives a heartbeat up after one interval, also during a login, and then connects again. On a busy
+        # machine, that can take longer than the short session of other tests.
+        controller.settings["broker.session.timeout.ms"] = 9_000
         for name in ("listeners", "advertised.listeners"):
             controller.settings[name] = f"{controller.settings[name]},ASKED://{controller.address}"
         for name, password in PASSWORDS.items():
