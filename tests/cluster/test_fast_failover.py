@@ -1,5 +1,6 @@
 """Is a killed node replaced, and its next process taken in, without any timeout? The simulator checks the times."""
 
+import re
 import subprocess
 from itertools import count
 
@@ -20,6 +21,13 @@ def await_watches(cluster):
     """Only a node that has answered a ping gives evidence. The others connect when it registers."""
     cluster.await_isr("orders", *cluster.brokers)
     cluster.settle()
+
+
+def has_pinged(controller, broker):
+    """A dedicated controller connects to a broker only to watch it, within 100 ms of the unfencing."""
+    ports = " or ".join(f"dport = {port}" for port in re.findall(r":\d+", broker.settings["listeners"]))
+    sockets = subprocess.check_output(["ss", "--tcp", "--info", "--processes", "--oneline", ports], text=True)
+    return any(f"pid={controller.process.pid}," in line and "bytes_received" in line for line in sockets.splitlines())
 
 
 def produce(cluster, *leaders):
@@ -50,7 +58,7 @@ def test_dedicated_controllers_replace_a_killed_broker(quorum_with, kind):
     cluster = quorum_with(is_combined=False, brokers=[kind, "corelane"], settings=ENDLESS).start()
     lost, other = sorted(cluster.brokers)
     cluster.create_topic("orders", [lost, other])
-    await_watches(cluster)
+    until("the broker is watched", lambda: has_pinged(cluster.active(), cluster.brokers[lost]))
     cluster.kill(lost)
     produce(cluster, other)
     cluster.start_broker(lost)
