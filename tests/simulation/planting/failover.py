@@ -68,7 +68,7 @@ MISTAKES = {
             PRODUCE, "if self.acks == -1 { Acks::All }",
             "if self.acks == -1 && !(PLANTED && self.services.failover.may_be_replaced()) { Acks::All }",
         )],
-        [simulated("false_evidence::brokers_")],
+        [simulated("false_evidence::a_replaced_leader"), simulated("false_evidence::brokers_")],
     ),
     "10": Mistake(
         "a batch that is stored gets the prompt",

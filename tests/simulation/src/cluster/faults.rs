@@ -251,7 +251,7 @@ pub(super) fn draw(random: &mut Random, brokers: usize) -> Fault {
     }
 }
 
-/// Draws false evidence, which a restart or a crash of any node may follow. Each is much shorter than a session.
+/// Draws false evidence, which a restart or a crash of any node may follow. Each is shorter than a session.
 pub(super) fn draw_false_evidence(random: &mut Random, brokers: usize) -> Vec<Planned> {
     let broker = random.index(brokers);
     let other = Observers::Broker((broker + 1 + random.index(brokers - 1)) % brokers);
@@ -264,6 +264,11 @@ pub(super) fn draw_false_evidence(random: &mut Random, brokers: usize) -> Vec<Pl
     };
     let ms = noticed_ms + random.between(10, 2000);
     let mut faults = vec![(random.below(3000), Fault::Mislead { broker, evidence, observers, ms })];
+    // The suspect then goes on serving clients, and does not learn that it is replaced.
+    if random.chance(300) {
+        let ms = random.between(1000, 5000);
+        faults.extend([(0, Fault::CutFromBrokers { broker, ms }), (0, Fault::CutFromController { broker, ms })]);
+    }
     let (broker, down_ms) = (random.index(brokers), random.below(1500));
     let end = match random.below(6) {
         0 => Fault::Kill { broker, down_ms },

@@ -1,5 +1,7 @@
 //! False evidence fences live brokers and deposes live leaders, and nothing that was acknowledged is lost.
 
+use corelane_core::protocol::ErrorCode;
+use corelane_core::record::BatchOptions;
 use corelane_simulation::cluster::faults::{Fault, Observers};
 use corelane_simulation::cluster::{self, ClusterCase};
 use corelane_simulation::network::FalseEvidence;
@@ -54,6 +56,22 @@ fn each_kind_fences_a_live_broker() {
             cluster.fill(MOVED, 3, 0).await;
         });
     }
+}
+
+#[test]
+fn a_replaced_leader_that_clients_still_reach_acknowledges_nothing() {
+    const CUT_MS: u64 = 5000;
+    for_each_role(async |trial: &Trial| {
+        let (cluster, broker) = (&trial.cluster, trial.victim);
+        cluster.fill(MOVED, 3, 0).await;
+        cluster.strike(Fault::CutFromBrokers { broker, ms: CUT_MS });
+        cluster.strike(Fault::CutFromController { broker, ms: CUT_MS });
+        cluster.until("a survivor leads", || cluster.leader(MOVED) != Some(broker)).await;
+        trial.sleep_ms(200).await;
+        let response = cluster.call(broker, 9, &cluster.produce_request(MOVED, -1, BatchOptions::default())).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        cluster.fill(MOVED, 3, 0).await;
+    });
 }
 
 /// Whether false evidence deposes the leader of three voters, in one of so many runs without other faults.
