@@ -68,7 +68,7 @@ MISTAKES = {
             PRODUCE, "if self.acks == -1 { Acks::All }",
             "if self.acks == -1 && !(PLANTED && self.services.failover.may_be_replaced()) { Acks::All }",
         )],
-        [simulated("false_evidence::a_replaced_leader"), simulated("false_evidence::brokers_")],
+        [simulated("false_evidence::a_replaced_leader")],
     ),
     "10": Mistake(
         "a batch that is stored gets the prompt",
@@ -79,5 +79,10 @@ MISTAKES = {
         "a failed metadata Fetch stops the heartbeats",
         [Edit("server/src/cluster/controllers.rs", ".ok_or(unknown)", ".filter(|_| !PLANTED).ok_or(unknown)")],
         [simulated("pauses::heartbeats_outlast")],
+    ),
+    "12": Mistake(
+        "a leader does not wait for its followers, so an early election loses records",
+        [Edit(PRODUCE, "{ Acks::All }", "&& !PLANTED { Acks::All }")],
+        [simulated("false_evidence::brokers_")],
     ),
 }
