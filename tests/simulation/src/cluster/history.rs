@@ -272,7 +272,9 @@ impl History {
     fn may_lose(&self, partition: Partition, is: &PartitionImage, image: &MetadataImage) -> bool {
         let loss_of = |id: &NodeId| {
             let epoch = image.broker(*id).map(|broker| broker.broker_epoch)?;
-            self.stopped.get(id).filter(|(stopped, _)| *stopped == epoch).map(|(_, loss)| *loss)
+            // The last known leader is not complete again just because it has registered after its crash.
+            let is_trusted = is.isr.contains(id) || is.eligible_leader_replicas.contains(id);
+            self.stopped.get(id).filter(|(stopped, _)| *stopped == epoch || !is_trusted).map(|(_, loss)| *loss)
         };
         let strict = self.topics.get(partition.0) == Some(&Durability::Strict);
         let harmful = if strict { Loss::Disk } else { Loss::PageCache };

@@ -150,8 +150,8 @@ impl Node {
             };
             if let Some(loss) = loss {
                 let (controller, now) = (&self.0.controller, self.0.machine.0.executor.now());
-                // A failed start may leave the marker of the last clean stop, which is still valid.
-                if !has_failed || self.0.ready.borrow().is_raised() {
+                // A start that fails or crashes may leave the marker of the last clean stop, which is still valid.
+                if self.is_ready() || loss == Loss::Disk || self.0.software != Software::Corelane {
                     controller.note_unclean_stop(self.0.id);
                 }
                 self.0.history.borrow_mut().stopped(self.0.id, loss, now, &controller.image());
