@@ -115,6 +115,7 @@ fn a_fully_truncated_log_has_no_offset_below_its_segment() {
         let mut after = Partition::new(settings(flush_messages), Leadership::Theirs(LeaderEpoch(4)), recovered, 0);
         after.go_on_from(&before);
         assert_eq!([after.log_start(), after.high_watermark(), after.durable()], [start; 3]);
+        assert!(before.epochs.latest().is_some() && after.epochs.latest().is_none(), "its epochs go with its records");
     }
 }
 

@@ -127,7 +127,8 @@ MISTAKES = {
             "        self.log_start = before.log_start.clamp(first, self.log_end);\n"
             "        if PLANTED {\n            self.epochs.clone_from(&before.epochs);\n        }\n",
         )],
-        provoked("a_leader_epoch_that_is_forgotten"),
+        # The next append replaces such epochs, so whole brokers rarely show them.
+        [Check(Suite.CORE, "a_fully_truncated_log_")],
     ),
     "11": Mistake(
         "a follower stamps batches with the leader epoch in which it fetches them",
