@@ -235,7 +235,7 @@ impl Driver {
             Ok(stream) => stream,
             Err(error) => return self.client.handle_closed(self.now(), link, error.to_string()),
         };
-        match Channel::new(self.tls.as_ref(), host) {
+        match Channel::new(self.tls.as_ref(), &host) {
             Ok(channel) => {
                 // With TLS, the connection opens only after the handshake.
                 if channel.is_open() {

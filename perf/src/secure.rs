@@ -18,7 +18,6 @@ pub(crate) struct Channel {
 
 struct Encrypted {
     connector: TlsConnector,
-    host: String,
     session: Session<ClientSide>,
     /// Plaintext that the next flush encrypts.
     plain: VecDeque<Bytes>,
@@ -40,12 +39,12 @@ pub(crate) enum Taken<'a> {
 
 impl Channel {
     /// Creates the channel of a new connection. With TLS, it queues the ClientHello.
-    pub(crate) fn new(tls: Option<&TlsConnector>, host: String) -> Result<Self, TlsError> {
+    pub(crate) fn new(tls: Option<&TlsConnector>, host: &str) -> Result<Self, TlsError> {
         let mut outgoing = Outgoing::default();
         let Some(connector) = tls else { return Ok(Self { outgoing, tls: None }) };
-        let mut session = connector.session(&host)?;
+        let mut session = connector.session(host)?;
         outgoing.push(session.take_outgoing());
-        let tls = Encrypted { connector: connector.clone(), host, session, plain: VecDeque::new() };
+        let tls = Encrypted { connector: connector.clone(), session, plain: VecDeque::new() };
         Ok(Self { outgoing, tls: Some(Box::new(tls)) })
     }
 
@@ -64,7 +63,7 @@ impl Channel {
         let mut plain = BytesMut::new();
         let failure = tls.session.decrypt(&mut plain, usize::MAX).err();
         self.outgoing.push(tls.session.take_outgoing());
-        let failure = failure.map(|error| tls.connector.explain(&tls.host, &error));
+        let failure = failure.map(|error| tls.connector.explain(&error));
         let has_opened = !was_open && failure.is_none() && !tls.session.is_handshaking();
         Taken::Decrypted { has_opened, bytes: plain, failure }
     }

@@ -213,7 +213,7 @@ def test_keys_come_by_https_from_a_server_that_is_trusted(brokers, broker_kind, 
         assert AdminClient(librdkafka(secure.address, provider)).list_topics(timeout=SECONDS).brokers
         if not secure.broker.is_reference:
             broker = brokers.create(broker_kind)
-            with pytest.raises(AssertionError, match=r"the keys at https://.* cannot be used: .*UnknownIssuer"):
+            with pytest.raises(AssertionError, match=r"the keys at https://.* cannot be used: .*signed by nobody"):
                 start(broker, server.url, tmp_path, sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms=0)
     finally:
         server.close()

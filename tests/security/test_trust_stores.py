@@ -124,8 +124,7 @@ def test_a_trusted_broker_vouches_for_no_other(brokers, broker_kind, tmp_path):
     itself, other = list_topics(trusted), list_topics(issued_by(trusted))
     assert itself.returncode == 0, itself.stderr
     assert other.returncode != 0
-    assert "its certificate cannot be accepted" in other.stderr
-    assert "EndEntityUsedAsCa" in other.stderr
+    assert "its certificate is signed by a certificate that is no authority" in other.stderr
 
 
 def test_a_trusted_server_of_token_keys_vouches_for_no_other(brokers, broker_kind, tmp_path):
@@ -134,7 +133,7 @@ def test_a_trusted_server_of_token_keys_vouches_for_no_other(brokers, broker_kin
     itself, other = KeyServer(provider, trusted), KeyServer(provider, issued_by(trusted))
     try:
         start(brokers.create(broker_kind), itself.url, tmp_path, options)
-        with pytest.raises(AssertionError, match=r"the keys at https://.* cannot be used: .*UnknownIssuer"):
+        with pytest.raises(AssertionError, match=r"the keys at https://.* cannot be used: .*signed by nobody"):
             start(brokers.create(broker_kind), other.url, tmp_path, options,
                   sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms=0)
     finally:

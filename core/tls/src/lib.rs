@@ -4,13 +4,18 @@
 
 mod client;
 mod explain;
+mod own_key;
 mod parts;
+mod refusal;
 mod session;
 mod stores;
+mod trust;
 mod verifier;
+mod version_1;
 
 pub use client::{PUBLIC_AUTHORITIES, TlsConnector};
 pub use parts::{Parts, key_setting};
 pub use session::{ClientSide, Engine, ServerSide, Session, TlsError};
 pub use stores::{ReadFile, trusted};
-pub use verifier::{NoUsableCertificate, ServerVerifier, authorities, check_dates};
+pub use trust::TrustStore;
+pub use verifier::{NoUsableCertificate, ServerVerifier};

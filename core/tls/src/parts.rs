@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use corelane_core::config::{ConfigError, ListenerSecurity, list_elements};
-use corelane_core::security::stores::{KeyEntry, PrivateKey};
+use rustls::SupportedProtocolVersion;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{Error, InconsistentKeys, SupportedProtocolVersion};
 
+use super::own_key;
 use super::stores::{self, ReadFile};
 
 const LOCATION: &str = "ssl.keystore.location";
@@ -39,7 +38,7 @@ impl Parts {
             let message = "none of them belongs to the versions in ssl.enabled.protocols; add some";
             return Err(security.error(CIPHER_SUITES, message));
         }
-        let key = stores::key_entry(security, read_file)?.map(|entry| certified_key(entry, &provider)).transpose();
+        let key = stores::key_candidates(security, read_file)?.map(|all| own_key::choose(all, &provider)).transpose();
         let key = key.map_err(|why| security.error(key_setting(security), &why.to_string()))?;
         Ok(Self { provider: Arc::new(provider), versions, key })
     }
@@ -81,45 +80,22 @@ fn iana_name(suite: &rustls::CipherSuite) -> String {
 }
 
 fn versions(security: &ListenerSecurity) -> Result<Vec<&'static SupportedProtocolVersion>, ConfigError> {
-    let mut versions = Vec::new();
+    let (mut versions, mut obsolete) = (Vec::new(), Vec::new());
+    let error = |problem: String| Err(security.error(PROTOCOLS, &format!("{problem}; name TLSv1.2, TLSv1.3 or both")));
     for name in list_elements(security.value(PROTOCOLS).unwrap_or_default()) {
-        versions.push(match name {
-            "TLSv1.3" => &TLS13,
-            "TLSv1.2" => &TLS12,
-            other => {
-                let message = format!("{other} is not supported, because it is not safe; leave TLSv1.2 and TLSv1.3");
-                return Err(security.error(PROTOCOLS, &message));
-            }
-        });
+        match name {
+            "TLSv1.3" => versions.push(&TLS13),
+            "TLSv1.2" => versions.push(&TLS12),
+            // Kafka's documentation lists the first two. Java disables them too.
+            "TLSv1.1" | "TLSv1" | "SSLv3" | "SSLv2Hello" => obsolete.push(name),
+            other => return error(format!("{other} is no version of TLS")),
+        }
     }
-    if versions.is_empty() { Err(security.error(PROTOCOLS, "name TLSv1.2, TLSv1.3 or both")) } else { Ok(versions) }
-}
-
-#[derive(Debug, thiserror::Error)]
-enum KeyError {
-    #[error(
-        "its private key cannot be used; it must be an RSA key of 2048 to 8192 bits, or one for P-256, P-384 or Ed25519"
-    )]
-    UnsupportedKey(#[source] Error),
-    #[error("its private key does not belong to its certificate; put together those that were made for each other")]
-    Mismatch,
-    #[error("its certificate cannot be used: {0}")]
-    Certificate(#[source] Error),
-}
-
-/// Loads the key, and checks that it belongs to its certificate.
-fn certified_key(entry: KeyEntry, provider: &CryptoProvider) -> Result<CertifiedKey, KeyError> {
-    let key = match entry.key {
-        PrivateKey::Pkcs8(der) => PrivateKeyDer::Pkcs8(der.into()),
-        PrivateKey::Pkcs1(der) => PrivateKeyDer::Pkcs1(der.into()),
-        PrivateKey::Sec1(der) => PrivateKeyDer::Sec1(der.into()),
-    };
-    let key = provider.key_provider.load_private_key(key).map_err(KeyError::UnsupportedKey)?;
-    let certified = CertifiedKey::new(entry.chain.into_iter().map(CertificateDer::from).collect(), key);
-    match certified.keys_match() {
-        // Kafka starts, and each handshake fails.
-        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(KeyError::Mismatch),
-        Err(Error::InconsistentKeys(_)) | Ok(()) => Ok(certified),
-        Err(error) => Err(KeyError::Certificate(error)),
+    match (versions.is_empty(), obsolete.first()) {
+        (true, None) => return error("it is empty".to_owned()),
+        (true, Some(name)) => return error(format!("{name} is not supported, because it is not safe")),
+        (false, Some(_)) => tracing::warn!("{PROTOCOLS}: unsafe versions are not offered: {}", obsolete.join(", ")),
+        (false, None) => {}
     }
+    Ok(versions)
 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use corelane_core::config::{ConfigError, ListenerSecurity};
-use corelane_core::security::stores::{KeyEntry, StoreError, read_key_store, read_trust_store};
+use corelane_core::security::stores::{KeyEntry, StoreError, read_key_candidates, read_trust_store};
 
 /// How files are read.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
@@ -12,8 +12,11 @@ const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
 const TRUSTED: &str = "ssl.truststore.certificates";
 
-/// The local key and its certificates; `None` if no key store is set.
-pub(crate) fn key_entry(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Option<KeyEntry>, ConfigError> {
+/// The pairs of key and certificate that the key store offers; `None` if no key store is set.
+pub(crate) fn key_candidates(
+    security: &ListenerSecurity,
+    read_file: ReadFile<'_>,
+) -> Result<Option<Vec<KeyEntry>>, ConfigError> {
     let inline = match (security.set(KEY), security.set(CHAIN)) {
         (None, None) => None,
         (Some(_), None) => {
@@ -24,7 +27,7 @@ pub(crate) fn key_entry(security: &ListenerSecurity, read_file: ReadFile<'_>) ->
     };
     let Some(store) = Store::find(security, "keystore", inline, read_file)? else { return Ok(None) };
     let key_password = security.set("ssl.key.password");
-    read_key_store(&store.bytes, store.password, key_password).map(Some).map_err(|why| store.error(security, &why))
+    read_key_candidates(&store.bytes, store.password, key_password).map(Some).map_err(|why| store.error(security, &why))
 }
 
 /// The certificates in the trust store; `None` if no trust store is set.

@@ -1,48 +1,20 @@
-//! Checks the certificates of servers.
-//!
-//! A certificate is accepted if an authority in the trust store has signed it, or if it is itself in the trust store.
-//! In the second case its extensions do not matter: `openssl req -x509` sets CA:TRUE, and Java's clients accept such
-//! certificates.
+//! Checks the certificates of servers against a trust store and the host.
 
-use corelane_core::security::certificates::{is_authority, validity};
+use corelane_core::security::certificates::Version1;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-/// The entries of a trust store that may vouch for other certificates. There may be none.
-#[must_use]
-pub fn authorities(trusted: &[CertificateDer<'static>]) -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    // Lists of public authorities have some that are too old to be read.
-    roots.add_parsable_certificates(trusted.iter().filter(|certificate| is_authority(certificate)).cloned());
-    roots
-}
-
-/// Checks that a certificate is valid now.
-///
-/// # Errors
-/// It is not yet, or no longer.
-pub fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
-    let (from, until) = validity(certificate).ok_or(CertificateError::BadEncoding)?;
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now < from {
-        return Err(CertificateError::NotValidYet.into());
-    }
-    if now > until {
-        return Err(CertificateError::Expired.into());
-    }
-    Ok(())
-}
+use super::trust::TrustStore;
+use super::version_1;
 
 /// Accepts the servers that a trust store names or vouches for.
 #[derive(Debug)]
 pub struct ServerVerifier {
-    trusted: Vec<CertificateDer<'static>>,
-    authorities: RootCertStore,
-    algorithms: WebPkiSupportedAlgorithms,
+    store: TrustStore,
     /// Whether the certificate must name the host.
     checks_host: bool,
 }
@@ -62,12 +34,13 @@ impl ServerVerifier {
         checks_host: bool,
         provider: &CryptoProvider,
     ) -> Result<Self, NoUsableCertificate> {
-        let trusted: Vec<CertificateDer<'static>> = trusted.into_iter().map(CertificateDer::from).collect();
-        let authorities = authorities(&trusted);
-        if authorities.is_empty() && trusted.iter().all(|entry| ParsedCertificate::try_from(entry).is_err()) {
+        let store = TrustStore::new(trusted, provider);
+        let is_leaf =
+            |entry: &CertificateDer<'_>| ParsedCertificate::try_from(entry).is_ok() || Version1::read(entry).is_some();
+        if store.authorities.is_empty() && !store.entries.iter().any(is_leaf) {
             return Err(NoUsableCertificate);
         }
-        Ok(Self { trusted, authorities, algorithms: provider.signature_verification_algorithms, checks_host })
+        Ok(Self { store, checks_host })
     }
 }
 
@@ -80,15 +53,16 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(end_entity)?;
-        if self.trusted.contains(end_entity) {
-            check_dates(end_entity, now)?;
-        } else {
-            let Self { authorities, algorithms, .. } = self;
-            verify_server_cert_signed_by_trust_anchor(&parsed, authorities, intermediates, now, algorithms.all)?;
-        }
+        let parsed = || ParsedCertificate::try_from(end_entity);
+        let TrustStore { authorities, algorithms, .. } = &self.store;
+        self.store.verify(end_entity, now, || {
+            verify_server_cert_signed_by_trust_anchor(&parsed()?, authorities, intermediates, now, algorithms.all)
+        })?;
         if self.checks_host {
-            verify_server_name(&parsed, server_name)?;
+            match Version1::read(end_entity) {
+                Some(leaf) => version_1::verify_host(&leaf, server_name)?,
+                None => verify_server_name(&parsed()?, server_name)?,
+            }
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -99,7 +73,7 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        self.store.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -108,10 +82,10 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        self.store.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.store.schemes()
     }
 }

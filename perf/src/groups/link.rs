@@ -51,7 +51,7 @@ impl Link {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let mut link = Self {
             socket,
-            channel: Channel::new(access.tls.as_ref(), host.to_owned()).map_err(io::Error::other)?,
+            channel: Channel::new(access.tls.as_ref(), host).map_err(io::Error::other)?,
             received: BytesMut::new(),
             credentials: access.credentials.clone(),
             renewal_at: None,

@@ -25,7 +25,7 @@ pub(crate) async fn connect(cluster: &Cluster, address: &Address) -> io::Result<
     match TlsConnector::from(tls.config()).connect(tls.server_name(&address.host)?, stream).await {
         Ok(stream) => Ok(Box::new(stream)),
         Err(error) => match error.downcast::<rustls::Error>() {
-            Ok(cause) => Err(io::Error::other(tls.explain(&address.host, &cause.into()))),
+            Ok(cause) => Err(io::Error::other(tls.explain(&cause.into()))),
             Err(error) => Err(error),
         },
     }

@@ -102,8 +102,8 @@ impl NodeAccess {
                 sys.send(connection, vec![records]).await?;
             }
             if !session.is_handshaking() {
-                let (connector, host) = (connector.clone(), host.to_owned());
-                return Ok(Some(Box::new(Secured { connector, host, records: Encrypted::new(Box::new(session)) })));
+                let connector = connector.clone();
+                return Ok(Some(Box::new(Secured { connector, records: Encrypted::new(Box::new(session)) })));
             }
             let (received, incoming) = sys.receive(connection, session.receive_buffer(0), 0).await;
             if received? == 0 {
@@ -123,7 +123,7 @@ impl NodeAccess {
             if let Err(error) = outcome {
                 // Send the alert for the other node's log. A failure to send it does not matter.
                 let _ = sys.send(connection, vec![session.take_outgoing()]).await;
-                return Err(io::Error::new(io::ErrorKind::InvalidData, connector.explain(host, &error)));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, connector.explain(&error)));
             }
         }
     }
@@ -132,7 +132,6 @@ impl NodeAccess {
 /// The TLS session of a connection that this node has opened.
 pub(crate) struct Secured {
     connector: TlsConnector,
-    host: String,
     records: Encrypted<ClientSide>,
 }
 
@@ -149,7 +148,7 @@ impl Secured {
         // In TLS 1.3, the rejection of our certificate arrives only after the handshake.
         let explained =
             received.map_err(|error| match error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>()) {
-                Some(of_tls) => io::Error::new(error.kind(), self.connector.explain(&self.host, of_tls)),
+                Some(of_tls) => io::Error::new(error.kind(), self.connector.explain(of_tls)),
                 None => error,
             });
         (explained, buffer)

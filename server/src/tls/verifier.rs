@@ -1,14 +1,10 @@
-//! Checks the certificates of clients.
-//!
-//! A certificate is accepted if an authority in the trust store has signed it, or if it is itself in the trust store.
-//! In the second case its extensions do not matter: `openssl req -x509` creates such certificates with CA:TRUE, and
-//! Kafka accepts them.
+//! Checks the certificates of clients against a trust store.
 
 use std::sync::Arc;
 
-use corelane_tls::{authorities, check_dates};
+use corelane_tls::TrustStore;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
@@ -27,10 +23,9 @@ pub(super) enum TrustStoreError {
 pub(super) struct TrustStoreVerifier {
     /// `None` if the trust store has no authority; rustls makes no verifier without one.
     by_issuer: Option<Arc<dyn ClientCertVerifier>>,
-    trusted: Vec<CertificateDer<'static>>,
+    store: TrustStore,
     /// The subjects of all entries. Clients choose their certificate by these.
     subjects: Vec<DistinguishedName>,
-    algorithms: WebPkiSupportedAlgorithms,
     is_required: bool,
 }
 
@@ -42,16 +37,15 @@ impl TrustStoreVerifier {
         is_required: bool,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, TrustStoreError> {
-        let trusted: Vec<CertificateDer<'static>> = trusted.into_iter().map(CertificateDer::from).collect();
+        let store = TrustStore::new(trusted, provider);
         let mut entries = RootCertStore::empty();
-        for certificate in &trusted {
+        for certificate in &store.entries {
             entries.add(certificate.clone()).map_err(TrustStoreError::Certificate)?;
         }
-        let roots = Some(authorities(&trusted)).filter(|roots| !roots.is_empty());
+        let roots = Some(store.authorities.clone()).filter(|roots| !roots.is_empty());
         let build = |roots| WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build();
         let by_issuer = roots.map(build).transpose()?;
-        let algorithms = provider.signature_verification_algorithms;
-        Ok(Self { by_issuer, trusted, subjects: entries.subjects(), algorithms, is_required })
+        Ok(Self { by_issuer, store, subjects: entries.subjects(), is_required })
     }
 }
 
@@ -70,11 +64,10 @@ impl ClientCertVerifier for TrustStoreVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if !self.trusted.contains(end_entity) {
+        self.store.verify(end_entity, now, || {
             let by_issuer = self.by_issuer.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-            return by_issuer.verify_client_cert(end_entity, intermediates, now);
-        }
-        check_dates(end_entity, now)?;
+            by_issuer.verify_client_cert(end_entity, intermediates, now).map(|_| ())
+        })?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -84,7 +77,7 @@ impl ClientCertVerifier for TrustStoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        self.store.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -93,10 +86,10 @@ impl ClientCertVerifier for TrustStoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        self.store.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.store.schemes()
     }
 }

@@ -1,10 +1,16 @@
 //! Reads the subject, issuer, alternative names and validity of X.509 certificates.
 
+mod public_key;
+mod version_1;
+
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::stores::der::{Element, Reader, tag};
+pub(super) use public_key::ELLIPTIC_CURVE;
+pub use public_key::{KeyKind, PublicKey};
+pub use version_1::Version1;
 
 /// The types that Java writes by name in a subject; all others are numbers.
 const NAMED_TYPES: &[(&[u8], &str)] = &[
@@ -36,6 +42,7 @@ struct Names<'a> {
     issuer: &'a [u8],
     validity: &'a [u8],
     subject: &'a [u8],
+    key: Option<&'a [u8]>,
     extensions: Option<Reader<'a>>,
 }
 
@@ -48,10 +55,10 @@ impl<'a> Names<'a> {
         let issuer = fields.take(tag::SEQUENCE)?;
         let validity = fields.take(tag::SEQUENCE)?;
         let subject = fields.take(tag::SEQUENCE)?;
-        let _key = fields.take(tag::SEQUENCE);
+        let key = fields.next().map(|key| key.whole);
         let _ids = (fields.take_if(tag::IMPLICIT_1), fields.take_if(tag::IMPLICIT_2));
         let extensions = fields.take_if(tag::EXPLICIT_3).and_then(|inside| Reader::new(inside).enter(tag::SEQUENCE));
-        Some(Self { is_version_1, issuer, validity, subject, extensions })
+        Some(Self { is_version_1, issuer, validity, subject, key, extensions })
     }
 }
 
@@ -231,22 +238,26 @@ fn dotted(identifier: &[u8]) -> String {
     numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(".")
 }
 
-/// Orders a chain for TLS: the leaf certificate first, then its issuer, and so on. Other certificates are dropped.
-pub(super) fn order_chain(certificates: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
-    let names: Vec<Option<Names<'_>>> = certificates.iter().map(|certificate| Names::read(certificate)).collect();
-    let issuer_of = |nth: usize| {
-        let issuer = names.get(nth)?.as_ref()?.issuer;
-        names.iter().position(|other| other.as_ref().is_some_and(|other| other.subject == issuer))
+/// Whether `certificate` names the subject of `other` as its issuer. No signature is checked.
+#[must_use]
+pub fn names_as_issuer(certificate: &[u8], other: &[u8]) -> bool {
+    Names::read(certificate).zip(Names::read(other)).is_some_and(|(own, other)| own.issuer == other.subject)
+}
+
+/// The chain of each certificate: itself, its issuer, and so on. Those that have issued no other come first.
+pub(super) fn chains(certificates: &[Vec<u8>]) -> Vec<Vec<Vec<u8>>> {
+    let has_issued = |issuer: &Vec<u8>| certificates.iter().any(|it| it != issuer && names_as_issuer(it, issuer));
+    let mut leaves: Vec<&Vec<u8>> = certificates.iter().collect();
+    leaves.sort_by_cached_key(|certificate| has_issued(certificate));
+    let chain_of = |leaf| {
+        let (mut chain, mut next): (Vec<Vec<u8>>, Option<&Vec<u8>>) = (Vec::new(), Some(leaf));
+        while let Some(last) = next {
+            chain.push(last.clone());
+            next = certificates.iter().find(|issuer| names_as_issuer(last, issuer) && !chain.contains(issuer));
+        }
+        chain
     };
-    // The leaf has issued none of the others.
-    let is_issuer = |nth: usize| (0..names.len()).any(|other| other != nth && issuer_of(other) == Some(nth));
-    let mut next = (0..names.len()).find(|nth| !is_issuer(*nth)).or(Some(0));
-    let mut order = Vec::new();
-    while let Some(nth) = next.filter(|nth| !order.contains(nth)) {
-        order.push(nth);
-        next = issuer_of(nth);
-    }
-    order.into_iter().filter_map(|nth| certificates.get(nth).cloned()).collect()
+    leaves.into_iter().map(chain_of).collect()
 }
 
 #[cfg(test)]
@@ -268,7 +279,6 @@ mod tests {
         }
     }
 
-    /// Today's tools no longer make version 1. tests/security has certificates of version 3 from openssl and keytool.
     #[test]
     fn a_certificate_without_extensions_is_an_authority_only_in_version_1_and_by_its_own_issue() {
         let sequence = |contents: &[u8]| [&[tag::SEQUENCE, u8::try_from(contents.len()).unwrap()], contents].concat();

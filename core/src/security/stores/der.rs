@@ -1,4 +1,4 @@
-//! A reader of DER, as far as key stores and certificates need it.
+//! Reads and writes DER, as far as key stores and certificates need it.
 
 /// Tags of the types that are read here.
 pub(crate) mod tag {
@@ -9,8 +9,9 @@ pub(crate) mod tag {
     pub(crate) const OBJECT_IDENTIFIER: u8 = 0x06;
     pub(crate) const SEQUENCE: u8 = 0x30;
     pub(crate) const SET: u8 = 0x31;
-    /// `[0]` around another element.
+    /// `[0]` and `[1]` around another element.
     pub(crate) const EXPLICIT_0: u8 = 0xa0;
+    pub(crate) const EXPLICIT_1: u8 = 0xa1;
     /// `[0]` that replaces the tag of an octet string.
     pub(crate) const IMPLICIT_0: u8 = 0x80;
     /// `[1]` and `[2]` that replace the tags of bit strings.
@@ -82,6 +83,23 @@ impl<'a> Reader<'a> {
         let value = bytes.iter().try_fold(0_u32, |value, byte| Some(value.checked_mul(256)? | u32::from(*byte)));
         value.filter(|_| !is_negative)
     }
+}
+
+/// Writes an element whose contents are `parts`.
+pub(crate) fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let contents = parts.concat();
+    let length = contents.len().to_be_bytes();
+    let mut whole = vec![tag];
+    match contents.len() {
+        0..0x80 => whole.extend(length.last()),
+        _ => {
+            let digits: Vec<u8> = length.into_iter().skip_while(|byte| *byte == 0).collect();
+            whole.push(0x80 | u8::try_from(digits.len()).expect("a length has at most eight bytes"));
+            whole.extend(digits);
+        }
+    }
+    whole.extend(contents);
+    whole
 }
 
 #[cfg(test)]

@@ -37,9 +37,16 @@ pub enum StoreError {
     #[error("the private key in the JKS store cannot be read; set ssl.key.password to the password of the key")]
     JksWrongKeyPassword,
 
+    #[error("it is a certificate in DER, and no store; convert it: openssl x509 -inform DER -in FILE -out NEW")]
+    DerCertificate,
     #[error(
-        "it is not a PKCS#12 store, although it begins like one; a certificate in DER becomes a store with keytool \
-         -importcert, and PEM with openssl x509"
+        "it is a PKCS#12 store in BER, which is not supported; convert it: keytool -importkeystore -srckeystore FILE \
+         -destkeystore NEW -deststoretype PKCS12"
+    )]
+    Pkcs12InBer,
+    #[error(
+        "it is DER, but no PKCS#12 store; if it is a private key, convert it, and append its certificate: openssl pkey \
+         -inform DER -in FILE -out NEW"
     )]
     NotPkcs12,
     #[error("it is a PKCS#12 store, and those need a password; set ssl.{0}.password")]
@@ -59,8 +66,8 @@ pub enum StoreError {
     #[error("there are several private keys in it; leave the one of the certificate")]
     PemSeveralKeys,
     #[error(
-        "its key is encrypted in OpenSSL's old way, which is not supported; convert it: openssl pkcs8 -topk8 \
-         -in FILE -out NEW"
+        "its key is encrypted in a way that is not supported; convert the key, and append its certificates: openssl \
+         pkcs8 -topk8 -provider default -provider legacy -in FILE -out NEW"
     )]
     PemLegacyEncryption,
     #[error("its private key is encrypted; set ssl.key.password")]

@@ -4,6 +4,7 @@
 //! into `x.jks`, and Java opens either format under either type.
 
 pub(crate) mod der;
+mod ec_key;
 mod encryption;
 mod error;
 mod jks;
@@ -14,7 +15,7 @@ mod renewal;
 
 use std::fmt;
 
-use super::certificates::order_chain;
+use super::certificates::{PublicKey, chains};
 pub use error::StoreError;
 pub use pkcs12_writer::{StoreRandom, write_key_store, write_trust_store};
 pub use renewal::{AllowedChanges, RenewalError, check_renewal};
@@ -69,22 +70,40 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Reads the key and the certificates of a broker. If there are several keys, the first one counts, as in Kafka.
+/// Reads the first of the [candidates](read_key_candidates), for a store with one key and one chain.
 ///
 /// # Errors
-/// The store is unreadable, a password is wrong, or the key or its certificate is missing.
+/// As there.
 pub fn read_key_store(
     bytes: &[u8],
     password: Option<&str>,
     key_password: Option<&str>,
 ) -> Result<KeyEntry, StoreError> {
-    let contents = read(bytes, Kind::Keys, password, key_password)?;
-    let mut entry = contents.keys.into_iter().next().ok_or(StoreError::NoPrivateKey)?;
-    if entry.chain.is_empty() {
-        return Err(StoreError::KeyWithoutCertificate);
+    read_key_candidates(bytes, password, key_password)?.into_iter().next().ok_or(StoreError::NoPrivateKey)
+}
+
+/// Pairs each key of a store with each of its certificates, the likeliest first. Names cannot tell which certificate is
+/// the key's own, so the caller compares the keys.
+///
+/// # Errors
+/// The store is unreadable, a password is wrong, or the key or its certificate is missing.
+pub fn read_key_candidates(
+    bytes: &[u8],
+    password: Option<&str>,
+    key_password: Option<&str>,
+) -> Result<Vec<KeyEntry>, StoreError> {
+    let entries = read(bytes, Kind::Keys, password, key_password)?.keys;
+    if entries.is_empty() {
+        return Err(StoreError::NoPrivateKey);
     }
-    entry.chain = order_chain(entry.chain);
-    Ok(entry)
+    let mut candidates = Vec::new();
+    for entry in entries {
+        for chain in chains(&entry.chain) {
+            let completed = chain.first().and_then(|own| ec_key::with_public_key(&entry.key, own));
+            candidates.push(KeyEntry { key: completed.unwrap_or_else(|| entry.key.clone()), chain });
+        }
+    }
+    if candidates.is_empty() { Err(StoreError::KeyWithoutCertificate) } else { Ok(candidates) }
 }
 
 /// Reads the trusted certificates, in DER. Only those of [authorities](super::certificates::is_authority) may vouch for
@@ -107,6 +126,8 @@ fn read(bytes: &[u8], kind: Kind, password: Option<&str>, key_password: Option<&
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, kind, password, key_password),
         [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jceks),
+        [0x30, 0x80, ..] => Err(StoreError::Pkcs12InBer),
+        [0x30, ..] if PublicKey::of(bytes).is_some() => Err(StoreError::DerCertificate),
         [0x30, ..] => pkcs12::read(bytes, kind, password, key_password),
         _ => pem::read(bytes, kind, password, key_password),
     }

@@ -3,8 +3,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use super::encryption::DecryptError;
 use super::pkcs12::{decrypt_key, explain};
 use super::{Contents, KeyEntry, Kind, PrivateKey, StoreError};
+use crate::config::decode_properties;
 
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
@@ -22,7 +24,7 @@ pub(super) fn read(
     password: Option<&str>,
     key_password: Option<&str>,
 ) -> Result<Contents, StoreError> {
-    let text = std::str::from_utf8(bytes).ok().filter(|text| text.contains(BEGIN)).ok_or(StoreError::UnknownFormat)?;
+    let text = Some(decode_properties(bytes)).filter(|text| text.contains(BEGIN)).ok_or(StoreError::UnknownFormat)?;
     if password.is_some() {
         return Err(match kind {
             Kind::Keys => StoreError::PemKeyStorePassword,
@@ -30,7 +32,7 @@ pub(super) fn read(
         });
     }
     let (mut keys, mut certificates) = (Vec::new(), Vec::new());
-    for block in blocks(text)? {
+    for block in blocks(&text)? {
         match block.label {
             "CERTIFICATE" | "X509 CERTIFICATE" => certificates.push(decode(&block)?),
             label if label.ends_with("PRIVATE KEY") && kind == Kind::Keys => keys.push(read_key(&block, key_password)?),
@@ -56,7 +58,10 @@ fn read_key(block: &Block<'_>, key_password: Option<&str>) -> Result<PrivateKey,
         "EC PRIVATE KEY" => Ok(PrivateKey::Sec1(der)),
         "ENCRYPTED PRIVATE KEY" => {
             let password = key_password.ok_or(StoreError::PemNeedsKeyPassword)?;
-            decrypt_key(&der, password).map(PrivateKey::Pkcs8).map_err(|why| explain(&why, "ssl.key.password"))
+            decrypt_key(&der, password).map(PrivateKey::Pkcs8).map_err(|why| match why {
+                DecryptError::UnknownForm => StoreError::PemLegacyEncryption,
+                DecryptError::WrongPassword => explain(&why, "ssl.key.password"),
+            })
         }
         other => Err(StoreError::PemUnsupportedKey { label: other.to_owned() }),
     }

@@ -36,13 +36,13 @@ pub(super) fn read(
     password: Option<&str>,
     key_password: Option<&str>,
 ) -> Result<Contents, StoreError> {
+    let mut store = Reader::new(bytes).enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
+    let _version = store.number();
+    let safes = store.enter(tag::SEQUENCE).and_then(|info| contents_of(info, DATA)).ok_or(StoreError::NotPkcs12)?;
     let Some(password) = password else {
         // Java opens it all the same, and finds nothing in it.
         return Err(StoreError::Pkcs12NeedsPassword(kind));
     };
-    let mut store = Reader::new(bytes).enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
-    let _version = store.number();
-    let safes = store.enter(tag::SEQUENCE).and_then(|info| contents_of(info, DATA)).ok_or(StoreError::NotPkcs12)?;
     let safes = Reader::new(safes).take(tag::OCTET_STRING).ok_or(Pkcs12Damaged)?;
     if let Some(mac) = store.enter(tag::SEQUENCE) {
         check_mac(mac, safes, password, kind)?;

@@ -9,7 +9,7 @@ use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockModeEncrypt, KeyIvInit};
 use ring::{digest, hmac, pbkdf2};
 
-use super::der::tag;
+use super::der::{element, tag};
 use super::encryption::{AES, HMAC_DIGEST, PBES2, PBKDF2, Purpose, derive_pkcs12};
 use super::pkcs12::{BAG, DATA, LOCAL_KEY_ID, TRUSTED_KEY_USAGE};
 
@@ -117,22 +117,6 @@ fn number(value: u32) -> Vec<u8> {
     let first = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len() - 1);
     let first = if bytes.get(first).is_some_and(|byte| *byte >= 0x80) { first - 1 } else { first };
     element(tag::INTEGER, &[bytes.get(first..).unwrap_or_default()])
-}
-
-fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let contents = parts.concat();
-    let length = contents.len().to_be_bytes();
-    let mut whole = vec![tag];
-    match contents.len() {
-        0..0x80 => whole.extend(length.last()),
-        _ => {
-            let digits: Vec<u8> = length.into_iter().skip_while(|byte| *byte == 0).collect();
-            whole.push(0x80 | u8::try_from(digits.len()).expect("a length has at most eight bytes"));
-            whole.extend(digits);
-        }
-    }
-    whole.extend(contents);
-    whole
 }
 
 #[cfg(test)]

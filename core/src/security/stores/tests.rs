@@ -66,7 +66,7 @@ fn what_is_wrong_with_a_store_is_said() {
         (&both[..both.len() - 20], None, "cut off"),
         (&*both.replace("AQ==", "AQ="), None, "not base64"),
         (&*pem("ENCRYPTED PRIVATE KEY", &[1]), None, "set ssl.key.password"),
-        ("0000", None, "set ssl.keystore.password"),
+        ("0\0", None, "it is DER, but no PKCS#12 store"),
         ("0000", Some("x"), "damaged"),
     ] {
         let error = read_key_store(text.as_bytes(), password, None).unwrap_err().to_string();

@@ -94,8 +94,8 @@ impl TlsConnector {
 
     /// Describes a session's failure and its remedy.
     #[must_use]
-    pub fn explain(&self, host: &str, error: &TlsError) -> String {
-        explain(host, error, self.has_certificate)
+    pub fn explain(&self, error: &TlsError) -> String {
+        explain(error, self.has_certificate)
     }
 }
 

@@ -48,7 +48,16 @@ impl TlsError {
 
 impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
-        Self { text: error.to_string(), cause: Some(error) }
+        let text = match &error {
+            rustls::Error::InvalidCertificate(why) => {
+                format!("invalid peer certificate: {}", super::refusal::explain(why))
+            }
+            rustls::Error::NoCertificatesPresented => format!(
+                "{error}; give it one that the trust store accepts, with a key for RSA, P-256, P-384 or Ed25519"
+            ),
+            _ => error.to_string(),
+        };
+        Self { text, cause: Some(error) }
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use corelane_tls::ServerVerifier;
+use corelane_tls::{ServerVerifier, TlsError};
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -66,7 +66,7 @@ impl<Socket: Transport> Transport for Encrypted<Socket> {
 
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
         self.stream.sock.set_timeout(timeout);
-        self.stream.write_all(&self.buffers.output()[..amount])?;
+        self.stream.write_all(&self.buffers.output()[..amount]).map_err(explained)?;
         Ok(self.stream.flush()?)
     }
 
@@ -84,6 +84,11 @@ impl<Socket: Transport> Transport for Encrypted<Socket> {
     fn is_tls(&self) -> bool {
         true
     }
+}
+
+/// Gives an error of the handshake its remedy.
+fn explained(error: io::Error) -> io::Error {
+    error.downcast::<rustls::Error>().map_or_else(|other| other, |cause| TlsError::from(cause).into())
 }
 
 impl<Socket: Transport> fmt::Debug for Encrypted<Socket> {

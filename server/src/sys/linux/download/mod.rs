@@ -53,6 +53,12 @@ fn agent(request: &Download) -> io::Result<Agent> {
 
 fn get(agent: &Agent, request: &Download) -> io::Result<Vec<u8>> {
     let mut response = agent.get(&request.url).call().map_err(io::Error::other)?;
+    if response.status().is_redirection() {
+        let status = response.status();
+        return Err(io::Error::other(format!(
+            "the server answers {status}; redirects are not followed, so name the target"
+        )));
+    }
     if !response.status().is_success() {
         return Err(io::Error::other(format!("the server answers {}", response.status())));
     }
