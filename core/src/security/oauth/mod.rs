@@ -110,8 +110,11 @@ impl TokenRules {
                 return Err("the token is for another audience");
             }
         }
-        let scopes =
-            texts(&claims[self.scope_claim.as_str()]).ok_or("the scope is neither a text nor a list of texts")?;
+        let scopes = match &claims[self.scope_claim.as_str()] {
+            scope @ (Value::String(_) | Value::Array(_)) => texts(scope).ok_or("the scope lists more than texts")?,
+            // Kafka takes any other value for an empty scope.
+            _ => Vec::new(),
+        };
         let different: BTreeSet<&str> = scopes.iter().map(|scope| scope.trim()).collect();
         if different.len() < scopes.len() || different.contains("") {
             return Err("the scope has a blank or repeated word");

@@ -77,6 +77,8 @@ fn claims_decide_as_in_kafka() {
         json!({"iat": NOW + 86_400, "exp": NOW + 90_000}),
         json!({"aud": "kafka"}),
         json!({"scope": "a a"}),
+        json!({"scope": 7}),
+        json!({"scope": {"a": 1}}),
         json!({"scope": ["a", "b"]}),
     ] {
         assert!(check(&changes).is_ok(), "{changes}");
@@ -98,7 +100,7 @@ fn claims_decide_as_in_kafka() {
         (json!({"sub": "  "}), "does not name"),
         (json!({"sub": 7}), "does not name"),
         (json!({"scope": ["a", " a"]}), "scope"),
-        (json!({"scope": 7}), "scope"),
+        (json!({"scope": [7]}), "scope"),
     ] {
         let Err(TokenError::Invalid(reason)) = check(&changes) else { panic!("{changes}") };
         assert!(reason.contains(expected), "{changes}: {reason}");
