@@ -1,14 +1,16 @@
 //! Settings from the environment variables of Kafka's container images: apache/kafka and Confluent (`KAFKA_…`), and
 //! Bitnami (`KAFKA_CFG_…`, `ALLOW_PLAINTEXT_LISTENER`).
 //!
-//! A variable that names a setting is checked like a line of a file. The rest of this file is about the others.
+//! A variable that names a setting is checked like a line of a file. The rest of this file is about the others. The
+//! caller first takes out those for users and key stores, which need files.
 
 use super::broker::{ConfigError, Notice};
 use super::definition::elements;
 use super::listener::Listener;
 use super::properties::{Setting, SettingSource, parse_properties};
 use super::roles::{NodeKind, VOTERS};
-use super::security::{LISTENER_PREFIX, SecurityProtocol};
+use super::security::LISTENER_PREFIX;
+use super::unchecked::{last_value, listener_protocols};
 use std::collections::BTreeMap;
 
 const PREFIX: &str = "KAFKA_";
@@ -22,12 +24,9 @@ const CHECKS_REVOCATION: &str = "-dcom.sun.net.ssl.checkrevocation=true";
 
 const JAVA: &str = "there is no Java VM here";
 const LOG_LEVEL: &str = "the variable RUST_LOG sets the log level";
-const TLS: &str = "name stores by KAFKA_SSL_KEYSTORE_LOCATION, KAFKA_SSL_KEYSTORE_PASSWORD and so on";
 
 /// Variables that are no settings and have no effect, with the reason; sorted.
 const IDLE: &[(&str, &str)] = &[
-    ("KAFKA_CLIENT_LISTENER", "it is for the clients of Bitnami's image"),
-    ("KAFKA_CLIENT_LISTENER_NAME", "it is for the clients of Bitnami's image"),
     ("KAFKA_CREATE_TOPICS", "a topic is created when a client names it, or by kafka-topics.sh --create"),
     ("KAFKA_GC_LOG_OPTS", JAVA),
     ("KAFKA_HEAP_OPTS", JAVA),
@@ -38,30 +37,9 @@ const IDLE: &[(&str, &str)] = &[
     ("KAFKA_LOG4J_LOGGERS", LOG_LEVEL),
     ("KAFKA_LOG4J_OPTS", LOG_LEVEL),
     ("KAFKA_LOG4J_ROOT_LOGLEVEL", LOG_LEVEL),
-    ("KAFKA_OPTS", JAVA),
     ("KAFKA_SKIP_KRAFT_STORAGE_INIT", "a directory that has its identity is left alone"),
-    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", TLS),
-    ("KAFKA_SSL_KEYSTORE_FILENAME", TLS),
-    ("KAFKA_SSL_KEY_CREDENTIALS", TLS),
-    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", TLS),
-    ("KAFKA_SSL_TRUSTSTORE_FILENAME", TLS),
-    ("KAFKA_TLS_TRUSTSTORE_FILE", TLS),
-    ("KAFKA_TLS_TYPE", TLS),
     ("KAFKA_TOOLS_LOG4J_LOGLEVEL", LOG_LEVEL),
     ("KAFKA_VERSION", "the program has a version of its own"),
-];
-
-/// Users and passwords of Bitnami's image. They are rejected, because a user who sets them relies on them.
-const CREDENTIALS: &[&str] = &[
-    "KAFKA_BROKER_PASSWORD",
-    "KAFKA_BROKER_USER",
-    "KAFKA_CERTIFICATE_PASSWORD",
-    "KAFKA_CLIENT_PASSWORDS",
-    "KAFKA_CLIENT_USERS",
-    "KAFKA_CONTROLLER_PASSWORD",
-    "KAFKA_CONTROLLER_USER",
-    "KAFKA_INTER_BROKER_PASSWORD",
-    "KAFKA_INTER_BROKER_USER",
 ];
 
 /// Bitnami's additional names for settings, which do not follow the naming rule.
@@ -213,20 +191,8 @@ impl Environment {
     }
 }
 
-/// The value that wins.
-fn last_value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
-    settings.iter().rfind(|setting| setting.name == name).map(|setting| setting.value.as_str())
-}
-
-/// Whether the settings open a listener with TLS. Their mistakes are reported later.
 fn has_tls_listener(settings: &[Setting]) -> bool {
-    let list = |name| elements(last_value(settings, name).unwrap_or_default());
-    list("listeners").filter_map(|text| Listener::parse(text).ok()).any(|listener| {
-        let mapped = list("listener.security.protocol.map").filter_map(|entry| entry.rsplit_once(':'));
-        let mapped = mapped.filter(|(name, _)| name.trim().eq_ignore_ascii_case(&listener.name)).last();
-        let protocol = mapped.map_or(listener.name.as_str(), |(_, protocol)| protocol.trim());
-        SecurityProtocol::parse(protocol).is_some_and(SecurityProtocol::has_tls)
-    })
+    listener_protocols(settings).values().any(|protocol| protocol.has_tls())
 }
 
 /// The prefix is not enough: Kubernetes creates such variables for a service called kafka-tls.
@@ -258,10 +224,6 @@ enum Meaning {
 fn meaning(name: &str, value: &str) -> Meaning {
     let is_no = || ["no", "false", "0"].iter().any(|no| value.trim().eq_ignore_ascii_case(no));
     match name {
-        "ALLOW_PLAINTEXT_LISTENER" if is_no() => {
-            let message = "listeners are as KAFKA_LISTENERS and KAFKA_LISTENER_SECURITY_PROTOCOL_MAP say; set these, and take this one out";
-            return Meaning::Refused(message.to_owned());
-        }
         "KAFKA_OPTS" | "KAFKA_JVM_PERFORMANCE_OPTS" | "JAVA_TOOL_OPTIONS"
             if value.to_ascii_lowercase().contains(CHECKS_REVOCATION) =>
         {
@@ -271,19 +233,13 @@ fn meaning(name: &str, value: &str) -> Meaning {
         }
         "KAFKA_ENABLE_KRAFT" if is_no() => return Meaning::Idle("there is no other way; ZooKeeper is not used"),
         "KAFKA_ENABLE_KRAFT" | MOUNTED_CONFIG | INITIAL_CONTROLLERS => return Meaning::Nothing,
+        // The caller reads these too.
+        "KAFKA_OPTS" | "KAFKA_TLS_TYPE" | "KAFKA_TLS_TRUSTSTORE_FILE" => return Meaning::Nothing,
         _ => {}
     }
     let Some(rest) = name.strip_prefix(PREFIX).filter(|rest| !rest.is_empty()) else { return Meaning::Nothing };
     if CLUSTER_IDS.contains(&name) || is_service_link(rest, value) {
         return Meaning::Nothing;
-    }
-    if CREDENTIALS.contains(&name.strip_suffix("_FILE").unwrap_or(name)) {
-        if value.is_empty() {
-            return Meaning::Nothing;
-        }
-        let message = "users and passwords are not taken from such variables; name users by those of the settings \
-                       (docs/operate/security.md), and remove this one";
-        return Meaning::Refused(message.to_owned());
     }
     if let Some(wanted) = name.strip_suffix("_COMMAND") {
         return Meaning::Refused(format!("commands in variables are not run; give the value itself in {wanted}"));
@@ -452,15 +408,11 @@ mod tests {
     #[test]
     fn what_asks_for_security_is_refused_by_name() {
         for (variable, value) in [
-            ("KAFKA_CLIENT_PASSWORDS", "secret"),
-            ("KAFKA_CLIENT_USERS_FILE", "/run/secrets/users"),
-            ("ALLOW_PLAINTEXT_LISTENER", "no"),
             ("KAFKA_OPTS", "-Xss1m -Dcom.sun.net.ssl.checkRevocation=true"),
             ("KAFKA_NODE_ID_COMMAND", "hostname | tr -d a-z"),
         ] {
             let errors = read(&[(variable, value)]).unwrap_err();
             assert!(errors.len() == 1 && errors[0].starts_with(&format!("{variable}: ")), "{errors:?}");
-            assert!(!errors[0].contains("secret"), "{errors:?}");
         }
         let sasl = read(&[("KAFKA_ADVERTISED_LISTENERS", "SASL_SSL://h:1")]).unwrap();
         let errors = BrokerConfig::from_settings(&sasl.over(vec![])).unwrap_err();
@@ -508,7 +460,6 @@ mod tests {
     fn what_has_no_effect_gets_a_notice_unless_it_is_somebody_elses() {
         let environment = read(&[
             ("ALLOW_PLAINTEXT_LISTENER", "yes"),
-            ("KAFKA_CLIENT_USERS", ""),
             ("KAFKA_ENABLE_KRAFT", "yes"),
             ("KAFKA_HEAP_OPTS", "-Xmx1g"),
             ("KAFKA_KRAFT_CLUSTER_ID", "abc"),

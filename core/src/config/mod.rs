@@ -30,6 +30,7 @@ mod throttled;
 mod tls;
 mod topic;
 mod topic_table;
+mod unchecked;
 mod web;
 
 pub use access::Access;
@@ -61,6 +62,7 @@ pub use throttled::{ReplicaList, ReplicationRates, ThrottledReplicas};
 pub use tls::STORES;
 pub use topic::{InvalidTopicConfig, TopicConfig, TopicOverrides, validate_topic_config, validate_topic_configs};
 pub use topic_table::TOPIC;
+pub use unchecked::{last_value, listener_protocols};
 pub use web::{WebAccess, WebConfig};
 
 #[cfg(test)]

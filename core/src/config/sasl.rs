@@ -7,7 +7,7 @@ use super::oauth::{CALLBACK, OF_OAUTHBEARER, OauthConfig};
 use super::security::ListenerSecurity;
 use crate::security::sasl::{Mechanism, PlainUsers};
 use crate::security::tokens::TokenRules;
-use crate::security::{JaasEntry, Principal};
+use crate::security::{JaasEntry, OAUTHBEARER_MODULE, PLAIN_MODULE, Principal, SCRAM_MODULE};
 use std::collections::BTreeMap;
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
@@ -25,11 +25,6 @@ pub(super) const OF_SASL: &[&str] = &[
     CALLBACK,
     "sasl.server.max.receive.size",
 ];
-
-/// The login modules of mechanisms that this version has.
-const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
-const OAUTHBEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
 
 /// How clients log in on one listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,6 +10,8 @@ pub mod sasl;
 pub mod stores;
 pub mod tokens;
 
-pub use jaas::{JaasEntry, JaasError};
+pub use jaas::{
+    JaasEntry, JaasError, JaasFile, JaasFileError, JaasSection, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE,
+};
 pub use principal::Principal;
 pub mod acl;

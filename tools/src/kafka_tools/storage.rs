@@ -11,6 +11,7 @@ use corelane_core::log::MetaProperties;
 
 use crate::commands::format::{self, Directories, NewCluster, check_cluster_id, identity, random_id};
 use crate::support::arguments::read_settings;
+use crate::support::broker_settings::configure;
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
 
@@ -64,8 +65,7 @@ impl Storage {
 fn read_config(path: &Path) -> Result<BrokerConfig, Failure> {
     let settings = read_settings(path)?;
     // `corelane start` prints the notices.
-    let (config, _) = BrokerConfig::from_settings(&settings)
-        .map_err(|errors| Failure::new(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")))?;
+    let (config, _) = configure(&settings)?;
     Ok(config)
 }
 

@@ -1,5 +1,7 @@
 //! Broker settings from a file and from `--override`.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -8,6 +10,8 @@ use corelane_core::config::{
 };
 
 use super::failure::Failure;
+use super::jaas_file;
+use super::java_options::JavaOptions;
 
 /// Where the settings of a broker are given.
 #[derive(Args, Debug)]
@@ -23,7 +27,7 @@ pub(crate) struct BrokerSettings {
 impl BrokerSettings {
     /// Reads and validates the settings. Also returns notices about those without effect.
     pub(crate) fn read(&self) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
-        BrokerConfig::from_settings(&self.all()?).map_err(|errors| refused(&errors))
+        configure(&self.all()?)
     }
 
     /// Uses `file`, if given, instead of `--config`.
@@ -55,10 +59,47 @@ impl BrokerSettings {
     }
 }
 
+/// Validates a broker's settings, together with those that the process's options for a Java VM stand for.
+pub(crate) fn configure(settings: &[Setting]) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
+    configure_with(settings, &JavaOptions::of_process(), Vec::new())
+}
+
+/// `hints` are notices that may explain an error, so a failure has them too.
+pub(crate) fn configure_with(
+    settings: &[Setting],
+    java: &JavaOptions,
+    mut hints: Vec<Notice>,
+) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
+    let mut all = Vec::from_iter(java.allowed_key_urls());
+    match jaas_file::broker_settings(java, settings) {
+        Ok(logins) => all.extend(logins),
+        Err(hint) => hints.push(hint),
+    }
+    all.extend_from_slice(settings);
+    match BrokerConfig::from_settings(&all) {
+        Ok((config, notices)) => Ok((config, [hints, notices].concat())),
+        Err(errors) => {
+            let hints = hints.into_iter().map(|Notice { location, message }| ConfigError { location, message });
+            Err(refused(&hints.chain(errors).collect::<Vec<_>>()))
+        }
+    }
+}
+
 pub(crate) fn read_file(path: &Path) -> Result<Vec<Setting>, Failure> {
-    let name = path.display().to_string();
-    let bytes = std::fs::read(path).map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
-    parse_properties(&name, &decode_properties(&bytes)).map_err(|errors| refused(&errors))
+    parse_properties(&path.display().to_string(), &read_text(path)?).map_err(|errors| refused(&errors))
+}
+
+/// The text of a file with settings or secrets, in any encoding that an editor saves.
+pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
+    const BYTES_MAX: u64 = 16 << 20;
+    let (name, mut bytes) = (path.display(), Vec::new());
+    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| Failure::new(format!("cannot read {name}: {error}")))? as u64 > BYTES_MAX {
+        return Err(Failure::new(format!(
+            "{name} has more than 16 MiB, which is too much for settings; check the path"
+        )));
+    }
+    Ok(decode_properties(&bytes))
 }
 
 /// A failure with a line for each error.

@@ -182,7 +182,8 @@ impl Properties {
             value: value.clone(),
             location: location.clone(),
         };
-        let settings: Vec<Setting> = self.given.iter().map(setting).collect();
+        let mut settings: Vec<Setting> = self.given.iter().map(setting).collect();
+        settings.extend(super::jaas_file::client_setting(&settings)?);
         let failed = |error: corelane_core::config::ConfigError| Failure::new(error.to_string());
         let Access { security, credentials } = Access::of_client(&settings).map_err(failed)?;
         self.given.remove("security.protocol");

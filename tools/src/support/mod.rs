@@ -5,6 +5,8 @@ pub(crate) mod arguments;
 pub(crate) mod broker_settings;
 pub(crate) mod client_properties;
 pub(crate) mod failure;
+pub(crate) mod jaas_file;
+pub(crate) mod java_options;
 pub(crate) mod logging;
 pub(crate) mod name_pattern;
 pub(crate) mod output;

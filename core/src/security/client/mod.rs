@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use self::scram::{Exchange, ITERATIONS};
 use super::sasl::Hash;
-use super::{JaasEntry, JaasError};
+use super::{JaasEntry, JaasError, PLAIN_MODULE, SCRAM_MODULE};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
@@ -24,8 +24,6 @@ pub const HANDSHAKE_VERSION: i16 = 1;
 const RENEWAL_PERCENT: u64 = 85;
 
 const PLAIN: &str = "PLAIN";
-const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
 /// Why a client's login settings cannot be used. The text never contains the value of an option.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -106,7 +104,8 @@ impl Credentials {
         }
         let module = if hash.is_some() { SCRAM_MODULE } else { PLAIN_MODULE };
         let JaasEntry { module: named, mut options } = JaasEntry::parse(text)?;
-        if named != module {
+        // In Java, both modules only hand a name and a password to the mechanism.
+        if named != PLAIN_MODULE && named != SCRAM_MODULE {
             return Err(CredentialsError::WrongModule { named, mechanism: mechanism.to_owned(), expected: module });
         }
         let mut option = |name: &'static str| {

@@ -5,9 +5,18 @@
 //! Kafka parses it with Java's `StreamTokenizer`. So `#` begins no comment, a quoted string ends at the end of its
 //! line, and a bare word cannot begin like a number. Errors never quote the text, because it contains passwords.
 
+mod file;
+
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
+
+pub use file::{JaasFile, JaasFileError, JaasSection};
+
+/// The login modules of the supported mechanisms.
+pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+pub const OAUTHBEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
 
 /// A login module and its options.
 #[derive(Clone, PartialEq, Eq)]
@@ -48,12 +57,24 @@ impl JaasEntry {
     /// # Errors
     /// The syntax is invalid.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let mut tokens = Tokens { characters: text.chars().peekable() };
-        let module = match tokens.next() {
-            Some(Token::Text(module)) => module,
-            Some(_) => return Err(JaasError::MissingModule),
-            None => return Err(JaasError::Empty),
+        let mut tokens = Tokens::new(text, false);
+        let entry = Self::read(tokens.next().ok_or(JaasError::Empty)?, &mut tokens)?;
+        if tokens.next().is_some() { Err(JaasError::TrailingText) } else { Ok(entry) }
+    }
+
+    /// The text that [`parse`](Self::parse) reads back. It contains the passwords.
+    #[must_use]
+    pub fn to_text(&self) -> String {
+        let quote = |text: &str| {
+            format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r"))
         };
+        let options = self.options.iter().map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
+        format!("{} required{};", self.module, options.collect::<String>())
+    }
+
+    /// Reads an entry from its first token to its semicolon.
+    fn read(first: Token, tokens: &mut Tokens<'_>) -> Result<Self, JaasError> {
+        let Token::Text(module) = first else { return Err(JaasError::MissingModule) };
         match tokens.next() {
             Some(Token::Text(flag)) if FLAGS.iter().any(|known| flag.eq_ignore_ascii_case(known)) => {}
             _ => return Err(JaasError::MissingFlag),
@@ -63,7 +84,7 @@ impl JaasEntry {
             let number = options.len() + 1;
             let key = match tokens.next() {
                 Some(Token::Sign(';')) => break,
-                None => return Err(JaasError::MissingSemicolon),
+                None | Some(Token::Sign('}')) => return Err(JaasError::MissingSemicolon),
                 Some(Token::Text(key)) => key,
                 Some(_) => return Err(JaasError::MissingOptionName(number)),
             };
@@ -71,9 +92,6 @@ impl JaasEntry {
                 (Some(Token::Sign('=')), Some(Token::Text(value))) => drop(options.insert(key, value)),
                 _ => return Err(JaasError::MissingOptionValue(number)),
             }
-        }
-        if tokens.next().is_some() {
-            return Err(JaasError::TrailingText);
         }
         Ok(Self { module, options })
     }
@@ -91,11 +109,15 @@ enum Token {
 
 struct Tokens<'a> {
     characters: Peekable<Chars<'a>>,
+    /// In a JAAS file, a bare text may also have `*`.
+    is_file: bool,
+    /// The line of the last token.
+    line: u32,
 }
 
 /// Characters that a bare text may have. `/` ends it, since it begins a comment.
-fn is_in_word(c: char) -> bool {
-    c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '$') || c >= '\u{a0}'
+fn is_in_word(c: char, is_file: bool) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '$') || c >= '\u{a0}' || (is_file && c == '*')
 }
 
 impl Iterator for Tokens<'_> {
@@ -104,6 +126,7 @@ impl Iterator for Tokens<'_> {
     fn next(&mut self) -> Option<Token> {
         loop {
             let first = self.characters.next()?;
+            self.line += u32::from(first == '\n');
             return Some(match first {
                 '\0'..=' ' => continue,
                 '/' => {
@@ -115,9 +138,9 @@ impl Iterator for Tokens<'_> {
                     while self.characters.next_if(|c| c.is_ascii_digit() || *c == '.').is_some() {}
                     Token::Number
                 }
-                _ if is_in_word(first) => {
+                _ if is_in_word(first, self.is_file) => {
                     let mut text = String::from(first);
-                    while let Some(c) = self.characters.next_if(|c| is_in_word(*c)) {
+                    while let Some(c) = self.characters.next_if(|c| is_in_word(*c, self.is_file)) {
                         text.push(c);
                     }
                     Token::Text(text)
@@ -128,7 +151,11 @@ impl Iterator for Tokens<'_> {
     }
 }
 
-impl Tokens<'_> {
+impl<'a> Tokens<'a> {
+    fn new(text: &'a str, is_file: bool) -> Self {
+        Self { characters: text.chars().peekable(), is_file, line: 1 }
+    }
+
     /// `/* … */`, or anything else behind a slash up to the end of the line.
     fn skip_comment(&mut self) {
         if self.characters.next_if_eq(&'*').is_none() {
@@ -140,6 +167,7 @@ impl Tokens<'_> {
             if before == '*' && c == '/' {
                 return;
             }
+            self.line += u32::from(c == '\n');
             before = c;
         }
     }

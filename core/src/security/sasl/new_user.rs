@@ -51,6 +51,16 @@ impl fmt::Debug for NewUser {
 }
 
 impl NewUser {
+    /// A user with Kafka's default iterations. `random` is for the salt.
+    #[must_use]
+    pub fn with_password(hash: Hash, name: &str, password: &str, random: u128) -> Self {
+        let (salt, iterations) = (salt_text(random), *ITERATIONS.start());
+        let times = NonZeroU32::new(iterations.unsigned_abs()).unwrap_or(NonZeroU32::MIN);
+        let salted = salt_password(hash, password, &salt, times);
+        let credential = ScramCredential::from_salted_password(hash, &salted, salt, iterations);
+        Self { name: name.to_owned(), hash, credential }
+    }
+
     /// Reads the argument. `random` is for a salt, if it names none. It takes milliseconds.
     ///
     /// # Errors

@@ -22,7 +22,7 @@ use signal_hook::iterator::Signals;
 
 use crate::commands::format::{Directories, random_id, write_secret};
 use crate::commands::start::hang_up::ignores_hang_up;
-use crate::support::broker_settings::{default_data_directory, read_file, refused};
+use crate::support::broker_settings::{configure, default_data_directory, read_file, refused};
 use crate::support::failure::Failure;
 use crate::support::output::{line, table};
 
@@ -113,7 +113,7 @@ impl Local {
 
 fn read(settings: Vec<Setting>, overrides: &[Setting]) -> Result<BrokerConfig, Failure> {
     let settings = [settings, overrides.to_vec()].concat();
-    Ok(BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?.0)
+    Ok(configure(&settings)?.0)
 }
 
 /// Formats three voters. Their settings files come last, and mark the cluster as complete.

@@ -24,7 +24,7 @@ use corelane_core::security::sasl::NewUser;
 use corelane_perf::report::wall_clock;
 
 use self::levels::Levels;
-use crate::support::broker_settings::{BrokerSettings, refused};
+use crate::support::broker_settings::{BrokerSettings, configure};
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
 
@@ -84,7 +84,7 @@ impl NewCluster {
             settings.insert(0, Setting::built_in("corelane.controller.listen", "true"));
         }
         // `corelane start` prints the notices.
-        let (config, _) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
+        let (config, _) = configure(&settings)?;
         if are_several && !config.takes_members() {
             return Err(Failure::new("--initial-controllers: a single node is its only controller"));
         }
@@ -254,12 +254,16 @@ impl<'a> Directories<'a> {
             if !known.insert((user.name.clone(), user.hash)) {
                 return Err(failed(&format!("{user:?} is given twice")));
             }
-            self.users.push(scram_record(&user.name, user.hash.number(), &user.credential));
+            self.add_user(&user);
         }
         if !arguments.is_empty() && self.config.controller.is_none() {
             note("--add-scram has no effect on a broker of a cluster: give it when the controllers are formatted");
         }
         Ok(())
+    }
+
+    pub(crate) fn add_user(&mut self, user: &NewUser) {
+        self.users.push(scram_record(&user.name, user.hash.number(), &user.credential));
     }
 
     fn check(&self, directory: &Path, found: &MetaProperties) -> Result<(), Failure> {

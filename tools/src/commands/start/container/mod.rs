@@ -1,6 +1,10 @@
 //! `corelane start --from-environment`: configures a broker in a container from variables and mounted files.
 
+mod client_files;
 mod quorum;
+mod secrets;
+mod stores;
+mod users;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,9 +15,12 @@ use corelane_core::config::{BrokerConfig, Environment, MOUNTED_CONFIG, Notice, S
 use rustix::fs::{Access, access};
 
 use self::quorum::INITIAL_CONTROLLERS;
-use crate::commands::format::{Directories, all, identity};
-use crate::support::broker_settings::{BrokerSettings, read_file, refused};
+use self::secrets::Secrets;
+use crate::commands::format::{Directories, all, identity, random_id};
+use crate::support::broker_settings::{BrokerSettings, configure_with, read_file, read_text, refused};
 use crate::support::failure::Failure;
+use crate::support::java_options::JavaOptions;
+use crate::support::output::note;
 
 /// The mount paths of the settings in the images of apache/kafka and Bitnami.
 const SETTINGS: &[&str] = &["/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"];
@@ -30,6 +37,7 @@ const FROM_FILES: &[&str] = &[
     "KAFKA_KRAFT_CLUSTER_ID",
     "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS",
     "KAFKA_CFG_SASL_ENABLED_MECHANISMS",
+    "KAFKA_OPTS",
     "KAFKA_TLS_CLIENT_AUTH",
     INITIAL_CONTROLLERS,
 ];
@@ -39,6 +47,8 @@ pub(super) struct Container {
     environment: Environment,
     /// The folder with the settings, if a variable names it.
     mounted: Option<PathBuf>,
+    secrets: Secrets,
+    java: JavaOptions,
 }
 
 impl Container {
@@ -47,16 +57,19 @@ impl Container {
         let text = |value: std::ffi::OsString| value.to_string_lossy().into_owned();
         let mut variables: BTreeMap<String, String> =
             std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
-        for name in FROM_FILES {
+        for name in FROM_FILES.iter().chain(users::VARIABLES).chain(stores::BITNAMI_VARIABLES) {
             if let Some(path) = variables.remove(&format!("{name}_FILE")).filter(|path| !path.is_empty()) {
-                let content = fs::read_to_string(&path);
-                let content = content.map_err(|error| Failure::from(error).during(&format!("{name}_FILE: {path}")))?;
+                let content = read_text(Path::new(&path)).map_err(|it| it.during(&format!("{name}_FILE")))?;
                 variables.insert((*name).to_owned(), content.trim().to_owned());
             }
         }
         let mounted = variables.get(MOUNTED_CONFIG).filter(|folder| !folder.is_empty()).map(PathBuf::from);
-        let environment = Environment::read(&variables).map_err(|errors| refused(&errors))?;
-        Ok(Self { environment, mounted })
+        let secrets = Secrets::take(&mut variables, mounted.as_deref());
+        let mut environment = Environment::read(&variables).map_err(|errors| refused(&errors))?;
+        let java =
+            JavaOptions::of(|name| variables.get(name).cloned()).or_jaas_file(secrets.mounted("kafka_jaas.conf"));
+        environment.notices.extend(java.notice());
+        Ok(Self { environment, mounted, secrets, java })
     }
 
     /// The settings of the broker: a file, then the variables, then the command line.
@@ -72,7 +85,10 @@ impl Container {
             settings.push(Setting::built_in("log.dirs", data_directory(&mounts)));
         }
         settings.extend(arguments.overrides()?);
-        let check = |settings: &[Setting]| BrokerConfig::from_settings(settings).map_err(|errors| refused(&errors));
+        self.secrets.check_plaintext(&settings)?;
+        let mut hints = stores::add(&self.secrets, &mut settings)?;
+        hints.extend(users::add(&self.secrets, self.environment.is_bitnami, &self.java, &mut settings)?);
+        let check = |settings: &[Setting]| configure_with(settings, &self.java, hints.clone());
         let (mut config, mut notices) = check(&settings)?;
         let initial = self.environment.initial_controllers.as_deref();
         if !config.takes_members() && quorum::names_others(&config, initial) {
@@ -88,7 +104,7 @@ impl Container {
         named.chain(SETTINGS.iter().map(PathBuf::from)).find(|path| path.exists())
     }
 
-    /// Formats new data directories if a cluster id is given or the node belongs to a cluster.
+    /// Formats new data directories if a cluster id or SCRAM users are given, or the node belongs to a cluster.
     pub(super) fn prepare(&self, config: &BrokerConfig) -> Result<(), Failure> {
         let directories = all(config);
         directories.iter().try_for_each(|directory| check_writable(directory))?;
@@ -96,9 +112,15 @@ impl Container {
         let initial = self.environment.initial_controllers.as_deref();
         let first_voters = if is_new { quorum::first_voters(config, initial)? } else { None };
         let configured = self.environment.cluster_id.as_deref();
-        let Some(mut cluster_id) = configured.or(config.takes_members().then_some(CLUSTER_ID)).map(str::to_owned)
-        else {
-            return Ok(());
+        client_files::write(&self.secrets, config)?;
+        let users = users::of_scram(&self.secrets, config)?;
+        if !is_new && !users.is_empty() {
+            note("corelane: the variables create SCRAM users only in a new volume; `corelane users` changes them");
+        }
+        let mut cluster_id = match configured.or(config.takes_members().then_some(CLUSTER_ID)) {
+            Some(id) => id.to_owned(),
+            None if is_new && !users.is_empty() => random_id()?.to_string(),
+            None => return Ok(()),
         };
         // In Bitnami's image, the id of a formatted directory overrides the variable. A controller that began as a
         // single node has chosen its id itself.
@@ -112,6 +134,7 @@ impl Container {
         if let Some(cluster) = first_voters {
             directories.choose_voters(&cluster).map_err(|failure| failure.during(INITIAL_CONTROLLERS))?;
         }
+        users.iter().for_each(|user| directories.add_user(user));
         directories.empty.iter().try_for_each(|directory| directories.format(directory))
     }
 }

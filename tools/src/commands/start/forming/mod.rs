@@ -27,7 +27,7 @@ use self::peers::Peers;
 use self::settings::{NODE_ID, Place};
 use crate::commands::certificates::parse_host;
 use crate::commands::format::identity;
-use crate::support::broker_settings::{BrokerSettings, refused};
+use crate::support::broker_settings::{BrokerSettings, configure};
 use crate::support::failure::Failure;
 use crate::support::output::note;
 use crate::support::value_error::ValueError;
@@ -92,7 +92,7 @@ impl Forming {
     /// Prepares the data directory if a flag asks for it, and reads the user's settings over the stored ones.
     pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<Startup, Failure> {
         let given = arguments.all()?;
-        let as_given = || BrokerConfig::from_settings(&given).map(Startup::from).map_err(|errors| refused(&errors));
+        let as_given = || configure(&given).map(Startup::from);
         let mut user = given.clone();
         // That default is for single nodes.
         user.retain(|setting| setting.name != "listeners" || setting.location != SettingSource::BuiltIn);

@@ -12,7 +12,7 @@ use corelane_core::config::{BrokerConfig, Listener, NodeKind, Notice, Setting, S
 
 use super::inherited;
 use crate::commands::certificates::NodeStores;
-use crate::support::broker_settings::refused;
+use crate::support::broker_settings::configure;
 use crate::support::failure::Failure;
 
 pub(super) const KEY_STORE: &str = "node.p12";
@@ -121,7 +121,7 @@ pub(super) fn read(
             setting.value = directory.join(&setting.value).to_string_lossy().into_owned();
         }
     }
-    BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))
+    configure(&settings)
 }
 
 fn merge(stored: &[Setting], user: &[Setting]) -> Vec<Setting> {

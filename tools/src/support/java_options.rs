@@ -1,0 +1,90 @@
+//! The system properties (`-Dname=value`) that Kafka's scripts would pass to a Java VM. Two of them act here.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use corelane_core::config::{Notice, Setting, SettingSource};
+
+const KAFKA_OPTS: &str = "KAFKA_OPTS";
+/// In the order in which a Java VM would see them. The last value of a property wins.
+const VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", KAFKA_OPTS, "EXTRA_ARGS"];
+const JAAS_FILE: &str = "java.security.auth.login.config";
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+
+#[derive(Default)]
+pub(crate) struct JavaOptions {
+    properties: BTreeMap<String, (String, SettingSource)>,
+    /// Whether `KAFKA_OPTS` has options that act, and whether it has others.
+    has_used: bool,
+    has_unused: bool,
+}
+
+impl JavaOptions {
+    pub(crate) fn of_process() -> Self {
+        Self::of(|name| std::env::var(name).ok())
+    }
+
+    pub(crate) fn of(variable: impl Fn(&str) -> Option<String>) -> Self {
+        let mut options = Self::default();
+        for source in VARIABLES {
+            for word in variable(source).unwrap_or_default().split_whitespace() {
+                // The list form of a compose file keeps quotes in the value.
+                let property = word.trim_matches('"').strip_prefix("-D").and_then(|rest| rest.split_once('='));
+                if source == KAFKA_OPTS {
+                    let is_used = matches!(property, Some((JAAS_FILE | ALLOWED_URLS, _)));
+                    options.has_used |= is_used;
+                    options.has_unused |= !is_used;
+                }
+                if let Some((name, value)) = property {
+                    let location = SettingSource::Environment(source.into());
+                    options.properties.insert(name.to_owned(), (value.trim_matches('"').to_owned(), location));
+                }
+            }
+        }
+        options
+    }
+
+    /// Takes `path` for the JAAS file, unless an option names one.
+    pub(crate) fn or_jaas_file(mut self, path: Option<PathBuf>) -> Self {
+        if let Some(path) = path {
+            self.properties.entry(JAAS_FILE.to_owned()).or_insert((path.display().to_string(), SettingSource::BuiltIn));
+        }
+        self
+    }
+
+    /// The path of the JAAS file, and the variable that names it. Java also takes a second `=` and a `file:` URL.
+    pub(crate) fn jaas_file(&self) -> Option<(&str, &SettingSource)> {
+        let (value, location) = self.properties.get(JAAS_FILE)?;
+        let value = value.strip_prefix('=').unwrap_or(value);
+        Some((value.strip_prefix("file:").unwrap_or(value), location))
+    }
+
+    pub(super) fn allowed_key_urls(&self) -> Option<Setting> {
+        let (value, location) = self.properties.get(ALLOWED_URLS)?.clone();
+        Some(Setting { name: "corelane.oauthbearer.allowed.urls".to_owned(), value, location })
+    }
+
+    /// Replaces each `${name}` by that property, as Java does in a JAAS file. Returns `None` if one is not set.
+    pub(super) fn expand(&self, text: &str) -> Option<String> {
+        let (mut expanded, mut rest) = (String::new(), text);
+        while let Some((before, after)) = rest.split_once("${")
+            && let Some((name, after)) = after.split_once('}')
+        {
+            expanded.push_str(before);
+            match name {
+                "/" => expanded.push('/'),
+                _ if name.starts_with('{') => expanded.extend(["${", name, "}"]),
+                _ => expanded.push_str(&self.properties.get(name)?.0),
+            }
+            rest = after;
+        }
+        Some(expanded + rest)
+    }
+
+    /// A notice if `KAFKA_OPTS` has options for the Java VM itself.
+    pub(crate) fn notice(&self) -> Option<Notice> {
+        let effect = if self.has_used { "only its options for logins have an effect" } else { "it has no effect" };
+        let message = format!("{effect}: there is no Java VM here");
+        self.has_unused.then(|| Notice { location: SettingSource::Environment(KAFKA_OPTS.into()), message })
+    }
+}
