@@ -8,6 +8,7 @@ use crate::support::admin::{Admin, TopicPartition};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{OutputArguments, line, print_json};
+use crate::support::time;
 use crate::support::value_error::ValueError;
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
 use serde::Serialize;
@@ -22,8 +23,15 @@ const TIMES: &[(&str, i64)] = &[
     ("earliest-pending-upload", -6),
 ];
 
+const EXAMPLES: &str = "Examples:
+  corelane offsets orders
+  corelane offsets orders --time earliest
+  corelane offsets orders --time -1h
+  corelane offsets orders --time 2026-01-31T08:30+01:00 --json";
+
 /// Arguments of `corelane offsets`.
 #[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct Offsets {
     #[command(flatten)]
     cluster: ClusterArguments,
@@ -45,7 +53,8 @@ pub(crate) struct Query {
     /// Only these partitions.
     #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// The offset to look up: latest, earliest, max-timestamp, or a time in milliseconds since 1970 UTC.
+    /// The offset to look up: latest, earliest, max-timestamp, or that of a time: 2026-01-31T08:30 (UTC), -1h, or
+    /// milliseconds since 1970.
     #[arg(long, value_name = "TIME", default_value = "latest", value_parser = parse_time, allow_hyphen_values = true)]
     time: i64,
     /// Exclude internal topics.
@@ -58,10 +67,11 @@ fn parse_time(text: &str) -> Result<i64, ValueError> {
     if let Some((_, time)) = TIMES.iter().find(|(name, _)| *name == text) {
         return Ok(*time);
     }
-    match text.parse() {
-        Ok(time) if time >= -6 => Ok(time),
-        _ => Err(ValueError::NotATimestamp { names: TIMES.iter().map(|(name, _)| *name).collect() }),
-    }
+    let time = match text.parse::<i64>() {
+        Ok(special @ ..0) => TIMES.iter().map(|(_, time)| *time).find(|time| *time == special),
+        _ => time::parse_time(text).ok().map(|time| time.0.max(0)),
+    };
+    time.ok_or_else(|| ValueError::NotATimestamp { names: TIMES.iter().map(|(name, _)| *name).collect() })
 }
 
 impl Offsets {

@@ -1,17 +1,30 @@
-//! Parses ISO 8601 dates, and durations in the format of Java's `Duration`.
+//! Parses times and durations: ISO 8601, short forms such as `-1h30m`, and milliseconds since 1970.
+
+use std::ops::Range;
+use std::sync::Once;
 
 use corelane_core::base::Timestamp;
+use corelane_perf::report::wall_clock;
+
+use super::output::note;
 
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
+const UNITS: [(&str, i64); 6] =
+    [("ms", 1), ("s", SECOND_MS), ("m", MINUTE_MS), ("h", HOUR_MS), ("d", DAY_MS), ("w", 7 * DAY_MS)];
+/// The years 1973 to 5138. The present in any other unit is outside this range.
+const PLAUSIBLE_MS: Range<i64> = 100_000_000_000..100_000_000_000_000;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TimeError {
-    #[error("`{0}` is no time; write it as 2026-01-31T08:30:00.000, with Z or +01:00 if it is not UTC")]
+    #[error(
+        "`{0:.80}` is no time; write 2026-01-31, 2026-01-31T08:30:00 (UTC, unless an offset such as +01:00 follows), \
+         -1h for an hour ago, now, or milliseconds (not seconds) since 1970"
+    )]
     InvalidDatetime(String),
-    #[error("`{0}` is no duration; write it as P1DT2H30M5S: days, hours, minutes, seconds")]
+    #[error("`{0}` is no duration; write it as 1h30m (with ms, s, m, h, d and w) or as P1DT2H30M5S")]
     InvalidDuration(String),
 }
 
@@ -35,17 +48,44 @@ fn number(text: &str, digits_max: usize, range: std::ops::RangeInclusive<i64>) -
     text.parse().ok().filter(|value| is_number && range.contains(value))
 }
 
-/// Parses a time such as `2026-01-31T08:30:00.000`. It is in UTC unless an offset such as `+01:00` follows. Seconds and
-/// their fraction are optional.
+/// Like [`parse_datetime`], but takes every number as milliseconds. The first that seems to have another unit gets a
+/// warning.
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
+    static WARNING: Once = Once::new();
+    let Ok(ms) = text.parse::<i64>() else { return parse_datetime(text) };
+    let advice = match ms {
+        ..-1 => format!("A time before now needs a unit, as in {ms}m."),
+        _ if ms >= PLAUSIBLE_MS.end => "It looks like microseconds or nanoseconds.".to_owned(),
+        _ if PLAUSIBLE_MS.contains(&(ms * SECOND_MS)) => format!("If it is in seconds, write {ms}000."),
+        _ => return Ok(Timestamp(ms)),
+    };
+    WARNING.call_once(|| note(format!("warning: {ms} is taken as milliseconds since 1970. {advice}")));
+    Ok(Timestamp(ms))
+}
+
+/// Parses a date with an optional time of day, `now`, a signed distance from now, or plausible milliseconds since 1970.
+/// A date is in UTC unless an offset such as `+01:00` follows.
 pub(crate) fn parse_datetime(text: &str) -> Result<Timestamp, TimeError> {
-    datetime(text).ok_or_else(|| TimeError::InvalidDatetime(text.to_owned()))
+    let from_now = |distance: &str, sign: i64| {
+        let ms = parse_duration(distance).ok()?.checked_mul(sign)?;
+        // ListOffsets gives negative times a special meaning.
+        Some(Timestamp(wall_clock().0.checked_add(ms)?.max(0)))
+    };
+    let time = match (text.parse(), text.split_at_checked(1)) {
+        (Ok(ms), _) => PLAUSIBLE_MS.contains(&ms).then_some(Timestamp(ms)),
+        (_, Some(("-", distance))) => from_now(distance, -1),
+        (_, Some(("+", distance))) => from_now(distance, 1),
+        _ if text.eq_ignore_ascii_case("now") => Some(wall_clock()),
+        _ => datetime(&text.to_ascii_uppercase()),
+    };
+    time.ok_or_else(|| TimeError::InvalidDatetime(text.to_owned()))
 }
 
 fn datetime(text: &str) -> Option<Timestamp> {
-    let (date, clock) = text.split_once('T')?;
-    let (clock, zone_ms) = match clock.find(['Z', '+', '-']) {
+    let (date, clock) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
+    let (clock, zone_ms) = match clock.find(['Z', 'U', '+', '-']) {
         None => (clock, 0),
-        Some(at) => (clock.get(..at)?, zone(clock.get(at..)?)?),
+        Some(at) => (clock.get(..at)?.trim_end(), zone(clock.get(at..)?)?),
     };
     let date: Vec<&str> = date.split('-').collect();
     let [year, month, day] = date[..] else { return None };
@@ -58,15 +98,15 @@ fn datetime(text: &str) -> Option<Timestamp> {
         _ => return None,
     };
     let (seconds, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
-    let fraction_ms = number(&format!("{fraction:0<3}"), 3, 0..=999)?;
+    let fraction_ms = number(&format!("{fraction:0<9}"), 9, 0..=999_999_999)? / 1_000_000;
     let clock_ms = number(hours, 2, 0..=23)? * HOUR_MS + number(minutes, 2, 0..=59)? * MINUTE_MS;
     let second_ms = number(seconds, 2, 0..=59)? * SECOND_MS + fraction_ms;
     Some(Timestamp(days_since_1970(year, month, day) * DAY_MS + clock_ms + second_ms - zone_ms))
 }
 
 fn zone(text: &str) -> Option<i64> {
-    if text == "Z" {
-        return Some(0);
+    if !text.starts_with(['+', '-']) {
+        return matches!(text, "Z" | "UTC").then_some(0);
     }
     let sign = if text.starts_with('-') { -1 } else { 1 };
     let digits: String = text.get(1..)?.chars().filter(|c| *c != ':').collect();
@@ -78,9 +118,24 @@ fn zone(text: &str) -> Option<i64> {
     Some(sign * (hours * HOUR_MS + minutes * MINUTE_MS))
 }
 
-/// Parses a duration such as `P1DT2H30M5.5S` into milliseconds.
+/// Parses a duration such as `P1DT2H30M5.5S` or `1h30m` into milliseconds. The options that take one count back
+/// from now, so `-1h` is the same as `1h`.
 pub(crate) fn parse_duration(text: &str) -> Result<i64, TimeError> {
-    duration(text).ok_or_else(|| TimeError::InvalidDuration(text.to_owned()))
+    let short = short_duration(text.strip_prefix('-').unwrap_or(text));
+    short.or_else(|| duration(text)).ok_or_else(|| TimeError::InvalidDuration(text.to_owned()))
+}
+
+fn short_duration(mut text: &str) -> Option<i64> {
+    let mut total_ms = 0_i64;
+    loop {
+        let (amount, rest) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit())?);
+        let (rest, unit_ms) = UNITS.iter().find_map(|(unit, ms)| Some((rest.strip_prefix(unit)?, *ms)))?;
+        total_ms = total_ms.checked_add(amount.parse::<i64>().ok()?.checked_mul(unit_ms)?)?;
+        if rest.is_empty() {
+            return Some(total_ms);
+        }
+        text = rest;
+    }
 }
 
 fn duration(text: &str) -> Option<i64> {
@@ -148,9 +203,10 @@ mod tests {
             "2025",
             "2025-13-01T00:00:00",
             "2025-02-29T00:00:00",
-            "2025-10-09 08:53:30",
+            "1760000010",
+            "1h",
             "2025-10-09T24:00:00",
-            "2025-10-09T08:53:30.1234",
+            "2025-10-09T08:53:30.1234567890",
             "2025-10-09T08:53:30+",
             "2025-10-09T08:53:30+2",
             "-025-10-09T08:53:30",

@@ -24,7 +24,7 @@ pub(crate) enum ValueError {
     NotAQuota,
     #[error("it is neither a number nor earliest or latest")]
     NotAnOffset,
-    #[error("it is neither milliseconds since 1970 nor one of {}", .names.join(", "))]
+    #[error("it is neither a time (2026-01-31T08:30, -1h, milliseconds since 1970) nor one of {}", .names.join(", "))]
     NotATimestamp { names: Vec<&'static str> },
     #[error("`{0}` is not there, only range and cooperative-sticky are")]
     UnknownAssignor(String),

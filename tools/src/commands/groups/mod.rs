@@ -174,11 +174,11 @@ pub(crate) struct ResetOptions {
     /// Forward by this many records, or back if it is negative.
     #[arg(long, value_name = "COUNT", group = "where", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// To the first record that is not older than this, as P1DT2H30M.
-    #[arg(long, value_name = "DURATION", group = "where", value_parser = parse_duration)]
+    /// To the first record that is not older than this, as 1h30m or P1DT2H30M.
+    #[arg(long, value_name = "DURATION", group = "where", value_parser = parse_duration, allow_hyphen_values = true)]
     by_duration: Option<i64>,
-    /// To the first record of this time or later, as 2026-01-31T08:30:00.000, in UTC.
-    #[arg(long, value_name = "TIME", group = "where", value_parser = parse_datetime)]
+    /// To the first record of this time or later: 2026-01-31T08:30 (UTC), -1h, or milliseconds since 1970.
+    #[arg(long, value_name = "TIME", group = "where", value_parser = parse_datetime, allow_hyphen_values = true)]
     to_datetime: Option<corelane_core::base::Timestamp>,
     /// Only print the plan. This is the default.
     #[arg(long, conflicts_with = "execute", action = ArgAction::SetTrue)]
