@@ -6,6 +6,7 @@
 mod commands;
 mod kafka_tools;
 mod records;
+mod registry;
 mod support;
 
 use std::io::Write;
@@ -16,7 +17,7 @@ use clap_complete::Shell;
 
 use crate::commands::{
     acls, certificates, check, cluster, configs, consume, delete_records, format, groups, log_dump, offsets, perf,
-    produce, quotas, start, topics, transactions, users, web,
+    produce, quotas, schemas, start, topics, transactions, users, web,
 };
 use crate::kafka_tools::ServerStart;
 use crate::support::failure::Failure;
@@ -42,6 +43,9 @@ enum Command {
     Produce(produce::Produce),
     /// Print the records of a topic.
     Consume(consume::Consume),
+    /// List, print, register and delete the schemas of a schema registry.
+    #[command(alias = "schema")]
+    Schemas(schemas::Schemas),
     /// List, describe and delete consumer groups, and reset their offsets.
     Groups(groups::Groups),
     /// List, describe and end transactions.
@@ -110,6 +114,7 @@ pub fn run() -> ExitCode {
         Command::Topics(topics) => topics.run(),
         Command::Produce(produce) => produce.run(),
         Command::Consume(consume) => consume.run(),
+        Command::Schemas(schemas) => schemas.run(),
         Command::Groups(groups) => groups.run(),
         Command::Transactions(transactions) => transactions.run(),
         Command::Configs(configs) => configs.run(),

@@ -15,6 +15,7 @@ pub(crate) mod perf;
 pub(crate) mod produce;
 pub(crate) mod quotas;
 pub(crate) mod reassignment;
+pub(crate) mod schemas;
 pub(crate) mod start;
 pub(crate) mod topics;
 pub(crate) mod transactions;

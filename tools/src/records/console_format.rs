@@ -113,7 +113,9 @@ impl ConsoleFormat {
     pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         let text = match self.formatter {
             Formatter::Silent => return Ok(()),
-            Formatter::Internal(topic) => topic.explain(consumed.record).map(|json| json.map(String::into_bytes)),
+            Formatter::Internal(topic) => {
+                topic.explain(consumed.record).map(|json| json.map(|json| consumed.shown(json.as_bytes()).into_owned()))
+            }
             Formatter::Parts | Formatter::Logging => self.parts(consumed).map(Some),
         };
         match text {
@@ -152,12 +154,13 @@ impl ConsoleFormat {
         parts.extend(self.print_offset.then(|| format!("Offset:{offset}").into_bytes()));
         parts.extend(self.print_epoch.then(|| format!("Epoch:{epoch}").into_bytes()));
         let read = |deserializer: Deserializer, bytes: Option<&[u8]>| match bytes {
+            Some(bytes) if consumed.is_for_terminal => Ok(consumed.shown(&deserializer.text(bytes)?).into_owned()),
             Some(bytes) => deserializer.text(bytes),
             None => Ok(self.null_literal.as_bytes().to_vec()),
         };
         if self.print_headers {
             let header = |Header { key, value }: Header<'_>| {
-                Ok([key, b":", read(self.headers_deserializer, value)?.as_slice()].concat())
+                Ok([&*consumed.shown(key), b":", read(self.headers_deserializer, value)?.as_slice()].concat())
             };
             let headers: Vec<Vec<u8>> = record.headers.map(header).collect::<Result<_, FormatterError>>()?;
             parts.push(match headers.is_empty() {

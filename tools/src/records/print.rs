@@ -1,14 +1,15 @@
 //! How a record is printed: a pattern like kcat's, or JSON.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
 use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use corelane_core::record::{Header, Record, TimestampType};
-use serde::Serialize;
-use serde::ser::{SerializeMap, Serializer};
-use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
 use super::console_format::ConsoleFormat;
+use super::json;
+use super::schema::{Decoded, Part};
+use crate::support::output::{escaped_json, escaped_text};
 
 /// A record with its topic, partition and offset.
 pub(crate) struct ConsumedRecord<'a> {
@@ -19,6 +20,43 @@ pub(crate) struct ConsumedRecord<'a> {
     pub(crate) timestamp_type: TimestampType,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) record: &'a Record<'a>,
+    pub(crate) decoded_key: Option<Decoded>,
+    pub(crate) decoded_value: Option<Decoded>,
+    pub(crate) is_for_terminal: bool,
+}
+
+impl ConsumedRecord<'_> {
+    pub(crate) fn bytes(&self, part: Part) -> Option<&[u8]> {
+        if part == Part::Key { self.record.key } else { self.record.value }
+    }
+
+    fn json(&self, part: Part) -> Option<&str> {
+        let decoded = if part == Part::Key { &self.decoded_key } else { &self.decoded_value };
+        decoded.as_ref().map(|decoded| decoded.json.as_str())
+    }
+
+    /// The decoded JSON, or else the bytes.
+    fn content(&self, part: Part) -> Option<&[u8]> {
+        self.json(part).map(str::as_bytes).or(self.bytes(part))
+    }
+
+    fn print_content(&self, out: &mut impl Write, part: Part) -> io::Result<()> {
+        match self.json(part) {
+            Some(json) if self.is_for_terminal => out.write_all(escaped_json(json).as_bytes()),
+            _ => out.write_all(&self.shown(self.content(part).unwrap_or_default())),
+        }
+    }
+
+    /// Escapes binary data and control characters for a terminal, which would interpret them.
+    pub(super) fn shown<'b>(&self, bytes: &'b [u8]) -> Cow<'b, [u8]> {
+        if !self.is_for_terminal {
+            return bytes.into();
+        }
+        match str::from_utf8(bytes) {
+            Ok(text) if !text.contains('\0') => escaped_text(text).into_bytes().into(),
+            _ => bytes.escape_ascii().collect(),
+        }
+    }
 }
 
 /// The output format of records.
@@ -40,10 +78,8 @@ pub(crate) enum Piece {
     Partition,
     Offset,
     Timestamp,
-    Key,
-    KeyLength,
-    Value,
-    ValueLength,
+    Content(Part),
+    Length(Part),
     Headers,
 }
 
@@ -75,10 +111,10 @@ impl Format {
                     Some('p') => Piece::Partition,
                     Some('o') => Piece::Offset,
                     Some('T') => Piece::Timestamp,
-                    Some('k') => Piece::Key,
-                    Some('K') => Piece::KeyLength,
-                    Some('s' | 'v') => Piece::Value,
-                    Some('S') => Piece::ValueLength,
+                    Some('k') => Piece::Content(Part::Key),
+                    Some('K') => Piece::Length(Part::Key),
+                    Some('s' | 'v') => Piece::Content(Part::Value),
+                    Some('S') => Piece::Length(Part::Value),
                     Some('h') => Piece::Headers,
                     Some('%') => {
                         text.push(b'%');
@@ -108,9 +144,23 @@ impl Format {
         Ok(Self::Pattern(pieces))
     }
 
+    /// Whether the output can contain this part in decoded form.
+    pub(crate) fn shows(&self, part: Part) -> bool {
+        match self {
+            Self::Json => true,
+            Self::Console(_) => false,
+            Self::Pattern(pieces) => pieces.contains(&Piece::Content(part)) || pieces.contains(&Piece::Length(part)),
+        }
+    }
+
     pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         match self {
-            Self::Json => print_json(out, consumed),
+            Self::Json if consumed.is_for_terminal => {
+                let mut line = Vec::new();
+                json::print(&mut line, consumed)?;
+                out.write_all(escaped_json(&String::from_utf8_lossy(&line)).as_bytes())
+            }
+            Self::Json => json::print(out, consumed),
             Self::Console(format) => format.print(out, consumed),
             Self::Pattern(pieces) => pieces.iter().try_for_each(|piece| piece.print(out, consumed)),
         }
@@ -143,87 +193,20 @@ impl Piece {
             Self::Partition => write!(out, "{partition}"),
             Self::Offset => write!(out, "{offset}"),
             Self::Timestamp => write!(out, "{timestamp}"),
-            Self::Key => out.write_all(record.key.unwrap_or_default()),
-            Self::KeyLength => write!(out, "{}", length(record.key)),
-            Self::Value => out.write_all(record.value.unwrap_or_default()),
-            Self::ValueLength => write!(out, "{}", length(record.value)),
+            Self::Content(part) => consumed.print_content(out, *part),
+            Self::Length(part) => write!(out, "{}", length(consumed.content(*part))),
             Self::Headers => {
                 for (i, Header { key, value }) in record.headers.enumerate() {
                     if i > 0 {
                         out.write_all(b",")?;
                     }
-                    out.write_all(key)?;
+                    out.write_all(&consumed.shown(key))?;
                     out.write_all(b"=")?;
-                    out.write_all(value.unwrap_or(b"NULL"))?;
+                    out.write_all(&consumed.shown(value.unwrap_or(b"NULL")))?;
                 }
                 Ok(())
             }
         }
-    }
-}
-
-/// One object: `topic`, `partition`, `offset`, `timestamp`, `key`, `value`, and `headers` as a list of objects with
-/// `key` and `value`. Bytes that are not UTF-8 are in `key_hex` or `value_hex` instead.
-fn print_json(out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
-    let ConsumedRecord { topic, partition, offset, timestamp, record, .. } = consumed;
-    let row = JsonRecord {
-        topic,
-        partition: partition.0,
-        offset: offset.0,
-        timestamp: timestamp.0,
-        content: KeyValue { key: record.key, value: record.value },
-        headers: record.headers.map(|Header { key, value }| KeyValue { key: Some(key), value }).collect(),
-    };
-    row.serialize(&mut serde_json::Serializer::with_formatter(&mut *out, NumericEscapes))?;
-    out.write_all(b"\n")
-}
-
-#[derive(Serialize)]
-struct JsonRecord<'a> {
-    topic: &'a str,
-    partition: i32,
-    offset: i64,
-    timestamp: i64,
-    #[serde(flatten)]
-    content: KeyValue<'a>,
-    headers: Vec<KeyValue<'a>>,
-}
-
-/// The key and value of a record or a header.
-struct KeyValue<'a> {
-    key: Option<&'a [u8]>,
-    value: Option<&'a [u8]>,
-}
-
-impl Serialize for KeyValue<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(Some(2))?;
-        for (name, hex_name, bytes) in [("key", "key_hex", self.key), ("value", "value_hex", self.value)] {
-            match bytes.map(std::str::from_utf8).transpose() {
-                Ok(text) => map.serialize_entry(name, &text)?,
-                Err(_) => map.serialize_entry(hex_name, &hex(bytes.unwrap_or_default()))?,
-            }
-        }
-        map.end()
-    }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
-/// Compact JSON that writes backspace and form feed as `\u0008` and `\u000c` instead of `\b` and `\f`.
-struct NumericEscapes;
-
-impl Formatter for NumericEscapes {
-    fn write_char_escape<W: Write + ?Sized>(&mut self, writer: &mut W, escape: CharEscape) -> io::Result<()> {
-        let escape = match escape {
-            CharEscape::Backspace => CharEscape::AsciiControl(0x08),
-            CharEscape::FormFeed => CharEscape::AsciiControl(0x0c),
-            other => other,
-        };
-        CompactFormatter.write_char_escape(writer, escape)
     }
 }
 
@@ -249,6 +232,9 @@ mod tests {
             timestamp_type: TimestampType::CreateTime,
             epoch: LeaderEpoch(0),
             record: &record,
+            decoded_key: None,
+            decoded_value: None,
+            is_for_terminal: false,
         };
         format.print(&mut out, &consumed).unwrap();
         String::from_utf8(out).unwrap()

@@ -43,6 +43,8 @@ pub(crate) struct Connection {
     pub(crate) metadata_age_ms_max: Option<u64>,
     pub(crate) buffers: SocketBuffers,
     pub(crate) access: Access,
+    /// The settings for the schema registry.
+    pub(crate) registry: Vec<Setting>,
 }
 
 impl ClusterArguments {
@@ -81,7 +83,7 @@ impl ClusterArguments {
     }
 
     /// Applies the `--command-config` file, if any, and prints a notice about its unused settings.
-    fn with_file(&self) -> Result<Self, Failure> {
+    pub(crate) fn with_properties(&self) -> Result<Self, Failure> {
         let mut arguments = self.clone();
         let Some(file) = arguments.take_file() else { return Ok(arguments) };
         let mut properties = Properties::read(Some(&file), &[])?;
@@ -96,7 +98,7 @@ impl ClusterArguments {
 
     /// The client configuration, socket buffers and TLS settings, with the `--command-config` file applied.
     pub(crate) fn cluster(&self, auto_create_topics: bool) -> Result<Cluster, Failure> {
-        let arguments = self.with_file()?;
+        let arguments = self.with_properties()?;
         let Connection { buffers, access, .. } = &arguments.connection;
         Ok(Cluster { client: arguments.config(auto_create_topics), buffers: *buffers, tls: access.tls.clone() })
     }

@@ -33,7 +33,8 @@ const HEARTBEATS_IN_SESSION: u32 = 3;
 /// The supported SASL settings.
 const OF_SASL: &[&str] = &["sasl.mechanism", "sasl.jaas.config"];
 /// The supported TLS settings, besides those of key stores and trust stores.
-const OF_TLS: &[&str] = &["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm"];
+pub(crate) const OF_TLS: &[&str] =
+    &["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm"];
 /// Settings that Kafka's tools always overwrite, so they need no notice.
 const REPLACED: &[&str] = &["key.serializer", "value.serializer", "key.deserializer", "value.deserializer"];
 
@@ -152,6 +153,8 @@ impl Properties {
         connection.retry_backoff_ms = self.take("retry.backoff.ms", count)?.flatten().or(connection.retry_backoff_ms);
         connection.metadata_age_ms_max =
             self.take("metadata.max.age.ms", count)?.flatten().or(connection.metadata_age_ms_max);
+        let of_registry = self.given.extract_if(.., |name, _| crate::registry::is_setting(name));
+        connection.registry.extend(of_registry.map(|(name, (value, location))| Setting { name, value, location }));
         let buffers = &mut connection.buffers;
         buffers.send_bytes = self.take("send.buffer.bytes", bytes)?.flatten().or(buffers.send_bytes);
         buffers.receive_bytes = self.take("receive.buffer.bytes", bytes)?.flatten().or(buffers.receive_bytes);

@@ -29,7 +29,12 @@ pub(crate) fn print_json<T: Serialize>(rows: impl IntoIterator<Item = T>) -> Res
 
 /// Serializes a value, and escapes the control characters above U+001F, which `serde_json` leaves as they are.
 pub(crate) fn json(value: &impl Serialize) -> std::io::Result<String> {
-    Ok(replace_controls(&serde_json::to_string(value)?, &[], |character| format!("\\u{:04x}", u32::from(character))))
+    Ok(escaped_json(&serde_json::to_string(value)?))
+}
+
+/// Escapes the control characters in lines of JSON, which keep their meaning.
+pub(crate) fn escaped_json(json: &str) -> String {
+    replace_controls(json, &['\n'], |character| format!("\\u{:04x}", u32::from(character)))
 }
 
 /// Escapes the control characters of a name, for example as `\u{1b}` and `\n`.

@@ -91,7 +91,7 @@ impl Broker {
         let output = self.run(command, arguments, input);
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{command} {arguments:?}: {errors}");
-        assert_eq!(errors, "", "{command} {arguments:?}");
+        assert!(errors.lines().all(|line| line.starts_with("hint: ")), "{command} {arguments:?}: {errors}");
         String::from_utf8(output.stdout).unwrap()
     }
 

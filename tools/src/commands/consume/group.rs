@@ -1,14 +1,13 @@
 //! Consumes as a member of a group, and commits the offsets of printed records.
 
 use std::collections::BTreeSet;
-use std::io::{BufWriter, Write};
 use std::sync::atomic::Ordering;
 
 use corelane_client::{ConsumerOptions, MemberOptions, StartOffset};
 use corelane_perf::driver::Driver;
 use corelane_perf::reader::{GroupReader, ReadError};
 
-use super::{Consume, OUTPUT_BYTES, interrupt, note_unavailable};
+use super::{Consume, Printer, interrupt, note_unavailable};
 use crate::support::failure::Failure;
 
 /// The time allowed for the final commit and for leaving the group.
@@ -23,7 +22,7 @@ pub(super) fn read(
     group: &str,
     topics: BTreeSet<String>,
     driver: &mut Driver,
-    printed: &mut u64,
+    printer: &mut Printer<'_>,
 ) -> Result<(), Failure> {
     let interrupted = interrupt::watch(driver.waker()).map_err(|error| Failure::from(error).during("signals"))?;
     let member = match &consume.membership {
@@ -47,7 +46,7 @@ pub(super) fn read(
     let options = ConsumerOptions { isolation: consume.isolation(), reset: Some(start), ..consume.fetching };
     let mut reader = GroupReader::new(member, options, start, driver.now());
 
-    let outcome = read_on(consume, group, driver, &mut reader, printed, || interrupted.load(Ordering::Relaxed));
+    let outcome = read_on(consume, group, driver, &mut reader, printer, || interrupted.load(Ordering::Relaxed));
     let deadline = driver.now().plus_ms(LEAVE_MS);
     let left = reader.leave(driver, deadline);
     outcome?;
@@ -68,19 +67,18 @@ fn read_on(
     group: &str,
     driver: &mut Driver,
     reader: &mut GroupReader,
-    printed: &mut u64,
+    printer: &mut Printer<'_>,
     is_interrupted: impl Fn() -> bool,
 ) -> Result<(), Failure> {
-    let mut out = BufWriter::with_capacity(OUTPUT_BYTES, std::io::stdout().lock());
     let mut last_record = driver.now();
-    while consume.max_messages.is_none_or(|max| *printed < max) && !is_interrupted() {
+    while printer.wants_more() && !is_interrupted() {
         reader.step(driver);
         let now = driver.now();
         if let Some(batch) = reader.poll_batch().map_err(|error| failure(group, &error))? {
             last_record = now;
-            let next = consume.print(&mut out, &batch, printed)?;
+            let next = printer.print(&batch)?.unwrap_or(batch.batch.header().last_offset().plus(1));
             // Flush first, so that no offset is committed before its record is written.
-            out.flush()?;
+            printer.flush()?;
             reader.consumed(&batch, next);
             continue;
         }

@@ -2,35 +2,49 @@
 
 mod group;
 mod interrupt;
+mod printer;
 
-use std::io::{BufWriter, Write};
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args, ValueEnum};
 use corelane_client::{
-    Assignor, Consumer, ConsumerOptions, ErrorCode, FetchedBatch, IsolationLevel, MemberOptions, StartOffset,
-    TopicMetadata,
+    Assignor, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, MemberOptions, StartOffset, TopicMetadata,
 };
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 
-use crate::records::print::{ConsumedRecord, Format};
+use self::printer::Printer;
+use crate::records::print::Format;
+use crate::records::schema::SchemaArguments;
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::name_pattern::included_topics;
 use crate::support::output::note;
+use crate::support::time::parse_time;
 use crate::support::value_error::ValueError;
 use corelane_perf::driver::Driver;
+use corelane_perf::report::wall_clock;
 
-/// The size of the output buffer. It is flushed whenever no more records are available.
-const OUTPUT_BYTES: usize = 256 * 1024;
+/// How long a record may take from getting its timestamp to being fetched, if `--until` is in the future.
+const IN_TRANSIT_MS: u64 = 1_000;
+
+const EXAMPLES: &str = r"Examples:
+  corelane consume orders
+  corelane consume orders --from-beginning --exit
+  corelane consume orders --offset -10 --format '%p %o %k %s\n'
+  corelane consume orders --since -2h --until -1h --json
+  corelane consume orders --group billing --registry http://localhost:8081";
 
 /// Arguments of `corelane consume`.
 #[derive(Args, Debug)]
-#[command(group(ArgGroup::new("topics").required(true).args(["topic", "include"])))]
+#[command(group(ArgGroup::new("topics").required(true).args(["plain", "topic", "include"])))]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct Consume {
     #[command(flatten)]
     pub(crate) cluster: ClusterArguments,
-    /// Topic to read, or several, separated by commas.
+    /// Topics to read.
+    #[arg(value_name = "TOPIC", value_delimiter = ',')]
+    plain: Vec<String>,
+    /// The same as the positional argument. Commas separate several topics.
     #[arg(long, short = 't', value_name = "TOPIC", value_delimiter = ',')]
     pub(crate) topic: Vec<String>,
     /// Read the existing topics whose names match a regular expression.
@@ -74,9 +88,13 @@ pub(crate) struct Consume {
         conflicts_with = "timestamp"
     )]
     pub(crate) offset: Option<StartOffset>,
-    /// Begin with the first record of this time or later, in milliseconds since 1970 UTC.
-    #[arg(long, value_name = "MS")]
-    pub(crate) timestamp: Option<i64>,
+    /// Begin with the first record of this time or later: 2026-01-31T08:30 (UTC), -1h, or milliseconds since 1970.
+    #[arg(long, visible_alias = "since", value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    timestamp: Option<Timestamp>,
+    /// Stop each partition before its first record of this time or later. The default start is then the beginning.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["group", "follow"])]
+    until: Option<Timestamp>,
     /// Stop after this many records.
     #[arg(long, short = 'n', value_name = "COUNT")]
     pub(crate) max_messages: Option<u64>,
@@ -100,9 +118,11 @@ pub(crate) struct Consume {
         conflicts_with = "json"
     )]
     pub(crate) format: Format,
-    /// Print each record as a JSON object on a line of its own.
+    /// Print each record as a JSON object on a line of its own, which `produce --json` reads back.
     #[arg(long, short = 'J')]
     pub(crate) json: bool,
+    #[command(flatten)]
+    schemas: SchemaArguments,
     /// Which records to print.
     #[arg(long, value_enum, value_name = "LEVEL", default_value = "read_uncommitted")]
     pub(crate) isolation_level: Isolation,
@@ -145,10 +165,11 @@ pub(crate) fn parse_offset(text: &str) -> Result<StartOffset, ValueError> {
 }
 
 impl Consume {
-    /// The defaults of the flags, with no topic set.
+    /// The defaults of the flags, with no topic set and without schemas.
     pub(crate) fn with_format(format: Format) -> Self {
         Self {
             cluster: ClusterArguments::of(Vec::new()),
+            plain: Vec::new(),
             topic: Vec::new(),
             include: None,
             group: None,
@@ -159,12 +180,14 @@ impl Consume {
             from_beginning: false,
             offset: None,
             timestamp: None,
+            until: None,
             max_messages: None,
             exit: false,
             follow: false,
             timeout_ms: None,
             format,
             json: false,
+            schemas: SchemaArguments::raw(),
             isolation_level: Isolation::ReadUncommitted,
             reports_count: false,
             waits_for_topics: false,
@@ -176,10 +199,15 @@ impl Consume {
 
     /// Prints records until a limit is reached.
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let mut cluster = self.cluster.cluster(false)?;
+        if self.timestamp.zip(self.until).is_some_and(|(start, end)| end <= start) {
+            return Err(Failure::of_usage("--until must be later than --timestamp, as in --timestamp -2h --until -1h"));
+        }
+        let arguments = self.cluster.with_properties()?;
+        let mut printer = Printer::new(self, self.schemas.open(&arguments)?);
+        let mut cluster = arguments.cluster(false)?;
         let names = match &self.include {
             Some(include) => included_topics(include, cluster.driver())?,
-            None => self.topic.iter().cloned().collect(),
+            None => self.plain.iter().chain(&self.topic).cloned().collect(),
         };
         cluster.client.auto_create_topics = self.creates_topics;
         let mut driver = cluster.driver();
@@ -187,16 +215,42 @@ impl Consume {
             return Err(Failure::new("--partition is of one topic, and several were named"));
         }
         let topics = names.iter().map(|name| self.topic(&mut driver, name)).collect::<Result<Option<Vec<_>>, _>>()?;
-        let mut printed = 0;
+        // A command that waits for ever gives its hint first.
+        let is_endless = !self.exit && self.timeout_ms.is_none();
+        if is_endless && printer.is_terminal && self.group.is_none() {
+            self.hint_at_start();
+        }
         let outcome = match (topics, &self.group) {
             (None, _) => Ok(()),
-            (Some(_), Some(group)) => group::read(self, group, names, &mut driver, &mut printed),
-            (Some(topics), None) => self.read(&topics, &mut driver, &mut printed),
+            (Some(_), Some(group)) => group::read(self, group, names, &mut driver, &mut printer),
+            (Some(topics), None) => self.read(&topics, &mut driver, &mut printer),
         };
         if self.reports_count {
-            note(format!("Processed a total of {printed} messages"));
+            note(format!("Processed a total of {} messages", printer.printed));
+        }
+        if !is_endless && outcome.is_ok() && printer.printed == 0 {
+            self.hint_at_start();
         }
         outcome
+    }
+
+    /// The start that the options select.
+    fn start(&self) -> Option<StartOffset> {
+        let earliest = (self.from_beginning || self.until.is_some()).then_some(StartOffset::Earliest);
+        self.offset.or(self.timestamp.map(StartOffset::Time)).or(earliest)
+    }
+
+    /// Explains why old records are not printed, unless the user has chosen a start or runs Kafka's tool.
+    fn hint_at_start(&self) {
+        if self.start().is_some() || matches!(self.format, Format::Console(_)) {
+            return;
+        }
+        note(match self.group {
+            None => "hint: only new records are printed. For older ones, add --from-beginning, -o -10 or --since -1h.",
+            Some(_) => {
+                "hint: the group has no new records. A new group starts at the end, unless you add --from-beginning."
+            }
+        });
     }
 
     /// Returns a topic's metadata, or `None` if the topic did not appear in time.
@@ -216,11 +270,15 @@ impl Consume {
     }
 
     /// Reads the selected partitions without a group.
-    fn read(&self, topics: &[TopicMetadata], driver: &mut Driver, printed: &mut u64) -> Result<(), Failure> {
+    fn read(&self, topics: &[TopicMetadata], driver: &mut Driver, printer: &mut Printer<'_>) -> Result<(), Failure> {
         let mut consumer = self.consumer(topics);
-        let mut out = BufWriter::with_capacity(OUTPUT_BYTES, std::io::stdout().lock());
+        // From this time on, the end of the partitions is the end of the command.
+        let ends = self.until.map(|until| match until.0.saturating_sub(wall_clock().0) {
+            ..=0 => driver.now(),
+            left_ms => driver.now().plus_ms(left_ms.unsigned_abs() + IN_TRANSIT_MS),
+        });
         let mut last_record = driver.now();
-        while self.max_messages.is_none_or(|max| *printed < max) {
+        while printer.wants_more() {
             let now = driver.now();
             consumer.advance(now, &mut driver.client);
             while let Some((id, result)) = driver.poll_answer() {
@@ -228,16 +286,19 @@ impl Consume {
                 let _ = consumer.handle_answer(now, &mut driver.client, id, result);
             }
             if let Some((topic, partition, error)) = consumer.poll_error() {
-                out.flush()?;
+                printer.flush()?;
                 return Err(Failure::new(format!("topic {topic}, partition {partition}: {error}")));
             }
             if let Some(batch) = consumer.poll_batch() {
                 last_record = now;
-                self.print(&mut out, &batch, printed)?;
+                if printer.print(&batch)?.is_some() {
+                    consumer.unassign(&batch.topic, batch.partition);
+                }
                 continue;
             }
-            out.flush()?;
-            if self.exit && consumer.is_at_end() {
+            printer.flush()?;
+            let is_over = ends.is_some_and(|at| at <= now || consumer.partition_count() == 0);
+            if (self.exit || is_over) && consumer.is_at_end() {
                 break;
             }
             let gives_up = self.timeout_ms.map(|ms| last_record.plus_ms(ms));
@@ -246,28 +307,11 @@ impl Consume {
             }
             consumer.advance(now, &mut driver.client);
             std::iter::from_fn(|| consumer.poll_unavailable()).for_each(note_unavailable);
-            let wake = [consumer.poll_timeout(now), gives_up].into_iter().flatten().min();
+            let wake = [consumer.poll_timeout(now), gives_up, ends.filter(|at| *at > now)].into_iter().flatten().min();
             driver.poll_io(wake);
         }
-        out.flush()?;
+        printer.flush()?;
         Ok(())
-    }
-
-    /// Prints the records of a batch, up to `max_messages`, and returns the next offset to read.
-    fn print(&self, out: &mut impl Write, batch: &FetchedBatch, printed: &mut u64) -> Result<Offset, Failure> {
-        let format = if self.json { &Format::Json } else { &self.format };
-        let timestamp_type = batch.batch.header().attributes().timestamp_type();
-        for (offset, timestamp, record) in batch.records() {
-            if self.max_messages.is_some_and(|max| *printed >= max) {
-                return Ok(offset);
-            }
-            let (topic, partition, record) = (&*batch.topic, batch.partition, &record);
-            let epoch = batch.batch.header().leader_epoch();
-            let consumed = ConsumedRecord { topic, partition, offset, timestamp, timestamp_type, epoch, record };
-            format.print(out, &consumed)?;
-            *printed += 1;
-        }
-        Ok(batch.batch.header().last_offset().plus(1))
     }
 
     fn isolation(&self) -> IsolationLevel {
@@ -278,12 +322,7 @@ impl Consume {
     }
 
     fn consumer(&self, topics: &[TopicMetadata]) -> Consumer {
-        let start = match (self.from_beginning, self.offset, self.timestamp) {
-            (true, _, _) => StartOffset::Earliest,
-            (_, Some(offset), _) => offset,
-            (_, _, Some(timestamp)) => StartOffset::Time(Timestamp(timestamp)),
-            _ => StartOffset::Latest,
-        };
+        let start = self.start().unwrap_or(StartOffset::Latest);
         let isolation = self.isolation();
         // An explicit offset that is out of range must fail instead of being reset silently.
         let reset = (!matches!(start, StartOffset::At(_))).then_some(StartOffset::Earliest);

@@ -1,11 +1,14 @@
 //! `corelane produce`: sends lines of the standard input or of files as records.
 
+mod encoder;
 mod input;
 mod syntax;
+mod topic;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::TryRecvError;
 
 use clap::{Args, ValueEnum};
@@ -13,35 +16,54 @@ use corelane_client::{Acks, AppendError, Delivery, DeliveryError, Producer, Prod
 use corelane_core::base::{PartitionIndex, Timestamp};
 use corelane_core::record::{Codec, Compression, Header};
 
+use crate::records::json::{self, Content, InputRecord};
+use crate::records::schema::Part;
 use crate::support::arguments::{ClusterArguments, parse_pair};
 use crate::support::failure::Failure;
 use crate::support::output::note;
+use crate::support::time::parse_time;
 use crate::support::value_error::ValueError;
 use corelane_perf::driver::Driver;
 use corelane_perf::report::wall_clock;
 
 pub(crate) use self::syntax::{HeaderSyntax, LineSyntax};
 
+use self::encoder::{Encoder, Encoding};
 pub(crate) use self::input::Split;
 use self::input::{Source, read_lines};
 
-/// How long to wait for a missing topic, which the broker may create automatically.
-const TOPIC_APPEARS_MS: u64 = 5_000;
+const EXAMPLES: &str = r#"Examples:
+  echo hello | corelane produce orders
+  corelane produce orders lines.txt --key-separator : --header source=import
+  echo '{"id": 7}' | corelane produce orders --registry http://localhost:8081
+  corelane consume orders --from-beginning --exit --json | corelane produce copy --json"#;
 
 /// Arguments of `corelane produce`.
 #[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct Produce {
     #[command(flatten)]
     pub(crate) cluster: ClusterArguments,
+    /// Topic to write to. The broker may create it.
+    #[arg(value_name = "TOPIC", required_unless_present = "topic")]
+    topic_or_file: Option<OsString>,
     /// Files whose lines are sent, one after the other; the standard input by default, and for `-`.
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Send each file as one record, and the standard input too.
     #[arg(long, short = 'w')]
     pub(crate) whole_file: bool,
-    /// Topic to write to. The broker may create it.
+    /// The topic. With this option, all positional arguments are files.
     #[arg(long, short = 't', value_name = "TOPIC")]
-    pub(crate) topic: String,
+    topic: Option<String>,
+    /// Read each line as a JSON object with key, value, headers and timestamp, as `consume --json` prints it.
+    #[arg(long, short = 'J', conflicts_with_all = ["key_separator", "null_marker"])]
+    json: bool,
+    /// With --json, send each record to the partition that its line names.
+    #[arg(long, requires = "json", conflicts_with_all = ["partition", "key_separator", "null_marker"])]
+    keep_partitions: bool,
+    #[command(flatten)]
+    encoding: Encoding,
     /// Partition to write to; by default chosen by the key, or any if there is no key.
     #[arg(long, short = 'p', value_name = "NUMBER")]
     pub(crate) partition: Option<i32>,
@@ -50,9 +72,10 @@ pub(crate) struct Produce {
     /// A header of every record; may be given several times.
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = parse_pair)]
     pub(crate) header: Vec<(String, String)>,
-    /// Time of every record, in milliseconds since 1970 UTC; by default when its line was read.
-    #[arg(long, value_name = "MS")]
-    pub(crate) timestamp: Option<i64>,
+    /// Time of every record: 2026-01-31T08:30 (UTC), -1h, or milliseconds since 1970. By default it is the time in the
+    /// JSON, or else the time when the line was read.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    timestamp: Option<Timestamp>,
     /// Codec of the batches.
     #[arg(long, short = 'z', alias = "compression-codec", value_enum, value_name = "CODEC", default_value = "none")]
     pub(crate) codec: CodecName,
@@ -77,6 +100,9 @@ pub(crate) struct Produce {
     /// Print partition and offset of each record once it is acknowledged.
     #[arg(long)]
     pub(crate) print_offsets: bool,
+    /// Reports that the topic was created. Kafka's tool does not.
+    #[arg(skip = true)]
+    reports_creation: bool,
     /// Sends each line only after the previous one is acknowledged.
     #[arg(skip)]
     pub(crate) is_synchronous: bool,
@@ -125,17 +151,29 @@ impl Produce {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         // Report an unreadable file before anything is sent.
         self.sources().iter().try_for_each(Source::check)?;
-        let mut driver = self.cluster.driver(true)?;
-        match self.wait_for_topic(&mut driver) {
+        let cluster = self.cluster.with_properties()?;
+        let name = self.topic.clone().or_else(|| Some(self.topic_or_file.as_ref()?.to_string_lossy().into_owned()));
+        let topic = name.as_deref().unwrap_or_default();
+        let encoder = Encoder::open(self, &cluster, topic)?;
+        let hint = if self.reports_creation { topic::creation_hint(&mut cluster.admin()?, topic)? } else { None };
+        let mut driver = cluster.driver(true)?;
+        match topic::wait_for(&mut driver, topic) {
             Err(failure) if self.skips_failures => {
                 note(format!("Error when sending: {failure}"));
                 return Ok(());
             }
             known => known?,
         }
+        if let Some(hint) = hint {
+            note(hint);
+        }
+        let producer = Producer::new(self.options());
+        self.send(driver, Run { produce: self, topic, encoder, producer, appended: 0, lines_of: BTreeMap::new() })
+    }
+
+    fn send(&self, mut driver: Driver, mut run: Run<'_>) -> Result<(), Failure> {
         let lines = read_lines(driver.waker(), self.sources(), if self.whole_file { Split::Whole } else { self.split });
-        let mut run =
-            Run { produce: self, producer: Producer::new(self.options()), appended: 0, lines_of: BTreeMap::new() };
+        let mut outcome = Ok(());
         let mut waiting: std::vec::IntoIter<Vec<u8>> = Vec::new().into_iter();
         let mut held: Option<Vec<u8>> = None;
         let mut is_read = false;
@@ -159,10 +197,16 @@ impl Produce {
                         }
                     },
                 };
-                if !run.append(&mut driver, &line)? {
-                    held = Some(line);
-                    break;
+                match run.append(&mut driver, &line) {
+                    Ok(true) => continue,
+                    Ok(false) => held = Some(line),
+                    // The lines before a bad one are still delivered, so the user knows where to resume.
+                    Err(failure) => {
+                        (outcome, waiting, is_read) = (Err(failure), Vec::new().into_iter(), true);
+                        run.producer.flush();
+                    }
                 }
+                break;
             }
             let awaits_ack = self.is_synchronous && !run.producer.is_idle();
             run.producer.advance(now, &mut driver.client);
@@ -173,7 +217,7 @@ impl Produce {
                 run.report(delivery)?;
             }
             if is_read && held.is_none() && run.producer.is_idle() {
-                return if self.options().acks == Acks::None { self.wait_until_taken(&mut driver) } else { Ok(()) };
+                return outcome.and(self.wait_until_taken(&mut driver, run.topic));
             }
             if awaits_ack && run.producer.is_idle() {
                 continue;
@@ -184,13 +228,18 @@ impl Produce {
         }
     }
 
-    /// Sends the standard input to this topic, with the defaults of the flags.
+    /// Sends the standard input to this topic, with the defaults of the flags and without schemas.
     pub(crate) fn to_topic(topic: &str) -> Self {
         Self {
             cluster: ClusterArguments::of(Vec::new()),
             files: Vec::new(),
             whole_file: false,
-            topic: topic.to_owned(),
+            topic_or_file: None,
+            topic: Some(topic.to_owned()),
+            json: false,
+            keep_partitions: false,
+            encoding: Encoding::raw(),
+            reports_creation: false,
             partition: None,
             syntax: LineSyntax::default(),
             header: Vec::new(),
@@ -210,16 +259,39 @@ impl Produce {
         }
     }
 
-    fn wait_until_taken(&self, driver: &mut Driver) -> Result<(), Failure> {
-        let taken = driver.wait_until_taken(std::slice::from_ref(&self.topic));
+    fn wait_until_taken(&self, driver: &mut Driver, topic: &str) -> Result<(), Failure> {
+        if self.options().acks != Acks::None {
+            return Ok(());
+        }
+        let taken = driver.wait_until_taken(&[topic.to_owned()]);
         taken.map_err(|error| Failure::from(error).during("the broker may not have taken the last records"))
     }
 
     fn sources(&self) -> Vec<Source> {
-        match &self.files[..] {
-            [] => vec![Source::StandardInput],
-            files => files.iter().map(|file| Source::of(file)).collect(),
+        let first = self.topic_or_file.iter().filter(|_| self.topic.is_some()).map(Path::new);
+        let files: Vec<Source> = first.chain(self.files.iter().map(PathBuf::as_path)).map(Source::of).collect();
+        if files.is_empty() { vec![Source::StandardInput] } else { files }
+    }
+
+    /// Parses a line, and applies the options that concern every record.
+    fn record<'a>(&'a self, line: &'a [u8]) -> Result<InputRecord<'a>, Failure> {
+        let mut record = if self.json {
+            json::parse(line)?
+        } else {
+            let parsed = self.syntax.parse(line).map_err(|why| Failure::new(why.to_string()))?;
+            let [key, value] = [parsed.key, parsed.value].map(|bytes| bytes.map_or(Content::Null, Content::Text));
+            let headers = parsed.headers.into_iter().map(|(key, value)| (key.into(), value.map(Into::into))).collect();
+            InputRecord { partition: None, timestamp: None, key, value, headers }
+        };
+        if !self.keep_partitions {
+            record.partition = self.partition.map(PartitionIndex);
+        } else if record.partition.is_none() {
+            return Err(Failure::new("--keep-partitions needs the field `partition`"));
         }
+        record.timestamp = self.timestamp.or(record.timestamp);
+        let shared = self.header.iter().map(|(key, value)| (key.as_bytes().into(), Some(value.as_bytes().into())));
+        record.headers.splice(..0, shared);
+        Ok(record)
     }
 
     fn options(&self) -> ProducerOptions {
@@ -237,30 +309,12 @@ impl Produce {
             ..ProducerOptions::default()
         }
     }
-
-    /// Waits for the topic's metadata, so that a wrong address or name is reported at once.
-    fn wait_for_topic(&self, driver: &mut Driver) -> Result<(), Failure> {
-        driver.client.want_topic(&self.topic);
-        let deadline = driver.now().plus_ms(TOPIC_APPEARS_MS);
-        loop {
-            driver.poll_io(Some(deadline));
-            while driver.poll_answer().is_some() {}
-            if let Some(error) = driver.client.metadata_failure() {
-                return Err(error.clone().into());
-            }
-            match driver.client.cluster().topic(&self.topic) {
-                Some(Ok(_)) => return Ok(()),
-                Some(Err(code)) if !code.is_retriable() || driver.now() >= deadline => {
-                    return Err(Failure::of_topic(&self.topic, *code, ""));
-                }
-                _ => {}
-            }
-        }
-    }
 }
 
 struct Run<'a> {
     produce: &'a Produce,
+    topic: &'a str,
+    encoder: Encoder<'a>,
     producer: Producer,
     /// The number of lines handled so far.
     appended: u64,
@@ -271,22 +325,27 @@ struct Run<'a> {
 impl Run<'_> {
     /// Appends a line to the producer. Returns false if it must be retried later.
     fn append(&mut self, driver: &mut Driver, line: &[u8]) -> Result<bool, Failure> {
-        let Produce { topic, partition, header, timestamp, syntax, .. } = self.produce;
         let number = self.appended + 1;
-        let parsed = syntax.parse(line).map_err(|why| Failure::new(format!("line {number}: {why}")))?;
-        let mut headers: Vec<Header<'_>> =
-            header.iter().map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) }).collect();
-        headers.extend(parsed.headers.iter().map(|(key, value)| Header { key, value: *value }));
+        if (self.produce.json || self.encoder.has_value_schema()) && line.trim_ascii().is_empty() {
+            self.appended = number;
+            return Ok(true);
+        }
+        let in_line = |failure: Failure| failure.during(&format!("line {number}"));
+        let InputRecord { partition, timestamp, key, value, mut headers } =
+            self.produce.record(line).map_err(in_line)?;
+        let key = self.encoder.encode(Part::Key, key, &mut headers).map_err(in_line)?;
+        let value = self.encoder.encode(Part::Value, value, &mut headers).map_err(in_line)?;
+        let headers: Vec<_> = headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
         let record = RecordToSend {
-            timestamp: timestamp.map_or_else(wall_clock, Timestamp),
-            key: parsed.key,
-            value: parsed.value,
+            timestamp: timestamp.unwrap_or_else(wall_clock),
+            key: key.as_deref(),
+            value: value.as_deref(),
             headers: &headers,
         };
         let now = driver.now();
         // The clock is random enough to spread records without keys over partitions.
         let random = u32::try_from(now.0 >> 10 & 0xffff_ffff).unwrap_or_default();
-        match self.producer.append(now, &driver.client, topic, partition.map(PartitionIndex), &record, random) {
+        match self.producer.append(now, &driver.client, self.topic, partition, &record, random) {
             Ok(id) => {
                 self.appended = number;
                 self.lines_of.insert(id.0, number);
@@ -342,6 +401,6 @@ impl Run<'_> {
             [line] => format!("line {line}"),
             [first, .., last] => format!("{} lines from {first} to {last}", lines.len()),
         };
-        Failure::new(format!("{which} for topic {}, partition {partition}: {error}", self.produce.topic))
+        Failure::new(format!("{which} for topic {}, partition {partition}: {error}", self.topic))
     }
 }

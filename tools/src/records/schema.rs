@@ -1,0 +1,62 @@
+//! The parts of a record that can have a schema, and the arguments that turn schemas on and off.
+
+use clap::{Args, ValueEnum};
+use corelane_formats::wire::{KEY_HEADER, SchemaId, VALUE_HEADER};
+
+use crate::registry::{RegistryArguments, SchemaCache};
+use crate::support::arguments::ClusterArguments;
+use crate::support::failure::Failure;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Part {
+    Key,
+    Value,
+}
+
+impl Part {
+    pub(crate) fn name(self) -> &'static str {
+        if self == Self::Key { "key" } else { "value" }
+    }
+
+    /// The record header that can name this part's schema.
+    pub(crate) fn header(self) -> &'static [u8] {
+        if self == Self::Key { KEY_HEADER.as_bytes() } else { VALUE_HEADER.as_bytes() }
+    }
+}
+
+/// A key or value as JSON, with its schema.
+pub(crate) struct Decoded {
+    pub(crate) json: String,
+    pub(crate) id: SchemaId,
+    /// The full name of a Protobuf message.
+    pub(crate) message: Option<String>,
+}
+
+/// Whether and with which registry schemas are used.
+#[derive(Args, Debug)]
+pub(crate) struct SchemaArguments {
+    #[command(flatten)]
+    registry: RegistryArguments,
+    /// Use no schemas although a registry is named; with =key or =value, only for that part.
+    #[arg(long, value_enum, value_name = "PART", num_args = 0..=1, require_equals = true)]
+    raw: Option<Option<Part>>,
+}
+
+impl SchemaArguments {
+    /// The same as `--raw`.
+    pub(crate) fn raw() -> Self {
+        Self { registry: RegistryArguments::default(), raw: Some(None) }
+    }
+
+    pub(crate) fn is_raw(&self, part: Part) -> bool {
+        self.raw.is_some_and(|only| only.is_none_or(|only| only == part))
+    }
+
+    /// The schemas of the registry, if one is named and needed.
+    pub(crate) fn open(&self, cluster: &ClusterArguments) -> Result<Option<SchemaCache>, Failure> {
+        if self.raw == Some(None) {
+            return Ok(None);
+        }
+        Ok(self.registry.open(cluster)?.map(SchemaCache::new))
+    }
+}
