@@ -136,7 +136,12 @@ impl<'a> Encoder<'a> {
         headers: &mut Vec<InputHeader<'_>>,
     ) -> Result<Option<Cow<'c, [u8]>>, Failure> {
         let name = part.name();
-        let Some(target) = self.target(part, &content, headers)? else { return Ok(content.into_bytes()) };
+        let Some(target) = self.target(part, &content, headers)? else {
+            if matches!(content, Content::Decoded(_)) {
+                remove_schema_header(headers, part);
+            }
+            return Ok(content.into_bytes());
+        };
         let Target { parsed, id, is_in_header } = &target;
         if parsed.has_rules {
             return Err(Failure::new(format!("schema {id} has rules, which may check or encrypt fields"))
@@ -147,8 +152,7 @@ impl<'a> Encoder<'a> {
                 "`corelane schemas get --id {id}` prints the schema. --raw={name} sends {name}s without one."
             ))
         })?;
-        let position = headers.iter().position(|(key, _)| **key == *part.header()).unwrap_or(headers.len());
-        headers.retain(|(key, _)| **key != *part.header());
+        let position = remove_schema_header(headers, part);
         if !is_in_header {
             return Ok(Some(target.framed(&payload).into()));
         }
@@ -214,6 +218,13 @@ impl Target {
             SchemaId::Guid(guid) => [&[1][..], &guid, bytes].concat(),
         }
     }
+}
+
+/// Returns the position for a new header that names the schema.
+fn remove_schema_header(headers: &mut Vec<InputHeader<'_>>, part: Part) -> usize {
+    let position = headers.iter().position(|(key, _)| **key == *part.header()).unwrap_or(headers.len());
+    headers.retain(|(key, _)| **key != *part.header());
+    position
 }
 
 /// The length of the zigzag varints that begin a Protobuf payload: a count, and so many indexes. The count has one
