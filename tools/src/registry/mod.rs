@@ -79,8 +79,10 @@ impl Registry {
         body: Option<&Value>,
     ) -> Result<T, RegistryError> {
         let unreachable = |why| RegistryError::Unreachable { url: self.endpoints[0].url.clone(), why };
-        let (status, bytes) =
-            self.exchange(method, path, body).map_err(|error| unreachable(error.into_io().to_string()))?;
+        let (status, bytes) = self.exchange(method, path, body).map_err(|error| match error {
+            ureq::Error::Timeout(_) => unreachable("it does not answer within --request-timeout-ms".to_owned()),
+            other => unreachable(other.into_io().to_string()),
+        })?;
         let foreign = || unreachable(format!("its response ({status}) is not that of a schema registry"));
         if status.is_success() {
             return serde_json::from_slice(&bytes).map_err(|_| foreign());
