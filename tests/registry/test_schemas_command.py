@@ -1,0 +1,133 @@
+"""`corelane schemas`, and how commands reach a registry."""
+
+import json
+import threading
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+
+from harness.broker import free_port
+from harness.record_commands import ALL, Commands
+from harness.secured import PASSWORD, USER, WAYS, Secured
+
+ORDER = {"type": "record", "name": "Order", "doc": "Zoë", "fields": [{"name": "id", "type": "int"}]}
+
+
+@pytest.fixture
+def cli(brokers):
+    address = f"127.0.0.1:{free_port()}"
+    return Commands(brokers.create("corelane-1", **{"corelane.registry.address": address}).start().address, address)
+
+
+def test_the_life_of_a_subject(cli, tmp_path):
+    subject, first, second = "eu/orders ü?-value", tmp_path / "ORDER.AVSC", tmp_path / "order.json"
+    first.write_text(json.dumps(ORDER, indent=2, ensure_ascii=False), encoding="utf-16", newline="\r\n")
+    second.write_text(json.dumps(ORDER).replace("int", "string"), encoding="utf-8-sig")
+    assert "does not exist" in cli.errors("schemas", "check", subject, first, status=0)
+    assert cli.out("schemas", "register", subject, first).split()[-3:] == ["1", "1", "AVRO"]
+    for action in ("check", "register"):
+        assert "TYPE_MISMATCH" in cli.errors("schemas", action, subject, second)
+    assert cli.out("schemas", "compatibility", subject, "--set", "none") == "NONE\n"
+    assert cli.out("schemas", "compatibility") == "BACKWARD\n"
+    assert cli.out("schemas", "check", subject, second) == "compatible\n"
+    assert cli.rows("schemas", "register", subject, second)[0]["version"] == 2
+    assert cli.out("schemas", "compatibility", subject, "--reset") == "BACKWARD\n"
+    assert "name of a subject" in cli.errors("schemas", "compatibility", "", "--set", "NONE", status=2)
+    [found] = cli.rows("schemas", "lookup", subject, first)
+    for words in [(subject, "--version", 1), ("--id", found["id"]), ("--id", found["guid"])]:
+        assert json.loads(cli.out("schemas", "get", *words)) == ORDER
+
+    assert cli.rows("schemas", "delete", subject, "--version", "latest", "--permanent")[0]["version"] == 2
+    assert [row["version"] for row in cli.rows("schemas", "versions", "--deleted")] == [1]
+    cli.run("schemas", "delete", subject)
+    assert (cli.out("schemas", "list"), cli.out("schemas", "list", "eu/", "--deleted")) == ("", f"{subject}\n")
+    assert "--permanent" in cli.errors("schemas", "delete", subject)
+    cli.run("schemas", "delete", subject, "--permanent")
+    assert cli.out("schemas", "mode", "--set", "import") == "IMPORT\n"
+    assert cli.out("schemas", "register", "s", first, "--id", 70, "--version", 5).split()[-3:] == ["5", "70", "AVRO"]
+
+
+def test_references_of_references(cli, tmp_path):
+    for name, text, options in [
+        ("a", "message A { int32 n = 1; }", []),
+        ("b", 'import "a.proto"; message B { A a = 1; }', ["--reference", "a.proto=a"]),
+        ("t-value", 'import "b.proto"; message C { B b = 1; }', ["--reference", "b.proto=b:1"]),
+    ]:
+        (tmp_path / "schema.proto").write_text(f'syntax = "proto3"; {text}')
+        cli.run("schemas", "register", name, tmp_path / "schema.proto", *options)
+    assert [row["subject"] for row in cli.rows("schemas", "references", "a")] == ["b"]
+    value = '{"b":{"a":{"n":7}}}\n'
+    cli.run("produce", "t", stdin=value)
+    for name in ("t-value", "b", "a"):
+        cli.run("schemas", "delete", name)
+    assert cli.out("consume", "t", *ALL) == value
+
+
+def test_https_with_a_login(brokers, tmp_path):
+    key_store, authority = WAYS["scram"].files
+    address, file = f"127.0.0.1:{free_port()}", tmp_path / "client.properties"
+    settings = {"corelane.web.ssl.keystore.location": key_store, "ssl.truststore.location": authority}
+    broker, listeners = brokers.create("corelane-1", **settings, **{"corelane.registry.address": address}), Secured()
+    listeners.add_listener(broker, WAYS["scram"])
+    listeners.reach(broker.start().address)
+    cli, config, text = Commands(broker.address), ("--command-config", file), ""
+    # Each failure names the next setting.
+    for name, value in [
+        ("schema.registry.url", f"https://{address}/"),
+        ("schema.registry.ssl.truststore.location", authority),
+        ("basic.auth.user.info", f"{USER}:{PASSWORD}"),
+    ]:
+        file.write_text(text)
+        assert name in cli.errors("schemas", "list", *config)
+        text += f"{name}={value}\n"
+    file.write_text(text + "basic.auth.credentials.source=USER_INFO")
+    assert not cli.errors("topics", "list", *config, status=0)
+    cli.run("schemas", "register", "t-value", "-", *config, stdin=json.dumps(ORDER))
+    cli.run("produce", "t", *config, stdin='{"id": 1}')
+    assert cli.out("consume", "t", *ALL, *config) == '{"id":1}\n'
+    wrong = replace(cli, registry=f"https://{USER}:wrong-secret@{address}")
+    said = wrong.errors("consume", "t", *ALL, *config)
+    assert "(401)" in said
+    assert "wrong-secret" not in said
+    assert wrong.out("schemas", "list", *config, "--registry", f"https://{address}") == "t-value\n"
+    by_name = f"https://{address.replace('127.0.0.1', 'localhost')}"
+    assert "is not for localhost" in cli.errors("schemas", "list", *config, "--registry", by_name)
+
+
+class TerseRegistry(BaseHTTPRequestHandler):
+    """A registry below a path, which leaves out all optional fields. Other paths give a web page."""
+
+    def do_GET(self):
+        self.server.logins.append(self.headers["Authorization"])
+        schema = {"schema": json.dumps(ORDER)}
+        body = {
+            "/api/subjects/t-value/versions/latest": schema | {"subject": "t-value", "version": 1, "id": 9},
+            "/api/schemas/ids/9": schema,
+            "/api/schemas/ids/10": schema | {"ruleSet": {"domainRules": [{"type": "ENCRYPT"}]}},
+        }.get(self.path.partition("?")[0])
+        self.send_response(200 if body else 404)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode() if body else b"<html>")
+
+
+@pytest.fixture
+def terse():
+    with HTTPServer(("127.0.0.1", 0), TerseRegistry) as server:
+        server.logins = []
+        threading.Thread(target=server.serve_forever).start()
+        yield server
+        server.shutdown()
+
+
+def test_another_registry(cli, terse, tmp_path):
+    url, file = f"http://127.0.0.1:{terse.server_port}", tmp_path / "client.properties"
+    file.write_text(f"schema.registry.url={url}/down, {url}/api\nbearer.auth.token=abc")
+    cli, config = replace(cli, registry=""), ("--command-config", file)
+    cli.run("produce", "t", *config, stdin='{"id":1}\n' * 100)
+    assert cli.out("consume", "t", *ALL, *config) == '{"id":1}\n' * 100
+    assert terse.logins == ["Bearer abc"] * 4
+    assert "has rules" in cli.errors("produce", "t", *config, "--value-schema", 10, stdin='{"id":1}')
+    assert "no GUID" in cli.errors("produce", "t", *config, "--schema-in-header")
+    assert "not that of a schema registry" in cli.errors("consume", "t", *ALL, *config, "--registry", url)
+    assert terse.logins[-1] is None, "the login is for another URL"
