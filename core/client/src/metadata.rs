@@ -27,16 +27,18 @@ pub enum AddressError {
 }
 
 impl Address {
-    /// Parses `host:port`, `[address]:port` or `host`, whose port is 9092.
+    /// Parses `host:port`, `[address]:port` or `host`, whose port is 9092. Like Kafka's clients, it ignores blanks around
+    /// the text and a listener name such as `PLAINTEXT://`.
     ///
     /// # Errors
     /// The host is missing, the port is invalid, or an IPv6 address lacks brackets.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
-        let (host, port) = match text.rsplit_once(':') {
+        let address = text.split_once("://").map_or(text, |(_, address)| address).trim();
+        let (host, port) = match address.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, port),
-            Some(_) if text.ends_with(']') => (text, "9092"),
+            Some(_) if address.ends_with(']') => (address, "9092"),
             Some(_) => return Err(AddressError::MissingBrackets(text.to_owned())),
-            None => (text, "9092"),
+            None => (address, "9092"),
         };
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let port =
@@ -179,6 +181,8 @@ mod tests {
             ("10.1.2.3:1", "10.1.2.3", 1),
             ("[::1]:9093", "::1", 9093),
             ("[::1]", "::1", 9092),
+            (" PLAINTEXT://a:1 ", "a", 1),
+            ("SASL_SSL://[::1]:2", "::1", 2),
         ] {
             let address = Address::parse(text).unwrap();
             assert_eq!((address.host.as_str(), address.port), (host, port), "{text}");

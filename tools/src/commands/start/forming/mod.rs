@@ -84,7 +84,7 @@ fn parse_own_host(text: &str) -> Result<String, ValueError> {
 
 fn parse_controller(text: &str) -> Result<Address, corelane_client::AddressError> {
     let address = Address::parse(text)?;
-    let has_port = text.contains(':') && !text.ends_with(']');
+    let has_port = text.trim().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     Ok(if has_port { address } else { Address { port: DEFAULT_CONTROLLER_PORT, ..address } })
 }
 
