@@ -42,7 +42,7 @@ def test_brokers_and_shards(site, tab, topic):
 def test_the_life_of_a_topic(site, tab):
     tab.open("/topics")
     tab.button("New topic").click()
-    tab.refused("Create", "INVALID_TOPIC", name="no spaces", partitions=2, settings="\ufeffretention.ms=9000000\r\n")
+    tab.refused("Create", "INVALID_TOPIC", name="no spaces", partitions=2, settings="\ufeffretention.ms=2.5h\r\n")
     tab.submit("Create", name="life")
     tab.lists("life", "in sync", "2", "1", "0")
     tab.follow("life")
@@ -52,7 +52,8 @@ def test_the_life_of_a_topic(site, tab):
     tab.lists("retention.ms", "9000000", "topic", "log.retention.ms=-1")
     tab.button("Edit", row="9000000").click()
     tab.refused("Save", "soon", value="soon")
-    tab.submit("Save", value=8000000)
+    tab.refused("Save", "is not a duration", value="1GiB")
+    tab.submit("Save", value="8000 s")
     tab.lists("retention.ms", "8000000")
     assert setting(site, "topic", "life", "retention.ms") == "8000000"
     tab.submit("Reset")

@@ -22,6 +22,7 @@ mod request;
 mod shared_name;
 mod sticky;
 mod transactions;
+mod units;
 
 pub use aborted::Aborted;
 pub use admin::{AdminCall, AdminResult, Destination};
@@ -39,6 +40,7 @@ pub use producer::Producer;
 pub use request::{RequestError, RequestId, Target};
 pub use sticky::cooperative_sticky_assignment;
 pub use transactions::TransactionOptions;
+pub use units::{Unit, UnitError, plain_setting};
 
 #[cfg(test)]
 mod tests;

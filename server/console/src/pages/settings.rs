@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use corelane_client::Destination;
+use corelane_client::{Destination, plain_setting};
 use corelane_core::base::NodeId;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -12,7 +12,7 @@ use corelane_core::protocol::messages::{DescribeConfigsRequest, IncrementalAlter
 use corelane_tokio_client::Client;
 
 use crate::context::Context;
-use crate::failure::{Result, check, only};
+use crate::failure::{Failure, Result, check, only};
 use crate::kafka::await_propagation;
 use crate::text::Text;
 
@@ -95,7 +95,7 @@ impl Resource {
         let (config_operation, value, verb) = if context.input.has("reset") {
             (DELETE, None, "Reset")
         } else {
-            (SET, Some(KafkaString::copied(context.input.trimmed("value"))), "Changed")
+            (SET, Some(plain_value(context.input.trimmed("name"), context.input.trimmed("value"))?), "Changed")
         };
         let configs = vec![AlterableConfig { name: (&name).into(), config_operation, value }];
         let resource = AlterConfigsResource { resource_type: self.kind, resource_name: (&self.name).into(), configs };
@@ -106,6 +106,11 @@ impl Resource {
         let kind = if self.kind == TOPIC { "topic" } else { "broker" };
         context.done(format!("{verb} {name} of {kind} {}.", self.name), &self.page).await
     }
+}
+
+/// Converts a value such as `7d` to the number that the broker takes.
+pub(super) fn plain_value(name: &str, value: &str) -> Result<KafkaString> {
+    plain_setting(name, value).map(KafkaString::from).map_err(|error| Failure::invalid(format!("{name}: {error}.")))
 }
 
 #[derive(Template)]

@@ -144,7 +144,8 @@ pub(super) async fn create(context: Context) -> Result<Response> {
 fn setting(line: &str) -> Result<CreatableTopicConfig> {
     let invalid = || Failure::invalid(format!("Write the setting \"{line}\" as name=value."));
     let (name, value) = line.split_once('=').ok_or_else(invalid)?;
-    Ok(CreatableTopicConfig { name: KafkaString::copied(name.trim()), value: Some(KafkaString::copied(value.trim())) })
+    let value = super::settings::plain_value(name.trim(), value.trim())?;
+    Ok(CreatableTopicConfig { name: KafkaString::copied(name.trim()), value: Some(value) })
 }
 
 pub(super) async fn grow(context: Context) -> Result<Response> {
