@@ -4,6 +4,11 @@ use crate::report::Report;
 use crate::run_file::{Run, Settings};
 use crate::slo::Measured;
 
+/// Equal runs differ by a few percent, so a smaller change gets no verdict.
+const NOISE: f64 = 0.05;
+/// The figure for the length of a run, which is neither good nor bad.
+const RECORDS: &str = "records";
+
 /// One measurement of both runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Figure {
@@ -20,6 +25,13 @@ impl Figure {
     #[must_use]
     pub fn ratio(&self) -> Option<f64> {
         (self.first > 0.0).then(|| self.second / self.first)
+    }
+
+    /// Whether the second run is worse by more than noise.
+    #[must_use]
+    pub fn is_worse(&self) -> bool {
+        let loss = self.ratio().map_or(0.0, |ratio| if self.is_cost { ratio - 1.0 } else { 1.0 - ratio });
+        self.name != RECORDS && loss > NOISE
     }
 }
 
@@ -41,7 +53,7 @@ pub fn compare(first: &Run, second: &Run) -> Comparison {
         Figure { name, first, second, is_cost }
     };
     let mut figures = vec![
-        figure("records", false, &|report| report.records as f64),
+        figure(RECORDS, false, &|report| report.records as f64),
         figure("records/s", false, &Measured::records_rate),
         figure("MB/s", false, &Report::megabytes_rate),
     ];
@@ -98,6 +110,14 @@ fn differences_of(first: &Settings, second: &Settings) -> Vec<Difference> {
 mod tests {
     use super::*;
     use crate::run_file::tests::sample;
+
+    #[test]
+    fn only_a_change_beyond_noise_is_worse() {
+        let is_worse = |name, second, is_cost| Figure { name, first: 1.0, second, is_cost }.is_worse();
+        assert_eq!([0.9, 0.996, 1.1].map(|second| is_worse("MB/s", second, false)), [true, false, false]);
+        assert_eq!([0.9, 1.004, 1.1].map(|second| is_worse("p50 ms", second, true)), [false, false, true]);
+        assert!(!is_worse(RECORDS, 0.5, false));
+    }
 
     #[test]
     fn figures_are_set_side_by_side_with_what_else_differs() {

@@ -36,6 +36,8 @@ pub struct ConsumerLoad {
     /// The start offset for partitions without a committed offset.
     pub start: StartOffset,
     pub records: u64,
+    /// The load ends this long after its first record, even if records remain.
+    pub duration: Option<Duration>,
     /// The limit on records per second, for all consumers together.
     pub rate: Option<f64>,
     /// Milliseconds without a record after which a consumer gives up.
@@ -139,6 +141,10 @@ impl Shared<'_> {
         self.left.load(Ordering::Relaxed) == 0
     }
 
+    fn is_time_up(&self) -> bool {
+        self.load.duration.zip(self.first_at.get()).is_some_and(|(time, first_at)| first_at.elapsed() >= time)
+    }
+
     /// The pause that is needed to stay within the rate.
     fn rest(&self) -> Option<Duration> {
         let due = pace(self.load.records - self.left.load(Ordering::Relaxed), self.load.rate?);
@@ -196,7 +202,7 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
     let begun = driver.now();
     let mut reader = GroupReader::new(load.member.clone(), load.options, load.start, begun);
     let mut last_record = begun;
-    while !slot.is_over() {
+    while !slot.is_over() && !shared.is_time_up() {
         reader.step(&mut driver);
         while shared.rest().is_none()
             && let Some(batch) = reader.poll_batch()?
@@ -220,7 +226,9 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
         }
         reader.wait(&mut driver, Some(gives_up.min(now.plus_ms(CHECK_INTERVAL_MS))));
     }
-    let read_until = Instant::now();
+    // A topic may end before the time is up. The wait after that must not lower the rate.
+    let idle_ns = if load.duration.is_some() { driver.now().since_ns(last_record) } else { 0 };
+    let read_until = Instant::now() - Duration::from_nanos(idle_ns);
     let deadline = driver.now().plus_ms(LEAVE_MS);
     reader.leave(&mut driver, deadline)?;
     Ok((read_until, driver.traffic()))

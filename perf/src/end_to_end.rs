@@ -20,7 +20,7 @@ use corelane_client::{
 use corelane_core::base::{Monotonic, PartitionIndex};
 
 use crate::driver::{Cluster, Driver, Waker};
-use crate::payload::RecordHeaders;
+use crate::payload::{KeyMaker, Keys, RecordHeaders};
 use crate::report::{Report, pace, wall_clock};
 use crate::workers::{Course, Placement, PlacementError, Sampler};
 
@@ -39,11 +39,14 @@ pub struct EndToEndLoad {
     pub topic: String,
     /// The number of measured records.
     pub records: u64,
+    /// The load ends this long after its first record, even if records remain.
+    pub duration: Option<Duration>,
     /// The number of unmeasured records before them.
     pub warmup_records: u64,
     /// Bytes of each value, at least [`NUMBER_BYTES`].
     pub record_bytes: usize,
-    /// Bytes of each key. Zero means no key.
+    pub keys: Keys,
+    /// Bytes of each key.
     pub key_bytes: usize,
     pub headers: RecordHeaders,
     /// Readers, at most [`READERS_MAX`].
@@ -261,8 +264,8 @@ fn write(
 ) -> Result<Arrived, EndToEndError> {
     let mut producer = Producer::new(load.producer);
     driver.client.want_topic(&load.topic);
-    let all = load.warmup_records + load.records;
-    let expected = all * load.readers as u64;
+    let mut all = load.warmup_records.saturating_add(load.records);
+    let arrivals_of = |records: u64| records.saturating_mul(load.readers as u64);
     let mut come = Arrivals {
         load,
         ready_readers: 0,
@@ -276,11 +279,10 @@ fn write(
     };
     let readers = u64::MAX >> (64 - load.readers.clamp(1, READERS_MAX));
     let mut value = value(0, load.record_bytes);
-    let key = vec![b'k'; load.key_bytes];
-    let key = Some(&*key).filter(|key| !key.is_empty());
+    let mut keys = KeyMaker::new(load.keys, load.key_bytes);
     let headers = load.headers.list();
     let mut sent = 0;
-    while come.count < expected {
+    while come.count < arrivals_of(all) {
         while let Ok(arrival) = arrivals.try_recv() {
             come.take(arrival)?;
         }
@@ -290,6 +292,10 @@ fn write(
         let mut next_due = None;
         while let Some(begun) = come.begun.filter(|_| sent < all) {
             let now = Instant::now();
+            if load.duration.is_some_and(|time| now - begun >= time) {
+                all = sent;
+                break;
+            }
             let due = match load.rate {
                 Some(rate) => begun + pace(sent, rate),
                 None if !come.awaited.is_empty() => break,
@@ -300,6 +306,7 @@ fn write(
                 break;
             }
             value.splice(..NUMBER_BYTES, sent.to_be_bytes());
+            let key = keys.make(sent);
             let record = RecordToSend { timestamp: wall_clock(), key, value: Some(&value), headers: &headers };
             // Without linger no batch fills up, so the sticky partitioner would never switch partitions.
             let topic = driver.client.cluster().topic(&load.topic).and_then(|topic| topic.as_ref().ok());
@@ -324,10 +331,11 @@ fn write(
             return Err(EndToEndError::Cluster(error.clone()));
         }
         if come.last_sign.elapsed() > load.patience {
+            let expected = arrivals_of(if load.duration.is_some() { sent } else { all });
             return Err(EndToEndError::Lost(come.count, expected));
         }
         producer.advance(driver.now(), &mut driver.client);
-        if come.count < expected {
+        if come.count < arrivals_of(all) {
             let now = driver.now();
             let paced = next_due.map(|wait| {
                 let wait_ns = u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX);

@@ -8,7 +8,7 @@ use plotters::prelude::*;
 use crate::comparison::QUANTILES;
 use crate::report::{Report, Window};
 use crate::run_file::{Run, Settings};
-use crate::slo::Measured;
+use crate::slo::{Measured, Objectives};
 
 const SIZE: (u32, u32) = (900, 360);
 /// The colours of runs. They repeat after the eighth.
@@ -29,7 +29,7 @@ const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:960px;mar
     h1{font-size:1.5em}h2{font-size:1.15em;margin-top:2em}table{border-collapse:collapse;font-variant-numeric:tabular-nums}\
     th,td{padding:.2em .8em;border-bottom:1px solid #ddd;text-align:right}th:first-child,td:first-child{text-align:left}\
     td.text{text-align:left;font-family:ui-monospace,monospace;font-size:.9em}svg{max-width:100%;height:auto}\
-    i{display:inline-block;width:.8em;height:.8em;margin-right:.5em;border-radius:2px}";
+    strong{color:#b42832}i{display:inline-block;width:.8em;height:.8em;margin-right:.5em;border-radius:2px}";
 
 /// A run with its label.
 pub type Named<'a> = (&'a str, &'a Run);
@@ -45,6 +45,7 @@ pub fn page(title: &str, runs: &[Named<'_>]) -> String {
          <title>{title}</title><style>{STYLE}</style><h1>{title}</h1>"
     );
     page.push_str(&figures(runs));
+    objectives(&mut page, runs);
     if runs.iter().any(|(_, run)| !run.counted().latency_us.is_empty()) {
         section(&mut page, "Latency by percentile", plot(|root| by_percentile(root, runs)));
     }
@@ -93,6 +94,25 @@ fn settings(page: &mut String, settings: &Settings, title: &str) {
         let _ = write!(page, "<tr><td>{}<td class=\"text\">{}", escaped(name), escaped(value));
     }
     page.push_str("</table>");
+}
+
+fn objectives(page: &mut String, runs: &[Named<'_>]) {
+    let mut rows = String::new();
+    for (name, run) in runs {
+        let setting = run.settings.iter().find(|(name, _)| name == Objectives::SETTING);
+        let objectives: Objectives = setting.and_then(|(_, text)| text.parse().ok()).unwrap_or_default();
+        for objective in objectives.0 {
+            let measured = objective.metric.of(run.counted()).map(|value| objective.metric.with_unit(value));
+            let measured = measured.as_deref().unwrap_or("not measured");
+            let verdict = if objective.is_met(run.counted()) { "met" } else { "<strong>missed</strong>" };
+            let _ =
+                write!(rows, "<tr><td>{}<td>{}<td>{measured}<td>{verdict}", escaped(name), escaped(&objective.text));
+        }
+    }
+    if !rows.is_empty() {
+        let table = format!("<table><tr><th>run<th>objective<th>measured<th>result{rows}</table>");
+        section(page, "Objectives (SLO)", table);
+    }
 }
 
 fn figures(runs: &[Named<'_>]) -> String {

@@ -226,6 +226,26 @@ impl KeySource {
     }
 }
 
+/// Makes keys for a load that has values of its own.
+pub(crate) struct KeyMaker {
+    keys: KeySource,
+    random: SmallRng,
+    bytes: usize,
+    key: Vec<u8>,
+}
+
+impl KeyMaker {
+    pub(crate) fn new(keys: Keys, bytes: usize) -> Self {
+        Self { keys: KeySource::new(keys), random: SmallRng::seed_from_u64(0), bytes, key: Vec::new() }
+    }
+
+    /// The key of record `number`.
+    pub(crate) fn make(&mut self, number: u64) -> Option<&[u8]> {
+        write_number(&mut self.key, self.keys.draw(number, &mut self.random)?, self.bytes);
+        Some(&self.key)
+    }
+}
+
 pub type KeyAndValue<'a> = (Option<&'a [u8]>, &'a [u8]);
 
 /// Makes the records of one producer.
@@ -280,8 +300,11 @@ impl RecordMaker {
 fn write_number(into: &mut Vec<u8>, number: u64, bytes: usize) {
     use std::io::Write;
     into.clear();
+    // `write!` panics at a width above 65,535.
+    let digits = number.checked_ilog10().unwrap_or(0) as usize + 1;
+    into.resize(bytes.saturating_sub(digits), b'0');
     // Writing to memory does not fail.
-    let _ = write!(into, "{number:0bytes$}");
+    let _ = write!(into, "{number}");
 }
 
 /// The text from which random values are sliced.

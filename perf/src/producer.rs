@@ -42,6 +42,8 @@ pub struct ProducerLoad {
     pub placement: Placement,
     /// Records in all.
     pub records: u64,
+    /// The load ends this long after its first record, even if records remain.
+    pub duration: Option<Duration>,
     /// The number of those records that are excluded from the steady state.
     pub warmup_records: u64,
     /// Time between two interim reports.
@@ -244,8 +246,10 @@ impl<'a> Share<'a> {
         self.count_deliveries(slot)?;
         let load = self.load;
         let unacknowledged_max = load.unacknowledged_max.unwrap_or(usize::MAX);
-        let is_burst_full = self.send_due(start, burst_max, unacknowledged_max)?;
-        let is_sent = self.number >= load.records;
+        let is_time_up =
+            load.duration.is_some_and(|time| Duration::from_nanos(self.driver.now().since_ns(start)) >= time);
+        let is_burst_full = !is_time_up && self.send_due(start, burst_max, unacknowledged_max)?;
+        let is_sent = is_time_up || self.number >= load.records;
         if is_sent {
             self.producer.flush();
         }

@@ -80,11 +80,11 @@ impl Report {
 
 impl Measured for Report {
     fn latency_us(&self, quantile: f64) -> Option<f64> {
-        Some(self.latency_us.value_at_quantile(quantile) as f64)
+        (!self.latency_us.is_empty()).then(|| self.latency_us.value_at_quantile(quantile) as f64)
     }
 
     fn mean_us(&self) -> Option<f64> {
-        Some(self.latency_us.mean())
+        (!self.latency_us.is_empty()).then(|| self.latency_us.mean())
     }
 
     fn bytes_rate(&self) -> f64 {

@@ -53,24 +53,41 @@ pub struct Missed {
 }
 
 impl Objectives {
+    /// The name under which the settings of a run keep its objectives.
+    pub const SETTING: &str = "slo";
+
     /// The objectives that a run misses. An objective on a metric that the run does not measure is missed.
     #[must_use]
     pub fn missed(&self, run: &impl Measured) -> Vec<Missed> {
-        let check = |objective: &Objective| {
-            let measured = match objective.metric {
-                Metric::Quantile(quantile) => run.latency_us(quantile),
-                Metric::Mean => run.mean_us(),
-                Metric::Max => run.latency_us(1.0),
-                Metric::Bytes => Some(run.bytes_rate()),
-                Metric::Records => Some(run.records_rate()),
-            };
-            let is_met = measured.is_some_and(|value| match objective.is_upper {
-                true => value < objective.bound,
-                false => value > objective.bound,
-            });
-            (!is_met).then(|| Missed { objective: objective.clone(), measured })
-        };
-        self.0.iter().filter_map(check).collect()
+        let missed = self.0.iter().filter(|objective| !objective.is_met(run));
+        missed.map(|objective| Missed { objective: objective.clone(), measured: objective.metric.of(run) }).collect()
+    }
+}
+
+impl Objective {
+    pub(crate) fn is_met(&self, run: &impl Measured) -> bool {
+        self.metric.of(run).is_some_and(|value| if self.is_upper { value < self.bound } else { value > self.bound })
+    }
+}
+
+impl Metric {
+    /// `None` if the run does not measure this metric.
+    pub(crate) fn of(self, run: &impl Measured) -> Option<f64> {
+        match self {
+            Self::Quantile(quantile) => run.latency_us(quantile),
+            Self::Mean => run.mean_us(),
+            Self::Max => run.latency_us(1.0),
+            Self::Bytes => Some(run.bytes_rate()),
+            Self::Records => Some(run.records_rate()),
+        }
+    }
+
+    pub(crate) fn with_unit(self, value: f64) -> String {
+        match self {
+            Self::Quantile(_) | Self::Mean | Self::Max => format!("{:.3} ms", value / 1e3),
+            Self::Bytes => format!("{:.2} MB/s", value / 1e6),
+            Self::Records => format!("{value:.1} records/s"),
+        }
     }
 }
 
@@ -153,11 +170,13 @@ impl fmt::Display for Missed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} was missed: ", self.objective.text)?;
         let Some(value) = self.measured else { return f.write_str("this load does not measure it") };
-        match self.objective.metric {
-            Metric::Quantile(_) | Metric::Mean | Metric::Max => write!(f, "it is {:.3} ms", value / 1e3),
-            Metric::Bytes => write!(f, "it is {:.2} MB/s", value / 1e6),
-            Metric::Records => write!(f, "it is {value:.1} records/s"),
-        }
+        write!(f, "it is {}", self.objective.metric.with_unit(value))
+    }
+}
+
+impl fmt::Display for Objectives {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(|objective| objective.text.as_str()).collect::<Vec<_>>().join(","))
     }
 }
 

@@ -77,10 +77,9 @@ fn read(path: &Path) -> Result<Run, Failure> {
 
 fn print(first: &str, second: &str, comparison: &Comparison) -> Result<(), Failure> {
     let row = |figure: &corelane_perf::comparison::Figure| {
-        let ratio = figure.ratio().map_or_else(String::new, |ratio| {
-            let is_worse = if figure.is_cost { ratio > 1.0 } else { ratio < 1.0 };
-            format!("{ratio:.3}{}", if is_worse { " worse" } else { "" })
-        });
+        let ratio = figure
+            .ratio()
+            .map_or_else(String::new, |ratio| format!("{ratio:.3}{}", if figure.is_worse() { " worse" } else { "" }));
         vec![figure.name.to_owned(), format!("{:.3}", figure.first), format!("{:.3}", figure.second), ratio]
     };
     let rows: Vec<Vec<String>> = comparison.figures.iter().map(row).collect();

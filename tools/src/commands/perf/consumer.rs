@@ -16,6 +16,7 @@ use jiff::Zoned;
 use serde::Serialize;
 
 use super::date_format::DateFormat;
+use super::length::LengthArguments;
 use super::outcome::{OutcomeArguments, print_metrics};
 use super::sending::{PlacementArguments, Rate, parse_rate, parse_threads, setting};
 use crate::support::arguments::ClusterArguments;
@@ -42,9 +43,8 @@ pub(crate) struct ConsumerArguments {
     /// Read the existing topics whose names match a regular expression.
     #[arg(long, value_name = "REGEX")]
     include: Option<String>,
-    /// Records to read.
-    #[arg(long, alias = "messages", value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
-    num_records: u64,
+    #[command(flatten)]
+    length: LengthArguments,
     /// Maximum records per second, of all consumers together; -1 is no limit.
     #[arg(long, value_name = "RATE", default_value = "-1", value_parser = parse_rate, allow_hyphen_values = true)]
     throughput: Rate,
@@ -157,15 +157,24 @@ impl ConsumerArguments {
             let records = ("records-consumed-total", total.records);
             print_metrics("consumer", &load.cluster.client.client_id, &traffic, records, total.seconds)?;
         }
-        if total.records < self.num_records {
-            let (missing, ms) = (self.num_records - total.records, self.timeout);
-            return Err(Failure::new(format!("{missing} records did not come: nothing did for {ms} ms"))
-                .remedy("Read fewer with --num-records, or wait longer with --timeout."));
-        }
+        self.check_complete(total.records)?;
         let checked = self.outcome.check(&total);
         let run = Run::here("consumer", began.0, total.report(), None, windows);
         self.outcome.keep(run, self.settings(&load, &topic), &load.cluster)?;
         checked
+    }
+
+    fn check_complete(&self, records: u64) -> Result<(), Failure> {
+        let (missing, ms) = (self.length.records_max().saturating_sub(records), self.timeout);
+        match self.length.duration {
+            None if missing > 0 => {
+                Err(Failure::new(format!("{missing} records did not come: nothing did for {ms} ms"))
+                    .remedy("Read fewer with --num-records, or wait longer with --timeout."))
+            }
+            Some(_) if records == 0 => Err(Failure::new(format!("no record came for {ms} ms"))
+                .remedy("Write to the topic, or wait longer with --timeout.")),
+            _ => Ok(()),
+        }
     }
 
     fn load(&self, began: Timestamp) -> Result<ConsumerLoad, Failure> {
@@ -194,7 +203,8 @@ impl ConsumerArguments {
             placement: self.placement.placement(),
             options,
             start,
-            records: self.num_records,
+            records: self.length.records_max(),
+            duration: self.length.duration,
             rate: self.throughput.0,
             patience_ms: self.timeout,
             interval: Duration::from_millis(self.reporting_interval),
@@ -210,9 +220,8 @@ impl ConsumerArguments {
     }
 
     fn settings(&self, load: &ConsumerLoad, topic: &str) -> Settings {
-        vec![
+        let mut settings = vec![
             setting("topic", topic),
-            setting("num-records", self.num_records),
             setting("throughput", self.throughput),
             setting("consumers", self.consumers),
             setting("fetch.min.bytes", load.options.bytes_min),
@@ -220,7 +229,9 @@ impl ConsumerArguments {
             setting("fetch.max.bytes", load.options.bytes_max),
             setting("max.partition.fetch.bytes", load.options.partition_bytes_max),
             setting("check.crcs", load.options.check_crc),
-        ]
+        ];
+        settings.extend(self.length.settings());
+        settings
     }
 }
 

@@ -6,10 +6,12 @@ use std::time::Duration;
 use clap::Args;
 use corelane_client::{ConsumerOptions, ProducerOptions};
 use corelane_perf::end_to_end::{self, Arrived, EndToEndLoad, NUMBER_BYTES, READERS_MAX};
+use corelane_perf::payload::Keys;
 use corelane_perf::report::wall_clock;
 use corelane_perf::run_file::{Run, Settings};
 use corelane_perf::slo::Measured;
 
+use super::length::LengthArguments;
 use super::outcome::{HgrmArguments, JsonReport, OutcomeArguments, quantiles};
 use super::sending::{
     HeaderArguments, PlacementArguments, Rate, SendingArguments, parse_rate, producer_settings, setting,
@@ -30,9 +32,8 @@ pub(crate) struct EndToEndArguments {
     /// Topic to write to and read from. Nobody else may write to it meanwhile.
     #[arg(long, short = 't', value_name = "TOPIC")]
     topic: String,
-    /// Records to send.
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
-    num_records: u64,
+    #[command(flatten)]
+    length: LengthArguments,
     /// Records to send first, which are not measured.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     warmup_records: u64,
@@ -43,8 +44,11 @@ pub(crate) struct EndToEndArguments {
     /// the previous one, as in kafka-e2e-latency.
     #[arg(long, value_name = "RATE", default_value = "-1", value_parser = parse_rate, allow_hyphen_values = true)]
     throughput: Rate,
-    /// Bytes of each record's key; 0 is no key.
-    #[arg(long, value_name = "BYTES", default_value_t = 0)]
+    /// Keys of the records: none, sequential:COUNT, uniform:COUNT or zipf:COUNT,EXPONENT.
+    #[arg(long, value_name = "KEYS")]
+    keys: Option<Keys>,
+    /// Bytes of each key, which is a zero-padded number. Without --keys, all records have the same key, and 0 is no key.
+    #[arg(long, alias = "key-size", value_name = "BYTES", default_value_t = 0)]
     record_key_size: usize,
     #[command(flatten)]
     headers: HeaderArguments,
@@ -90,6 +94,7 @@ impl EndToEndArguments {
         });
         let Arrived { course, steady } =
             arrived.map_err(|error| Failure::new(format!("topic {}: {error}", self.topic)))?;
+        self.length.check_measured(&steady)?;
         self.hgrm.write(&steady.latency_us)?;
         if self.json {
             writeln!(std::io::stdout().lock(), "{}", JsonReport::line(&self.topic, &steady)?)?;
@@ -101,6 +106,7 @@ impl EndToEndArguments {
             writeln!(out, "Percentiles: 50th = {}, 99th = {}, 99.9th = {}", whole[0], whole[1], whole[2])?;
             writeln!(out, "{}", quantiles(&steady))?;
         }
+        self.outcome.explain_linger(load.producer.linger_ms);
         let checked = self.outcome.check(&steady);
         let run = Run::here("end-to-end", began.0, course.total, Some(steady), course.windows);
         self.outcome.keep(run, self.settings(&load), &load.cluster)?;
@@ -120,9 +126,11 @@ impl EndToEndArguments {
         let load = EndToEndLoad {
             cluster: properties.cluster(&self.cluster, true)?,
             topic: self.topic.clone(),
-            records: self.num_records,
+            records: self.length.records_max(),
+            duration: self.length.duration,
             warmup_records: self.warmup_records,
             record_bytes: self.record_size,
+            keys: self.keys.unwrap_or(if self.record_key_size == 0 { Keys::None } else { Keys::Sequential(1) }),
             key_bytes: self.record_key_size,
             headers: self.headers.headers()?,
             readers: self.readers,
@@ -140,13 +148,14 @@ impl EndToEndArguments {
     fn settings(&self, load: &EndToEndLoad) -> Settings {
         let mut settings = vec![
             setting("topic", &self.topic),
-            setting("num-records", self.num_records),
             setting("warmup-records", self.warmup_records),
             setting("throughput", self.throughput),
             setting("record-size", self.record_size),
+            setting("keys", load.keys),
             setting("record-key-size", self.record_key_size),
             setting("readers", self.readers),
         ];
+        settings.extend(self.length.settings());
         settings.extend(producer_settings(&load.producer));
         settings.push(setting("fetch.min.bytes", load.consumer.bytes_min));
         settings.push(setting("fetch.max.wait.ms", load.consumer.wait_ms_max));

@@ -35,7 +35,7 @@ pub(super) struct GroupsArguments {
     heartbeat_interval: u64,
     /// Subscribe to this topic with the consumer protocol (KIP-848), where the broker sets the session timeout and
     /// heartbeat interval. By default, members use the classic protocol and read nothing.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["session_timeout", "heartbeat_interval"])]
+    #[arg(long, value_name = "TOPIC", conflicts_with_all = ["session_timeout", "heartbeat_interval"])]
     topic: Option<String>,
 }
 

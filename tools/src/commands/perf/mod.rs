@@ -5,6 +5,7 @@ mod consumer;
 mod date_format;
 mod end_to_end;
 mod groups;
+mod length;
 mod outcome;
 mod producer;
 mod sending;

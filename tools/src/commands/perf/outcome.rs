@@ -18,6 +18,7 @@ use serde::Serialize;
 use crate::commands::configs;
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 /// The objectives of a run and its output files.
 #[derive(Args, Debug)]
@@ -43,17 +44,28 @@ impl OutcomeArguments {
         self.progress || std::io::stderr().is_terminal()
     }
 
+    /// Tells a watching user that part of the latency is the producer's own wait.
+    pub(super) fn explain_linger(&self, linger_ms: u64) {
+        if linger_ms > 0 && self.shows_progress() {
+            note(format!(
+                "Latencies include up to {linger_ms} ms in which a batch waits for more records. \
+                 --linger-ms 0 leaves that out."
+            ));
+        }
+    }
+
     /// Writes the result file and the HTML page, if requested.
     pub(super) fn keep(&self, mut run: Run, settings: Settings, cluster: &Cluster) -> Result<(), Failure> {
         if self.result.is_none() && self.html.is_none() {
             return Ok(());
         }
         run.settings = settings;
+        run.settings.extend(self.slo.as_ref().map(|slo| (Objectives::SETTING.to_owned(), slo.to_string())));
         run.broker = cluster.client.bootstrap.first().map(ToString::to_string).unwrap_or_default();
         run.broker_settings = match configs::broker_settings(&mut Admin::new(cluster.driver())) {
             Ok(settings) => settings,
             Err(failure) => {
-                crate::support::output::note(format!("what the broker is set to is not kept: {}", failure));
+                note(format!("what the broker is set to is not kept: {}", failure));
                 Settings::new()
             }
         };

@@ -11,6 +11,7 @@ use corelane_perf::report::{Report, wall_clock};
 use corelane_perf::run_file::{Run, Settings};
 use corelane_perf::slo::Measured;
 
+use super::length::LengthArguments;
 use super::outcome::{HgrmArguments, JsonReport, OutcomeArguments, print_metrics};
 use super::sending::{
     PlacementArguments, Rate, RecordArguments, SendingArguments, parse_rate, parse_threads, producer_settings, setting,
@@ -30,9 +31,8 @@ pub(crate) struct ProducerArguments {
     /// Topic to write to. Several, separated by commas, get records round-robin. The broker may create them.
     #[arg(long, short = 't', value_name = "TOPIC", required = true, value_delimiter = ',')]
     topic: Vec<String>,
-    /// Records to send.
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
-    num_records: u64,
+    #[command(flatten)]
+    length: LengthArguments,
     #[command(flatten)]
     records: RecordArguments,
     /// Records per second; -1 is no limit. Latency counts from when a record was due.
@@ -104,6 +104,7 @@ impl ProducerArguments {
         })?;
         let steady = (self.warmup_records > 0).then_some(steady);
         let counted = steady.as_ref().unwrap_or(&course.total);
+        self.length.check_measured(counted)?;
         self.hgrm.write(&counted.latency_us)?;
         if self.json {
             writeln!(std::io::stdout().lock(), "{}", JsonReport::line(&self.topic.join(","), counted)?)?;
@@ -118,6 +119,10 @@ impl ProducerArguments {
             let records = ("record-send-total", total.records);
             print_metrics("producer", &load.cluster.client.client_id, &traffic, records, total.seconds)?;
         }
+        // At full speed, batches fill up before they have waited.
+        if load.rate.is_some() || load.unacknowledged_max.is_some() {
+            self.outcome.explain_linger(load.options.linger_ms);
+        }
         let checked = self.outcome.check(counted);
         let run = Run::here("producer", began.0, course.total, steady, course.windows);
         self.outcome.keep(run, self.settings(&load), &load.cluster)?;
@@ -125,7 +130,7 @@ impl ProducerArguments {
     }
 
     fn load(&self) -> Result<ProducerLoad, Failure> {
-        if self.warmup_records >= self.num_records {
+        if self.warmup_records >= self.length.records_max() {
             return Err(Failure::new(format!("--warmup-records {}: no record is left to report", self.warmup_records))
                 .remedy("Use fewer than --num-records."));
         }
@@ -137,7 +142,8 @@ impl ProducerArguments {
             producers: self.producers as u64,
             threads: self.threads(),
             placement: self.placement.placement(),
-            records: self.num_records,
+            records: self.length.records_max(),
+            duration: self.length.duration,
             warmup_records: self.warmup_records,
             interval: Duration::from_millis(self.reporting_interval),
             spec: self.records.spec()?,
@@ -180,12 +186,12 @@ impl ProducerArguments {
     fn settings(&self, load: &ProducerLoad) -> Settings {
         let mut settings = vec![
             setting("topic", self.topic.join(",")),
-            setting("num-records", self.num_records),
             setting("warmup-records", self.warmup_records),
             setting("throughput", self.throughput),
             setting("producers", self.producers),
             setting("threads", load.threads),
         ];
+        settings.extend(self.length.settings());
         settings.extend(self.unacknowledged.map(|count| setting("unacknowledged", count)));
         if let Some(transactions) = &load.transactions {
             settings.push(setting("transaction-duration-ms", transactions.duration.as_millis()));

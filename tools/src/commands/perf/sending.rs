@@ -24,7 +24,7 @@ pub(super) struct SendingArguments {
     /// Acknowledgements to wait for: none (0), the leader's (1) or those of all in-sync replicas.
     #[arg(long, alias = "producer-acks", value_name = "0|1|all", value_parser = parse_acks, allow_hyphen_values = true)]
     acks: Option<Acks>,
-    /// Milliseconds that a batch waits for more records (linger.ms).
+    /// Milliseconds that a batch waits for more records (linger.ms) [default: 5, and 0 for end-to-end].
     #[arg(long, value_name = "MS")]
     linger_ms: Option<u64>,
     /// Bytes of a batch, before compression (batch.size).
