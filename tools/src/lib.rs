@@ -3,27 +3,31 @@
 //! Each subcommand is a module of `commands`. They share the driver of `corelane_perf`, which does the I/O for
 //! `corelane_client`, and the error type in `support::failure`.
 
+mod command_line;
 mod commands;
 mod kafka_tools;
 mod records;
 mod registry;
 mod support;
 
-use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::command_line::completion;
 use crate::commands::{
     acls, certificates, check, cluster, configs, consume, delete_records, format, groups, log_dump, offsets, perf,
-    produce, quotas, schemas, start, topics, transactions, users, web,
+    produce, profile, quotas, schemas, start, topics, transactions, users, web,
 };
 use crate::kafka_tools::ServerStart;
 use crate::support::failure::Failure;
 use crate::support::{logging, output};
 
 /// A Kafka-compatible event broker, and the tools to work with one.
+///
+/// The options -b, --profile and --command-config may stand before a command. Options for MS and BYTES take units, such
+/// as 30s and 1MiB.
 #[derive(Debug, Parser)]
 #[command(name = "corelane", version, propagate_version = true, max_term_width = 100)]
 struct CommandLine {
@@ -87,7 +91,10 @@ enum Command {
     Check(check::Check),
     /// Put load on a broker and measure it.
     Perf(Box<perf::Perf>),
-    /// Print a shell completion script.
+    /// Keep the address and the login of a cluster under a name.
+    #[command(alias = "profiles")]
+    Profile(profile::Profile),
+    /// Print a shell completion script. In bash, zsh and fish it also completes topics, groups and profiles.
     Completions {
         /// The shell.
         #[arg(value_enum)]
@@ -108,7 +115,10 @@ pub fn run() -> ExitCode {
             None => line,
         },
     };
-    let outcome = match CommandLine::parse_from(line).command {
+    if let Some(code) = completion::run(&line) {
+        return code;
+    }
+    let outcome = match command_line::parse(line).unwrap_or_else(|error| error.exit()).command {
         Command::Start(start) => start.run(levels),
         Command::Format(format) => format.run(),
         Command::Topics(topics) => topics.run(),
@@ -124,13 +134,16 @@ pub fn run() -> ExitCode {
         Command::Certificates(certificates) => certificates.run(),
         Command::Offsets(offsets) => offsets.run(),
         Command::Records(records) => records.run(),
-        Command::Cluster(cluster) => cluster.run(),
+        Command::Cluster(cluster) => {
+            return cluster.run().unwrap_or_else(|failure| exit_code(Err(failure), "corelane"));
+        }
         Command::Console(console) => console.run(),
         Command::Registry(registry) => registry.run(),
         Command::Log(log) => log.run(),
         Command::Check(check) => return check.run(),
         Command::Perf(perf) => perf.run(),
-        Command::Completions { shell } => print_completions(shell),
+        Command::Profile(profile) => profile.run(),
+        Command::Completions { shell } => completion::print_script(shell),
     };
     exit_code(outcome, "corelane")
 }
@@ -146,19 +159,10 @@ fn exit_code(outcome: Result<(), Failure>, program: &str) -> ExitCode {
     }
 }
 
-fn print_completions(shell: Shell) -> Result<(), Failure> {
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut CommandLine::command(), "corelane", &mut script);
-    std::io::stdout().lock().write_all(&script)?;
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_command_line_is_consistent() {
-        CommandLine::command().debug_assert();
-    }
+/// Parses a command line without running it. The first word is the program's name.
+///
+/// # Errors
+/// The program would print this error or help page and end.
+pub fn check_arguments(line: &[&str]) -> Result<(), clap::Error> {
+    command_line::parse(line.iter().map(Into::into).collect()).map(drop)
 }

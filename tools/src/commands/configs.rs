@@ -16,7 +16,7 @@ use corelane_core::protocol::messages::{
 use serde::Serialize;
 
 use crate::support::admin::{Admin, CONTROLLERS};
-use crate::support::arguments::{ClusterArguments, read_properties};
+use crate::support::arguments::{ClusterArguments, plain_value, read_properties};
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, print_json};
 
@@ -115,7 +115,7 @@ enum EntityType {
 /// The settings to add and delete.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Changes {
-    /// Settings and their values, as a=1,b=[x,y]; may be given several times.
+    /// Settings and their values, as a=1,b=[x,y]; may be given several times. Times and sizes take units: 7d, 1GiB.
     #[arg(long, value_name = "NAME=VALUE")]
     add_config: Vec<String>,
     /// A properties file with settings to add. --add-config overrides it.
@@ -448,6 +448,9 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
     let of_file = changes.add_config_file.as_deref().map(read_properties).transpose()?.unwrap_or_default();
     let mut additions: BTreeMap<String, String> = of_file.into_iter().collect();
     additions.extend(parse_additions(&changes.add_config)?);
+    for (name, value) in &mut additions {
+        *value = plain_value(name, value)?;
+    }
     if !changes.delete_config.is_empty() && !changes.deletes_unset {
         let set = fetch_configs(admin, entity)?;
         let is_set = |name: &&String| {

@@ -13,6 +13,7 @@ pub(crate) mod log_dump;
 pub(crate) mod offsets;
 pub(crate) mod perf;
 pub(crate) mod produce;
+pub(crate) mod profile;
 pub(crate) mod quotas;
 pub(crate) mod reassignment;
 pub(crate) mod schemas;

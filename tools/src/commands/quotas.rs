@@ -100,7 +100,8 @@ struct Part {
 
 fn parse_quota(text: &str) -> Result<(String, f64), ValueError> {
     let (name, value) = text.split_once('=').ok_or(ValueError::NotAQuota)?;
-    let value = value.parse().map_err(|_| ValueError::NotANumber(value.to_owned()))?;
+    let value = corelane_client::plain_setting(name, value).map_err(|error| ValueError::Other(error.into()))?;
+    let value = value.parse().map_err(|_| ValueError::NotANumber(value))?;
     Ok((name.to_owned(), value))
 }
 

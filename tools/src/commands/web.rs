@@ -85,9 +85,9 @@ impl Registry {
 
 impl ServerArguments {
     /// Serves until SIGTERM or SIGINT. All state is in the cluster, so there is nothing to finish.
-    fn serve(mut self, options: WebOptions) -> Result<(), Failure> {
+    fn serve(self, options: WebOptions) -> Result<(), Failure> {
         let mut stop = Signals::new([SIGTERM, SIGINT])?;
-        let properties = Properties::read(self.cluster.take_file().as_deref(), &[])?;
+        let properties = self.cluster.properties(&[])?;
         let (cluster, mechanisms) = reach(properties, &self.cluster)?;
         let https = self.https_config.as_deref().map(read_https_config).transpose()?;
         let web = listen(WebOptions { mechanisms, https, ..options }, PASSWORD_VARIABLE)?;
@@ -128,8 +128,8 @@ fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
 }
 
 fn parse_address(text: &str) -> Result<(String, u16), ValueError> {
-    // Without a port, `Address` would default to a broker's port.
-    if !text.contains(':') || text.ends_with(']') {
+    // Without a port, `Address` would default to a broker's port. It would also ignore `https://`.
+    if !text.contains(':') || text.contains("://") || text.ends_with(']') {
         return Err(ValueError::MissingPort);
     }
     Address::parse(text).map(|address| (address.host, address.port)).map_err(|error| ValueError::Other(error.into()))

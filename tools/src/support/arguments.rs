@@ -3,12 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use corelane_client::{Address, ClientConfig};
+use corelane_client::{Address, ClientConfig, plain_setting};
 use corelane_core::config::{Setting, decode_properties, parse_properties};
 
 use super::admin::Admin;
 use super::client_properties::Properties;
+use super::client_settings::{ClientSettings, SERVERS};
 use super::failure::Failure;
+use super::profiles;
 use super::value_error::ValueError;
 use corelane_perf::driver::{Cluster, Driver, SocketBuffers};
 use corelane_perf::groups::Access;
@@ -19,7 +21,7 @@ const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 /// How to reach a cluster.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ClusterArguments {
-    /// Bootstrap brokers, separated by commas [default: localhost:9092].
+    /// Bootstrap brokers, separated by commas [default: CORELANE_BOOTSTRAP_SERVERS, the profile's, or localhost:9092].
     #[arg(long, short = 'b', value_name = "HOST:PORT", value_delimiter = ',', value_parser = Address::parse)]
     bootstrap_server: Vec<Address>,
     /// Client id to send to the brokers.
@@ -28,9 +30,15 @@ pub(crate) struct ClusterArguments {
     /// Milliseconds to wait for a response.
     #[arg(long, value_name = "MS", default_value_t = DEFAULT_TIMEOUT_MS)]
     request_timeout_ms: u64,
-    /// A file with settings of Kafka's clients, such as security.protocol and sasl.jaas.config.
+    /// A file with settings of Kafka's clients or of kcat, such as security.protocol and sasl.jaas.config.
     #[arg(long, value_name = "FILE", aliases = ["producer.config", "consumer.config"])]
     command_config: Option<PathBuf>,
+    /// Connect as this profile says [default: CORELANE_PROFILE, or the current profile].
+    #[arg(long, value_name = "PROFILE", conflicts_with = "command_config")]
+    profile: Option<String>,
+    /// The current profile and the environment count only for arguments that a user has typed.
+    #[arg(skip = true)]
+    uses_defaults: bool,
     /// Settings that have no flag and come from a properties file.
     #[arg(skip)]
     pub(crate) connection: Connection,
@@ -55,6 +63,8 @@ impl ClusterArguments {
             client_id: DEFAULT_CLIENT_ID.to_owned(),
             request_timeout_ms: DEFAULT_TIMEOUT_MS,
             command_config: None,
+            profile: None,
+            uses_defaults: false,
             connection: Connection::default(),
         }
     }
@@ -77,16 +87,53 @@ impl ClusterArguments {
         self.request_timeout_ms
     }
 
-    /// Takes the path of `--command-config`. The caller must read the file.
+    /// Takes the path of `--command-config`. To read the settings, use [`Self::properties`], which knows profiles too.
     pub(crate) fn take_file(&mut self) -> Option<PathBuf> {
         self.command_config.take()
     }
 
-    /// Applies the `--command-config` file, if any, and prints a notice about its unused settings.
+    /// Forgets the file, the profile and the environment, once the caller has applied their settings.
+    pub(super) fn applied(mut self) -> Self {
+        self.take_file();
+        Self { profile: None, uses_defaults: false, ..self }
+    }
+
+    /// Reads the settings of `--command-config`, of `--profile`, or else of the current profile and the environment.
+    /// `pairs` override them.
+    pub(crate) fn properties(&self, pairs: &[(String, String)]) -> Result<Properties, Failure> {
+        let pairs = ClientSettings::of_pairs(pairs, "--command-property");
+        let servers = if self.has_servers() { self.bootstrap_server.clone() } else { pairs.servers()? };
+        let settings = match (&self.command_config, &self.profile) {
+            (Some(file), _) => {
+                let default_servers: ClientSettings =
+                    ClientSettings::of_environment().remove(SERVERS).into_iter().collect();
+                default_servers.overridden_by(ClientSettings::of_file(file)?)
+            }
+            (None, Some(name)) => self.yielding_to_flags(profiles::named_settings(name, &servers)?),
+            (None, None) if self.uses_defaults => self.yielding_to_flags(profiles::default_settings(&servers)?),
+            (None, None) => ClientSettings::default(),
+        };
+        Properties::of(settings.overridden_by(pairs))
+    }
+
+    fn yielding_to_flags(&self, mut profile: ClientSettings) -> ClientSettings {
+        if self.client_id != DEFAULT_CLIENT_ID {
+            profile.remove("client.id");
+        }
+        if self.request_timeout_ms != DEFAULT_TIMEOUT_MS {
+            profile.remove("request.timeout.ms");
+            profile.remove("default.api.timeout.ms");
+        }
+        profile
+    }
+
+    /// Applies the client settings, unless the caller has done so, and prints a notice about unused ones.
     pub(crate) fn with_properties(&self) -> Result<Self, Failure> {
-        let mut arguments = self.clone();
-        let Some(file) = arguments.take_file() else { return Ok(arguments) };
-        let mut properties = Properties::read(Some(&file), &[])?;
+        let arguments = self.clone();
+        if !self.uses_defaults {
+            return Ok(arguments);
+        }
+        let mut properties = self.properties(&[])?;
         let reached = properties.reach(arguments)?;
         properties.finish()?;
         Ok(reached)
@@ -96,7 +143,7 @@ impl ClusterArguments {
         Ok(self.cluster(auto_create_topics)?.driver())
     }
 
-    /// The client configuration, socket buffers and TLS settings, with the `--command-config` file applied.
+    /// The client configuration, socket buffers and TLS settings, with the client settings applied.
     pub(crate) fn cluster(&self, auto_create_topics: bool) -> Result<Cluster, Failure> {
         let arguments = self.with_properties()?;
         let Connection { buffers, access, .. } = &arguments.connection;
@@ -144,8 +191,17 @@ pub(crate) fn read_properties(path: &Path) -> Result<Vec<(String, String)>, Fail
 
 /// Reads a properties file, keeping the line number of each setting.
 pub(crate) fn read_settings(path: &Path) -> Result<Vec<Setting>, Failure> {
-    parse_properties(&path.display().to_string(), &read_text(path)?)
+    parse_settings(path, &read_text(path)?)
+}
+
+pub(super) fn parse_settings(path: &Path, text: &str) -> Result<Vec<Setting>, Failure> {
+    parse_properties(&path.display().to_string(), text)
         .map_err(|errors| Failure::new(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")))
+}
+
+/// Converts the value of a setting, such as `7d`, to the number that brokers take.
+pub(crate) fn plain_value(name: &str, value: &str) -> Result<String, Failure> {
+    plain_setting(name, value).map_err(|error| Failure::new(format!("{name}: {error}")))
 }
 
 /// Parses `name=value`.

@@ -9,6 +9,7 @@ use corelane_core::config::{
     BrokerConfig, ConfigError, Notice, Setting, decode_properties, parse_override, parse_properties,
 };
 
+use super::arguments::plain_value;
 use super::failure::Failure;
 use super::jaas_file;
 use super::java_options::JavaOptions;
@@ -55,7 +56,12 @@ impl BrokerSettings {
     }
 
     pub(crate) fn overrides(&self) -> Result<Vec<Setting>, Failure> {
-        self.r#override.iter().map(|text| parse_override(text).map_err(|error| refused(&[error]))).collect()
+        let parse = |text: &String| {
+            let setting = parse_override(text).map_err(|error| refused(&[error]))?;
+            let value = plain_value(&setting.name, &setting.value).map_err(|failure| failure.during("--override"))?;
+            Ok(Setting { value, ..setting })
+        };
+        self.r#override.iter().map(parse).collect()
     }
 }
 

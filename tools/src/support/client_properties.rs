@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use corelane_client::{
-    Address, Assignor, ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset,
+    Assignor, ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset, plain_setting,
 };
 use corelane_core::base::Timestamp;
 use corelane_core::config::{Access, STORES, SecurityProtocol, Setting, SettingSource};
@@ -21,8 +21,10 @@ use corelane_perf::groups;
 use corelane_perf::report::wall_clock;
 use corelane_tls::TlsConnector;
 
-use super::arguments::{ClusterArguments, parse_pair, read_settings};
+use super::arguments::{ClusterArguments, parse_pair};
+use super::client_settings::{ClientSettings, SERVERS, parse_servers};
 use super::failure::Failure;
+use super::librdkafka;
 use super::output::note;
 use super::time::parse_duration;
 use super::value_error::ValueError;
@@ -50,9 +52,9 @@ pub(crate) struct PropertyArguments {
 }
 
 impl PropertyArguments {
-    /// Reads the `--command-config` file of `cluster`, then `--command-property`.
+    /// Reads the client settings of `cluster`, then `--command-property`.
     pub(crate) fn read(&self, cluster: &ClusterArguments) -> Result<Properties, Failure> {
-        Properties::read(cluster.clone().take_file().as_deref(), &self.command_property)
+        cluster.properties(&self.command_property)
     }
 }
 
@@ -66,16 +68,18 @@ pub(crate) struct Properties {
 impl Properties {
     /// Reads the file, if any. The command line's `pairs` override it.
     pub(crate) fn read(file: Option<&Path>, pairs: &[(String, String)]) -> Result<Self, Failure> {
-        let mut given = BTreeMap::new();
-        if let Some(path) = file {
-            for Setting { name, value, location } in read_settings(path)? {
-                given.insert(name, (value, location));
-            }
-        }
-        for (name, value) in pairs {
-            given.insert(name.clone(), (value.clone(), SettingSource::Argument("--command-property")));
-        }
-        Ok(Self { given })
+        let file = file.map(ClientSettings::of_file).transpose()?.unwrap_or_default();
+        Self::of(file.overridden_by(ClientSettings::of_pairs(pairs, "--command-property")))
+    }
+
+    pub(crate) fn of(mut settings: ClientSettings) -> Result<Self, Failure> {
+        librdkafka::translate(&mut settings)?;
+        Ok(Self { given: settings.iter().cloned().map(|it| (it.name, (it.value, it.location))).collect() })
+    }
+
+    /// The names of the remaining settings, except those of the schema registry.
+    pub(crate) fn unused(self) -> Vec<String> {
+        self.given.into_keys().filter(|name| !is_of_registry(name)).collect()
     }
 
     /// Returns a setting without removing it.
@@ -90,8 +94,9 @@ impl Properties {
 
     fn take<T, E: Display>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<Option<T>, Failure> {
         let Some((value, origin)) = self.given.remove(name) else { return Ok(None) };
-        let wrong = |why| Failure::new(format!("{origin}: {name}={value}: {why}"));
-        parse(value.trim()).map(Some).map_err(wrong)
+        let wrong = |why: &dyn Display| Failure::new(format!("{origin}: {name}={value}: {why}"));
+        let plain = plain_setting(name, value.trim()).map_err(|why| wrong(&why))?;
+        parse(&plain).map(Some).map_err(|why| wrong(&why))
     }
 
     /// Takes a number, which is at least `min`.
@@ -128,10 +133,9 @@ impl Properties {
 
     /// Takes the connection settings and applies them to `arguments`.
     pub(crate) fn reach(&mut self, mut arguments: ClusterArguments) -> Result<ClusterArguments, Failure> {
-        arguments.take_file();
+        arguments = arguments.applied();
         arguments.connection.access = self.access()?;
-        let servers =
-            self.take("bootstrap.servers", |text| text.split(',').map(Address::parse).collect::<Result<Vec<_>, _>>())?;
+        let servers = self.take(SERVERS, parse_servers)?;
         if let Some(servers) = servers.filter(|_| !arguments.has_servers()) {
             arguments = arguments.servers_of(servers);
         }
@@ -306,7 +310,7 @@ impl Properties {
             if let Some(why) = rejection_reason(&name, value.trim()) {
                 return Err(Failure::new(format!("{origin}: {name}={value}: {why}")));
             }
-            if !REPLACED.contains(&name.as_str()) {
+            if !REPLACED.contains(&name.as_str()) && !is_of_registry(&name) {
                 let origin = match origin {
                     SettingSource::File { path, .. } => path.to_string(),
                     other => other.to_string(),
@@ -319,6 +323,11 @@ impl Properties {
         }
         Ok(())
     }
+}
+
+/// One file or profile serves all commands, so those that need no registry pass over its settings without a notice.
+fn is_of_registry(name: &str) -> bool {
+    name.starts_with("schema.registry.") || name.starts_with("basic.auth.")
 }
 
 /// The reason why a setting must not be ignored: it would change the records or their destination.

@@ -302,10 +302,12 @@ fn a_reader_of_a_topic_that_is_deleted_ends() {
 
 #[test]
 fn completions_are_printed_for_every_shell() {
-    for shell in ["bash", "zsh", "fish"] {
+    for (shell, part) in
+        [("bash", "__complete bash"), ("zsh", "#compdef"), ("fish", "__complete fish"), ("elvish", "reset-offsets")]
+    {
         let output = support::run(&["completions", shell], b"");
         let script = String::from_utf8(output.stdout).unwrap();
-        assert!(output.status.success() && script.contains("reset-offsets"), "{shell}");
+        assert!(output.status.success() && script.contains(part), "{shell}");
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod status;
 pub(crate) mod voters;
 
 use std::collections::BTreeSet;
+use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use corelane_client::{Destination, ErrorCode};
@@ -59,7 +60,14 @@ enum Action {
     /// Print the cluster's id, its controller and its brokers.
     Describe(Common),
     /// Print the cluster's health: controllers, brokers, and under-replicated partitions.
-    Status(Common),
+    Status {
+        #[command(flatten)]
+        common: Common,
+        /// Report the health in the exit status: 0 if all is well, 3 if a broker, voter or replica is missing, 4 if a
+        /// partition has no leader, and 1 if the brokers or controllers do not answer.
+        #[arg(long)]
+        check: bool,
+    },
     /// Give every partition three replicas, once two nodes have joined a single one. Clients keep running.
     ///
     /// It also makes three controllers voters, turns on eligible leader replicas, and raises min.insync.replicas to 2.
@@ -121,11 +129,13 @@ impl Common {
 }
 
 impl Cluster {
-    pub(crate) fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         match &self.action {
             Action::Local(local) => local.run(),
             Action::Describe(common) => common.run(describe),
-            Action::Status(common) => common.run(status),
+            Action::Status { common, check } => {
+                return status(&mut common.cluster.admin()?, common.output.json, *check);
+            }
             Action::Grow(arguments) => arguments.run(),
             Action::Elect { common, unclean } => common.run(|admin, json| elect(admin, *unclean, json)),
             Action::Move { common, arguments } => common.run(|admin, json| move_replicas(admin, arguments, json)),
@@ -139,7 +149,8 @@ impl Cluster {
             Action::LogDirs { common, topic_list, broker_list } => {
                 common.run(|admin, json| log_dirs(admin, topic_list, broker_list, json))
             }
-        }
+        }?;
+        Ok(ExitCode::SUCCESS)
     }
 }
 

@@ -1,6 +1,7 @@
 //! `corelane cluster status`: prints the quorum, the brokers and under-replicated partitions.
 
 use std::collections::BTreeMap;
+use std::process::ExitCode;
 
 use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
@@ -16,6 +17,9 @@ use crate::support::output::{line, note, print_json, table};
 
 /// The timeout for DescribeQuorum. A broker would keep looking for a controller for longer.
 const QUORUM_TIMEOUT_MS: u64 = 10_000;
+/// Exit statuses of `--check`. Every command uses 1 for a failure and 2 for wrong arguments.
+const DEGRADED: u8 = 3;
+const UNAVAILABLE: u8 = 4;
 
 #[derive(Serialize)]
 struct Status {
@@ -76,15 +80,39 @@ struct Lacking {
 }
 
 /// Prints the cluster's health. If no controller responds, it prints the brokers' view and then fails.
-pub(crate) fn status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
+pub(crate) fn status(admin: &mut Admin, json: bool, check: bool) -> Result<ExitCode, Failure> {
     let mut status = describe_brokers(admin)?;
     // This goes last, because an unanswered request blocks its connection.
     let quorum_result = ask_controllers(admin).map(|quorum| {
         status.controllers = controllers(&quorum);
         status.quorum = Some(Quorum::of(&quorum));
     });
-    if json { print_json([status]) } else { print(&status) }?;
-    quorum_result
+    match if json { print_json([&status]) } else { print(&status) } {
+        // A closed pipe must not make the cluster look healthy.
+        Err(Failure::OutputClosed) if check => {}
+        printed => printed?,
+    }
+    quorum_result?;
+    Ok(if check { health(&status) } else { ExitCode::SUCCESS })
+}
+
+/// The exit status of `--check`. Its reasons go to the standard error.
+fn health(status: &Status) -> ExitCode {
+    let leaderless = status.lacking.iter().filter(|each| each.leader.is_none()).count();
+    let voters = status.quorum.iter().flat_map(|quorum| &quorum.voters);
+    let counts = [
+        ("partitions without a leader", leaderless),
+        ("under-replicated partitions", status.lacking.len() - leaderless),
+        ("fenced brokers", status.brokers.iter().filter(|broker| broker.fenced).count()),
+        ("voters away", voters.filter(|voter| voter.away).count()),
+    ];
+    let faults: Vec<String> =
+        counts.iter().filter(|(_, count)| *count > 0).map(|(fault, count)| format!("{fault}: {count}")).collect();
+    if faults.is_empty() {
+        return ExitCode::SUCCESS;
+    }
+    note(format!("corelane: the cluster is not healthy ({})", faults.join(", ")));
+    ExitCode::from(if leaderless > 0 { UNAVAILABLE } else { DEGRADED })
 }
 
 fn print(status: &Status) -> Result<(), Failure> {

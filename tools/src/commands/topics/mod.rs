@@ -14,7 +14,7 @@ use serde::Serialize;
 pub(crate) use self::describe::{Filter, describe};
 
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS};
-use crate::support::arguments::{ClusterArguments, parse_pair};
+use crate::support::arguments::{ClusterArguments, parse_pair, plain_value};
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{OutputArguments, line, print_json};
 
@@ -46,13 +46,13 @@ enum Action {
         #[command(flatten)]
         names: Names,
         /// Number of partitions; by default the broker's setting.
-        #[arg(long, value_name = "COUNT")]
+        #[arg(long, short = 'p', value_name = "COUNT")]
         partitions: Option<i32>,
         /// Replicas of each partition; by default the broker's setting.
-        #[arg(long, value_name = "COUNT")]
+        #[arg(long, short = 'r', alias = "replicas", value_name = "COUNT")]
         replication_factor: Option<i16>,
-        /// A configuration of the topic; may be given several times.
-        #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
+        /// A setting of the topic, such as retention.ms=7d or segment.bytes=1GiB; may be given several times.
+        #[arg(long, short = 'c', value_name = "NAME=VALUE", value_parser = parse_pair)]
         config: Vec<(String, String)>,
         /// Succeed if the topic already exists.
         #[arg(long)]
@@ -76,7 +76,7 @@ enum Action {
         #[command(flatten)]
         names: Names,
         /// The new total number of partitions.
-        #[arg(long, value_name = "COUNT")]
+        #[arg(long, short = 'p', value_name = "COUNT")]
         partitions: i32,
     },
     /// Delete topics with all their records.
@@ -100,7 +100,7 @@ struct Names {
     #[arg(value_name = "TOPIC")]
     plain: Vec<String>,
     /// The same as the positional argument.
-    #[arg(long = "topic", value_name = "TOPIC", value_delimiter = ',')]
+    #[arg(long = "topic", short = 't', value_name = "TOPIC", value_delimiter = ',')]
     flagged: Vec<String>,
 }
 
@@ -241,6 +241,12 @@ pub(crate) fn create(
     template: &CreatableTopic,
     if_not_exists: bool,
 ) -> Result<Changed, Failure> {
+    let mut template = template.clone();
+    for config in &mut template.configs {
+        if let Some(value) = &mut config.value {
+            *value = plain_value(&config.name, value)?.into();
+        }
+    }
     let topic = |name: &String| CreatableTopic { name: KafkaString::copied(name), ..template.clone() };
     let request = CreateTopicsRequest {
         topics: names.iter().map(topic).collect(),

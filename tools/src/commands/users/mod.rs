@@ -1,7 +1,7 @@
 //! `corelane users`: manages SCRAM credentials. A password comes from a prompt or a file, never from the command line,
 //! where every user of the machine could read it.
 
-mod password;
+pub(super) mod password;
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;

@@ -15,11 +15,11 @@ const CONTROL_H: u8 = 0x08;
 const CONTROL_U: u8 = 0x15;
 const DELETE: u8 = 0x7f;
 
-pub(super) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
+pub(crate) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
     let password = match file {
         Some(path) => {
             let of_path = |error: std::io::Error| Failure::new(format!("{}: {error}", path.display()));
-            first_line(File::open(path).map_err(of_path)?).map_err(of_path)?
+            first_line(BufReader::new(File::open(path).map_err(of_path)?)).map_err(of_path)?
         }
         None if !std::io::stdin().is_terminal() => first_line(std::io::stdin().lock())?,
         None => {
@@ -33,9 +33,9 @@ pub(super) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
     if password.is_empty() { Err(Failure::new("the password is empty; nothing was changed")) } else { Ok(password) }
 }
 
-fn first_line(source: impl Read) -> std::io::Result<String> {
+fn first_line(mut source: impl BufRead) -> std::io::Result<String> {
     let mut line = String::new();
-    BufReader::new(source).read_line(&mut line)?;
+    source.read_line(&mut line)?;
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
