@@ -27,8 +27,8 @@ pub enum AddressError {
 }
 
 impl Address {
-    /// Parses `host:port`, `[address]:port` or `host`, whose port is 9092. Like Kafka's clients, it ignores blanks around
-    /// the text and a listener name such as `PLAINTEXT://`.
+    /// Parses `host:port`, `[address]:port` or `host`, whose port is 9092. Like Kafka's clients, it ignores blanks
+    /// around the text and a listener name such as `PLAINTEXT://`.
     ///
     /// # Errors
     /// The host is missing, the port is invalid, or an IPv6 address lacks brackets.

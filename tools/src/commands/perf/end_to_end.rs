@@ -47,7 +47,7 @@ pub(crate) struct EndToEndArguments {
     /// Keys of the records: none, sequential:COUNT, uniform:COUNT or zipf:COUNT,EXPONENT.
     #[arg(long, value_name = "KEYS")]
     keys: Option<Keys>,
-    /// Bytes of each key, which is a zero-padded number. Without --keys, all records have the same key, and 0 is no key.
+    /// Bytes of each key, which is a zero-padded number. Without --keys, all keys are equal, and 0 is no key.
     #[arg(long, alias = "key-size", value_name = "BYTES", default_value_t = 0)]
     record_key_size: usize,
     #[command(flatten)]
