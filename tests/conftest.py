@@ -33,6 +33,11 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     os.environ.setdefault("KAFKA_JAVA_OPTIONS", " ".join(("-XX:-UseG1GC", *QUICK_START)))
+    # The developer's own profiles and client variables must not reach the commands under test.
+    for name in list(os.environ):
+        if re.match("CORELANE_(PROFILE$|BOOTSTRAP_|SECURITY_|SASL_|SSL_|SCHEMA_REGISTRY_|BASIC_AUTH_)", name):
+            del os.environ[name]
+    os.environ["CORELANE_PROFILES_DIR"] = str(WORK / "no-profiles")
     # A shell starts a background job with SIGINT ignored. Children inherit that, but not a handler.
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
         signal.signal(signal.SIGINT, lambda *_: None)

@@ -53,13 +53,19 @@ def test_a_broker_is_drained_and_unregistered(own, tmp_path):
     own.corelane("move", "--from", "3", "--to", "1")
     own.settle()
     assert "broker 3 is up" in refusal(own, "unregister", "--id", "3")
+    assert finish(start(own, "status", "--check"))[0] == 0
     own.brokers.pop(3).stop()
     own.settle()
+    until("the cluster is degraded", lambda: finish(start(own, "status", "--check"))[0] == 3)
     assert finish(start(own, "move", "--from", "3")) == (0, "", "Nothing has to move.\n")
     assert own.corelane("unregister", "--id", "3") == "Broker 3 is no longer registered.\n"
     assert "BROKER_ID_NOT_REGISTERED" in refusal(own, "unregister", "--id", "3")
 
+    own.create_topic("single", [2])
     own.brokers.pop(2).stop()
+    until("a partition is offline", lambda: finish(start(own, "status", "--check", "--json"))[0] == 4)
+    assert finish(start(own, "status"))[0] == 0
+    own.delete_topic("single")
     tool = tmp_path / "kafka-cluster.sh"
     tool.symlink_to(Corelane.binary.resolve())
     assert finish(start(own, "unregister", "-i", "2", program=[tool])) == (0, "Broker 2 is no longer registered.\n", "")

@@ -2,9 +2,9 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use crate::support::{Broker, CORELANE, failure, run};
+use crate::support::{Broker, CORELANE, failure, isolated, run};
 
 #[test]
 fn topics_are_created_described_changed_and_deleted() {
@@ -186,7 +186,7 @@ fn a_reader_that_goes_away_is_no_failure() {
     let broker = Broker::start(&[]);
     let lines: String = (0..200_000).map(|number| format!("line {number}\n")).collect();
     broker.ok("produce", &["-t", "t"], lines.as_bytes());
-    let mut process = Command::new(CORELANE)
+    let mut process = isolated(CORELANE)
         .args(["consume", "-b", &broker.address, "-t", "t", "--from-beginning"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -49,7 +49,7 @@ impl Broker {
 
     /// Starts a command against this broker and leaves it running.
     pub(crate) fn spawn(&self, command: &str, arguments: &[&str]) -> Child {
-        Command::new(CORELANE)
+        isolated(CORELANE)
             .args(command.split_whitespace())
             .args(["--bootstrap-server", &self.address])
             .args(arguments)
@@ -64,7 +64,7 @@ impl Broker {
     pub(crate) fn tool(&self, name: &str, arguments: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
         let link = self.link(name);
         let bootstrap = ["--bootstrap-server", &self.address];
-        let output = finish(Command::new(link).args(arguments).args(bootstrap), input);
+        let output = finish(isolated(link).args(arguments).args(bootstrap), input);
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         (output.status.code(), text(output.stdout), text(output.stderr))
     }
@@ -108,8 +108,18 @@ impl Drop for Broker {
     }
 }
 
+/// A command that sees neither the developer's profiles nor their client variables.
+pub(crate) fn isolated(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CORELANE_")) {
+        command.env_remove(name);
+    }
+    command.env("CORELANE_PROFILES_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/no-profiles"));
+    command
+}
+
 pub(crate) fn run(words: &[&str], input: &[u8]) -> Output {
-    finish(Command::new(CORELANE).args(words), input)
+    finish(isolated(CORELANE).args(words), input)
 }
 
 fn finish(command: &mut Command, input: &[u8]) -> Output {
