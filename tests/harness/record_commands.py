@@ -19,7 +19,7 @@ ALL = ("--from-beginning", "--exit")
 @dataclass
 class Commands:
     bootstrap: str
-    # The value of CORELANE_REGISTRY.
+    # The value of CORELANE_SCHEMA_REGISTRY_URL.
     registry: str = ""
     program: Path = field(default_factory=lambda: Path(Corelane.binary))
 
@@ -31,7 +31,7 @@ class Commands:
             input=stdin.encode() if isinstance(stdin, str) else stdin,
             stdout=stdout,
             stderr=subprocess.PIPE,
-            env=os.environ | {"CORELANE_REGISTRY": self.registry},
+            env=os.environ | {"CORELANE_SCHEMA_REGISTRY_URL": self.registry},
             timeout=SECONDS_MAX,
             check=False,
         )

@@ -84,13 +84,13 @@ def test_https_with_a_login(brokers, tmp_path):
     file.write_text(text + "basic.auth.credentials.source=USER_INFO")
     assert not cli.errors("topics", "list", *config, status=0)
     cli.run("schemas", "register", "t-value", "-", *config, stdin=json.dumps(ORDER))
-    cli.run("produce", "t", *config, stdin='{"id": 1}')
-    assert cli.out("consume", "t", *ALL, *config) == '{"id":1}\n'
-    wrong = replace(cli, registry=f"https://{USER}:wrong-secret@{address}")
-    said = wrong.errors("consume", "t", *ALL, *config)
+    cli.run("produce", "t", *config, "--schemas", stdin='{"id": 1}')
+    assert cli.out("consume", "t", *ALL, *config, "--schemas") == '{"id":1}\n'
+    assert cli.out("consume", "t", *ALL, *config).startswith("\0\0\0\0\1"), "the file alone changes no bytes"
+    said = cli.errors("consume", "t", *ALL, *config, "--registry", f"https://{USER}:wrong-secret@{address}")
     assert "(401)" in said
     assert "wrong-secret" not in said
-    assert wrong.out("schemas", "list", *config, "--registry", f"https://{address}") == "t-value\n"
+    assert cli.out("schemas", "list", *config, "--registry", f"https://{address}") == "t-value\n"
     by_name = f"https://{address.replace('127.0.0.1', 'localhost')}"
     assert "is not for localhost" in cli.errors("schemas", "list", *config, "--registry", by_name)
 
@@ -123,7 +123,7 @@ def terse():
 def test_another_registry(cli, terse, tmp_path):
     url, file = f"http://127.0.0.1:{terse.server_port}", tmp_path / "client.properties"
     file.write_text(f"schema.registry.url={url}/down, {url}/api\nbearer.auth.token=abc")
-    cli, config = replace(cli, registry=""), ("--command-config", file)
+    cli, config = replace(cli, registry=""), ("--command-config", file, "--schemas")
     cli.run("produce", "t", *config, stdin='{"id":1}\n' * 100)
     assert cli.out("consume", "t", *ALL, *config) == '{"id":1}\n' * 100
     assert terse.logins == ["Bearer abc"] * 4

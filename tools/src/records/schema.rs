@@ -3,9 +3,10 @@
 use clap::{Args, ValueEnum};
 use corelane_formats::wire::{KEY_HEADER, SchemaId, VALUE_HEADER};
 
-use crate::registry::{RegistryArguments, SchemaCache};
+use crate::registry::{RegistryArguments, SchemaCache, missing};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
@@ -37,6 +38,9 @@ pub(crate) struct Decoded {
 pub(crate) struct SchemaArguments {
     #[command(flatten)]
     registry: RegistryArguments,
+    /// Use the registry that the file of --command-config names.
+    #[arg(long = "schemas")]
+    is_required: bool,
     /// Use no schemas although a registry is named; with =key or =value, only for that part.
     #[arg(long, value_enum, value_name = "PART", num_args = 0..=1, require_equals = true)]
     raw: Option<Option<Part>>,
@@ -45,7 +49,7 @@ pub(crate) struct SchemaArguments {
 impl SchemaArguments {
     /// The same as `--raw`.
     pub(crate) fn raw() -> Self {
-        Self { registry: RegistryArguments::default(), raw: Some(None) }
+        Self { registry: RegistryArguments::default(), is_required: false, raw: Some(None) }
     }
 
     pub(crate) fn is_raw(&self, part: Part) -> bool {
@@ -57,6 +61,14 @@ impl SchemaArguments {
         if self.raw == Some(None) {
             return Ok(None);
         }
-        Ok(self.registry.open(cluster)?.map(SchemaCache::new))
+        // Files for Java's clients often name a registry, and scripts that use them rely on exact bytes.
+        if !self.is_required && self.registry.is_of_file(cluster) {
+            note("hint: add --schemas to use the schema registry of --command-config, or --raw to use none");
+            return Ok(None);
+        }
+        match self.registry.open(cluster)? {
+            None if self.is_required => Err(missing()),
+            registry => Ok(registry.map(SchemaCache::new)),
+        }
     }
 }

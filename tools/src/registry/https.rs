@@ -27,11 +27,11 @@ impl<Socket: Transport> Connector<Socket> for HttpsConnector {
         let Some(socket) = socket else { return Ok(None) };
         let Some(tls) = self.0.clone().filter(|_| details.needs_tls()) else { return Ok(Some(Either::A(socket))) };
         // A URI puts an IPv6 address in brackets.
-        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let session = ClientConnection::new(tls.config(), tls.server_name(&host).map_err(io::Error::from)?)?;
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let session = ClientConnection::new(tls.config(), tls.server_name(host).map_err(io::Error::from)?)?;
         let stream = StreamOwned::new(session, TransportAdapter::new(socket, Arc::clone(&details.current_time)));
         let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
-        Ok(Some(Either::B(Encrypted { stream, buffers, tls, host })))
+        Ok(Some(Either::B(Encrypted { stream, buffers, tls })))
     }
 }
 
@@ -40,14 +40,13 @@ pub(super) struct Encrypted<Socket: Transport> {
     /// Plain bytes.
     buffers: LazyBuffers,
     tls: TlsConnector,
-    host: String,
 }
 
 impl<Socket: Transport> Encrypted<Socket> {
     fn explain(&self, error: io::Error) -> ureq::Error {
         let why = match error.downcast::<rustls::Error>() {
             Ok(rustls::Error::InvalidMessage(_)) => "it does not speak TLS".to_owned(),
-            Ok(cause) => with_prefix(&self.tls.explain(&self.host, &cause.into())),
+            Ok(cause) => with_prefix(&self.tls.explain(&cause.into())),
             Err(other) => return other.into(),
         };
         io::Error::other(why).into()
@@ -83,6 +82,6 @@ impl<Socket: Transport> Transport for Encrypted<Socket> {
 
 impl<Socket: Transport> fmt::Debug for Encrypted<Socket> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Encrypted").field("host", &self.host).finish_non_exhaustive()
+        f.debug_struct("Encrypted").finish_non_exhaustive()
     }
 }

@@ -134,7 +134,7 @@ impl From<RegistryError> for Failure {
         let failure = Self::new(error.to_string());
         let remedy = match error {
             RegistryError::Unreachable { .. } => {
-                "Check its URL, also for http or https. It comes from --registry, CORELANE_REGISTRY or \
+                "Check its URL, also for http or https. It comes from --registry, the environment or \
                  schema.registry.url."
             }
             RegistryError::Refused { status: StatusCode::UNAUTHORIZED, .. } => {

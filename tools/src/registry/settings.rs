@@ -19,7 +19,6 @@ use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::OF_TLS;
 use crate::support::failure::Failure;
 
-const VARIABLE: &str = "CORELANE_REGISTRY";
 const DEFAULT_URL: &str = "http://localhost:8081";
 const PREFIX: &str = "schema.registry.";
 const USER_INFO: &str = "basic.auth.user.info";
@@ -34,8 +33,7 @@ const CA_LOCATION: &str = "ssl.ca.location";
 /// How to reach a schema registry.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct RegistryArguments {
-    /// URL of the schema registry. By default it comes from the variable CORELANE_REGISTRY, or else from the client
-    /// setting schema.registry.url.
+    /// URL of the schema registry [default: CORELANE_SCHEMA_REGISTRY_URL, or the client setting schema.registry.url].
     #[arg(long, short = 'r', value_name = "URL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     registry: Option<String>,
 }
@@ -43,14 +41,18 @@ pub(crate) struct RegistryArguments {
 impl RegistryArguments {
     /// A client, if a registry is named anywhere. The client properties must have been applied to `cluster`.
     pub(crate) fn open(&self, cluster: &ClusterArguments) -> Result<Option<Registry>, Failure> {
-        let of_variable = std::env::var(VARIABLE).ok().filter(|urls| !urls.trim().is_empty());
-        let (origin, urls) = match (&self.registry, &of_variable, find(&cluster.connection.registry, "url")) {
-            (Some(urls), ..) => ("--registry".to_owned(), urls),
-            (_, Some(urls), _) => (VARIABLE.to_owned(), urls),
-            (_, _, Some(setting)) => (origin(setting), &setting.value),
+        let (origin, urls) = match (&self.registry, find(&cluster.connection.registry, "url")) {
+            (Some(urls), _) => ("--registry".to_owned(), urls),
+            (_, Some(setting)) => (origin(setting), &setting.value),
             _ => return Ok(None),
         };
         open(urls, &origin, cluster).map(Some)
+    }
+
+    /// Whether only the file of `--command-config` names a registry.
+    pub(crate) fn is_of_file(&self, cluster: &ClusterArguments) -> bool {
+        let connection = &cluster.connection;
+        self.registry.is_none() && connection.is_of_file && find(&connection.registry, "url").is_some()
     }
 
     /// Falls back on the registry of this machine, unless brokers are named: it may not be theirs.
@@ -66,7 +68,7 @@ impl RegistryArguments {
 /// The failure of a command that needs a registry and has none.
 pub(crate) fn missing() -> Failure {
     Failure::new("no schema registry is named")
-        .remedy("Give its URL with --registry, in CORELANE_REGISTRY, or as the client setting schema.registry.url.")
+        .remedy("Give its URL with --registry, in a profile, or as the client setting schema.registry.url.")
 }
 
 /// Whether a client property is one of the registry.

@@ -53,6 +53,8 @@ pub(crate) struct Connection {
     pub(crate) access: Access,
     /// The settings for the schema registry.
     pub(crate) registry: Vec<Setting>,
+    /// The settings come from `--command-config`.
+    pub(crate) is_of_file: bool,
 }
 
 impl ClusterArguments {
@@ -87,14 +89,9 @@ impl ClusterArguments {
         self.request_timeout_ms
     }
 
-    /// Takes the path of `--command-config`. To read the settings, use [`Self::properties`], which knows profiles too.
-    pub(crate) fn take_file(&mut self) -> Option<PathBuf> {
-        self.command_config.take()
-    }
-
     /// Forgets the file, the profile and the environment, once the caller has applied their settings.
     pub(super) fn applied(mut self) -> Self {
-        self.take_file();
+        self.connection.is_of_file |= self.command_config.take().is_some();
         Self { profile: None, uses_defaults: false, ..self }
     }
 

@@ -77,9 +77,9 @@ impl Properties {
         Ok(Self { given: settings.iter().cloned().map(|it| (it.name, (it.value, it.location))).collect() })
     }
 
-    /// The names of the remaining settings, except those of the schema registry.
+    /// The names of the remaining settings.
     pub(crate) fn unused(self) -> Vec<String> {
-        self.given.into_keys().filter(|name| !is_of_registry(name)).collect()
+        self.given.into_keys().collect()
     }
 
     /// Returns a setting without removing it.
@@ -310,7 +310,7 @@ impl Properties {
             if let Some(why) = rejection_reason(&name, value.trim()) {
                 return Err(Failure::new(format!("{origin}: {name}={value}: {why}")));
             }
-            if !REPLACED.contains(&name.as_str()) && !is_of_registry(&name) {
+            if !REPLACED.contains(&name.as_str()) {
                 let origin = match origin {
                     SettingSource::File { path, .. } => path.to_string(),
                     other => other.to_string(),
@@ -323,11 +323,6 @@ impl Properties {
         }
         Ok(())
     }
-}
-
-/// One file or profile serves all commands, so those that need no registry pass over its settings without a notice.
-fn is_of_registry(name: &str) -> bool {
-    name.starts_with("schema.registry.") || name.starts_with("basic.auth.")
 }
 
 /// The reason why a setting must not be ignored: it would change the records or their destination.
