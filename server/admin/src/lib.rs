@@ -28,7 +28,7 @@ use corelane_server::metrics::queries::{ClientPush, MetricsClient};
 use self::connections::Endpoint;
 use self::health::Watch;
 pub use self::panics::install_panic_hook;
-pub use self::web::{Web, WebOptions};
+pub use self::web::{Web, WebEndpoints, WebOptions};
 
 /// Serves at `address` what the shards answer, and the metrics that clients push.
 ///

@@ -63,6 +63,17 @@ pub struct Web {
     registry: Option<Server>,
 }
 
+/// How a program reaches the console and the registry.
+#[derive(Default)]
+pub struct WebEndpoints {
+    /// `None` if the console is off.
+    pub console_url: Option<String>,
+    /// `None` if the registry is off.
+    pub registry_url: Option<String>,
+    /// The password of the console's `admin`. `None` if users log in with their Kafka passwords.
+    pub admin_password: Option<String>,
+}
+
 /// A thread that waits for the routes of its endpoint.
 struct Server {
     name: &'static str,
@@ -103,8 +114,20 @@ impl Web {
     /// Where they are, as in `console on http://127.0.0.1:8080`.
     #[must_use]
     pub fn locations(&self) -> String {
-        let scheme = if self.options.https.is_some() { "https" } else { "http" };
-        self.servers().map(|it| format!("{} on {scheme}://{}", it.name, it.address)).collect::<Vec<_>>().join(", ")
+        self.servers().map(|it| format!("{} on {}", it.name, self.url(it))).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Their URLs, and the console's login.
+    #[must_use]
+    pub fn endpoints(&self) -> WebEndpoints {
+        WebEndpoints {
+            console_url: self.console.as_ref().map(|server| self.url(server)),
+            registry_url: self.registry.as_ref().map(|server| self.url(server)),
+            admin_password: match (&self.console, &self.console_login) {
+                (Some(_), Login::Password(password)) => Some(password.clone()),
+                _ => None,
+            },
+        }
     }
 
     /// Notices about access for the operator. `password_source` names the way to set the console's password.
@@ -156,6 +179,11 @@ impl Web {
                 is_https: https.is_some(),
             }));
         }
+    }
+
+    fn url(&self, server: &Server) -> String {
+        let scheme = if self.options.https.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", server.address)
     }
 
     fn servers(&self) -> impl Iterator<Item = &Server> {

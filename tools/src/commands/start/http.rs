@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-use corelane_admin::{Web, WebOptions};
+use corelane_admin::{Web, WebEndpoints, WebOptions};
 use corelane_client::Address;
 use corelane_core::config::{BrokerConfig, Listener, WebAccess, WebConfig};
 use corelane_server::metrics::queries::{MetricsClient, MetricsInbox, queries};
@@ -79,19 +79,24 @@ impl OwnWeb {
     }
 
     /// Starts serving once the broker is ready. A port that the system chose is not known earlier.
-    pub(super) fn serve(mut self, ready: &Ready) {
-        if let Some(Listener { name, host, port }) = self.advertised
-            && let Some((_, addresses)) = ready.listening.iter().find(|(listener, _)| *listener == name)
-            && let Some(local) = addresses.first()
-        {
-            let address = Address { host, port: if port == 0 { local.port() } else { port } };
+    pub(super) fn serve(mut self, ready: &Ready) -> WebEndpoints {
+        if let Some((address, local)) = self.advertised.and_then(|listener| locate(listener, ready)) {
             self.cluster.config.bootstrap = vec![address.clone()];
-            self.cluster.shortcut = Some((address, connectable(*local)));
+            self.cluster.shortcut = Some((address, connectable(local)));
         }
         // A closed output must not stop the broker.
         let _ = writeln!(std::io::stdout().lock(), "{}", self.web.locations());
+        let endpoints = self.web.endpoints();
         self.web.serve(self.cluster);
+        endpoints
     }
+}
+
+/// The address that clients are told for an advertised listener, and the address of its socket.
+pub(super) fn locate(Listener { name, host, port }: Listener, ready: &Ready) -> Option<(Address, SocketAddr)> {
+    let (_, addresses) = ready.listening.iter().find(|(listener, _)| *listener == name)?;
+    let local = *addresses.first()?;
+    Some((Address { host, port: if port == 0 { local.port() } else { port } }, local))
 }
 
 /// The address at which this machine reaches a socket that listens on `address`.

@@ -1,6 +1,7 @@
 //! `corelane start`: reads and checks the settings, then hands over to the server.
 
 use std::io::Write;
+use std::time::Instant;
 
 use clap::Args;
 use corelane_core::config::{BrokerConfig, Notice, SettingSource};
@@ -10,10 +11,10 @@ use corelane_server::logging::Logging;
 use corelane_server::node::Ready;
 use corelane_server::node::process;
 use corelane_server::sys::linux::allowed_cores;
-use rustix::process::{Signal, set_parent_process_death_signal};
 
 use self::container::Container;
 use self::cores::Cores;
+use self::dev::{Dev, DevFiles, ReadyFile};
 use self::forming::{FirstJoin, Forming, Joining, Startup};
 use self::recovery::Recovery;
 use crate::support::broker_settings::BrokerSettings;
@@ -21,10 +22,12 @@ use crate::support::failure::Failure;
 
 mod container;
 mod cores;
+mod dev;
 mod forming;
 pub(crate) mod hang_up;
 mod host_name;
 mod http;
+mod parent;
 mod recovery;
 mod service;
 
@@ -49,116 +52,152 @@ pub(crate) struct Start {
     /// had are lost. Use it for one start, on the survivor with the longest metadata log.
     #[arg(long)]
     recover_quorum: bool,
-    /// Stop when the parent process ends. `corelane cluster local` starts its nodes with it.
-    #[arg(long, hide = true)]
+    /// Stop when the parent process ends, so that a test runner that is killed leaves no broker behind.
+    #[arg(long)]
     stop_with_parent: bool,
     #[command(flatten)]
     forming: Forming,
+    #[command(flatten)]
+    dev: Dev,
 }
 
 impl Start {
     /// Runs a broker until it receives a stop signal.
     pub(crate) fn run(&self, log: Logging) -> Result<(), Failure> {
         if self.stop_with_parent {
-            set_parent_process_death_signal(Some(Signal::TERM)).map_err(std::io::Error::from)?;
+            parent::stop_with_parent()?;
         }
         let container = if self.from_environment { Some(Container::from_environment()?) } else { None };
-        let Startup { mut config, mut notices, first_join, invitation } = match &container {
-            Some(container) => container.read(&self.settings)?.into(),
-            None => self.forming.read(&self.settings)?,
+        let (Startup { mut config, mut notices, first_join, invitation }, dev_files) = match &container {
+            Some(container) => (container.read(&self.settings)?.into(), DevFiles::default()),
+            None if self.dev.is_on => self.dev.read(&self.settings, self.forming.port)?,
+            None => (self.forming.read(&self.settings)?, DevFiles::default()),
         };
         let recovery = Recovery::prepare(&mut config, self.recover_quorum)?;
         if let Some(container) = &container {
             container.prepare(&config)?;
         }
         if config.advertises_machine() {
-            let listener = if config.is_broker { "PLAINTEXT" } else { &config.cluster.controller_listener };
-            let remedy = format!("set advertised.listeners={listener}://host:port");
-            let name = match host_name::canonical_host_name() {
-                Ok(name) => name,
-                Err(why) if config.takes_members() => {
-                    return Err(Failure::new(format!("{why}: other brokers have to connect to this one; {remedy}")));
-                }
-                Err(why) => {
-                    let message = format!(
-                        "{why}: clients are told localhost, which only those on this machine can connect to; {remedy}"
-                    );
-                    notices.push(Notice { location: SettingSource::BuiltIn, message });
-                    "localhost".to_owned()
-                }
-            };
-            config.name_machine(&name);
+            name_machine(&mut config, &mut notices)?;
         }
-        {
-            let mut out = std::io::stdout().lock();
-            writeln!(out, "corelane {}: data in {}", env!("CARGO_PKG_VERSION"), config.log_dir)?;
-            if let Some(invitation) = invitation {
-                writeln!(out, "{invitation}")?;
-            }
-            out.flush()?;
-            let mut notes = std::io::stderr().lock();
-            for notice in notices {
-                writeln!(notes, "corelane: {notice}")?;
-            }
-            let open: Vec<String> = config.open_to_everybody().map(ToString::to_string).collect();
-            if !open.is_empty() {
-                let listeners = open.join(" and ");
-                writeln!(
-                    notes,
-                    "corelane: other machines can use {listeners} without a login (see docs/operate/security.md)"
-                )?;
-            }
-        }
+        print_introduction(&config, invitation, notices)?;
         let joining = first_join.map(FirstJoin::spawn).transpose()?;
-        serve(config, self.cores.clone(), self.shards, log, joining.clone(), recovery)?;
+        let ready_file = dev_files.ready_file.as_ref();
+        self.serve(config, log, joining.clone(), recovery, ready_file)?;
+        ready_file.map_or(Ok(()), ReadyFile::check)?;
         joining.map_or(Ok(()), |joining| joining.restart_if_id_is_lost())
+    }
+
+    /// A test suite runs many brokers at once. Each has one shard, which the kernel may move to an idle core.
+    fn has_unpinned_shard(&self) -> bool {
+        self.dev.is_on && self.cores.is_none() && self.shards.is_none_or(|count| count == 1)
+    }
+
+    /// The core of each shard.
+    fn shard_cores(&self, config: &BrokerConfig, allowed: &[usize]) -> Result<Vec<usize>, Failure> {
+        let first = |count| allowed.iter().copied().take(count).collect();
+        let cores: Vec<usize> = match self.cores.clone() {
+            Some(cores) => cores.choose(allowed).map_err(|error| Failure::new(error.to_string()))?,
+            // The server pins it until it is ready. Brokers that start together are on different cores.
+            None if self.has_unpinned_shard() => vec![rustix::thread::sched_getcpu()],
+            // Its work is on the control thread, and its shard holds no partitions.
+            None if !config.is_broker => first(1),
+            // A container's CPU quota may allow fewer cores than its affinity mask.
+            None => first(std::thread::available_parallelism().map_or(1, usize::from)),
+        };
+        Ok(cores.iter().copied().cycle().take(self.shards.map_or(cores.len(), usize::from)).collect())
+    }
+
+    /// Hands over to the server.
+    fn serve(
+        &self,
+        config: BrokerConfig,
+        log: Logging,
+        joining: Option<Joining>,
+        recovery: Option<Recovery>,
+        ready_file: Option<&ReadyFile>,
+    ) -> Result<(), Failure> {
+        let allowed =
+            allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
+        let cores = self.shard_cores(&config, &allowed)?;
+        hang_up::stop_at_hang_up()?;
+        // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
+        let (queries, web) = http::start(&config, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
+        let (started, is_broker, is_unpinned) = (Instant::now(), config.is_broker, self.has_unpinned_shard());
+        let ready_file = ready_file.map(ReadyFile::writer).zip(config.advertised.first().cloned());
+        // This runs on the thread of shard 0.
+        let announce = move |ready: Ready| {
+            if is_unpinned {
+                cores::unpin(&allowed);
+            }
+            if let Some(recovery) = recovery {
+                recovery.finish();
+            }
+            print_ready(&ready, started, is_broker);
+            let endpoints = web.map(|web| web.serve(&ready)).unwrap_or_default();
+            if let Some((write, listener)) = ready_file {
+                write(http::locate(listener, &ready).map(|(advertised, _)| advertised), endpoints);
+            }
+            if let Some(joining) = joining {
+                joining.broker_is_ready();
+            }
+            service::notify_ready();
+        };
+        parent::note_node_runs();
+        let outcome = process::run(config, &cores, log, queries, Box::new(announce));
+        outcome.map_err(|error| self.dev.explain_ports(Failure::new(error.to_string())))
     }
 }
 
-/// Hands over to the server.
-fn serve(
-    config: BrokerConfig,
-    cores: Option<Cores>,
-    shards: Option<u16>,
-    log: Logging,
-    joining: Option<Joining>,
-    recovery: Option<Recovery>,
-) -> Result<(), Failure> {
-    let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
-    let cores: Vec<usize> = match cores {
-        Some(cores) => cores.choose(&allowed).map_err(|error| Failure::new(error.to_string()))?,
-        // Its work is on the control thread, and its shard holds no partitions.
-        None if !config.is_broker => allowed.into_iter().take(1).collect(),
-        // A container's CPU quota may allow fewer cores than its affinity mask.
-        None => allowed.into_iter().take(std::thread::available_parallelism().map_or(1, usize::from)).collect(),
+/// Advertises the machine's name on the listeners that have no host.
+fn name_machine(config: &mut BrokerConfig, notices: &mut Vec<Notice>) -> Result<(), Failure> {
+    let listener = if config.is_broker { "PLAINTEXT" } else { &config.cluster.controller_listener };
+    let remedy = format!("set advertised.listeners={listener}://host:port");
+    let name = match host_name::canonical_host_name() {
+        Ok(name) => name,
+        Err(why) if config.takes_members() => {
+            return Err(Failure::new(format!("{why}: other brokers have to connect to this one; {remedy}")));
+        }
+        Err(why) => {
+            let message =
+                format!("{why}: clients are told localhost, which only those on this machine can connect to; {remedy}");
+            notices.push(Notice { location: SettingSource::BuiltIn, message });
+            "localhost".to_owned()
+        }
     };
-    let cores: Vec<usize> = cores.iter().copied().cycle().take(shards.map_or(cores.len(), usize::from)).collect();
-    hang_up::stop_at_hang_up()?;
-    // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
-    let (queries, web) = http::start(&config, cores.len())?;
-    let (started, is_broker) = (std::time::Instant::now(), config.is_broker);
-    let announce = move |ready: Ready| {
-        if let Some(recovery) = recovery {
-            recovery.finish();
-        }
-        let listening = ready.listening.iter().map(|(name, addresses)| {
-            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            format!("{name} on {}", addresses.join(" and "))
-        });
-        let listening: Vec<String> = listening.collect();
-        let (partitions, ms) = (ready.partitions, started.elapsed().as_millis());
-        let role = if ready.is_active_controller { "active controller" } else { "standby controller" };
-        let noun = if partitions == 1 { "partition" } else { "partitions" };
-        let serves = if is_broker { format!("{partitions} {noun}") } else { role.to_owned() };
-        // A closed output must not stop the broker.
-        let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {serves}", listening.join(", "));
-        if let Some(web) = web {
-            web.serve(&ready);
-        }
-        if let Some(joining) = joining {
-            joining.broker_is_ready();
-        }
-        service::notify_ready();
-    };
-    process::run(config, &cores, log, queries, Box::new(announce)).map_err(|error| Failure::new(error.to_string()))
+    config.name_machine(&name);
+    Ok(())
+}
+
+fn print_introduction(config: &BrokerConfig, invitation: Option<String>, notices: Vec<Notice>) -> Result<(), Failure> {
+    let mut out = std::io::stdout().lock();
+    writeln!(out, "corelane {}: data in {}", env!("CARGO_PKG_VERSION"), config.log_dir)?;
+    if let Some(invitation) = invitation {
+        writeln!(out, "{invitation}")?;
+    }
+    out.flush()?;
+    let mut notes = std::io::stderr().lock();
+    for notice in notices {
+        writeln!(notes, "corelane: {notice}")?;
+    }
+    let open: Vec<String> = config.open_to_everybody().map(ToString::to_string).collect();
+    if !open.is_empty() {
+        let listeners = open.join(" and ");
+        writeln!(notes, "corelane: other machines can use {listeners} without a login (see docs/operate/security.md)")?;
+    }
+    Ok(())
+}
+
+fn print_ready(ready: &Ready, started: Instant, is_broker: bool) {
+    let listening = ready.listening.iter().map(|(name, addresses)| {
+        let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        format!("{name} on {}", addresses.join(" and "))
+    });
+    let listening: Vec<String> = listening.collect();
+    let (partitions, ms) = (ready.partitions, started.elapsed().as_millis());
+    let role = if ready.is_active_controller { "active controller" } else { "standby controller" };
+    let noun = if partitions == 1 { "partition" } else { "partitions" };
+    let serves = if is_broker { format!("{partitions} {noun}") } else { role.to_owned() };
+    // A closed output must not stop the broker.
+    let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {serves}", listening.join(", "));
 }

@@ -15,7 +15,7 @@ mod settings;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use corelane_client::Address;
 use corelane_core::config::{BrokerConfig, Listener, Notice, Setting, SettingSource};
 
@@ -37,16 +37,16 @@ const DEFAULT_CONTROLLER_PORT: u16 = DEFAULT_PORT + 1;
 
 /// The options that make a node a member of a cluster.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Forming a cluster")]
+#[command(next_help_heading = "Forming a cluster", group = ArgGroup::new("mode"))]
 pub(super) struct Forming {
     /// Make this node, new or with data, the first of a cluster. HOST is the name or address at which other machines
     /// reach it. Later starts need no flag.
-    #[arg(long, value_name = "HOST", value_parser = parse_own_host, group = "member")]
+    #[arg(long, value_name = "HOST", value_parser = parse_own_host, groups = ["member", "mode"])]
     #[arg(conflicts_with = "from_environment")]
     cluster: Option<String>,
     /// Join the cluster that has a controller listener at this address (port 9093 by default). The second and third
     /// node become voters. Later starts need no flag.
-    #[arg(long, value_name = "HOST:PORT", value_parser = parse_controller, group = "member")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_controller, groups = ["member", "mode"])]
     #[arg(requires = "join_file", conflicts_with = "from_environment")]
     join: Option<Address>,
     /// The secret file that --cluster writes and --join reads [default for --cluster: join.key in the data directory].
@@ -56,9 +56,10 @@ pub(super) struct Forming {
     /// the cluster].
     #[arg(long, value_name = "HOST", value_parser = parse_own_host, requires = "member", conflicts_with = "cluster")]
     host: Option<String>,
-    /// The port for clients. The next one is for controllers, and the one after it for other brokers [default: 9092].
-    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_533), requires = "member")]
-    port: Option<u16>,
+    /// The port for clients. With --dev, 0 takes a free one. With --cluster or --join, the next one is for controllers,
+    /// and the one after it for other brokers [default: 9092].
+    #[arg(long, value_name = "PORT", requires = "mode", help_heading = None::<&str>)]
+    pub(super) port: Option<u16>,
 }
 
 /// The settings of a start, and its tasks in forming a cluster.
@@ -91,6 +92,9 @@ fn parse_controller(text: &str) -> Result<Address, corelane_client::AddressError
 impl Forming {
     /// Prepares the data directory if a flag asks for it, and reads the user's settings over the stored ones.
     pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<Startup, Failure> {
+        if let Some(port) = self.port.filter(|port| !(1..=65_533).contains(port)) {
+            return Err(Failure::of_usage(format!("--port {port}: a node of a cluster needs one from 1 to 65533")));
+        }
         let given = arguments.all()?;
         let as_given = || configure(&given).map(Startup::from);
         let mut user = given.clone();
@@ -190,6 +194,11 @@ impl Startup {
         self.first_join = Some(FirstJoin { directory, config, directory_id, peers, stage });
         Ok(())
     }
+}
+
+/// Whether `--cluster` or `--join` has prepared the data directory.
+pub(super) fn is_member(config: &BrokerConfig) -> bool {
+    Path::new(&config.log_dir).join(SETTINGS).exists()
 }
 
 fn controller_listener(config: &BrokerConfig) -> Option<&Listener> {
