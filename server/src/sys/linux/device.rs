@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::AsRawFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
@@ -9,6 +10,13 @@ use corelane_core::log::blocks::{Block, bytes_of};
 
 use super::check;
 use super::file::File;
+
+static SYNCS_ARE_SKIPPED: AtomicBool = AtomicBool::new(false);
+
+/// Makes the syncs of the epoll runtime do nothing. This is only for a process whose data are all removed at its end.
+pub fn skip_syncs() {
+    SYNCS_ARE_SKIPPED.store(true, Ordering::Relaxed);
+}
 
 pub(crate) fn truncate_now(file: &File, len: u64) -> io::Result<()> {
     let len = libc::off64_t::try_from(len).map_err(io::Error::other)?;
@@ -36,12 +44,18 @@ pub(crate) fn writeback_now(file: &File, position: FilePosition, len: u64) -> io
 
 /// Syncs the data of a file, and the length needed to read it.
 pub(crate) fn sync_data_now(file: &File) -> io::Result<()> {
+    if SYNCS_ARE_SKIPPED.load(Ordering::Relaxed) {
+        return Ok(());
+    }
     // SAFETY: a plain call on an open descriptor.
     uninterrupted(|| check(unsafe { libc::fdatasync(file.as_raw_fd()) })).map(drop)
 }
 
 /// Syncs the data and metadata of a file or directory.
 pub(crate) fn sync_now(file: &File) -> io::Result<()> {
+    if SYNCS_ARE_SKIPPED.load(Ordering::Relaxed) {
+        return Ok(());
+    }
     // SAFETY: a plain call on an open descriptor.
     uninterrupted(|| check(unsafe { libc::fsync(file.as_raw_fd()) })).map(drop)
 }

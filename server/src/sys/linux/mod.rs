@@ -30,6 +30,7 @@ use std::time::Duration;
 
 pub use clock::is_synchronized as clock_is_synchronized;
 pub use cores::allowed_cores;
+pub use device::skip_syncs;
 pub use file::File;
 pub(super) use preflight::raise;
 pub use preflight::{Problem, raise_open_files};

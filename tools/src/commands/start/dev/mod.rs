@@ -7,7 +7,7 @@ mod temporary;
 use std::path::PathBuf;
 
 use clap::Args;
-use corelane_server::sys::linux::block_signals;
+use corelane_server::sys::linux::{block_signals, skip_syncs};
 use rustix::io::Errno;
 
 pub(super) use self::ready_file::ReadyFile;
@@ -25,7 +25,7 @@ pub(super) struct Dev {
     #[arg(id = "dev", long = "dev", group = "mode", conflicts_with_all = ["from_environment", "recover_quorum"])]
     #[arg(conflicts_with_all = ["host", "join_file"])]
     pub(super) is_on: bool,
-    /// With --dev: keep the data in a new temporary directory, and remove it at the stop.
+    /// With --dev: keep the data in a new temporary directory, never sync them, and remove them at the stop.
     #[arg(long, requires = "dev", conflicts_with_all = ["member", "from_environment", "recover_quorum"])]
     temporary: bool,
     /// With --dev: write the addresses and the console's login to this file as JSON, once everything serves. The file
@@ -61,6 +61,10 @@ impl Dev {
         if is_member(&config) {
             let problem = format!("--dev runs a single node, and {} belongs to a node of a cluster", config.log_dir);
             return Err(Failure::new(problem).remedy("Leave out --dev, or take another directory with --temporary."));
+        }
+        // A start and a first topic take over 30 syncs in a row, which is most of their time on a busy disk.
+        if temporary.is_some_and(|directory| config.log_dirs == [directory] && config.metadata_log_dir() == directory) {
+            skip_syncs();
         }
         Ok(((config, notices).into(), files))
     }

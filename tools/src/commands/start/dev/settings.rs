@@ -29,7 +29,7 @@ pub(super) fn read(
         temporary = None;
     }
     if temporary.is_some() {
-        let replaced = file.extract_if(.., |it| LOG_DIRS.contains(&&*it.name) || it.name == "metadata.log.dir");
+        let replaced = file.extract_if(.., |it| LOG_DIRS.contains(&&*it.name));
         notices.extend(replaced.map(|setting| notice(&setting, "has no effect: --temporary names the directory")));
     }
     let given = [file, overrides].concat();
@@ -59,6 +59,8 @@ fn storage(temporary: Option<&str>, given: &[Setting]) -> Vec<Setting> {
     match temporary {
         Some(directory) => vec![
             default("log.dirs", directory),
+            // Direct writes would wait for the device.
+            default("corelane.append.engine", "inline"),
             default("offsets.topic.num.partitions", "1"),
             default("transaction.state.log.num.partitions", "1"),
         ],
