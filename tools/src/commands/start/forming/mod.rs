@@ -93,7 +93,9 @@ impl Forming {
     /// Prepares the data directory if a flag asks for it, and reads the user's settings over the stored ones.
     pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<Startup, Failure> {
         if let Some(port) = self.port.filter(|port| !(1..=65_533).contains(port)) {
-            return Err(Failure::of_usage(format!("--port {port}: a node of a cluster needs one from 1 to 65533")));
+            // The range depends on the other flags, so the parser cannot check it. It is still a usage error.
+            let message = format!("--port {port}: a node of a cluster needs one from 1 to 65533\n");
+            clap::Error::raw(clap::error::ErrorKind::ValueValidation, message).exit();
         }
         let given = arguments.all()?;
         let as_given = || configure(&given).map(Startup::from);
