@@ -64,10 +64,10 @@ def entry(root: Path, path: Path) -> tarfile.TarInfo:
         member.type, member.linkname = tarfile.SYMTYPE, os.readlink(path)
     elif path.is_dir():
         member.type = tarfile.DIRTYPE
-        if member.mode == WRITTEN:
-            member.uid, member.gid = OWNER
     else:
         member.size = status.st_size
+    if member.mode == WRITTEN:
+        member.uid, member.gid = OWNER
     return member
 
 

@@ -13,6 +13,7 @@ use corelane_server::node::process;
 use corelane_server::sys::linux::allowed_cores;
 
 use self::container::Container;
+use self::container::output::{kafka_ready_lines, to_properties};
 use self::cores::Cores;
 use self::dev::{Dev, DevFiles, ReadyFile};
 use self::forming::{FirstJoin, Forming, Joining, Startup};
@@ -48,6 +49,9 @@ pub(crate) struct Start {
     /// override the file. Without --config, a server.properties mounted in the container is used.
     #[arg(long)]
     from_environment: bool,
+    /// Print the settings as a properties file instead of starting. The image's `configure` script uses it.
+    #[arg(long, hide = true, requires = "from_environment", conflicts_with = "mode")]
+    print_settings: bool,
     /// Make this controller the only voter, because a majority of the voters is gone for good. Changes that only they
     /// had are lost. Use it for one start, on the survivor with the longest metadata log.
     #[arg(long)]
@@ -73,6 +77,9 @@ impl Start {
             None if self.dev.is_on => self.dev.read(&self.settings, self.forming.port)?,
             None => (self.forming.read(&self.settings)?, DevFiles::default()),
         };
+        if let Some(container) = container.as_ref().filter(|_| self.print_settings) {
+            return Ok(write!(std::io::stdout().lock(), "{}", to_properties(&container.settings(&self.settings)?))?);
+        }
         let recovery = Recovery::prepare(&mut config, self.recover_quorum)?;
         if let Some(container) = &container {
             container.prepare(&config)?;
@@ -125,6 +132,7 @@ impl Start {
         let (queries, web) = http::start(&config, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
         let (started, is_broker, is_unpinned) = (Instant::now(), config.is_broker, self.has_unpinned_shard());
         let ready_file = ready_file.map(ReadyFile::writer).zip(config.advertised.first().cloned());
+        let kafka_lines = self.from_environment.then(|| kafka_ready_lines(&config));
         // This runs on the thread of shard 0.
         let announce = move |ready: Ready| {
             if is_unpinned {
@@ -135,6 +143,10 @@ impl Start {
             }
             print_ready(&ready, started, is_broker);
             let endpoints = web.map(|web| web.serve(&ready)).unwrap_or_default();
+            if let Some(lines) = kafka_lines {
+                // A closed output must not stop the broker.
+                let _ = writeln!(std::io::stdout().lock(), "{lines}");
+            }
             if let Some((write, listener)) = ready_file {
                 write(http::locate(listener, &ready).map(|(advertised, _)| advertised), endpoints);
             }

@@ -1,6 +1,7 @@
 //! `corelane start --from-environment`: configures a broker in a container from variables and mounted files.
 
 mod client_files;
+pub(super) mod output;
 mod quorum;
 mod secrets;
 mod stores;
@@ -73,7 +74,7 @@ impl Container {
     }
 
     /// The settings of the broker: a file, then the variables, then the command line.
-    pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
+    pub(super) fn settings(&self, arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
         let file = match (arguments.file()?, self.settings_file()) {
             (Some(settings), _) => settings,
             (None, Some(path)) => read_file(&path)?,
@@ -85,6 +86,12 @@ impl Container {
             settings.push(Setting::built_in("log.dirs", data_directory(&mounts)));
         }
         settings.extend(arguments.overrides()?);
+        Ok(settings)
+    }
+
+    /// Checks the [settings](Self::settings).
+    pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
+        let mut settings = self.settings(arguments)?;
         self.secrets.check_plaintext(&settings)?;
         let mut hints = stores::add(&self.secrets, &mut settings)?;
         hints.extend(users::add(&self.secrets, self.environment.is_bitnami, &self.java, &mut settings)?);
