@@ -7,9 +7,23 @@ import signal
 import subprocess
 import tarfile
 from contextlib import suppress
+from functools import partial
+from pathlib import Path
 
 from harness.container import Container, Image
 from harness.machine import without_io_uring
+from harness.waiting import until
+
+
+def has_ended(group: int) -> bool:
+    """Whether at most zombies are left of a process group. They hold no lock and no port."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if os.getpgid(int(process.name)) == group:
+                status = (process / "status").read_text()
+                if "State:\tZ" not in status or "Threads:\t1\n" not in status:
+                    return False
+    return True
 
 
 class ScriptedContainer(Container):
@@ -49,6 +63,7 @@ class ScriptedContainer(Container):
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
+            until("the broker has ended", partial(has_ended, process.pid))
 
     def end(self) -> None:
         self.kill()
