@@ -114,9 +114,15 @@ def test_a_client_of_version_1_is_in_the_trust_store_or_signed_by_a_root(brokers
     constrained = root(tmp_path, "constrained", "-addext", "nameConstraints=critical,permitted;DNS:example.org")
     leaf, pinned = issue(authority, "leaf", cn="leaf"), issue(stranger, "pinned", cn="pinned")
     pinned_expired = issue(stranger, "pinned-expired", "-days", "-1")
-    namesake = issue(stranger, "namesake", cn="stranger", key=KEYS["rsa"])
+    namesake = issue(stranger, "namesake", "-sha512", cn="stranger")
+    old_root = issue(stranger, "old", cn="old", key=KEYS["rsa"])
+    run("openssl", "x509", "-req", "-sha1", "-in", tmp_path / "old.csr", "-signkey", old_root.key,
+        "-out", old_root.certificate)
+    trusted = [authority, constrained, pinned, pinned_expired, namesake, old_root]
     intermediate = issue(authority, "intermediate", cn="intermediate", extensions="basicConstraints=CA:TRUE")
-    check_clients(brokers.create(broker_kind), tmp_path, [authority, constrained, pinned, pinned_expired, namesake], [
+    check_clients(brokers.create(broker_kind), tmp_path, trusted, [
+        (issue(old_root, "by-old-root"), ""),
+        (issue(root(tmp_path / "rsa", "ca", key=KEYS["rsa"]), "by-another-kind-of-key"), NOBODY),
         (leaf, ""),
         (pinned, ""),
         (namesake, ""),

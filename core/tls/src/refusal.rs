@@ -12,7 +12,10 @@ const KEYS: &str = "RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519";
 /// The reasons for which rustls has no error. Each text follows "its certificate".
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("{UNTRUSTED}; it has X.509 version 1, so the authority that signed it directly must be there; {IMPORT}")]
+    #[error(
+        "{UNTRUSTED}, or by an entry that is no authority; it has X.509 version 1, so the authority that signed it \
+         directly must be there; {IMPORT}"
+    )]
     Version1Issuer,
     #[error(
         "has X.509 version 1, so the name constraints of its authority cannot be checked; issue it again with a \
@@ -53,8 +56,10 @@ pub(crate) fn explain(why: &CertificateError) -> String {
             "is not valid yet; compare the clocks of both machines".into()
         }
         Error::NotValidForNameContext { expected, presented } => wrong_host(&expected.to_str(), presented),
-        Error::UnsupportedSignatureAlgorithmContext { .. }
-        | Error::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Refusal::Algorithm.to_string(),
+        Error::UnsupportedSignatureAlgorithmContext { .. } => Refusal::Algorithm.to_string(),
+        Error::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            format!("{UNTRUSTED}, or by an intermediate whose key is not {KEYS}; {IMPORT}")
+        }
         Error::InvalidPurpose | Error::InvalidPurposeContext { .. } => {
             "or its issuer has an extended key usage that does not name this use, and anyExtendedKeyUsage does not \
              count; issue it again with extendedKeyUsage=serverAuth,clientAuth"

@@ -30,7 +30,7 @@ impl TrustStore {
         // A leaf of version 1 with the subject of its authority looks like a root. Only its signature tells them apart.
         let is_leaf = |entry: &[u8]| {
             Version1::read(entry).is_some_and(|entry| {
-                algorithms.all.iter().any(|known| *known.signature_alg_id() == *entry.algorithm)
+                !entry.is_self_signed_with_sha1()
                     && version_1::verify_signed_by(&entry, entry.key, &algorithms).is_err()
             })
         };

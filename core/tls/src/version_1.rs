@@ -60,13 +60,16 @@ fn verify_signature<'a>(
 ) -> Result<(), CertificateError> {
     let key = SubjectPublicKeyInfoDer::from(key);
     let key = RawPublicKeyEntity::try_from(&key).or(Err(CertificateError::BadEncoding))?;
+    let mut error = Refusal::Algorithm.into();
     for algorithm in candidates {
         match key.verify_signature(*algorithm, message, signature) {
-            Err(webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_)) => {}
+            Err(webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_)) => {
+                error = CertificateError::BadSignature
+            }
             result => return result.or(Err(CertificateError::BadSignature)),
         }
     }
-    Err(Refusal::Algorithm.into())
+    Err(error)
 }
 
 /// Compares the CN with the host. As in Java, a CN never stands for an IP address.

@@ -1,5 +1,7 @@
 //! The parts of an X.509 version 1 certificate that its verification needs. webpki reads only version 3.
 
+use ring::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY as RSA_SHA1, UnparsedPublicKey};
+
 use super::read_text;
 use crate::security::stores::der::{Reader, tag};
 
@@ -40,6 +42,16 @@ impl<'a> Version1<'a> {
         let key = fields.next()?.whole;
         let is_exact = all.is_empty() && parts.is_empty() && fields.is_empty() && algorithm == signed_algorithm;
         is_exact.then_some(Self { signed, algorithm, signature, issuer, key, subject })
+    }
+
+    /// Whether its own RSA key has signed it with SHA-1, as with old roots. SHA-1 counts for nothing else.
+    #[must_use]
+    pub fn is_self_signed_with_sha1(&self) -> bool {
+        let bits = Reader::new(self.key).enter(tag::SEQUENCE).and_then(|mut key| {
+            let _algorithm = key.next()?;
+            key.take(tag::BIT_STRING)?.get(1..)
+        });
+        bits.is_some_and(|bits| UnparsedPublicKey::new(&RSA_SHA1, bits).verify(self.signed, self.signature).is_ok())
     }
 
     /// The last CN of the subject. Java takes it for the host of a certificate without alternative names.

@@ -88,7 +88,10 @@ impl<Socket: Transport> Transport for Encrypted<Socket> {
 
 /// Gives an error of the handshake its remedy.
 fn explained(error: io::Error) -> io::Error {
-    error.downcast::<rustls::Error>().map_or_else(|other| other, |cause| TlsError::from(cause).into())
+    let explain = |cause: rustls::Error| {
+        io::Error::other(TlsError::from(cause).to_string().replace(" ssl.", " the login module's option ssl."))
+    };
+    error.downcast().map_or_else(|other| other, explain)
 }
 
 impl<Socket: Transport> fmt::Debug for Encrypted<Socket> {
