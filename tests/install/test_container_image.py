@@ -168,7 +168,7 @@ REFUSED = [
     ({"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://:9092"}, "KAFKA_CLIENT_PASSWORDS: it is not set, and Bitnami's default"),
     ({"KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092", "KAFKA_CLIENT_PASSWORDS": "secret,2"}, "each user one password"),
     ({"KAFKA_LISTENERS": "SSL://:9092", "KAFKA_TLS_TYPE": "PEM"}, "mount kafka.keystore.pem and kafka.keystore.key"),
-    ({"ALLOW_PLAINTEXT_LISTENER": "no"}, "ALLOW_PLAINTEXT_LISTENER: it is `no`, but no listener has TLS or SASL"),
+    ({"ALLOW_PLAINTEXT_LISTENER": "no"}, "ALLOW_PLAINTEXT_LISTENER: it is `no`, but clients need neither"),
     ({"KAFKA_ADVERTISED_LISTENERS": "SSL://localhost:9092"}, "ssl.keystore.location: a listener with TLS needs a key"),
     ({"KAFKA_NUM_PARTITIONS": "many"}, "KAFKA_NUM_PARTITIONS: num.partitions=many: must be"),
     ({"KAFKA_LOG_DIRS": "/sys/data"}, "/sys belongs to user 65534, and the broker runs as user 1000"),

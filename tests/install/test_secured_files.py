@@ -176,3 +176,24 @@ def test_files_in_bitnamis_places_need_no_variable(compose, stores):
     project = compose({FIRST: {"KAFKA_LISTENERS": "SSL://:9092", "KAFKA_CERTIFICATE_PASSWORD": PASSWORD}})
     up(project, f"{CONFIG}/certs", {"kafka.keystore.jks": stores.keys, "kafka.truststore.jks": stores.trust})
     assert refusal(project, stores.kcat | {"security.protocol": "SSL"}), "clients need certificates by default"
+
+
+@pytest.mark.full_only
+def test_a_settings_file_wins_over_bitnamis_users(compose):
+    project = compose({FIRST: {"KAFKA_CLIENT_USERS": "old", "KAFKA_CLIENT_PASSWORDS": "old"}})
+    settings = b"listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256"
+    up(project, "/bitnami/kafka/config", {"kafka_jaas.conf": JAAS, "server.properties": settings})
+    writes(project, login("SASL_PLAINTEXT", "PLAIN", "alice", "alice-secret"))
+    for mechanism in ("PLAIN", "SCRAM-SHA-256"):
+        assert "Authentication failed" in refusal(project, login("SASL_PLAINTEXT", mechanism, "old", "old"))
+
+
+@pytest.mark.full_only
+def test_controllers_take_only_their_own_mechanism_beside_bitnamis_jaas_file(compose):
+    project = compose(services("combined", "KAFKA_CFG_", "SASL_PLAINTEXT", "SASL_PLAINTEXT", {
+        "KAFKA_CFG_SASL_ENABLED_MECHANISMS": "PLAIN,SCRAM-SHA-512",
+        "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+        "KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL": "PLAIN",
+    }))
+    up(project, CONFIG, {"kafka_jaas.conf": JAAS})
+    assert "Unsupported SASL mechanism" in refusal(project, login("SASL_PLAINTEXT", "SCRAM-SHA-512", "a", "b"), 9093)

@@ -224,7 +224,7 @@ enum Meaning {
 fn meaning(name: &str, value: &str) -> Meaning {
     let is_no = || ["no", "false", "0"].iter().any(|no| value.trim().eq_ignore_ascii_case(no));
     match name {
-        "KAFKA_OPTS" | "KAFKA_JVM_PERFORMANCE_OPTS" | "JAVA_TOOL_OPTIONS"
+        "KAFKA_OPTS" | "KAFKA_JVM_PERFORMANCE_OPTS" | "JAVA_TOOL_OPTIONS" | "JDK_JAVA_OPTIONS" | "EXTRA_ARGS"
             if value.to_ascii_lowercase().contains(CHECKS_REVOCATION) =>
         {
             let message = "revoked certificates would be accepted, because revocation is not checked; replace their \

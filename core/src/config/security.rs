@@ -283,6 +283,12 @@ impl Reader {
     fn why_idle(&self, key: &str, prefixes: &[(String, SecurityProtocol)]) -> Option<String> {
         let of_listener = prefixes.iter().find_map(|(prefix, protocol)| Some((key.strip_prefix(prefix)?, protocol)));
         let Some((name, protocol)) = of_listener else {
+            let mut controllers = elements(self.text("controller.listener.names")).map(str::to_ascii_lowercase);
+            if self.kind == NodeKind::Single
+                && controllers.any(|name| key.starts_with(&format!("{LISTENER_PREFIX}{name}.")))
+            {
+                return Some("a single node keeps its controller listener closed".to_owned());
+            }
             return Some("no listener in `listeners` has this name".to_owned());
         };
         let of_mechanism = MECHANISMS.iter().find_map(|mechanism| name.strip_prefix(mechanism)?.strip_prefix('.'));

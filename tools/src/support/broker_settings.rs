@@ -79,6 +79,7 @@ pub(crate) fn configure_with(
     let mut all = Vec::from_iter(java.allowed_key_urls());
     match jaas_file::broker_settings(java, settings) {
         Ok(logins) => all.extend(logins),
+        Err(problem) if jaas_file::is_needed(settings) => return Err(Failure::new(problem.to_string())),
         Err(hint) => hints.push(hint),
     }
     all.extend_from_slice(settings);

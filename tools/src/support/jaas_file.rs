@@ -58,8 +58,6 @@ pub(crate) fn module_of(mechanism: &str) -> Option<&'static str> {
 }
 
 /// The logins that the JAAS file adds to a broker's settings.
-///
-/// A problem is only a notice, because SCRAM needs no file. The validation refuses a broker that lacks a login.
 pub(super) fn broker_settings(java: &JavaOptions, settings: &[Setting]) -> Result<Vec<Setting>, Notice> {
     let Some(source) = Source::of(java) else { return Ok(Vec::new()) };
     let missing = missing_logins(settings);
@@ -75,6 +73,11 @@ pub(super) fn broker_settings(java: &JavaOptions, settings: &[Setting]) -> Resul
         }
     }
     if found.is_empty() { Err(source.lacks(&["KafkaServer"])) } else { Ok(found) }
+}
+
+/// Whether a broker must not start with a faulty JAAS file. SCRAM has its users elsewhere.
+pub(super) fn is_needed(settings: &[Setting]) -> bool {
+    missing_logins(settings).iter().any(|missing| missing.module != SCRAM_MODULE)
 }
 
 /// The login of a client that uses SASL and has none in its settings.
@@ -145,10 +148,10 @@ impl<'a> Source<'a> {
 /// One entry with the options that Kafka finds in a section for `module`. The first value of an option wins.
 fn merge(entries: &[JaasEntry], module: &str) -> JaasEntry {
     let has_password = |module: &str| module == PLAIN_MODULE || module == SCRAM_MODULE;
+    let is_of_kafka = |it: &str| has_password(it) || it == OAUTHBEARER_MODULE || it.ends_with(".Krb5LoginModule");
     // A class of the user's own may check the passwords. The validation says that it cannot run.
     if module == PLAIN_MODULE
-        && entries.iter().all(|entry| entry.module != PLAIN_MODULE)
-        && let Some(foreign) = entries.iter().find(|it| it.module != SCRAM_MODULE && it.module != OAUTHBEARER_MODULE)
+        && let Some(foreign) = entries.iter().find(|entry| !is_of_kafka(&entry.module))
     {
         return foreign.clone();
     }

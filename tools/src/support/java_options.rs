@@ -64,7 +64,7 @@ impl JavaOptions {
         Some(Setting { name: "corelane.oauthbearer.allowed.urls".to_owned(), value, location })
     }
 
-    /// Replaces each `${name}` by that property, as Java does in a JAAS file. Returns `None` if one is not set.
+    /// Replaces each `${name}` by that property, as Java does in a JAAS file. `None` if one is unset or empty.
     pub(super) fn expand(&self, text: &str) -> Option<String> {
         let (mut expanded, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once("${")
@@ -74,7 +74,7 @@ impl JavaOptions {
             match name {
                 "/" => expanded.push('/'),
                 _ if name.starts_with('{') => expanded.extend(["${", name, "}"]),
-                _ => expanded.push_str(&self.properties.get(name)?.0),
+                _ => expanded.push_str(&self.properties.get(name).filter(|(value, _)| !value.is_empty())?.0),
             }
             rest = after;
         }

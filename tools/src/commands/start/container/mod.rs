@@ -70,7 +70,11 @@ impl Container {
         let java =
             JavaOptions::of(|name| variables.get(name).cloned()).or_jaas_file(secrets.mounted("kafka_jaas.conf"));
         environment.notices.extend(java.notice());
-        Ok(Self { environment, mounted, secrets, java })
+        let mut container = Self { environment, mounted, secrets, java };
+        if container.settings_file().is_some() {
+            container.environment.notices.extend(container.secrets.drop_users());
+        }
+        Ok(container)
     }
 
     /// The settings of the broker: a file, then the variables, then the command line.
@@ -94,7 +98,8 @@ impl Container {
         let mut settings = self.settings(arguments)?;
         self.secrets.check_plaintext(&settings)?;
         let mut hints = stores::add(&self.secrets, &mut settings)?;
-        hints.extend(users::add(&self.secrets, self.environment.is_bitnami, &self.java, &mut settings)?);
+        let has_bitnami_defaults = self.environment.is_bitnami && self.settings_file().is_none();
+        hints.extend(users::add(&self.secrets, has_bitnami_defaults, &self.java, &mut settings)?);
         let check = |settings: &[Setting]| configure_with(settings, &self.java, hints.clone());
         let (mut config, mut notices) = check(&settings)?;
         let initial = self.environment.initial_controllers.as_deref();

@@ -7,6 +7,7 @@ use corelane_core::config::{Notice, SecurityProtocol, Setting, SettingSource, la
 
 use super::{client_files, stores, users};
 use crate::support::failure::Failure;
+use crate::support::jaas_file::is_of_controllers;
 
 /// The settings folder of Bitnami's image. Its start copies the mounted folder over it.
 pub(super) const BITNAMI_CONFIG: &str = "/opt/bitnami/kafka/config";
@@ -14,11 +15,9 @@ const BITNAMI_MOUNTED_CONFIG: &str = "/bitnami/kafka/config";
 const ALLOW_PLAINTEXT: &str = "ALLOW_PLAINTEXT_LISTENER";
 
 /// Older names of Bitnami's variables.
-const ALIASES: [(&str, &str); 5] = [
+const ALIASES: [(&str, &str); 3] = [
     ("KAFKA_BROKER_USER", users::CLIENT_USERS),
     ("KAFKA_BROKER_PASSWORD", users::CLIENT_PASSWORDS),
-    ("KAFKA_CLIENT_USER", users::CLIENT_USERS),
-    ("KAFKA_CLIENT_PASSWORD", users::CLIENT_PASSWORDS),
     ("KAFKA_CLIENT_LISTENER", client_files::LISTENER),
 ];
 
@@ -41,10 +40,17 @@ impl Secrets {
         }
         let secrets = Self { variables, mounted: mounted.unwrap_or(Path::new(BITNAMI_MOUNTED_CONFIG)).to_owned() };
         // Stores in Bitnami's places must come with its demand for client certificates.
-        if stores::has_bitnami_key_store(&secrets) {
+        if stores::has_bitnami_key_store(&secrets) && !all.contains_key("KAFKA_SSL_KEYSTORE_LOCATION") {
             all.entry(stores::TYPE.to_owned()).or_default();
         }
         secrets
+    }
+
+    /// Drops the users, as Bitnami's image does beside a settings file.
+    pub(super) fn drop_users(&mut self) -> Vec<Notice> {
+        let notices = self.without_effect(users::VARIABLES, "the mounted server.properties decides on logins");
+        self.variables.retain(|name, _| !users::VARIABLES.contains(name));
+        notices
     }
 
     /// An empty variable counts as unset.
@@ -65,10 +71,16 @@ impl Secrets {
 
     pub(super) fn check_plaintext(&self, settings: &[Setting]) -> Result<(), Failure> {
         let value = self.get(ALLOW_PLAINTEXT).unwrap_or_default().trim().to_ascii_lowercase();
-        let is_plain = listener_protocols(settings).values().all(|protocol| *protocol == SecurityProtocol::Plaintext);
+        let mut listeners = listener_protocols(settings);
+        if listeners.len() > 1 {
+            listeners.retain(|name, _| !is_of_controllers(settings, name));
+        }
+        let is_plain = listeners.values().all(|protocol| *protocol == SecurityProtocol::Plaintext);
         if is_plain && matches!(value.as_str(), "no" | "false" | "0") {
-            return Err(Failure::new(format!("{ALLOW_PLAINTEXT}: it is `{value}`, but no listener has TLS or SASL"))
-                .remedy("Secure one in KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP, or remove this variable."));
+            return Err(Failure::new(format!(
+                "{ALLOW_PLAINTEXT}: it is `{value}`, but clients need neither TLS nor SASL"
+            ))
+            .remedy("Secure a listener in KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP, or remove this variable."));
         }
         Ok(())
     }

@@ -70,17 +70,21 @@ fn add_apache(secrets: &Secrets, store: &Store, settings: &mut Vec<Setting>) -> 
         return Ok(secrets.without_effect(&variables, &format!("the store in use is not named by {}", store.file)));
     };
     add_default(settings, store.file, store.location, &path);
+    let mut notices = Vec::new();
     for (variable, setting) in store.passwords {
-        if let Some(path) = path_of(variable).filter(|_| last_value(settings, setting).is_none()) {
-            let password = read_text(Path::new(&path)).map_err(|failure| {
-                failure.during(variable).remedy(format!("Mount a file with the password into {APACHE_SECRETS}."))
-            })?;
-            if !password.trim().is_empty() {
-                add_default(settings, variable, setting, password.trim());
-            }
+        let Some(path) = path_of(variable).filter(|_| last_value(settings, setting).is_none()) else { continue };
+        if !Path::new(&path).exists() {
+            // The store may not be needed. The value may be the password itself, so the notice leaves it out.
+            notices
+                .push(notice(variable, format!("it names no file in {APACHE_SECRETS}; mount one with the password")));
+            continue;
+        }
+        let password = read_text(Path::new(&path)).map_err(|failure| failure.during(variable))?;
+        if !password.trim().is_empty() {
+            add_default(settings, variable, setting, password.trim());
         }
     }
-    Ok(Vec::new())
+    Ok(notices)
 }
 
 pub(super) fn has_bitnami_key_store(secrets: &Secrets) -> bool {
@@ -94,12 +98,14 @@ fn add_bitnami(secrets: &Secrets, settings: &mut Vec<Setting>) -> Result<Vec<Not
     let mut notices = Vec::new();
     if !KEYS.is_set(settings) {
         match (find(&format!("keystore.{suffix}")), find("keystore.key")) {
-            (Some(store), _) if !is_pem => add_default(settings, TYPE, KEYS.location, &store.to_string_lossy()),
+            // An error names the variable, and a wrong password is the usual one.
+            (Some(store), _) if !is_pem => add_default(settings, PASSWORD, KEYS.location, &store.to_string_lossy()),
             (Some(chain), Some(key)) => {
                 add_default(settings, TYPE, "ssl.keystore.type", "PEM");
                 add_default(settings, TYPE, KEYS.inline, &read_text(&key)?);
                 add_default(settings, TYPE, "ssl.keystore.certificate.chain", &read_text(&chain)?);
             }
+            (None, Some(_)) if !is_pem => notices.push(notice(TYPE, "set it to PEM to use kafka.keystore.key".into())),
             _ => {
                 let files = if is_pem { "kafka.keystore.pem and kafka.keystore.key" } else { "kafka.keystore.jks" };
                 let message = format!("no key store is found; mount {files} into {BITNAMI_CONFIG}/certs");

@@ -97,7 +97,7 @@ pub(super) fn add(
     if !has_users && !is_bitnami {
         return Ok(Vec::new());
     }
-    let has_bitnami_logins = has_users || last_value(settings, MECHANISMS).is_none();
+    let has_bitnami_logins = has_users || java.jaas_file().is_some() || last_value(settings, MECHANISMS).is_none();
     add_default(settings, CLIENT_USERS, MECHANISMS, DEFAULT_MECHANISMS);
     for listener in listeners.keys().filter(|_| has_bitnami_logins) {
         // SCRAM users are the same on all listeners, so clients could log in to the controllers without this.
@@ -106,8 +106,8 @@ pub(super) fn add(
             add_default(settings, CONTROLLERS.user, &format!("listener.name.{listener}.{MECHANISMS}"), &mechanism);
         }
     }
-    if secrets.mounted("kafka_jaas.conf").is_some() || (!has_users && java.jaas_file().is_some()) {
-        return Ok(secrets.without_effect(VARIABLES, "kafka_jaas.conf has the logins; it can only create a SCRAM user"));
+    if secrets.mounted("kafka_jaas.conf").is_some() || (java.jaas_file().is_some() && !(has_users && is_bitnami)) {
+        return Ok(secrets.without_effect(VARIABLES, "the JAAS file has the logins, apart from the users of SCRAM"));
     }
     add_logins(secrets, has_users, settings)
 }

@@ -2,7 +2,7 @@
 
 use corelane_core::config::{BrokerConfig, Notice, Setting, SettingSource};
 
-use crate::support::broker_settings::{default_data_directory, refused};
+use crate::support::broker_settings::{configure, default_data_directory};
 use crate::support::failure::Failure;
 
 const DEFAULT_PORT: u16 = 9092;
@@ -39,7 +39,7 @@ pub(super) fn read(
     // All rings of a user count against one limit on locked memory, which a few dozen brokers would exhaust.
     settings.push(default("corelane.io.engine", "epoll"));
     settings.extend(given);
-    let (config, others) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
+    let (config, others) = configure(&settings)?;
     Ok((config, [notices, others].concat()))
 }
 
