@@ -22,27 +22,39 @@ pub(crate) enum Json {
     Object(Box<Members>),
 }
 
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Syntax {
+    Strict,
+    /// As Avro's Java library reads it: comments are skipped, and a repeated member replaces the earlier one.
+    Lenient,
+}
+
 impl Json {
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        Self::parse_counting(text, &mut 0, JSON_VALUES_MAX)
+        Self::parse_counting(text, Syntax::Strict, &mut 0, JSON_VALUES_MAX)
     }
 
     /// A schema and its references, which share one limit.
-    pub(crate) fn parse_schema(text: &str, references: &[Reference]) -> Result<(Self, Vec<Self>)> {
+    pub(crate) fn parse_schema(text: &str, references: &[Reference], syntax: Syntax) -> Result<(Self, Vec<Self>)> {
         let mut values = 0;
-        let mut parse = |text| Self::parse_counting(text, &mut values, SCHEMA_VALUES_MAX);
+        let mut parse = |text| Self::parse_counting(text, syntax, &mut values, SCHEMA_VALUES_MAX);
         let document = parse(text)?;
         let others = references.iter().map(|it| parse(&it.text).map_err(|error| error.in_reference(&it.name)));
         Ok((document, others.collect::<Result<_>>()?))
     }
 
-    fn parse_counting(text: &str, values: &mut usize, values_max: usize) -> Result<Self> {
+    fn parse_counting(text: &str, syntax: Syntax, values: &mut usize, values_max: usize) -> Result<Self> {
         let text = crate::without_bom(text);
-        let mut parser = Parser { rest: text, values, values_max };
+        let mut parser = Parser { rest: text, syntax, values, values_max };
         parser.document().map_err(|error| {
             let read = &text[..text.len() - parser.rest.len()];
             let line = read.matches('\n').count() + 1;
             let column = read.chars().rev().take_while(|letter| *letter != '\n').count() + 1;
+            let error = match parser.rest.get(..2) {
+                Some("/*" | "//") if syntax == Syntax::Strict => Error::new("JSON has no comments; remove this one"),
+                Some("/*") if after_comment(parser.rest).is_none() => Error::new("the comment is not closed"),
+                _ => error,
+            };
             Error::new(format!("invalid JSON at line {line}, column {column}: {error}"))
         })
     }
@@ -90,32 +102,40 @@ impl Json {
     /// A copy with the members of all objects sorted by name.
     pub(crate) fn sorted(&self) -> Self {
         let mut copy = self.clone();
-        copy.sort(|_| {});
+        copy.sort();
         copy
     }
 
     /// A text that is equal for values that JSON Schema calls equal, such as `1` and `1.0`.
     pub(crate) fn equality_key(&self) -> String {
-        let mut copy = self.clone();
-        copy.sort(|digits| {
-            if let Some(number) = Decimal::parse(digits) {
-                *digits = match number.scaled(0) {
-                    Some(integer) => integer.to_string(),
-                    None => format!("{}e{}", number.mantissa, number.exponent),
-                };
-            }
+        let mut copy = self.sorted();
+        copy.rewrite_numbers(|digits| {
+            let number = Decimal::parse(digits)?;
+            Some(match number.scaled(0) {
+                Some(integer) => integer.to_string(),
+                None => format!("{}e{}", number.mantissa, number.exponent),
+            })
         });
         copy.to_string()
     }
 
-    fn sort(&mut self, rewrite_number: fn(&mut String)) {
+    pub(crate) fn sort(&mut self) {
         match self {
-            Self::Number(digits) => rewrite_number(digits),
-            Self::Array(items) => items.iter_mut().for_each(|item| item.sort(rewrite_number)),
+            Self::Array(items) => items.iter_mut().for_each(Self::sort),
             Self::Object(members) => {
                 members.sort_unstable_keys();
-                members.values_mut().for_each(|value| value.sort(rewrite_number));
+                members.values_mut().for_each(Self::sort);
             }
+            _ => {}
+        }
+    }
+
+    /// A number for which `rewrite` returns `None` stays as it is.
+    pub(crate) fn rewrite_numbers(&mut self, rewrite: fn(&str) -> Option<String>) {
+        match self {
+            Self::Number(digits) => *digits = rewrite(digits).unwrap_or_else(|| std::mem::take(digits)),
+            Self::Array(items) => items.iter_mut().for_each(|item| item.rewrite_numbers(rewrite)),
+            Self::Object(members) => members.values_mut().for_each(|value| value.rewrite_numbers(rewrite)),
             _ => {}
         }
     }
@@ -222,8 +242,18 @@ impl Decimal {
     }
 }
 
+/// The rest of a text that begins with a whole comment.
+fn after_comment(text: &str) -> Option<&str> {
+    match text.split_at_checked(2)? {
+        ("//", rest) => Some(rest.trim_start_matches(|letter| letter != '\n' && letter != '\r')),
+        ("/*", rest) => Some(rest.split_once("*/")?.1),
+        _ => None,
+    }
+}
+
 struct Parser<'a> {
     rest: &'a str,
+    syntax: Syntax,
     values: &'a mut usize,
     values_max: usize,
 }
@@ -238,6 +268,11 @@ impl Parser<'_> {
 
     fn skip_space(&mut self) {
         self.rest = self.rest.trim_ascii_start();
+        while self.syntax == Syntax::Lenient
+            && let Some(rest) = after_comment(self.rest)
+        {
+            self.rest = rest.trim_ascii_start();
+        }
     }
 
     fn eat(&mut self, token: &str) -> bool {
@@ -261,7 +296,8 @@ impl Parser<'_> {
             while !self.eat("}") {
                 ensure!(members.is_empty() || self.eat(","), "expected ',' or '}}'");
                 let name = self.string()?;
-                ensure!(!members.contains_key(&name), "the member \"{name:.80}\" appears twice");
+                let is_allowed = self.syntax == Syntax::Lenient || !members.contains_key(&name);
+                ensure!(is_allowed, "the member \"{name:.80}\" appears twice");
                 ensure!(self.eat(":"), "expected ':'");
                 members.insert(name, self.value(depth + 1)?);
             }

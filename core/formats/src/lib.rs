@@ -10,6 +10,7 @@
 mod avro;
 mod compatibility;
 mod error;
+mod identity;
 mod json;
 mod json_schema;
 pub mod limits;
@@ -23,6 +24,7 @@ use crate::compatibility::Roles;
 pub use crate::compatibility::{Direction, Incompatibility, Policy};
 pub use crate::error::Error;
 use crate::error::{Result, ensure};
+pub use crate::identity::Equality;
 use crate::json::Json;
 use crate::json_schema::JsonSchema;
 use crate::limits::{RECORD_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
@@ -114,8 +116,18 @@ impl Schema {
 
     /// Reports the first flaw that a newly registered schema must not have, such as a default of the wrong type.
     pub fn validate(&self) -> Result<()> {
+        self.validate_essentials()?;
         match &self.parsed {
-            Parsed::Avro(schema) => schema.validate(),
+            Parsed::Avro(schema) => schema.check_namespaces_and_defaults(),
+            Parsed::Json(schema) => schema.minor_flaw.clone().map_or(Ok(()), Err),
+            Parsed::Protobuf(schema) => schema.missing_import.clone().map_or(Ok(()), Err),
+        }
+    }
+
+    /// The part of [`Self::validate`] that remains if the registry's `validateNewSchemas` is off.
+    pub fn validate_essentials(&self) -> Result<()> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.check_names(),
             Parsed::Json(schema) => schema.validate(),
             Parsed::Protobuf(schema) => schema.validate(),
         }
@@ -130,7 +142,7 @@ impl Schema {
         }
     }
 
-    /// The text that identifies the schema. It does not depend on white space or comments.
+    /// The text that the registry stores. It does not depend on white space or comments.
     pub fn canonical(&self) -> &str {
         &self.canonical
     }

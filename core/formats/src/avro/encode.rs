@@ -21,20 +21,20 @@ impl Avro {
     }
 }
 
-pub(super) struct Encoder<'a> {
+struct Encoder<'a> {
     schema: &'a Avro,
     out: Vec<u8>,
-    /// A default never names the branch of a union.
+    /// A default never names the branch of a union, and may have extra members.
     in_default: bool,
     budget: Budget,
 }
 
 impl<'a> Encoder<'a> {
-    pub(super) fn new(schema: &'a Avro) -> Self {
+    fn new(schema: &'a Avro) -> Self {
         Self { schema, out: Vec::new(), in_default: false, budget: Budget::default() }
     }
 
-    pub(super) fn default(&mut self, id: TypeId, value: &Json) -> Result<()> {
+    fn default(&mut self, id: TypeId, value: &Json) -> Result<()> {
         let outer = std::mem::replace(&mut self.in_default, true);
         let result = self.value(id, value);
         self.in_default = outer;
@@ -85,7 +85,7 @@ impl<'a> Encoder<'a> {
     fn record(&mut self, fields: &IndexMap<String, Field>, members: &Members) -> Result<()> {
         for name in members.keys() {
             self.budget.spend_bytes(name.len())?;
-            ensure!(fields.contains_key(name), "the schema has no field '{name:.80}'");
+            ensure!(self.in_default || fields.contains_key(name), "the schema has no field '{name:.80}'");
         }
         for (name, field) in fields {
             let result = match (members.get(name), field.attributes.get("default")) {

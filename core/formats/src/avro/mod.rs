@@ -3,14 +3,15 @@
 mod compare;
 mod decode;
 mod encode;
+mod identity;
 mod parse;
 mod print;
+mod validate;
 
 use indexmap::{IndexMap, IndexSet};
 
 pub(crate) use self::compare::compare;
 pub(crate) use self::print::Form;
-use crate::error::{Error, Result, ensure};
 use crate::json::{Json, Members};
 
 /// An index into [`Avro::types`].
@@ -92,37 +93,8 @@ impl Type {
 }
 
 impl Avro {
-    pub(crate) fn validate(&self) -> Result<()> {
-        let mut encoder = encode::Encoder::new(self);
-        for own in &self.types[self.first_own..] {
-            check_name(split_name(own.label()).1)?;
-            match &own.kind {
-                Kind::Enum(symbols) => symbols.iter().try_for_each(|symbol| check_name(symbol))?,
-                Kind::Record(fields) => {
-                    for (name, field) in fields {
-                        check_name(name)?;
-                        let Some(default) = field.attributes.get("default") else { continue };
-                        encoder.default(field.type_id, default).map_err(|error| {
-                            Error::new(format!("the default of the field '{name}' does not fit its type: {error}"))
-                        })?;
-                    }
-                }
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
     /// Whether JSON must name the branch of this union. It need not if there is only one besides null.
     fn is_ambiguous(&self, branches: &[TypeId]) -> bool {
         branches.iter().filter(|branch| !matches!(self.types[**branch].kind, Kind::Null)).nth(1).is_some()
     }
-}
-
-/// Accepts letters beyond ASCII, as Avro's Java library does.
-fn check_name(name: &str) -> Result<()> {
-    let valid = name.starts_with(|first: char| !first.is_numeric())
-        && name.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
-    ensure!(valid, "'{name:.80}' is not a valid name; use letters, digits and '_', and do not begin with a digit");
-    Ok(())
 }

@@ -4,15 +4,15 @@ use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::{Avro, Field, Kind, Name, Type, TypeId, split_name};
+use super::{Avro, Field, Kind, Name, Type, TypeId, identity, split_name};
 use crate::Reference;
 use crate::error::{Error, Result, bail, ensure};
-use crate::json::{Json, Members};
+use crate::json::{Json, Members, Syntax};
 use crate::limits::{Budget, NAME_BYTES_MAX};
 
 impl Avro {
     pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self> {
-        let (document, documents) = Json::parse_schema(text, references)?;
+        let (document, documents) = Json::parse_schema(text, references, Syntax::Lenient)?;
         let mut parser = Parser::default();
         let mut seen = HashSet::new();
         for (reference, document) in references.iter().zip(&documents) {
@@ -27,16 +27,18 @@ impl Avro {
 }
 
 #[derive(Default)]
-struct Parser<'a> {
+struct Parser {
     types: Vec<Type>,
     /// The first type of the document that is being read.
     first_own: TypeId,
-    definitions: HashMap<String, (TypeId, &'a Json)>,
+    definitions: HashMap<String, TypeId>,
+    /// The identities of the types that are defined more than once.
+    repeated: HashMap<TypeId, String>,
     budget: Budget,
 }
 
-impl<'a> Parser<'a> {
-    fn schema(&mut self, json: &'a Json, namespace: &str) -> Result<TypeId> {
+impl Parser {
+    fn schema(&mut self, json: &Json, namespace: &str) -> Result<TypeId> {
         let keyword = match json {
             Json::Array(branches) => return self.union(branches, namespace),
             Json::String(name) if primitive(name).is_none() => return self.look_up(name, namespace),
@@ -72,7 +74,7 @@ impl<'a> Parser<'a> {
     fn look_up(&mut self, name: &str, namespace: &str) -> Result<TypeId> {
         let full = self.qualify(name, namespace)?;
         match self.definitions.get(&full).or_else(|| self.definitions.get(name)) {
-            Some((id, _)) => Ok(*id),
+            Some(id) => Ok(*id),
             None => bail!("the type '{name}' is unknown; define it before its first use, or add a reference to it"),
         }
     }
@@ -85,7 +87,7 @@ impl<'a> Parser<'a> {
         Ok(full)
     }
 
-    fn union(&mut self, branches: &'a [Json], namespace: &str) -> Result<TypeId> {
+    fn union(&mut self, branches: &[Json], namespace: &str) -> Result<TypeId> {
         let mut ids = Vec::new();
         let mut labels = HashSet::new();
         for branch in branches {
@@ -99,17 +101,12 @@ impl<'a> Parser<'a> {
     }
 
     /// A record, an enum or a fixed. `content` is the attribute that defines it.
-    fn named(&mut self, json: &'a Json, keyword: &'static str, content: &str, namespace: &str) -> Result<TypeId> {
+    fn named(&mut self, json: &Json, keyword: &'static str, content: &str, namespace: &str) -> Result<TypeId> {
         let name = self.name(json, namespace)?;
-        if let Some(&(id, earlier)) = self.definitions.get(&name.full) {
-            // Two references may both spell out a type that they share.
-            ensure!(id < self.first_own && earlier == json, "'{}' is defined twice; use its name instead", name.full);
-            return Ok(id);
-        }
         let namespace = split_name(&name.full).0.to_owned();
         // The name is known before the content, so that fields can refer to their own record.
         let id = self.add(keyword, Kind::Null, attributes(json, &["name", "namespace", "aliases", content]));
-        self.definitions.insert(name.full.clone(), (id, json));
+        let first = *self.definitions.entry(name.full.clone()).or_insert(id);
         self.types[id].name = Some(name);
         let content = required(json, content)?;
         self.types[id].kind = match keyword {
@@ -117,7 +114,21 @@ impl<'a> Parser<'a> {
             "fixed" => Kind::Fixed(content.as_number().ok_or_else(|| Error::new("\"size\" must be a count of bytes"))?),
             _ => Kind::Record(self.fields(content, &namespace)?),
         };
-        Ok(id)
+        if first != id {
+            self.drop_repetition(first, id)?;
+        }
+        Ok(first)
+    }
+
+    /// A schema and its references may each spell out a type that they share.
+    fn drop_repetition(&mut self, first: TypeId, again: TypeId) -> Result<()> {
+        let expected = self.repeated.entry(first).or_insert_with(|| identity::of_definition(&self.types, first));
+        // A type inside its own definition cannot be the same.
+        let is_complete = !matches!(self.types[first].kind, Kind::Null);
+        let is_same = is_complete && *expected == identity::of_definition(&self.types, again);
+        ensure!(is_same, "'{}' is defined twice in different ways; use its name instead", self.types[first].label());
+        self.types.truncate(again);
+        Ok(())
     }
 
     fn name(&mut self, json: &Json, enclosing: &str) -> Result<Name> {
@@ -132,7 +143,7 @@ impl<'a> Parser<'a> {
         Ok(Name { full, aliases })
     }
 
-    fn fields(&mut self, list: &'a Json, namespace: &str) -> Result<IndexMap<String, Field>> {
+    fn fields(&mut self, list: &Json, namespace: &str) -> Result<IndexMap<String, Field>> {
         let Json::Array(list) = list else { bail!("\"fields\" must be an array") };
         let mut fields = IndexMap::new();
         for (index, json) in list.iter().enumerate() {
@@ -144,7 +155,7 @@ impl<'a> Parser<'a> {
         Ok(fields)
     }
 
-    fn field(&mut self, json: &'a Json, namespace: &str) -> Result<Field> {
+    fn field(&mut self, json: &Json, namespace: &str) -> Result<Field> {
         let type_id = self.schema(required(json, "type")?, namespace)?;
         let mut attributes = attributes(json, &["name", "aliases", "order"]);
         if json.get("order").is_some() {
@@ -157,14 +168,25 @@ impl<'a> Parser<'a> {
                 attributes.insert("order".to_owned(), Json::String(order));
             }
         }
-        // Java prints the default of a floating-point field with a fraction.
-        if let (Kind::Float | Kind::Double, Some(Json::Number(digits))) =
-            (&self.types[type_id].kind, attributes.get_mut("default"))
-            && !digits.contains(['.', 'e', 'E'])
+        if let (Kind::Float | Kind::Double, Some(default)) = (&self.types[type_id].kind, attributes.get_mut("default"))
         {
-            digits.push_str(".0");
+            make_floating(default);
         }
         Ok(Field { type_id, aliases: aliases(json)?, attributes })
+    }
+}
+
+/// Gives the default of a floating-point field a fraction. As in Java, the number may be in a string.
+fn make_floating(default: &mut Json) {
+    match default {
+        Json::Number(digits) if !digits.contains(['.', 'e', 'E']) => digits.push_str(".0"),
+        Json::String(text) => {
+            let digits = text.trim().strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text.trim());
+            if let Some(number) = digits.parse::<f64>().ok().filter(|number| number.is_finite()) {
+                *default = Json::Number(format!("{number:?}"));
+            }
+        }
+        _ => {}
     }
 }
 

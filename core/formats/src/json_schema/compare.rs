@@ -46,6 +46,13 @@ impl Comparison<'_> {
         }
         let findings = match (branches(read), branches(written)) {
             _ if matches!(read.shape, Shape::Any) || matches!(written.shape, Shape::Never) => Ok(Findings::default()),
+            // One alternative may take all of the writer's conditions, as when an enum becomes optional.
+            (Some(read @ (Combinator::Any | Combinator::One, ids)), Some(written @ (Combinator::All, _))) => {
+                match self.combinations(read, written)? {
+                    findings if findings.is_empty() => Ok(findings),
+                    findings => self.any_pair(ids, &[written_id], findings),
+                }
+            }
             (Some(read), Some(written)) => self.combinations(read, written),
             (Some((how, ids)), None) if how != Combinator::All || ids.len() == 1 => {
                 self.any_pair(ids, &[written_id], self.type_changed(read, written))

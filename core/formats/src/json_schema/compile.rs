@@ -4,11 +4,12 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use indexmap::{IndexMap, IndexSet};
 
+use super::patterns::check_syntax;
 use super::resolve::Resolver;
 use super::{Array, BOUNDS, Bound, Combinator, JsonSchema, Node, NodeId, Object, Rest, Shape};
 use crate::Reference;
 use crate::error::{Error, Result, bail, ensure};
-use crate::json::{Decimal, Json};
+use crate::json::{Decimal, Json, Syntax};
 use crate::limits::{Budget, MESSAGE_BYTES_MAX};
 
 /// The keywords, besides [`BOUNDS`], that apply to one type only.
@@ -34,17 +35,20 @@ const TYPE_KEYWORDS: [(&str, &[&str]); 4] = [
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self> {
-        let (document, others) = Json::parse_schema(text, references)?;
+        let ((document, others), minor_flaw) = match Json::parse_schema(text, references, Syntax::Strict) {
+            Ok(documents) => (documents, None),
+            Err(error) => (Json::parse_schema(text, references, Syntax::Lenient)?, Some(error)),
+        };
         check_is_schema(&document)?;
         let draft = document.get("$schema").and_then(Json::as_str).unwrap_or_default();
-        let mut compiler = Compiler { since_2019: draft.contains("/draft/20"), ..Compiler::default() };
+        let mut compiler = Compiler { since_2019: draft.contains("/draft/20"), minor_flaw, ..Compiler::default() };
         compiler.resolver.add("", &document)?;
         for (reference, other) in references.iter().zip(&others) {
             compiler.resolver.add(&reference.name, other)?;
         }
         let flaw = compiler.run(&document)?;
-        let nodes = compiler.nodes;
-        Ok(Self { document, nodes, flaw })
+        let Compiler { nodes, minor_flaw, .. } = compiler;
+        Ok(Self { document, nodes, flaw, minor_flaw })
     }
 }
 
@@ -56,6 +60,7 @@ struct Compiler<'a> {
     nodes: Vec<Node>,
     ids: HashMap<*const Json, NodeId>,
     queue: VecDeque<(NodeId, &'a Json)>,
+    minor_flaw: Option<Error>,
     budget: Budget,
 }
 
@@ -69,6 +74,12 @@ impl<'a> Compiler<'a> {
             if let Shape::Invalid(error) = &node.shape {
                 self.budget.spend_bytes(MESSAGE_BYTES_MAX)?;
                 flaw.get_or_insert_with(|| locate(error, json, document).unwrap_or_else(|| error.clone()));
+            }
+            if self.minor_flaw.is_none()
+                && (self.since_2019 || json.get("$ref").is_none())
+                && let Err(error) = check_unused_keywords(json).and_then(|()| check_patterns(json))
+            {
+                self.minor_flaw = locate(&error, json, document).or(Some(error));
             }
             node.has_default = json.get("default").is_some();
             node.is_connect_bytes = json.get("connect.type").and_then(Json::as_str) == Some("bytes");
@@ -243,6 +254,18 @@ impl<'a> Compiler<'a> {
         let members = value(json, keyword, "an object", Json::as_object)?.into_iter().flatten();
         Ok(members.map(|(name, child)| (name.clone(), self.subschema(child))).collect())
     }
+}
+
+/// Checks the keywords that the `type` gives no effect, such as `"required": true` on a string.
+fn check_unused_keywords(json: &Json) -> Result<()> {
+    let Some(declared) = json.get("type") else { return Ok(()) };
+    let mut others = TYPE_KEYWORDS.iter().filter(|(name, _)| declared.as_str() != Some(name));
+    others.try_for_each(|(name, _)| Compiler::default().typed(json, name).map(drop))
+}
+
+fn check_patterns(json: &Json) -> Result<()> {
+    let names = json.get("patternProperties").and_then(Json::as_object).into_iter().flat_map(IndexMap::keys);
+    names.map(String::as_str).chain(json.get("pattern").and_then(Json::as_str)).try_for_each(check_syntax)
 }
 
 fn check_is_schema(json: &Json) -> Result<()> {

@@ -8,6 +8,7 @@ mod check;
 mod compare;
 mod compare_containers;
 mod compile;
+mod look_around;
 mod patterns;
 mod resolve;
 
@@ -28,12 +29,28 @@ pub(crate) struct JsonSchema {
     nodes: Vec<Node>,
     /// The first keyword with an invalid value, or the first `$ref` without a target.
     flaw: Option<Error>,
+    /// The first mistake that other tools refuse, though the schema can be compared with it.
+    pub minor_flaw: Option<Error>,
 }
 
 impl JsonSchema {
     pub(crate) fn validate(&self) -> Result<()> {
         self.flaw.clone().map_or(Ok(()), Err)
     }
+
+    pub(crate) fn identity(&self, normalize: bool) -> String {
+        let mut document = if normalize { self.document.sorted() } else { self.document.clone() };
+        document.rewrite_numbers(as_big_decimal);
+        document.to_string()
+    }
+}
+
+/// Confluent's registry keeps the digits and the scale of a number: `0.001` equals `1E-3`, but not `0.0010`.
+fn as_big_decimal(number: &str) -> Option<String> {
+    let (number, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let unscaled: i128 = [whole, fraction].concat().parse().ok()?;
+    Some(format!("{unscaled}e{}", i64::from(exponent.parse::<i32>().ok()?) - fraction.len() as i64))
 }
 
 #[derive(Debug, Default)]

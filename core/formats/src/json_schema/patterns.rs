@@ -1,9 +1,14 @@
-//! The regular expressions of one comparison or check. They are compiled on first use and match in linear time.
+//! The regular expressions of one comparison or check. They are compiled on first use.
 
 use std::collections::HashMap;
 
 use regex::{RegexSet, RegexSetBuilder};
+use regex_syntax::ParserBuilder;
+use regex_syntax::ast::ErrorKind;
+use regex_syntax::ast::parse::Parser;
+use regex_syntax::hir::Hir;
 
+use super::look_around::{self, LOOK_AROUNDS};
 use crate::error::{Result, bail, ensure};
 use crate::limits::{Budget, COMPILED_PATTERN_BYTES_MAX, PATTERN_BYTES_MAX};
 
@@ -13,10 +18,20 @@ const SMALL_BYTES: usize = COMPILED_PATTERN_BYTES_MAX / 64;
 /// For each byte of an expression with flags.
 const CASE_FOLDING_STEPS: usize = 2_000;
 
+/// For each byte of an expression with look-around. Its tree holds the ranges of every class.
+const TREE_STEPS: usize = 64;
+
+const NESTING_MAX: u32 = 32;
+
 #[derive(Default)]
 pub(super) struct Patterns {
-    /// Each with an upper bound of its size, on which the cost of matching depends.
-    compiled: HashMap<String, (RegexSet, usize)>,
+    compiled: HashMap<String, Compiled>,
+}
+
+enum Compiled {
+    /// With an upper bound of its size, on which the cost of matching depends.
+    Linear(RegexSet, usize),
+    WithLookAround(Hir),
 }
 
 impl Patterns {
@@ -24,34 +39,60 @@ impl Patterns {
         if !self.compiled.contains_key(pattern) {
             self.compiled.insert(pattern.to_owned(), compile(pattern, budget)?);
         }
-        let (regex, bytes) = &self.compiled[pattern];
-        budget.spend(1 + text.len() * (bytes / SMALL_BYTES))?;
-        Ok(regex.is_match(text))
+        match &self.compiled[pattern] {
+            Compiled::Linear(regex, bytes) => {
+                budget.spend(1 + text.len() * (bytes / SMALL_BYTES))?;
+                Ok(regex.is_match(text))
+            }
+            Compiled::WithLookAround(tree) => look_around::is_match(tree, text, budget),
+        }
     }
 }
 
-fn compile(pattern: &str, budget: &mut Budget) -> Result<(RegexSet, usize)> {
+/// Reports the mistakes that Java refuses too. Syntax that only other dialects know passes.
+pub(super) fn check_syntax(pattern: &str) -> Result<()> {
+    if pattern.len() <= PATTERN_BYTES_MAX
+        && let Err(error) = Parser::new().parse(&translate(pattern).0)
+        && let ErrorKind::ClassRangeInvalid
+        | ErrorKind::ClassUnclosed
+        | ErrorKind::EscapeUnexpectedEof
+        | ErrorKind::GroupUnclosed
+        | ErrorKind::GroupUnopened
+        | ErrorKind::RepetitionCountInvalid
+        | ErrorKind::RepetitionMissing = error.kind()
+    {
+        bail!("the pattern '{pattern:.80}' is not a regular expression: {}", error.kind())
+    }
+    Ok(())
+}
+
+fn compile(pattern: &str, budget: &mut Budget) -> Result<Compiled> {
     ensure!(pattern.len() <= PATTERN_BYTES_MAX, "a pattern exceeds the limit of {PATTERN_BYTES_MAX} bytes");
     // With a flag such as (?i), folding the case of a large class takes milliseconds.
     if pattern.split("(?").skip(1).any(|group| group.starts_with(char::is_alphabetic)) {
         budget.spend(pattern.len() * CASE_FOLDING_STEPS)?;
     }
-    let translated = with_ascii_classes(pattern);
-    for bytes in [SMALL_BYTES, COMPILED_PATTERN_BYTES_MAX] {
-        budget.spend_bytes(bytes)?;
-        // A set does not capture groups. A `Regex` would take memory for each group in each of its states.
-        if let Ok(regex) = RegexSetBuilder::new([&translated]).size_limit(bytes).nest_limit(32).build() {
-            return Ok((regex, bytes));
+    let (translated, has_look_around) = translate(pattern);
+    if has_look_around {
+        budget.spend(pattern.len() * TREE_STEPS)?;
+        if let Ok(tree) = ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&translated) {
+            return Ok(Compiled::WithLookAround(tree));
+        }
+    } else {
+        for bytes in [SMALL_BYTES, COMPILED_PATTERN_BYTES_MAX] {
+            budget.spend_bytes(bytes)?;
+            // A set does not capture groups. A `Regex` would take memory for each group in each of its states.
+            if let Ok(regex) = RegexSetBuilder::new([&translated]).size_limit(bytes).nest_limit(NESTING_MAX).build() {
+                return Ok(Compiled::Linear(regex, bytes));
+            }
         }
     }
-    bail!(
-        "the pattern '{pattern:.80}' cannot be checked: it is invalid or too large, or has look-around or backreferences"
-    )
+    bail!("the pattern '{pattern:.80}' cannot be checked: it is invalid or too large, or has backreferences")
 }
 
-/// In the ECMAScript expressions of JSON Schema, `\d` and `\w` match only ASCII.
-fn with_ascii_classes(pattern: &str) -> String {
-    let mut out = String::new();
+/// Translates from ECMAScript, where `\d` and `\w` match only ASCII. Also returns whether there is look-around.
+fn translate(pattern: &str) -> (String, bool) {
+    let (mut out, mut in_class, mut look_arounds) = (String::new(), false, 0);
     let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
         match if letter == '\\' { letters.next() } else { None } {
@@ -59,9 +100,19 @@ fn with_ascii_classes(pattern: &str) -> String {
             Some('D') => out.push_str("[^0-9]"),
             Some('w') => out.push_str("[[:word:]]"),
             Some('W') => out.push_str("[[:^word:]]"),
+            Some(plain @ ('<' | '>')) => out.push(plain),
             Some(escaped) => out.extend([letter, escaped]),
             None => out.push(letter),
         }
+        in_class = letter == '[' || (in_class && letter != ']');
+        if letter == '('
+            && !in_class
+            && let Some(look) = LOOK_AROUNDS.iter().find(|look| letters.as_str().starts_with(look.opening))
+        {
+            letters = letters.as_str()[look.opening.len()..].chars();
+            look_arounds += 1;
+            out += &format!("?<{}{look_arounds}>", look.group_prefix);
+        }
     }
-    out
+    (out, look_arounds > 0)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 use crate::error::{Result, ensure};
 use crate::json::Json;
@@ -77,14 +78,31 @@ impl<'a> Resolver<'a> {
         // Clients name a reference by the text of the `$ref`, whatever the base URI is.
         let resource = match uri {
             "" => *own,
-            _ => *self.targets.get(&join(base, uri)).or_else(|| self.targets.get(&join("", uri)))?,
+            _ => match self.targets.get(&join(base, uri)).or_else(|| self.targets.get(&join("", uri))) {
+                Some(resource) => *resource,
+                None => return metaschema(uri, fragment),
+            },
         };
         if fragment.is_empty() || fragment.starts_with('/') {
-            return follow(resource, &percent_decode(fragment)?);
+            let pointer = percent_decode(fragment)?;
+            // Confluent's registry finds the older `definitions` under the newer name too.
+            let renamed = || follow(resource, &format!("/definitions/{}", pointer.strip_prefix("/$defs/")?));
+            return follow(resource, &pointer).or_else(renamed);
         }
         let (base, _) = self.scopes.get(&std::ptr::from_ref(resource))?;
         self.targets.get(&format!("{base}#{fragment}")).copied()
     }
+}
+
+/// Stands in for the metaschema of a draft. The whole of it takes objects and booleans, and a part of it any value.
+fn metaschema(uri: &str, fragment: &str) -> Option<&'static Json> {
+    const DRAFTS: [&str; 5] = ["draft-04", "draft-06", "draft-07", "draft/2019-09", "draft/2020-12"];
+    static PART: Json = Json::Bool(true);
+    static WHOLE: LazyLock<Json> =
+        LazyLock::new(|| Json::parse(r#"{"type": ["object", "boolean"]}"#).expect("the constant is JSON"));
+    let (_, path) = uri.split_once("://json-schema.org/")?;
+    let file = DRAFTS.iter().find_map(|draft| path.strip_prefix(draft))?;
+    (file == "/schema" || file.starts_with("/meta/")).then(|| if fragment.is_empty() { &*WHOLE } else { &PART })
 }
 
 fn split_fragment(uri: &str) -> (&str, &str) {

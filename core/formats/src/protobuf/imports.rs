@@ -6,17 +6,23 @@ use prost_reflect::prost_types::FileDescriptorProto;
 
 use super::{builtin, descriptor, link, source};
 use crate::Reference;
-use crate::error::{Result, bail, ensure};
-use crate::limits::{Budget, NAME_BYTES_MAX, PROTOBUF_DEPTH_MAX};
+use crate::error::{Error, Result, bail, ensure};
+use crate::limits::{Budget, NAME_BYTES_MAX, PROTOBUF_DEPTH_MAX, REFERENCES_MAX};
 
 /// A registered schema has no file name. Confluent's clients expect this one.
 const ROOT_NAME: &str = "default";
 
-/// Returns the file and its imports, each after those that it needs.
-pub(super) fn load(text: &str, references: &[Reference]) -> Result<(FileDescriptorProto, Vec<FileDescriptorProto>)> {
+pub(super) struct Files {
+    pub written: FileDescriptorProto,
+    /// Each after those that it needs. An unknown one is empty.
+    pub imports: Vec<FileDescriptorProto>,
+    pub missing_import: Option<Error>,
+}
+
+pub(super) fn load(text: &str, references: &[Reference]) -> Result<Files> {
     let mut loader = Loader { references, ..Loader::default() };
-    let file = loader.file(ROOT_NAME, text)?;
-    Ok((file, loader.loaded.into_values().collect()))
+    let written = loader.file(ROOT_NAME, text).map_err(|error| loader.missing_import.clone().unwrap_or(error))?;
+    Ok(Files { written, imports: loader.loaded.into_values().collect(), missing_import: loader.missing_import })
 }
 
 #[derive(Default)]
@@ -25,6 +31,7 @@ struct Loader<'a> {
     loaded: IndexMap<String, FileDescriptorProto>,
     /// The files that wait for their imports.
     chain: Vec<String>,
+    missing_import: Option<Error>,
     declarations: usize,
     budget: Budget,
 }
@@ -41,7 +48,7 @@ impl Loader<'_> {
         self.budget.spend(4 * self.declarations)?;
         let linked = link::link(&file, &self.loaded.values().cloned().collect::<Vec<_>>())?;
         let printed = descriptor::print(&bytes, linked.parent_pool())?;
-        if let Some(number) = printed.unknown_option {
+        if let Some(number) = printed.unknown_option.filter(|_| self.missing_import.is_none()) {
             bail!("the option with the number {number} is unknown; import the file that defines it")
         }
         self.source(name, &printed.text)
@@ -82,7 +89,18 @@ impl Loader<'_> {
         }
         match builtin::source(name) {
             Some(text) => self.source(name, &text),
-            None => bail!("the import '{name}' is unknown; register that file, and add a reference of that name"),
+            None => self.stand_in(name),
         }
+    }
+
+    fn stand_in(&mut self, name: &str) -> Result<FileDescriptorProto> {
+        let remedy = "register that file, and add a reference of that name";
+        let error = Error::new(format!("the import '{name}' is unknown; {remedy}"));
+        self.missing_import.get_or_insert(match &self.chain[..] {
+            [_, .., importer] => error.in_reference(importer),
+            _ => error,
+        });
+        ensure!(self.loaded.len() < REFERENCES_MAX, "there are more imports than the limit of {REFERENCES_MAX}");
+        Ok(FileDescriptorProto { name: Some(name.to_owned()), ..FileDescriptorProto::default() })
     }
 }

@@ -4,10 +4,12 @@
 //! `source`, `link` and `cost` check it first. A client's descriptor is printed and parsed again, and gets the same
 //! checks.
 
+mod aggregate;
 mod builtin;
 mod compare;
 mod cost;
 mod descriptor;
+mod identity;
 mod imports;
 mod link;
 mod options;
@@ -32,13 +34,16 @@ pub(crate) struct Protobuf {
     imports: Vec<FileDescriptorProto>,
     /// The file with its names resolved, and with only those options that affect the encoding.
     linked: FileDescriptor,
+    pub is_descriptor: bool,
+    /// Confluent's registry stores a file with an unknown import, if it uses no type of it.
+    pub missing_import: Option<Error>,
 }
 
 impl Protobuf {
     pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self> {
-        let (written, imports) = imports::load(text, references)?;
-        let linked = link::link(&written, &imports)?;
-        Ok(Self { written, imports, linked })
+        let imports::Files { written, imports, missing_import } = imports::load(text, references)?;
+        let linked = link::link(&written, &imports).map_err(|error| missing_import.clone().unwrap_or(error))?;
+        Ok(Self { written, imports, linked, is_descriptor: descriptor::from_base64(text).is_some(), missing_import })
     }
 
     /// The stored text must be within the parser's limits too. It can have more statements and longer names.

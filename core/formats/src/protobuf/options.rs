@@ -45,7 +45,7 @@ pub(super) fn spell_for_field(field: &FieldDescriptorProto, sort: bool) -> Vec<S
     options
 }
 
-fn name(option: &UninterpretedOption) -> String {
+pub(super) fn name(option: &UninterpretedOption) -> String {
     let parts = option
         .name
         .iter()
@@ -53,7 +53,7 @@ fn name(option: &UninterpretedOption) -> String {
     parts.collect::<Vec<_>>().join(".")
 }
 
-fn value(option: &UninterpretedOption) -> String {
+pub(super) fn value(option: &UninterpretedOption) -> String {
     match option {
         UninterpretedOption { positive_int_value: Some(number), .. } => number.to_string(),
         UninterpretedOption { negative_int_value: Some(number), .. } => number.to_string(),

@@ -120,8 +120,26 @@ fn invalid_schemas_are_explained() {
         ("{'name':'a','type':{'type':'fixed','name':'R','size':1}}", "defined twice"),
         ("{'name':'a-b','type':'int'}", "not a valid name"),
         ("{'name':'a','type':'string','default':null}", "expected string, found null"),
+        ("{'name':'a','type':['null','int'],'default':''}", "no branch of the union"),
+        ("{'name':'a','type':'R','default':{}}", "limit"),
+        ("{'name':'a','type':{'type':'fixed','name':'my-shop.F','size':1}}", "in the namespace 'my-shop'"),
+        ("/* licence", "the comment is not closed"),
     ] {
         assert_refused(register(Avro, &record(fields), &[]), words);
+    }
+}
+
+#[test]
+fn defaults_that_java_takes_are_valid() {
+    for (kind, default, encoded) in [
+        (ENUM, "'UNKNOWN'", None),
+        (FIXED, "'a'", None),
+        (EMPTY, "{'extra':1}", Some(&[][..])),
+        ("'double'", "'0.0'", Some(&[0; 8])),
+        ("'float'", "'Infinity'", Some(&[0, 0, 0x80, 0x7f])),
+    ] {
+        let schema = parse(Avro, &record(&format!("{{'name':'a','type':{kind},'default':{default}}}")));
+        assert_eq!(schema.encode("{}", None).ok().as_deref(), encoded, "{default}");
     }
 }
 

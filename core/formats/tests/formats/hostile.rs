@@ -88,7 +88,10 @@ proptest! {
                 let Ok(schema) = register(format, &text, &[]) else { continue };
                 let stored = Schema::parse(format, schema.canonical(), &[]).unwrap();
                 prop_assert_eq!(stored.canonical(), schema.canonical());
-                Schema::parse(format, &schema.normalized(), &[]).unwrap();
+                let normalized = Schema::parse(format, &schema.normalized(), &[]).unwrap();
+                for (stored, equality) in [(stored, schema.equality(false)), (normalized, schema.equality(true))] {
+                    prop_assert_eq!(stored.identity(equality), schema.identity(equality));
+                }
                 schema.formatted("serialized").unwrap();
                 let _ = (backward(&schema, &original), schema.decode(&payload), schema.encode(&quotes(value), None));
             }

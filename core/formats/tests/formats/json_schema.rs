@@ -8,6 +8,7 @@ use crate::{Case, OK, assert_refused, backward, check_table, parse, quotes, regi
 const TYPE: &str = "TYPE_CHANGED";
 const SUBSCHEMAS: &str = "COMBINED_TYPE_SUBSCHEMAS_CHANGED";
 
+const ENUM: &str = "{'type':'string','enum':['a']}";
 const OPEN: &str = "{'type':'object'}";
 const OPEN_A: &str = "{'properties':{'a':STRING}}";
 const REQUIRED_A: &str = "{'properties':{'a':STRING},'required':['a']}";
@@ -56,6 +57,12 @@ const STRICT: &[Case] = &[
         OK,
         "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
     ),
+    (
+        "{'patternProperties':{'^(?!id$)':NUMBER},'additionalProperties':false}",
+        "{'patternProperties':{'^(?!id$)':NUMBER},'additionalProperties':false,'properties':{'id':STRING}}",
+        OK,
+        "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+    ),
     // Arrays.
     ("{'items':INTEGER}", "{'items':NUMBER}", OK, "TYPE_NARROWED"),
     ("{'type':'array'}", "{'items':NUMBER}", "SCHEMA_ADDED", OK),
@@ -74,7 +81,13 @@ const STRICT: &[Case] = &[
     ("{'anyOf':[INTEGER,NUMBER]}", "{'anyOf':[NUMBER,INTEGER]}", OK, OK),
     ("{'anyOf':[INTEGER,NUMBER]}", "{'anyOf':[NUMBER,STRING]}", SUBSCHEMAS, SUBSCHEMAS),
     ("{'allOf':[STRING]}", "{'allOf':[STRING,STRING]}", OK, OK),
+    (ENUM, "{'anyOf':[{'type':'string','enum':['a']},{'type':'null'}]}", OK, "COMBINED_TYPE_CHANGED"),
+    (ENUM, "{'oneOf':[{'type':'null'},{'type':'string','enum':['a']}]}", OK, "COMBINED_TYPE_CHANGED"),
+    (ENUM, "{'anyOf':[{'type':'string','enum':['b']},{'type':'null'}]}", SUBSCHEMAS, "COMBINED_TYPE_CHANGED"),
     // References.
+    (OPEN, "{'$ref':'https://json-schema.org/draft/2020-12/schema'}", OK, TYPE),
+    ("STRING", "{'$ref':'http://json-schema.org/draft-07/schema#'}", TYPE, TYPE),
+    ("STRING", "{'$ref':'#/$defs/a','definitions':{'a':STRING}}", OK, OK),
     ("STRING", "{'$ref':'#/$defs/a~1b%20c','$defs':{'a/b c':STRING}}", OK, OK),
     ("STRING", "{'$ref':'#s','$defs':{'a':{'$anchor':'s','type':'string'}}}", OK, OK),
     ("{'items':[{'$ref':'#'},INTEGER]}", "{'items':[{'$ref':'#'},NUMBER]}", OK, "TYPE_NARROWED"),
@@ -145,6 +158,10 @@ fn invalid_schemas_are_explained() {
         ("'string'", "expected a schema"),
         ("{'properties':{'a':{'type':'int'}}}", "at /properties/a: the type 'int' is unknown"),
         ("{'required':true}", "must be an array of property names"),
+        ("{'properties':{'a':{'type':'string','required':true}}}", "at /properties/a: \"required\" must be"),
+        ("{'pattern':'('}", "unclosed group"),
+        ("{'patternProperties':{'(?=a)[z-a]':true}}", "not a regular expression"),
+        ("/* licence */ {}", "JSON has no comments"),
         ("{'maxLength':-1}", "a whole number"),
         ("{'multipleOf':0}", "a positive number"),
         ("{'$ref':'other.json'}", "add a reference"),
@@ -155,6 +172,20 @@ fn invalid_schemas_are_explained() {
 }
 
 #[test]
+fn patterns_of_other_dialects_are_valid() {
+    for pattern in [r"\\Q(\\E", r"[\\w-.]", r"\\p{Alpha}++", "(?>a)", "[(?=]"] {
+        assert_eq!(register(Json, &format!("{{'pattern':'{pattern}'}}"), &[]).err(), None);
+    }
+}
+
+#[test]
+fn look_around_takes_a_bounded_number_of_steps() {
+    let value = format!("\"{}\"", "a".repeat(200));
+    assert_refused(schema("{'pattern':'^(?=a)(a+)+b'}").encode(&value, None), "does not match");
+    assert_refused(schema("{'pattern':'(?=a)(b?){4000000000}'}").encode(&value, None), "limit");
+}
+
+#[test]
 fn a_pattern_that_cannot_be_checked_lets_no_value_pass() {
-    assert_refused(schema("{'not':{'pattern':'(?=a)'}}").encode("\"a\"", None), "cannot be checked");
+    assert_refused(schema("{'not':{'pattern':'(a)\\\\1'}}").encode("\"a\"", None), "cannot be checked");
 }

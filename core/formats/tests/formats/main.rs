@@ -2,6 +2,7 @@
 
 mod avro;
 mod hostile;
+mod identity;
 mod json_schema;
 mod oracles;
 mod protobuf;

@@ -7,6 +7,7 @@ import itertools
 import json
 import pkgutil
 import random
+import re
 import sys
 from collections.abc import Callable, Iterator
 from decimal import Decimal
@@ -141,6 +142,20 @@ def json_values() -> Cases:
             yield json.dumps(schema), json.dumps(value), str(validator(schema).is_valid(value))
 
 
+def pattern(depth: int) -> str:
+    if depth == 0:
+        return rng.choice(["a", "é", "ab", ".", "[^a]", r"\d", "^", "$", r"\b", "(?<=a.)", "(?<!é|b)"])
+    forms = ["{}{}", "(?:{}|{})", "(?={}){}", "{}(?!{})", "({})*{}", "{}(?:{})+?", "(?:{}){{2,3}}{}"]
+    return rng.choice(forms).format(pattern(depth - 1), pattern(rng.randrange(depth)))
+
+
+def json_patterns() -> Cases:
+    for _ in range(500):
+        text = f"(?={pattern(1)}){pattern(3)}"
+        for value in ["".join(rng.choices("aabé1", k=rng.randrange(8))) for _ in range(4)]:
+            yield json.dumps({"pattern": text}), json.dumps(value), str(bool(re.search(text, value, re.ASCII)))
+
+
 def fill(message: Any) -> Any:
     for field in message.DESCRIPTOR.fields:
         value = {field.TYPE_STRING: "é", field.TYPE_BYTES: b"\xff"}.get(field.type, field.number)
@@ -175,5 +190,5 @@ def protobuf_records() -> Cases:
 
 
 if __name__ == "__main__":
-    kinds = {kind.__name__: kind for kind in (avro_records, avro_pairs, json_values, protobuf_records)}
+    kinds = {kind.__name__: kind for kind in (avro_records, avro_pairs, json_values, json_patterns, protobuf_records)}
     print(json.dumps(list(kinds[sys.argv[1]]())))

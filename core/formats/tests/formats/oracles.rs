@@ -55,7 +55,7 @@ fn avro_compatibility_is_that_of_apache_avro() {
 
 #[test]
 fn json_values_are_judged_as_by_python_jsonschema() {
-    for [schema, value, verdict] in cases("json_values") {
+    for [schema, value, verdict] in ["json_values", "json_patterns"].into_iter().flat_map(cases) {
         let result = parse(Format::Json, &schema).encode(&value, None);
         assert_eq!(result.is_ok(), verdict == "True", "{schema} with {value}: {result:?}");
     }
