@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import time
 import uuid
 from urllib.parse import quote
 
@@ -23,6 +24,8 @@ def test_an_empty_registry_answers_the_probes_of_tools(registry):
     assert registry.call("GET /") == {}
     assert registry.call("GET /subjects/") == registry.call("GET /schemas") == []
     assert registry.call("GET /contexts") == ["."]
+    assert registry.call("GET /contexts?offset=1") == []
+    assert registry.call("GET /v1/metadata/deployment") == {"attributes": []}
     assert sorted(registry.call("GET /schemas/types")) == ["AVRO", "JSON", "PROTOBUF"]
     assert registry.call("GET /config") == {"compatibilityLevel": "BACKWARD"}
     assert registry.call("GET /mode") == {"mode": "READWRITE"}
@@ -34,14 +37,18 @@ def test_an_empty_registry_answers_the_probes_of_tools(registry):
 
 def test_a_schema_has_one_id_and_is_found_in_every_way(registry):
     first, second = avro(a="int"), avro(a="long")
+    start_ms = time.time_ns() // 10**6
     ids = [registry.register(*pair) for pair in [("s", first), ("s", second), ("s", first), ("t", first)]]
     assert ids == [1, 2, 1, 1]
     guid = str(uuid.UUID(bytes=hashlib.md5(second["schema"].encode()).digest()))
     expected = {"subject": "s", "version": 2, "id": 2, "guid": guid, "schemaType": "AVRO", **second}
+    assert registry.call("POST /subjects/s", second | {"addedByANewerClient": 1}) == expected
+    expected["ts"] = registry.call("GET /schemas")[1]["ts"]
+    assert start_ms <= expected["ts"] <= time.time() * 1000
     for path in ["schemas/ids/2", "subjects/s/versions/2", "subjects/:.:s/versions/latest", "subjects/s/versions/-1"]:
         assert registry.call(f"GET /{path}") == expected
         assert registry.send(f"GET /{path}/schema")[1].decode() == second["schema"]
-    assert registry.call("POST /subjects/s", second) == registry.call(f"GET /schemas/guids/{guid}") == expected
+    assert registry.call(f"GET /schemas/guids/{guid}") == expected
     assert registry.call(f"GET /schemas/guids/{guid}/ids") == [{"context": ".", "id": 2}]
     assert registry.call("GET /schemas/ids/1/subjects") == ["s", "t"]
     assert registry.call("GET /schemas/ids/2/versions") == [{"subject": "s", "version": 2}]
@@ -199,7 +206,8 @@ def test_bad_and_unsupported_requests_say_why_and_change_nothing(registry):
         (POST, {"schema": "[" * 100_000}, 42201, "Invalid schema"),
         (POST, avro(a="nothing"), 42201, "nothing"),
         (POST, avro() | {"schemaType": "XML"}, 42201, "PROTOBUF"),
-        (POST, avro() | {"schematype": "JSON"}, 42205, "'schematype'"),
+        (POST, {"schema": "{}", "schematype": "JSON"}, 42201, "'schematype'"),
+        (POST, avro() | {"propagateSchemaTags": True}, 42205, "not support the field 'propagateSchemaTags'"),
         (POST, avro() | {"metadata": {"properties": {"a": "b"}}}, 42205, "not support the field 'metadata'"),
         (POST, avro() | {"ruleSet": {"domainRules": [{"name": "r"}]}}, 42205, "not support the field 'ruleSet'"),
         (f"{POST}?normalize=yes", avro(), 400, "true or false"),
@@ -216,6 +224,7 @@ def test_bad_and_unsupported_requests_say_why_and_change_nothing(registry):
         ("GET /schemas/ids/99999999999", None, 40403, "not found"),
         ("PUT /config", {"compatibility": "SIDEWAYS"}, 42203, "FULL_TRANSITIVE"),
         ("PUT /config", {"compatibility": "NONE", "alias": "t"}, 42205, "not support the setting 'alias'"),
+        ("PUT /config", {"compatibility": "NONE", "validate": False}, 42205, "not support the setting 'validate'"),
         ("PUT /config", {}, 42203, "sets nothing"),
         ("PUT /mode", {"mode": "FORWARD"}, 42204, "IMPORT"),
     ]:

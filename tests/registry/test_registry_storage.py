@@ -10,11 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
 import pytest
-from confluent_kafka import Producer
 
 from harness.broker import Corelane, free_port
 from harness.message_set import Message, encode
 from harness.old_logs import replace_segments
+from harness.schemas_topic import stored, write
 from harness.topics import create_topic
 from harness.waiting import until
 from harness.web import Registry, avro, registry_for
@@ -31,23 +31,10 @@ def behind(module_brokers, request):
     return module_brokers.share(request.param, **QUICK_CLEANER)
 
 
-def write(broker, topic, records):
-    producer = Producer({"bootstrap.servers": broker.address, "compression.type": "gzip", "enable.idempotence": True})
-    for record in records:
-        key, value = (json.dumps(part) if isinstance(part, dict) else part for part in record)
-        producer.produce(topic, key=key, value=value)
-    assert producer.flush(60) == 0
-
-
 def read(broker, topic):
     command = ["kcat", "-b", broker.address, "-C", "-t", topic, "-e", "-J", "-X", "fetch.wait.max.ms=10"]
     lines = subprocess.run(command, capture_output=True, check=True, timeout=60).stdout.splitlines()
     return [(record["key"], json.loads(record["payload"] or "null")) for record in map(json.loads, lines)]
-
-
-def stored(subject, version, schema_id, body):
-    key = {"subject": subject, "version": version}
-    return key | {"magic": 1, "keytype": "SCHEMA"}, key | {"id": schema_id} | body
 
 
 def test_records_have_confluents_format(behind, topic):

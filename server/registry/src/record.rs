@@ -6,6 +6,11 @@ use corelane_formats::Format;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
+use crate::contract;
+
+/// Confluent's registry keeps the mode and the configuration of all its contexts under this subject.
+pub(crate) const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
+
 /// A record to append. Without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -127,7 +132,7 @@ pub(crate) struct SchemaValue {
     pub(crate) schema_type: Option<String>,
     #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
     pub(crate) references: Vec<Reference>,
-    /// Only other registries write metadata and rules. They are passed on as they are.
+    /// Metadata and rules are passed on as they are. This registry itself only sets `confluent:version`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) metadata: Option<JsonText>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -135,6 +140,9 @@ pub(crate) struct SchemaValue {
     pub(crate) schema: String,
     #[serde(default)]
     pub(crate) deleted: bool,
+    /// The timestamp of its record.
+    #[serde(skip)]
+    pub(crate) timestamp_ms: Option<i64>,
 }
 
 impl SchemaValue {
@@ -151,8 +159,20 @@ impl SchemaValue {
         self.metadata.iter().chain(&self.rule_set).map(|json| json.0.as_str())
     }
 
+    /// Whether it has rules, or metadata other than `confluent:version`.
     pub(crate) fn has_contract(&self) -> bool {
-        self.contract().any(|text| !serde_json::from_str(text).is_ok_and(|value| is_blank(&value)))
+        self.metadata.iter().chain(&self.rule_set).cloned().map(Value::from).any(|mut part| {
+            contract::take_version(&mut part);
+            !is_blank(&part)
+        })
+    }
+
+    pub(crate) fn metadata_version(&self) -> Option<i32> {
+        contract::take_version(&mut self.metadata.clone()?.into())
+    }
+
+    pub(crate) fn contract_bytes(&self) -> Vec<u8> {
+        contract::hashed_bytes(self.metadata.clone().map(Value::from), self.rule_set.clone().map(Value::from))
     }
 
     /// Whether both may have the same id. Texts are compared because MD5 collisions can be made.
@@ -162,6 +182,20 @@ impl SchemaValue {
     }
 
     pub(crate) fn guid(&self) -> Guid {
+        self.guid_with(&self.contract_bytes())
+    }
+
+    /// Earlier releases hashed the JSON of metadata and rules. Headers of records may still hold such a GUID.
+    pub(crate) fn former_guid(&self) -> Option<Guid> {
+        self.contract().next().map(|_| self.guid_with(self.contract().collect::<String>().as_bytes()))
+    }
+
+    /// Puts the GUID into the record if an earlier release would compute another one.
+    pub(crate) fn with_md5(self) -> Self {
+        Self { md5: self.former_guid().map(|_| BASE64.encode(self.guid())), ..self }
+    }
+
+    fn guid_with(&self, contract: &[u8]) -> Guid {
         let stored = self.md5.as_ref().and_then(|text| BASE64.decode(text).ok()?.try_into().ok());
         stored.unwrap_or_else(|| {
             let mut digest = md5::Context::new();
@@ -171,7 +205,7 @@ impl SchemaValue {
                 digest.consume(&reference.subject);
                 digest.consume(reference.version.to_be_bytes());
             }
-            self.contract().for_each(|text| digest.consume(text));
+            digest.consume(contract);
             digest.finalize().0
         })
     }

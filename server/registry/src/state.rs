@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
+use corelane_formats::Equality;
 use serde_json::{Map, Value};
 
-use crate::record::{Guid, Key, Record, Reference, SchemaValue};
+use crate::record::{GLOBAL_CONTEXT, Guid, Key, Record, Reference, SchemaValue};
 
 /// An estimate of the memory that an entry needs besides its texts, with its places in the indexes.
 const ENTRY_BYTES: usize = 1024;
@@ -18,6 +19,8 @@ pub(crate) enum ApplyError {
     Malformed(#[from] serde_json::Error),
     #[error("it is skipped because contexts are not supported")]
     Context,
+    #[error("it is skipped because associations are not supported")]
+    Association,
     #[error("it is skipped because its key and its value name different versions")]
     KeyMismatch,
     #[error("it is skipped because it has no version")]
@@ -31,8 +34,9 @@ pub(crate) enum ApplyError {
 pub(crate) struct Version {
     value: SchemaValue,
     pub(crate) guid: Guid,
-    /// Digests of its canonical and its normalized text, made when first needed. `None` if it cannot be parsed.
-    pub(crate) digests: [OnceLock<Option<Vec<u8>>>; 2],
+    former_guid: Option<Guid>,
+    /// The digest of its identity under each [`Equality`], made when first needed. `None` if it cannot be parsed.
+    pub(crate) identity_digests: [OnceLock<Option<Vec<u8>>>; Equality::COUNT],
 }
 
 impl Deref for Version {
@@ -46,6 +50,15 @@ impl Deref for Version {
 impl Version {
     pub(crate) fn soft_deleted(&self) -> SchemaValue {
         SchemaValue { deleted: true, ..self.value.clone() }
+    }
+
+    /// A live version with the same id and schema.
+    pub(crate) fn copy_as(&self, subject: &str, version: i32) -> SchemaValue {
+        SchemaValue { subject: subject.to_owned(), version, deleted: false, ..self.value.clone() }
+    }
+
+    fn guids(&self) -> impl Iterator<Item = Guid> {
+        [self.guid].into_iter().chain(self.former_guid)
     }
 
     fn size_bytes(&self) -> usize {
@@ -103,7 +116,7 @@ impl State {
     /// One version for each id that has this guid.
     pub(crate) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = &Version> {
         let ids = self.guids.range((guid, i32::MIN)..=(guid, i32::MAX));
-        ids.filter_map(move |(_, id)| self.with_id(*id).find(|version| version.guid == guid))
+        ids.filter_map(move |(_, id)| self.with_id(*id).find(|version| version.guids().any(|it| it == guid)))
     }
 
     /// Whether consumers that ask for this version's id get its schema, or the id is free.
@@ -122,10 +135,11 @@ impl State {
     }
 
     /// Applies the next record.
-    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ApplyError> {
+    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>, timestamp_ms: i64) -> Result<(), ApplyError> {
         let spelling = String::from_utf8_lossy(key);
-        let key: Key = serde_json::from_slice(key)?;
-        if key.subject().is_some_and(|subject| subject.starts_with(":.")) {
+        let key = parse_key(key)?;
+        let is_global = matches!(key, Key::Config { .. } | Key::Mode { .. }) && key.subject() == Some(GLOBAL_CONTEXT);
+        if !is_global && key.subject().is_some_and(|subject| subject.starts_with(":.")) {
             return Err(ApplyError::Context);
         }
         if spelling != key.text() {
@@ -139,7 +153,8 @@ impl State {
             (Key::Schema { .. }, Some(value)) => {
                 // Even the id of a record that is not understood must not be given out again.
                 self.id_max = self.id_max.max(number(value, "id").unwrap_or(0));
-                let value: SchemaValue = serde_json::from_slice(value)?;
+                let timestamp_ms = (timestamp_ms >= 0).then_some(timestamp_ms);
+                let value = SchemaValue { timestamp_ms, ..serde_json::from_slice(value)? };
                 if value.key() != key {
                     return Err(ApplyError::KeyMismatch);
                 }
@@ -185,9 +200,10 @@ impl State {
     fn insert(&mut self, value: SchemaValue) -> Arc<Version> {
         let position = self.with_id(value.id).position(|it| it.version == value.version && it.subject == value.subject);
         self.remove(&value.subject, value.version);
-        let version = Arc::new(Version { guid: value.guid(), value, digests: Default::default() });
+        let (guid, former_guid) = (value.guid(), value.former_guid());
+        let version = Arc::new(Version { guid, former_guid, value, identity_digests: Default::default() });
         self.size_bytes += version.size_bytes();
-        self.guids.insert((version.guid, version.id));
+        self.guids.extend(version.guids().map(|guid| (guid, version.id)));
         let with_id = self.ids.entry(version.id).or_default();
         with_id.insert(position.unwrap_or(with_id.len()), Arc::clone(&version));
         self.subjects.entry(version.subject.clone()).or_default().insert(version.version, Arc::clone(&version));
@@ -203,8 +219,8 @@ impl State {
         self.size_bytes -= removed.size_bytes();
         let with_id = self.ids.entry(removed.id).or_default();
         with_id.retain(|version| !Arc::ptr_eq(version, &removed));
-        if with_id.iter().all(|version| version.guid != removed.guid) {
-            self.guids.remove(&(removed.guid, removed.id));
+        for guid in removed.guids().filter(|guid| with_id.iter().flat_map(|it| it.guids()).all(|it| it != *guid)) {
+            self.guids.remove(&(guid, removed.id));
         }
         if with_id.is_empty() {
             self.ids.remove(&removed.id);
@@ -224,4 +240,14 @@ impl State {
             self.remove(&subject, number);
         }
     }
+}
+
+fn parse_key(key: &[u8]) -> Result<Key, ApplyError> {
+    serde_json::from_slice(key).map_err(|error| {
+        match serde_json::from_slice::<Value>(key).unwrap_or_default()["keytype"].as_str() {
+            Some("CONTEXT") => ApplyError::Context,
+            Some("ASSOC") => ApplyError::Association,
+            _ => error.into(),
+        }
+    })
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{panic, thread};
 
 use corelane_core::base::Offset;
-use corelane_core::record::Batch;
+use corelane_core::record::{Batch, TimestampType};
 use corelane_tokio_client::Client;
 use tokio::sync::Semaphore;
 
@@ -161,8 +161,13 @@ impl Snapshot {
                     format!("the schemas need more than {LOADED_BYTES_MAX} bytes of memory"),
                 ));
             }
+            let timestamp_ms = match header.attributes().timestamp_type() {
+                TimestampType::LogAppendTime => header.max_timestamp().0,
+                TimestampType::CreateTime => header.base_timestamp().0.wrapping_add(record.timestamp_delta_ms),
+            };
             if offset >= self.end
-                && let Err(reason) = Arc::make_mut(&mut self.state).apply(record.key.unwrap_or_default(), record.value)
+                && let Err(reason) =
+                    Arc::make_mut(&mut self.state).apply(record.key.unwrap_or_default(), record.value, timestamp_ms)
                 && self.warnings < WARNINGS_MAX
             {
                 self.warnings += 1;

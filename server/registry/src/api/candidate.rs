@@ -1,22 +1,28 @@
-//! Parses the schema in a request with its references, and finds it among the versions of a subject.
+//! Parses the schema in a request with its references.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_formats::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
-use corelane_formats::{Format, Schema};
-use ring::digest::{SHA256, digest};
+use corelane_formats::{Format, Schema, pretty_json};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::Api;
 use super::request::subject_name;
+use super::settings::{Mode, Rules};
+use crate::contract::take_version;
 use crate::error::{Code, Error, Result};
 use crate::limits::REFERENCE_DEPTH_MAX;
 use crate::record::{Reference, SchemaValue, is_blank, null_as_default};
-use crate::state::{State, Version};
+use crate::state::State;
 
 /// Fields of a response that come back when a client posts what it got.
 const ECHOED_FIELDS: [&str; 4] = ["subject", "guid", "ts", "deleted"];
+/// Fields that would change the schema. Unknown fields are ignored, because newer clients add some.
+const TAG_FIELDS: [&str; 3] = ["schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"];
+
+/// As the version of a registration or a reference.
+pub(super) const LATEST: i32 = -1;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", expecting = "an object with the field `schema`")]
@@ -27,69 +33,129 @@ struct Body {
     references: Vec<Reference>,
     id: Option<i32>,
     version: Option<i32>,
+    metadata: Option<Map<String, Value>>,
+    rule_set: Option<Map<String, Value>>,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
 }
 
 /// The schema in a request.
 pub(super) struct Candidate {
-    pub(super) schema: Schema,
+    /// A text that cannot be parsed is still found, if another registry has stored it.
+    pub(super) schema: Result<Schema>,
+    /// The text of the request, without a byte order mark.
+    pub(super) sent: String,
     /// As it would be stored, but without id and version.
     pub(super) value: SchemaValue,
     pub(super) wanted_id: Option<i32>,
+    /// A number, or [`LATEST`].
     pub(super) wanted_version: Option<i32>,
-    is_normalized: bool,
+    /// The `confluent:version` in its metadata.
+    pub(super) metadata_version: Option<i32>,
+    /// Its other metadata and its rules, if it has any.
+    pub(super) contract_bytes: Option<Vec<u8>>,
+    pub(super) is_normalized: bool,
 }
 
-impl<'a> Api<'a> {
-    pub(super) fn candidate(self, subject: &str) -> Result<Candidate> {
-        let Body { schema, schema_type, mut references, id, version, others } = self.request.json()?;
-        if let Some((name, _)) =
-            others.iter().find(|(name, it)| !is_blank(it) && !ECHOED_FIELDS.contains(&name.as_str()))
-        {
-            let remedy = "send an object with schema, and if needed schemaType and references";
-            return Err(Error::unsupported(&format!("the field '{name}'"), remedy));
+impl Candidate {
+    pub(super) fn parsed(&self) -> Result<&Schema> {
+        self.schema.as_ref().map_err(Error::clone)
+    }
+}
+
+impl Body {
+    fn check_supported(&self, mode: Mode) -> Result<()> {
+        if let Some(name) = TAG_FIELDS.iter().find(|name| self.others.get(**name).is_some_and(|it| !is_blank(it))) {
+            return Err(Error::unsupported(&format!("the field '{name}'"), "write the tags into the schema"));
         }
-        let Some(Value::String(text)) = schema else {
+        for (name, part) in [("metadata", &self.metadata), ("ruleSet", &self.rule_set)] {
+            let mut part = Value::from(part.clone());
+            take_version(&mut part);
+            if mode != Mode::Import && !is_blank(&part) {
+                return Err(Error::unsupported(&format!("the field '{name}' outside IMPORT mode"), "leave it out"));
+            }
+            if !is_blank(&part["sensitive"]) {
+                return Err(Error::unsupported("sensitive metadata, which it cannot encrypt", "leave it out"));
+            }
+        }
+        Ok(())
+    }
+
+    /// A misspelled `schemaType` or `references` may be the cause of a parser's error.
+    fn explain(&self, error: Error) -> Error {
+        match self.others.iter().find(|(name, it)| !is_blank(it) && !ECHOED_FIELDS.contains(&name.as_str())) {
+            Some((name, _)) => error.code.because(format!("{} (The field '{name:.80}' is unknown.)", error.message)),
+            None => error,
+        }
+    }
+}
+
+impl Api<'_> {
+    pub(super) fn candidate(self, subject: &str) -> Result<Candidate> {
+        let (mut body, mode) = (self.request.json::<Body>()?, self.mode(Some(subject)));
+        body.check_supported(mode)?;
+        let Some(Value::String(text)) = &body.schema else {
             return Err(Code::InvalidSchema.because("The field 'schema' must hold the text of the schema as a string."));
         };
-        let format =
-            schema_type.filter(|name| !name.is_empty()).map_or(Ok(Format::Avro), |name| format_named(&name))?;
-        references.iter_mut().try_for_each(|reference| self.pin(reference))?;
-        let is_normalized = self.request.flag("normalize")? || self.rules(subject).normalizes;
+        let sent = text.trim_start_matches('\u{feff}').to_owned();
+        let format = body.schema_type.as_deref().filter(|it| !it.is_empty()).map_or(Ok(Format::Avro), format_named)?;
+        body.references.iter_mut().try_for_each(|reference| self.pin(reference))?;
+        let id = body.id.filter(|id| *id > 0);
+        let is_import = mode == Mode::Import && id.is_some();
+        let is_normalized = (self.request.flag("normalize")? || self.rules(subject).normalizes) && !is_import;
         if is_normalized {
-            references.sort();
-            references.dedup();
+            body.references.sort();
+            body.references.dedup();
         }
-        let schema = self.parse(format, &text, &references)?;
+        let schema = self.parse(format, &sent, &body.references).map_err(|error| body.explain(error));
         let value = SchemaValue {
             subject: subject.to_owned(),
             schema_type: (format != Format::Avro).then(|| format.name().to_owned()),
-            references,
-            schema: text_of(&schema, is_normalized),
+            references: body.references,
+            metadata: body.metadata.map(|members| Value::Object(members).into()),
+            rule_set: body.rule_set.map(|members| Value::Object(members).into()),
+            schema: match &schema {
+                Ok(schema) if is_normalized => schema.normalized(),
+                Ok(schema) if !is_import || !is_readable_by_clients(schema, &sent) => schema.canonical().to_owned(),
+                _ => sent.clone(),
+            },
             ..SchemaValue::default()
         };
-        // Clients send 0 or -1 for "any".
-        let (wanted_id, wanted_version) = (id.filter(|id| *id > 0), version.filter(|version| *version > 0));
-        Ok(Candidate { schema, value, wanted_id, wanted_version, is_normalized })
+        Ok(Candidate {
+            wanted_id: id,
+            wanted_version: body.version.filter(|version| *version > 0 || *version == LATEST),
+            metadata_version: value.metadata_version(),
+            contract_bytes: value.has_contract().then(|| value.contract_bytes()),
+            schema,
+            sent,
+            value,
+            is_normalized,
+        })
     }
 
     /// Replaces version -1 by the latest one, so that the schema keeps its meaning.
     fn pin(self, reference: &mut Reference) -> Result<()> {
         reference.subject = subject_name(&reference.subject)?.to_owned();
-        if reference.version == -1 {
+        if reference.version == LATEST {
             reference.version = self.state.latest(&reference.subject).ok_or_else(|| missing(reference))?.version;
         }
         Ok(())
     }
 
     /// The checks that only a new version must pass.
-    pub(super) fn validate(self, candidate: &Candidate) -> Result<()> {
+    pub(super) fn validate(self, candidate: &Candidate, rules: &Rules) -> Result<()> {
         let is_deleted = |it: &&Reference| self.state.version(&it.subject, it.version).is_none_or(|it| it.deleted);
-        match candidate.value.references.iter().find(is_deleted) {
-            Some(reference) => Err(missing(reference)),
-            None => Ok(candidate.schema.validate()?),
+        if let Some(reference) = candidate.value.references.iter().find(is_deleted) {
+            return Err(missing(reference));
         }
+        let schema = candidate.parsed()?;
+        if rules.validates {
+            let Err(flaw) = schema.validate() else { return Ok(()) };
+            schema.validate_essentials()?;
+            let remedy = "To register it as it is, set validateNewSchemas to false in the subject's /config.";
+            return Err(Code::InvalidSchema.because(format!("Invalid schema: {flaw}. {remedy}")));
+        }
+        Ok(schema.validate_essentials()?)
     }
 
     pub(super) fn parse_stored(self, value: &SchemaValue) -> Result<Schema> {
@@ -104,32 +170,6 @@ impl<'a> Api<'a> {
         let mut imports = Imports::default();
         imports.add(self.state, references, 0)?;
         Ok(Schema::parse(format, text, &imports.texts)?)
-    }
-
-    /// The versions of the candidate's subject that have its schema: live ones first, and among them the newest.
-    pub(super) fn matches(self, candidate: &Candidate) -> Result<Vec<&'a Version>> {
-        let Candidate { value, is_normalized, .. } = candidate;
-        let sha256 = |text: &str| digest(&SHA256, text.as_bytes()).as_ref().to_vec();
-        let (wanted, references) = (sha256(&value.schema), BTreeSet::from_iter(&value.references));
-        let mut found = Vec::new();
-        for version in self.state.versions(&value.subject).rev() {
-            if version.type_name() != value.type_name() || BTreeSet::from_iter(&version.references) != references {
-                continue;
-            }
-            // The stored text may be another registry's layout of the same schema, or not normalized.
-            let cached = &version.digests[usize::from(*is_normalized)];
-            if version.schema != value.schema && cached.get().is_none() {
-                let parsed = self.parse_stored(version).ok();
-                self.request.check_time()?;
-                cached.get_or_init(|| parsed.map(|schema| sha256(&text_of(&schema, *is_normalized))));
-            }
-            let is_same = version.schema == value.schema || cached.get().and_then(Option::as_ref) == Some(&wanted);
-            if is_same && self.state.fits_id(version) {
-                found.push(version);
-            }
-        }
-        found.sort_by_key(|version| version.deleted);
-        Ok(found)
     }
 }
 
@@ -162,8 +202,9 @@ impl<'a> Imports<'a> {
     }
 }
 
-fn text_of(schema: &Schema, is_normalized: bool) -> String {
-    if is_normalized { schema.normalized() } else { schema.canonical().to_owned() }
+/// Whether an import can keep the text. Consumers expect neither a descriptor nor comments in JSON.
+fn is_readable_by_clients(schema: &Schema, text: &str) -> bool {
+    if schema.format() == Format::Protobuf { !schema.is_descriptor() } else { pretty_json(text).is_some() }
 }
 
 fn format_named(name: &str) -> Result<Format> {

@@ -2,6 +2,7 @@
 
 mod candidate;
 mod delete;
+mod lookup;
 mod read;
 mod register;
 mod request;
@@ -15,7 +16,7 @@ pub(crate) use self::request::Request;
 use self::request::{no_contexts, subject_name as name};
 use crate::error::{Code, Error, Result};
 use crate::limits::STATE_BYTES_MAX;
-use crate::record::{Record, to_json};
+use crate::record::{GLOBAL_CONTEXT, Record, to_json};
 use crate::state::State;
 
 #[derive(Debug)]
@@ -37,7 +38,8 @@ pub(crate) fn serve(state: &State, request: &Request) -> Result<Outcome> {
     let outcome = match (request.method(), path.strip_prefix(&["contexts", "."]).unwrap_or(&path)) {
         ("GET" | "POST", []) => reply(&json!({})),
         ("GET", ["v1", "metadata", "version"]) => reply(&json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""})),
-        ("GET", ["contexts"]) => reply(&["."]),
+        ("GET", ["v1", "metadata", "deployment"]) => reply(&json!({"attributes": []})),
+        ("GET", ["contexts"]) => request.page(["."]),
 
         ("GET", ["schemas"]) => api.list_schemas(),
         ("GET", ["schemas", "types"]) => reply(&Format::ALL.map(|format| format.name())),
@@ -89,6 +91,7 @@ fn reply_after(records: Vec<Record>, body: &impl Serialize) -> Result<Outcome> {
 fn scope<'a>(rest: &[&'a str]) -> Result<Option<&'a str>> {
     match rest {
         [] | [":.:"] => Ok(None),
+        [GLOBAL_CONTEXT] => Ok(Some(GLOBAL_CONTEXT)),
         [subject] => name(subject).map(Some),
         _ => Err(Code::NoSuchPath.because("Write a slash in a subject as %2F.")),
     }

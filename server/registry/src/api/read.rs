@@ -33,6 +33,8 @@ struct Description<'a> {
     deleted: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     max_id: Option<i32>,
+    #[serde(rename = "ts", skip_serializing_if = "Option::is_none")]
+    timestamp_ms: Option<i64>,
 }
 
 impl<'a> Description<'a> {
@@ -49,6 +51,7 @@ impl<'a> Description<'a> {
             schema: Cow::Borrowed(&value.schema),
             deleted: value.deleted,
             max_id: None,
+            timestamp_ms: value.timestamp_ms,
         }
     }
 }
@@ -84,7 +87,9 @@ impl<'a> Api<'a> {
 
     pub(super) fn describe(self, value: &SchemaValue) -> Result<Outcome> {
         let max_id = self.request.flag("fetchMaxId")?.then_some(self.state.id_max);
-        reply(&Description { schema: self.formatted(value)?, max_id, ..Description::new(value) })
+        // A registration has the same response whether or not its record exists already.
+        let timestamp_ms = value.timestamp_ms.filter(|_| self.request.method() == "GET");
+        reply(&Description { schema: self.formatted(value)?, max_id, timestamp_ms, ..Description::new(value) })
     }
 
     pub(super) fn bare_schema(self, value: &SchemaValue) -> Result<Outcome> {
@@ -92,9 +97,11 @@ impl<'a> Api<'a> {
     }
 
     fn formatted(self, value: &SchemaValue) -> Result<Cow<'_, str>> {
-        match self.request.text("format") {
-            "" => Ok(Cow::Borrowed(&value.schema)),
-            format => Ok(Cow::Owned(self.parse_stored(value)?.formatted(format)?)),
+        match (value.type_name(), self.request.text("format").to_ascii_lowercase().as_str()) {
+            ("AVRO", format @ "resolved") | ("PROTOBUF", format @ ("serialized" | "ignore_extensions")) => {
+                Ok(Cow::Owned(self.parse_stored(value)?.formatted(format)?))
+            }
+            _ => Ok(Cow::Borrowed(&value.schema)),
         }
     }
 
@@ -140,7 +147,8 @@ impl<'a> Api<'a> {
 
     pub(super) fn referenced_by(self, subject: &str, version: &str) -> Result<Outcome> {
         let number = self.find_version(subject, version, true)?.version;
-        let referrers = self.referrers(subject, Some(number)).filter(|version| !version.deleted);
+        let is_listed = self.deletion_filter()?;
+        let referrers = self.referrers(subject, Some(number)).filter(|version| is_listed(version.deleted));
         self.request.page(referrers.map(|version| version.id).collect::<BTreeSet<_>>())
     }
 

@@ -2,10 +2,11 @@
 
 use serde_json::json;
 
-use super::candidate::Candidate;
+use super::candidate::{Candidate, LATEST};
 use super::request::version_number;
 use super::settings::{Mode, Rules};
 use super::{Api, Outcome, reply};
+use crate::contract::version_metadata;
 use crate::error::{Code, Error, Result};
 use crate::record::SchemaValue;
 use crate::state::Version;
@@ -14,70 +15,98 @@ impl<'a> Api<'a> {
     pub(super) fn look_up(self, subject: &str) -> Result<Outcome> {
         let with_deleted = self.request.flag("deleted")?;
         self.find_version(subject, "latest", with_deleted)?;
-        let found = self.matches(&self.candidate(subject)?)?.into_iter().find(|it| with_deleted || !it.deleted);
-        self.describe(found.ok_or_else(|| Code::SchemaNotFound.because("Schema not found"))?)
+        let candidate = self.candidate(subject)?;
+        for deleted in [false, true].into_iter().filter(|deleted| with_deleted || !deleted) {
+            if let Some(version) = self.find(&candidate, self.newest_first(subject, deleted))? {
+                return self.describe(version);
+            }
+        }
+        candidate.parsed()?;
+        Err(Code::SchemaNotFound.because("Schema not found"))
     }
 
     pub(super) fn register(self, subject: &str) -> Result<Outcome> {
         let candidate = self.candidate(subject)?;
-        let matches = self.matches(&candidate)?;
-        let is_wanted = |version: &Version| {
-            candidate.wanted_id.is_none_or(|id| id == version.id)
-                && candidate.wanted_version.is_none_or(|number| number == version.version)
+        let number = match candidate.wanted_version {
+            Some(LATEST) => self.state.latest(subject).map(|latest| latest.version),
+            number => number,
+        };
+        let is_wanted = |version: &&Version| {
+            candidate.wanted_id.is_none_or(|id| id == version.id) && number.is_none_or(|it| it == version.version)
         };
         // Producers register at every start. That works in every mode, and without the right to write.
-        if let Some(version) = matches.iter().find(|version| !version.deleted && is_wanted(version)) {
+        if let Some(version) = self.find(&candidate, self.newest_first(subject, false).filter(is_wanted))? {
             return self.describe(version);
         }
+        candidate.parsed()?;
         self.check_writable(Some(subject))?;
         let value = match self.mode(Some(subject)) {
             Mode::Import => self.imported(candidate)?,
-            _ => self.evolved(candidate, matches.first().copied())?,
+            _ => self.evolved(&candidate)?,
         };
         let mut outcome = self.describe(&value)?;
         outcome.records.push(value.key().with(&value));
         // A soft-deleted version of the same schema moves to the new number.
-        for old in matches.iter().filter(|old| old.deleted && old.id == value.id && old.version < value.version) {
-            if self.referrers(subject, Some(old.version)).next().is_none() {
+        for old in self.newest_first(subject, true).filter(|old| old.id == value.id && old.version < value.version) {
+            if old.has_same_schema(&value) && self.referrers(subject, Some(old.version)).next().is_none() {
                 outcome.records.extend(self.state.tombstones(&old.key()));
             }
         }
         Ok(outcome)
     }
 
-    /// The next version of a subject. `earlier` is a version of it that had the same schema.
-    fn evolved(self, candidate: Candidate, earlier: Option<&Version>) -> Result<SchemaValue> {
+    /// The next version of a subject.
+    fn evolved(self, candidate: &Candidate) -> Result<SchemaValue> {
         let subject = &candidate.value.subject;
         let version = self.next_version(subject)?;
-        if candidate.wanted_id.is_some() || candidate.wanted_version.is_some_and(|wanted| wanted != version) {
-            let message =
-                format!("Subject '{subject}' is not in IMPORT mode; leave out id and version, or set that mode.");
+        self.check_evolution(candidate, version)?;
+        let inherited = self.state.latest(subject).filter(|_| candidate.value.metadata.is_none());
+        let is_numbered = candidate.wanted_version.or(candidate.metadata_version).is_some()
+            || inherited.is_some_and(|latest| latest.metadata_version().is_some());
+        let may_return = |it: &&Version| {
+            !is_numbered && candidate.has_references_of(it) && (it.metadata_version().is_none() || it.has_contract())
+        };
+        if let Some(earlier) = self.find(candidate, self.newest_first(subject, true).filter(may_return))? {
+            return Ok(earlier.copy_as(subject, version));
+        }
+        let metadata = is_numbered.then(|| version_metadata(version).into());
+        let value = SchemaValue { version, metadata, rule_set: None, ..candidate.value.clone() };
+        for text in candidate.texts() {
+            let value = SchemaValue { schema: text.to_owned(), ..value.clone() };
+            let mut others = self.state.with_guid(value.guid());
+            if let Some(same) = others.find(|it| it.has_same_schema(&value) && self.state.fits_id(it)) {
+                return Ok(same.copy_as(subject, version));
+            }
+        }
+        Ok(SchemaValue { id: successor(self.state.id_max, "id")?, ..value }.with_md5())
+    }
+
+    fn check_evolution(self, candidate: &Candidate, version: i32) -> Result<()> {
+        let subject = &candidate.value.subject;
+        if candidate.wanted_id.is_some() {
+            let message = format!("Subject '{subject}' is not in IMPORT mode; leave out the id, or set that mode.");
             return Err(Code::NotPermitted.because(message));
+        }
+        if candidate.wanted_version.is_some_and(|wanted| wanted != version && wanted != LATEST) {
+            let message = format!("The next version of subject '{subject}' is {version}; send that one, or none.");
+            return Err(Code::InvalidSchema.because(message));
         }
         // Confluent's registry hands them down. Dropping them could, for one, turn off the encryption of a field.
         if self.state.latest(subject).is_some_and(|latest| latest.has_contract()) {
             let feature = "metadata and rules, which the new version would inherit from the latest one";
             return Err(Error::unsupported(feature, "use another subject, or delete that version"));
         }
-        self.validate(&candidate)?;
         let rules = self.rules(subject);
-        let messages = self.incompatibilities(&candidate, &rules, self.predecessors(subject, &rules))?;
+        self.validate(candidate, &rules)?;
+        let others = if self.request.flag("force")? { Vec::new() } else { self.predecessors(subject, &rules) };
+        let messages = self.incompatibilities(candidate, &rules, others)?;
         if !messages.is_empty() {
             return Err(Code::Incompatible.because(format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
                 messages.join(", ")
             )));
         }
-        if let Some(earlier) = earlier {
-            return Ok(SchemaValue { version, deleted: false, ..SchemaValue::clone(earlier) });
-        }
-        let value = candidate.value;
-        let id =
-            match self.state.with_guid(value.guid()).find(|it| it.has_same_schema(&value) && self.state.fits_id(it)) {
-                Some(same) => same.id,
-                None => successor(self.state.id_max, "id")?,
-            };
-        Ok(SchemaValue { id, version, ..value })
+        Ok(())
     }
 
     /// A version with the caller's numbers. Its compatibility is not checked, but it may replace no other schema.
@@ -86,8 +115,14 @@ impl<'a> Api<'a> {
         let id = candidate.wanted_id.ok_or_else(|| {
             Code::NotPermitted.because(format!("Subject '{subject}' is in IMPORT mode; send an id, or set READWRITE."))
         })?;
-        let version = candidate.wanted_version.map_or_else(|| self.next_version(&subject), Ok)?;
-        let value = SchemaValue { id, version, ..candidate.value };
+        let wanted_version = candidate.wanted_version.filter(|version| *version != LATEST);
+        let version = wanted_version.map_or_else(|| self.next_version(&subject), Ok)?;
+        // An id keeps its text and its GUID, also if it is imported again in another spelling.
+        let holder = self.state.with_id(id).take(1).filter(|holder| candidate.has_references_of(holder));
+        let value = match self.find(&candidate, holder)? {
+            Some(holder) => holder.copy_as(&subject, version),
+            None => SchemaValue { id, version, ..candidate.value }.with_md5(),
+        };
         if !self.state.fits_id(&value) {
             return Err(Code::NotPermitted.because(format!("Id {id} belongs to another schema; choose a free one.")));
         }
@@ -114,10 +149,13 @@ impl<'a> Api<'a> {
                 vec![found.ok_or_else(|| Code::VersionNotFound.because(format!("Version {number} not found.")))?]
             }
         };
-        let candidate = self.candidate(subject)?;
-        self.validate(&candidate)?;
-        let messages = self.incompatibilities(&candidate, &rules, others)?;
-        if self.request.flag("verbose")? {
+        let is_verbose = self.request.flag("verbose")?;
+        let messages = match self.candidate(subject).and_then(|it| self.validate(&it, &rules).map(|()| it)) {
+            Ok(candidate) => self.incompatibilities(&candidate, &rules, others)?,
+            Err(error) if is_verbose && error.code == Code::InvalidSchema => vec![error.message],
+            Err(error) => return Err(error),
+        };
+        if is_verbose {
             reply(&json!({"is_compatible": messages.is_empty(), "messages": messages}))
         } else {
             reply(&json!({"is_compatible": messages.is_empty()}))
@@ -126,18 +164,16 @@ impl<'a> Api<'a> {
 
     /// The versions that a new one must be compatible with, newest first.
     fn predecessors(self, subject: &str, rules: &Rules) -> Vec<&'a Version> {
-        let live = self.state.versions(subject).rev().filter(|version| !version.deleted);
-        live.take(if rules.level.is_transitive { usize::MAX } else { 1 }).collect()
+        self.newest_first(subject, false).take(if rules.level.is_transitive { usize::MAX } else { 1 }).collect()
     }
 
     /// The conflicts with the first of `others` that has any.
     fn incompatibilities(self, candidate: &Candidate, rules: &Rules, others: Vec<&Version>) -> Result<Vec<String>> {
         rules.check_supported()?;
-        let level = rules.level;
+        let (level, schema) = (rules.level, candidate.parsed()?);
         for other in others.into_iter().filter(|_| !level.directions.is_empty()) {
             let old = self.parse_stored(other)?;
-            let found =
-                level.directions.iter().flat_map(|it| candidate.schema.incompatibilities(&old, *it, rules.policy));
+            let found = level.directions.iter().flat_map(|it| schema.incompatibilities(&old, *it, rules.policy));
             let mut messages: Vec<String> = found.map(|incompatibility| incompatibility.to_string()).collect();
             if !messages.is_empty() {
                 messages.push(format!("{{oldSchemaVersion: {}}}", other.version));

@@ -7,13 +7,16 @@ use serde_json::{Value, json};
 
 use super::{Api, Outcome, reply, reply_after};
 use crate::error::{Code, Error, Result};
-use crate::record::{Key, Record, is_blank};
+use crate::record::{GLOBAL_CONTEXT, Key, Record, is_blank};
 use crate::state::Settings;
 
 /// The name of the level in records and in the response to GET. PUT calls it `compatibility`.
 const LEVEL: &str = "compatibilityLevel";
 const POLICY: &str = "compatibilityPolicy";
 const NORMALIZE: &str = "normalize";
+const VALIDATE: &str = "validateNewSchemas";
+/// Switches of Confluent's registry that are always off here.
+const ALWAYS_OFF: [&str; 2] = ["validateFields", "validateRules"];
 
 /// A compatibility level.
 #[derive(Clone, Copy)]
@@ -40,6 +43,7 @@ pub(super) struct Rules {
     pub(super) level: Level,
     pub(super) policy: Policy,
     pub(super) normalizes: bool,
+    pub(super) validates: bool,
     /// A setting that another registry has stored and this one cannot follow.
     unsupported: Option<String>,
 }
@@ -67,21 +71,28 @@ impl Api<'_> {
     pub(super) fn rules(self, subject: &str) -> Rules {
         let mut config = self.config(Some(subject));
         let mut take = |name| config.remove(name).unwrap_or_default();
-        let (level, policy, normalize) = (take(LEVEL), take(POLICY), take(NORMALIZE));
+        let (level, policy, normalize, validate) = (take(LEVEL), take(POLICY), take(NORMALIZE), take(VALIDATE));
         let level = LEVELS.into_iter().find(|known| level == known.name);
         let other = config.into_iter().find(|(_, value)| !is_blank(value)).map(|(name, _)| name);
         Rules {
             level: level.unwrap_or(DEFAULT_LEVEL),
             policy: if policy == "LENIENT" { Policy::Lenient } else { Policy::Strict },
             normalizes: normalize == true,
+            validates: validate != false,
             unsupported: if level.is_some() { other } else { Some(LEVEL.to_owned()) },
         }
     }
 
-    /// Each setting of the subject, else of the registry, else its default.
+    /// Each setting of the subject, else of the registry, else its default. The global context counts only if neither
+    /// has a configuration, as in Confluent's registry.
     fn config(self, subject: Option<&str>) -> Settings {
-        let stored = [None, subject].into_iter().filter_map(|scope| self.state.settings(&Key::config(scope))).flatten();
-        let stored = stored.filter(|(name, value)| name != "subject" && !value.is_null());
+        let of = |scope| self.state.settings(&Key::config(scope));
+        let layers = match [of(None), of(subject)] {
+            [None, None] => [of(Some(GLOBAL_CONTEXT)), None],
+            layers => layers,
+        };
+        let stored =
+            layers.into_iter().flatten().flatten().filter(|(name, value)| name != "subject" && !value.is_null());
         [(LEVEL.to_owned(), json!(DEFAULT_LEVEL.name))].into_iter().chain(stored).collect()
     }
 
@@ -94,13 +105,15 @@ impl Api<'_> {
         let mut changes = Settings::new();
         for (name, value) in self.request.json::<Settings>()? {
             let (name, value) = match name.as_str() {
-                NORMALIZE if value.is_boolean() => (NORMALIZE, value),
-                _ if is_blank(&value) => continue,
-                NORMALIZE => return Err(Code::InvalidConfig.because("normalize must be true or false.")),
+                switch @ (NORMALIZE | VALIDATE) if value.is_boolean() => (switch, value),
+                other if is_blank(&value) && (value != false || ALWAYS_OFF.contains(&other)) => continue,
+                NORMALIZE | VALIDATE => {
+                    return Err(Code::InvalidConfig.because(format!("{name} must be true or false.")));
+                }
                 "compatibility" | LEVEL => (LEVEL, one_of(&name, &value, &LEVELS.map(|level| level.name))?),
                 POLICY => (POLICY, one_of(&name, &value, &["STRICT", "LENIENT"])?),
                 _ => {
-                    let remedy = "it has compatibility, compatibilityPolicy and normalize";
+                    let remedy = "it has compatibility, compatibilityPolicy, normalize and validateNewSchemas";
                     return Err(Error::unsupported(&format!("the setting '{name}'"), remedy));
                 }
             };
@@ -128,7 +141,7 @@ impl Api<'_> {
             let name = self.state.settings(&Key::mode(scope))?.remove("mode")?;
             Some(Mode::deserialize(name).unwrap_or(Mode::ReadOnly))
         };
-        match stored(None) {
+        match stored(None).or_else(|| stored(Some(GLOBAL_CONTEXT))) {
             Some(Mode::ReadOnlyOverride) => Mode::ReadOnlyOverride,
             global => stored(subject).or(global).unwrap_or(Mode::ReadWrite),
         }
@@ -149,13 +162,16 @@ impl Api<'_> {
 
     pub(super) fn set_mode(self, subject: Option<&str>) -> Result<Outcome> {
         let body: Settings = self.request.json()?;
+        if body.get("mode").is_some_and(Value::is_null) {
+            return reply_after(self.state.tombstones(&Key::mode(subject)), &json!({"mode": null}));
+        }
         let name = json!(body.get("mode").and_then(Value::as_str).map(str::to_ascii_uppercase));
         let mode = Mode::deserialize(&name).map_err(|_| {
             Code::InvalidMode.because("The supported modes are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.")
         })?;
         if mode == Mode::Import && self.mode(subject) != mode && !self.request.flag("force")? {
             let mut live = self.state.all_versions().filter(|version| !version.deleted);
-            if live.any(|version| subject.is_none_or(|subject| subject == version.subject)) {
+            if live.any(|version| subject.is_none_or(|it| it == version.subject || it == GLOBAL_CONTEXT)) {
                 return Err(Code::NotPermitted.because("Cannot import beside existing schemas without force=true."));
             }
         }
@@ -171,7 +187,7 @@ impl Api<'_> {
     }
 
     fn check_set(self, key: &Key, code: Code, what: &str) -> Result<()> {
-        match key.subject() {
+        match key.subject().filter(|subject| *subject != GLOBAL_CONTEXT) {
             Some(subject) if self.state.settings(key).is_none() && !self.request.flag("defaultToGlobal")? => {
                 Err(code.because(format!("Subject '{subject}' has no {what} of its own; add defaultToGlobal=true.")))
             }

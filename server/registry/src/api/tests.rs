@@ -28,7 +28,7 @@ impl Registry {
     }
 
     fn append(&mut self, record: Record) {
-        self.state.apply(record.key.as_bytes(), record.value.as_deref().map(str::as_bytes)).unwrap();
+        self.state.apply(record.key.as_bytes(), record.value.as_deref().map(str::as_bytes), 0).unwrap();
         self.log.push(record);
     }
 
@@ -99,6 +99,21 @@ fn a_full_registry_serves_and_deletes_but_does_not_grow() {
     assert_eq!(registry.call("POST /subjects/b/versions", &schema(2)).unwrap_err().code, Code::TooLarge);
     assert_eq!(registry.call("POST /subjects/a/versions", &schema(1)).unwrap()["id"], 1);
     assert_eq!(registry.call("DELETE /subjects/a", &Value::Null).unwrap(), json!([1]));
+}
+
+#[test]
+fn a_lookup_parses_stored_versions_only_for_another_spelling() {
+    let mut registry = Registry::default();
+    for size in 1..=100 {
+        registry.call("POST /subjects/s/versions?force=true", &schema(size)).unwrap();
+    }
+    let mut registry = registry.compacted();
+    let parsed = |state: &State| state.versions("s").filter(|it| it.identity_digests[0].get().is_some()).count();
+    assert_eq!(registry.call("POST /subjects/s", &schema(1)).unwrap()["version"], 1);
+    assert_eq!(parsed(&registry.state), 0);
+    let stray = json!({"schema": r#"{"type": "fixed", "name": "F", "size": 98, "items": "int"}"#});
+    assert_eq!(registry.call("POST /subjects/s", &stray).unwrap()["version"], 98);
+    assert_eq!(parsed(&registry.state), 3);
 }
 
 #[test]
