@@ -76,3 +76,15 @@ def test_records_are_encoded_decoded_and_searched_by_their_schema(site, tab, top
     tab.submit("Show", search='"count":300}}')
     assert tab.values() == [f"{kind} {RECORD}"] * 3
     assert "Not decoded by schema" in tab.page.request.get(f"/record?topic={topic}&partition=0&offset=3").text()
+
+
+def test_the_json_on_a_records_page_can_be_produced_again(site, tab, topic):
+    framed = b"\0" + site.registry.register(f"{topic}-value", avro(a="bytes")).to_bytes(4) + b"\x06\x00\x7f\x80"
+    tab.open("/produce", topic=topic, partition=0)
+    tab.submit("Send", value_format="subject", value=json.dumps({"a": "\x00\x7f\x80"}))
+    tab.page.locator("[data-record]").click()
+    shown = tab.page.locator(".record pre").inner_text()
+    assert r'"\u0000\u007f\u0080"' in shown
+    tab.open("/produce", topic=topic, partition=0)
+    tab.submit("Send", value_format="subject", value=shown)
+    assert site.read(topic, 2) == [(None, framed, None)] * 2

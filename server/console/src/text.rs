@@ -55,6 +55,23 @@ pub(crate) fn visible(text: &str, is_multiline: bool) -> String {
     shown
 }
 
+/// As [`visible`], but JSON gets its own escapes, so that a copy of it is still JSON.
+pub(crate) fn visible_document(text: &str, is_multiline: bool) -> String {
+    let is_hidden = |character: char| is_invisible(character) && !character.is_ascii_whitespace();
+    if !text.contains(is_hidden) || text.starts_with(is_hidden) || pretty_json(text).is_none() {
+        return visible(text, is_multiline);
+    }
+    let mut json = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_hidden(character) {
+            json += &format!("\\u{:04x}", u32::from(character));
+        } else {
+            json.push(character);
+        }
+    }
+    visible(&json, is_multiline)
+}
+
 /// The first bytes of a text, with an ellipsis if there are more.
 pub(crate) fn shortened(text: &str, bytes_max: usize) -> String {
     let (start, rest) = text.split_at(text.floor_char_boundary(bytes_max));

@@ -11,7 +11,7 @@ use crate::failure::{Failure, Result};
 use crate::input::Input;
 use crate::layout::Pager;
 use crate::registry::{Stored, call, elements, get, string};
-use crate::text::{Text, indented, visible};
+use crate::text::{Text, indented, visible_document};
 
 #[derive(Template)]
 #[template(path = "schemas.html")]
@@ -64,9 +64,9 @@ pub(super) async fn show(context: Context) -> Result<Response> {
     let versions: Vec<_> = elements(&versions).iter().filter_map(Value::as_i64).collect();
     let previous = versions.iter().copied().filter(|version| *version < stored.version).max();
     let text = indented(&stored.text);
-    let new = visible(&text, true);
+    let new = visible_document(&text, true);
     let old = match previous {
-        Some(_) => visible(&indented(&Stored::of_subject(&context, &subject, previous).await?.text), true),
+        Some(_) => visible_document(&indented(&Stored::of_subject(&context, &subject, previous).await?.text), true),
         None => new.clone(),
     };
     let config = get(&context, &format!("/config/{}?defaultToGlobal=true", subject.url())).await?;

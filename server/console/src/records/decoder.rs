@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::limits::{CACHED_SCHEMA_BYTES_MAX, CACHED_SCHEMAS_MAX, PREVIEW_BYTES_MAX, SHOWN_BYTES_MAX};
 use crate::registry::Stored;
-use crate::text::{hex, shortened, visible};
+use crate::text::{hex, shortened, visible_document};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
@@ -79,14 +79,14 @@ impl Content<'_> {
     }
 
     pub(crate) fn preview(&self) -> String {
-        visible(&self.text(PREVIEW_BYTES_MAX), false)
+        visible_document(&self.text(PREVIEW_BYTES_MAX), false)
     }
 
     /// The text for a record's page, where JSON is indented.
     pub(crate) fn shown(&self) -> String {
         let text = self.text(SHOWN_BYTES_MAX);
         let indented = text.starts_with(['{', '[']).then(|| pretty_json(&text)).flatten();
-        visible(&indented.filter(|indented| indented.len() <= 4 * SHOWN_BYTES_MAX).unwrap_or(text), true)
+        visible_document(&indented.filter(|indented| indented.len() <= 4 * SHOWN_BYTES_MAX).unwrap_or(text), true)
     }
 
     pub(crate) fn is_shown_in_part(&self) -> bool {
