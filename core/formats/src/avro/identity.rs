@@ -65,7 +65,7 @@ impl Writer<'_> {
         self.out.push(')');
         let mut attributes = this.attributes.clone();
         attributes.retain(|name, value| match name.as_str() {
-            "doc" => this.name.is_some(),
+            "doc" => this.name.is_some() && !(self.normalize && value.as_str() == Some("")),
             "default" if this.keyword == "enum" => value.as_str().is_some(),
             name => !RESERVED.contains(&name),
         });

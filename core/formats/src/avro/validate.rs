@@ -49,7 +49,7 @@ impl Avro {
         result
     }
 
-    /// Java checks only the kind of a JSON value. It takes any string for an enum or a fixed, and ignores extra members.
+    /// Java checks only the kind of a value. It takes any string for an enum or a fixed, and ignores extra members.
     fn check_kind(&self, id: TypeId, value: &Json, budget: &mut Budget) -> Result<()> {
         let fits = match (&self.types[id].kind, value) {
             (Kind::Null, Json::Null)
@@ -76,6 +76,8 @@ impl Avro {
                         Some(member) => self.check_value(field.type_id, member, budget),
                         None => self.check_default(field, budget),
                     };
+                    // The path of an endless default would push the reason out of the message.
+                    budget.spend(1)?;
                     result.map_err(|error| error.within(name))?;
                 }
                 true

@@ -108,11 +108,12 @@ impl<'a, I: Iterator<Item = &'a str>> Parser<I> {
     }
 
     fn name(&mut self) -> Option<String> {
-        if !self.eat("[") {
-            return self.word().map(str::to_owned);
+        let is_extension = self.eat("[");
+        let mut name = self.word()?.to_owned();
+        while let Some(separator) = self.0.next_if(|next| matches!(*next, "." | "/")) {
+            name.extend([separator, self.word()?]);
         }
-        let name: String = from_fn(|| self.word().or_else(|| self.0.next_if(|it| matches!(*it, "." | "/")))).collect();
-        self.eat("]").then(|| format!("[{name}]"))
+        if is_extension { self.eat("]").then(|| format!("[{name}]")) } else { Some(name) }
     }
 
     fn value(&mut self) -> Option<Value> {

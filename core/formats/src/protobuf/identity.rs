@@ -121,9 +121,13 @@ impl Rewriter<'_> {
         };
         let mut merged = Fields::new();
         for option in std::mem::take(options).into_iter().filter(self.keeps) {
+            let mut value = value(&option);
             match self.path(&option, scope) {
-                Some(path) => assign(&mut merged, &path, value(&option)),
-                None => options.push(spelled(&options::name(&option), &value(&option))),
+                Some(path) => {
+                    self.qualify_extensions(&mut value, scope);
+                    assign(&mut merged, &path, value);
+                }
+                None => options.push(spelled(&options::name(&option), &value)),
             }
         }
         options.extend(merged.iter().flat_map(|(name, field)| field.values.iter().map(|value| spelled(name, value))));
@@ -132,21 +136,31 @@ impl Rewriter<'_> {
         }
     }
 
-    /// The full names of an option and of the fields that it sets. Only normalization resolves them.
+    /// The full name of a custom option, and the names of the fields that it sets. Only normalization resolves it.
     fn path(&self, option: &UninterpretedOption, scope: &str) -> Option<Vec<String>> {
-        if !self.equality.is_normalized() {
+        let (first, rest) = option.name.split_first()?;
+        if !first.is_extension || !self.equality.is_normalized() {
             return None;
         }
-        let resolve = |NamePart { name_part: name, is_extension }: &NamePart| {
-            if !is_extension {
-                return Some(name.clone());
-            }
-            let scopes = std::iter::successors(Some(scope), |scope| Some(scope.rsplit_once('.')?.0));
-            let mut full_names = scopes.map(|scope| format!("{scope}.{name}")).chain([name.clone()]);
-            let extension = full_names.find_map(|it| self.pool.get_extension_by_name(it.trim_start_matches('.')))?;
-            Some(format!("[{}]", extension.full_name()))
-        };
-        option.name.iter().map(resolve).collect()
+        let fields = rest.iter().map(|part| part.name_part.clone());
+        Some([self.extension_name(&first.name_part, scope)?].into_iter().chain(fields).collect())
+    }
+
+    fn qualify_extensions(&self, value: &mut Value, scope: &str) {
+        let Value::Message(fields) = value else { return };
+        for (name, mut field) in std::mem::take(fields) {
+            field.values.iter_mut().for_each(|value| self.qualify_extensions(value, scope));
+            let full_name = name.strip_prefix('[').and_then(|it| self.extension_name(it.strip_suffix(']')?, scope));
+            fields.entry(full_name.unwrap_or(name)).or_default().values.extend(field.values);
+        }
+    }
+
+    /// The full name of an extension, in brackets.
+    fn extension_name(&self, name: &str, scope: &str) -> Option<String> {
+        let scopes = std::iter::successors(Some(scope), |scope| Some(scope.rsplit_once('.')?.0));
+        let mut full_names = scopes.map(|scope| format!("{scope}.{name}")).chain([name.to_owned()]);
+        let extension = full_names.find_map(|it| self.pool.get_extension_by_name(it.trim_start_matches('.')))?;
+        Some(format!("[{}]", extension.full_name()))
     }
 }
 

@@ -47,6 +47,7 @@ const AVRO: &[Pair] = &[
     (FIELD, "['null','R'],'default':null", "['null','R']", Never),
     (ENUM, ",'aliases':['F','n.G']", ",'aliases':['G','F']", Always),
     (ENUM, ",'default':'A'", "", Never),
+    (ENUM, ",'doc':''", "", IfNormalized),
     (ENUM, ",'doc':'D'", "", Never),
     ("[{'type':'fixed','name':'F','size':1},{'type':'map','values':@}]", "'F'", FIXED, Always),
 ];
@@ -75,6 +76,13 @@ const PROTOBUF: &[Pair] = &[
     ),
     (OPTION, "deprecated = true, (a) = 1", "(a) = 1, deprecated = true", IfNormalized),
     (OPTION, "deprecated = true, (a) = 1", "deprecated = true", Never),
+    (
+        "package p; import 'google/protobuf/descriptor.proto'; message M { extensions 1; } option @; \
+         extend M { optional int32 e = 1; } extend google.protobuf.FileOptions { optional M o = 1000; }",
+        "(o) = { [e]: 1 }",
+        "(p.o) = { [p.e]: 1 }",
+        IfNormalized,
+    ),
     (BODY, "message N {} map<int32, N> a = 1;", "map<int32, N> a = 1; message N {}", Always),
     (BODY, "map<int32, M> a = 1; map<int32, M> b = 2;", "map<int32, M> b = 2; map<int32, M> a = 1;", IfNormalized),
     (BODY, "message N {} message O {}", "message O {} message N {}", Never),
