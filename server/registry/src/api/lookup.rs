@@ -60,7 +60,7 @@ impl<'a> Api<'a> {
 
 impl Candidate {
     /// The texts under which the schema may be stored, the closest first.
-    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn texts(&self) -> impl DoubleEndedIterator<Item = &str> {
         (!self.is_normalized).then_some(self.sent.as_str()).into_iter().chain([self.value.schema.as_str()])
     }
 

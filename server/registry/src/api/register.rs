@@ -71,7 +71,8 @@ impl<'a> Api<'a> {
         }
         let metadata = is_numbered.then(|| version_metadata(version).into());
         let value = SchemaValue { version, metadata, rule_set: None, ..candidate.value.clone() };
-        for text in candidate.texts() {
+        // Another subject may have our print of the schema, or else the very text from an import.
+        for text in candidate.texts().rev() {
             let value = SchemaValue { schema: text.to_owned(), ..value.clone() };
             let mut others = self.state.with_guid(value.guid());
             if let Some(same) = others.find(|it| it.has_same_schema(&value) && self.state.fits_id(it)) {
