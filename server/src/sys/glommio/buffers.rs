@@ -12,10 +12,10 @@ use bytes::BytesMut;
 use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
 
+use crate::sys::linux::page_bytes;
+
 /// Bytes of one buffer: many small requests, or half of the smallest exact receive.
 const BYTES: usize = 16 * 1024;
-/// The kernel requires the buffer ring to be page-aligned.
-const PAGE_BYTES: usize = 4096;
 
 pub(super) struct ProvidedBuffers {
     /// The number of buffers, a power of two.
@@ -86,12 +86,13 @@ impl Drop for ProvidedBuffers {
     }
 }
 
+/// The kernel requires the buffer ring to be page-aligned.
 fn entries_layout(count: u16) -> Layout {
-    Layout::from_size_align(usize::from(count) * size_of::<BufRingEntry>(), PAGE_BYTES).expect("a small size")
+    Layout::from_size_align(usize::from(count) * size_of::<BufRingEntry>(), page_bytes()).expect("a small size")
 }
 
 fn storage_layout(count: u16) -> Layout {
-    Layout::from_size_align(usize::from(count) * BYTES, PAGE_BYTES).expect("a small size")
+    Layout::from_size_align(usize::from(count) * BYTES, page_bytes()).expect("a small size")
 }
 
 fn allocate(layout: Layout) -> NonNull<u8> {

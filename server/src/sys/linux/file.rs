@@ -190,13 +190,13 @@ pub(crate) async fn make_resident(shard: &Rc<impl Host>, file: &File, position: 
 fn is_resident(file: &File, position: u64, len: usize) -> bool {
     /// Since Linux 6.5; the same number on every architecture.
     const SYS_CACHESTAT: libc::c_long = 451;
-    const PAGE_BYTES: u64 = 4096;
+    let page_bytes = super::page_bytes() as u64;
     let range = [position, len as u64];
     let mut pages = [0u64; 5];
     // SAFETY: the kernel reads the two numbers of the range and writes five counts.
     let answer = unsafe { libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), pages.as_mut_ptr(), 0) };
-    let first = position / PAGE_BYTES;
-    let end = (position + len as u64).div_ceil(PAGE_BYTES);
+    let first = position / page_bytes;
+    let end = (position + len as u64).div_ceil(page_bytes);
     answer == 0 && pages[0] >= end - first
 }
 
