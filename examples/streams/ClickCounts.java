@@ -30,8 +30,6 @@ public class ClickCounts {
     static final String CLICKS = "clicks";
     static final String COUNTS = "clicks-per-page";
     static final Duration WINDOW = Duration.ofSeconds(5);
-    /** A click still counts if it arrives this long after the end of its window. */
-    static final Duration GRACE = Duration.ofSeconds(1);
     static final List<String> PAGES = List.of("/home", "/docs", "/pricing");
 
     static Topology topology() {
@@ -39,7 +37,7 @@ public class ClickCounts {
         var builder = new StreamsBuilder();
         builder.stream(CLICKS, Consumed.with(text, text))
             .groupBy((key, page) -> page, Grouped.with("pages", text, text))
-            .windowedBy(TimeWindows.ofSizeAndGrace(WINDOW, GRACE))
+            .windowedBy(TimeWindows.ofSizeWithNoGrace(WINDOW))
             .count(Materialized.as("counts"))
             // Without this step, Streams also sends the intermediate counts of a window.
             .suppress(Suppressed.untilWindowCloses(Suppressed.BufferConfig.maxBytes(10_000_000).shutDownWhenFull())
@@ -84,9 +82,12 @@ public class ClickCounts {
     /** Streams creates its internal topics, but not its input and output. */
     static void createTopics(Map<String, Object> connection) throws Exception {
         try (var admin = Admin.create(connection)) {
-            for (var topic : List.of(CLICKS, COUNTS)) {
+            // The broker sets the time of each click, so a slow sender cannot miss its window.
+            var clicks = new NewTopic(CLICKS, Optional.of(1), Optional.empty())
+                .configs(Map.of("message.timestamp.type", "LogAppendTime"));
+            for (var topic : List.of(clicks, new NewTopic(COUNTS, Optional.of(1), Optional.empty()))) {
                 try {
-                    admin.createTopics(List.of(new NewTopic(topic, Optional.of(1), Optional.empty()))).all().get();
+                    admin.createTopics(List.of(topic)).all().get();
                 } catch (ExecutionException failure) {
                     if (!(failure.getCause() instanceof TopicExistsException)) {
                         throw failure;
