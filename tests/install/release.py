@@ -1,0 +1,53 @@
+"""Runs packaging/release, and installs its files as docs/start/install.md says."""
+
+import re
+import subprocess
+import sys
+from importlib import metadata
+from pathlib import Path
+from typing import Any
+
+from harness.paths import REPOSITORY
+
+SCRIPT = REPOSITORY / "packaging" / "release"
+PAGE = (REPOSITORY / "docs" / "start" / "install.md").read_text()
+
+
+def run(*command: object, status: int = 0, **options: Any) -> str:
+    """Returns both outputs of a command."""
+    done = subprocess.run([*map(str, command)], check=False, capture_output=True, text=True, **options)
+    output = f"{done.stdout}{done.stderr}"
+    assert done.returncode == status, f"{command}:\n{output}"
+    return output
+
+
+def bare_environment(home: Path) -> dict[str, str]:
+    return {"HOME": str(home), "PATH": "/usr/bin:/bin"}
+
+
+def install_archive(release: Path, architecture: str, home: Path) -> Path:
+    """Returns the installed program."""
+    (commands,) = re.findall(r"^    sha256sum .*\n(?:    .*\n)+", PAGE, re.MULTILINE)
+    run("sh", "-ec", commands.replace("x86_64", architecture), cwd=release, env=bare_environment(home))
+    return home / ".local" / "bin" / "corelane"
+
+
+def pip_install(environment: Path, *arguments: object) -> None:
+    run(sys.executable, "-m", "pip", "--python", environment, "install", "--quiet", "--no-compile", *arguments)
+
+
+def new_environment(folder: Path) -> Path:
+    """A virtual environment with nothing but pytest and a client."""
+    run(sys.executable, "-m", "venv", "--without-pip", folder)
+    pip_install(folder, *(f"{name}=={metadata.version(name)}" for name in ("pytest", "confluent-kafka")))
+    return folder
+
+
+def write_project(folder: Path) -> None:
+    """Writes the manual's examples as a suite of two tests."""
+    testing_page = (REPOSITORY / "docs" / "start" / "testing.md").read_text()
+    (first_test,) = re.findall(r"```python\n(# test_orders.py\n.*?)```", testing_page, re.DOTALL)
+    (folder / "test_orders.py").write_text(first_test)
+    for language, name in (("python", "test_page.py"), ("ini", "pytest.ini")):
+        (text,) = re.findall(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)
+        (folder / name).write_text(text)
