@@ -108,7 +108,7 @@ enum Action {
     /// Print the features of the cluster and their levels.
     Features(Common),
     /// Print the leader and the followers of the metadata log, or change its voters.
-    Quorum(QuorumArguments),
+    Quorum(Box<QuorumArguments>),
     /// Print the size of partitions in the log directories.
     LogDirs {
         #[command(flatten)]
