@@ -1,5 +1,6 @@
 //! kafka-console-producer.sh.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -47,7 +48,7 @@ pub(super) struct ConsoleProducer {
     /// Bytes of a batch, before compression (batch.size) [default: 16384].
     #[arg(long, value_name = "BYTES", alias = "max-partition-memory-bytes")]
     batch_size: Option<usize>,
-    /// Milliseconds that a batch waits for more lines (linger.ms) [default: 1000].
+    /// Milliseconds that a batch waits for more lines (linger.ms) [default: 1000, and 0 on a terminal].
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
     /// Bytes of all lines that are not acknowledged (buffer.memory).
@@ -101,7 +102,9 @@ impl ConsoleProducer {
         connection.buffers.send_bytes = self.socket_buffer_size.or(connection.buffers.send_bytes);
         produce.cluster = cluster;
 
-        let mut options = ProducerOptions { linger_ms: LINGER_MS, ..ProducerOptions::default() };
+        // Users end their typing with Ctrl-C, which would drop the lines that still wait.
+        let linger_ms = if std::io::stdin().is_terminal() { 0 } else { LINGER_MS };
+        let mut options = ProducerOptions { linger_ms, ..ProducerOptions::default() };
         let wants_idempotence =
             properties.get("enable.idempotence").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         properties.producer(&mut options)?;

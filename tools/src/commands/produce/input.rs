@@ -105,6 +105,7 @@ fn send_whole(mut input: Box<dyn Read>, sender: &SyncSender<Chunk>, waker: &Wake
 }
 
 fn send_lines(input: Box<dyn Read>, split: Split, sender: &SyncSender<Chunk>, waker: &Waker) -> io::Result<bool> {
+    let input = super::prompt::prompting(input, split);
     let mut lines = Lines::new(BufReader::with_capacity(INPUT_BYTES, input), split);
     loop {
         let mut chunk = Vec::new();

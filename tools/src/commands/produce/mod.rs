@@ -2,6 +2,7 @@
 
 mod encoder;
 mod input;
+mod prompt;
 mod syntax;
 mod topic;
 
