@@ -14,6 +14,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{KafkaString, Request};
 use corelane_perf::driver::Driver;
 
+use super::coordinator::note_missing_replicas;
 use super::failure::Failure;
 
 /// The timeout of requests that change the cluster.
@@ -78,13 +79,14 @@ pub(crate) struct Admin {
     timeout_ms: u64,
     /// The active controller, if this client talks to controllers and not to brokers (KIP-919).
     controller: Option<NodeId>,
+    has_sought_coordinator: bool,
 }
 
 impl Admin {
     /// Retriable errors are retried until the client's request timeout has passed.
     pub(crate) fn new(driver: Driver) -> Self {
         let timeout_ms = driver.client.config().request_timeout_ms;
-        Self { driver, timeout_ms, controller: None }
+        Self { driver, timeout_ms, controller: None, has_sought_coordinator: false }
     }
 
     /// Takes the bootstrap addresses for those of controllers, and sends further requests to the active one.
@@ -204,6 +206,10 @@ impl Admin {
         version_max: i16,
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, RequestError> {
+        if !self.has_sought_coordinator && matches!(destination, Destination::Group(_) | Destination::Transaction(_)) {
+            self.has_sought_coordinator = true;
+            note_missing_replicas(&mut self.driver, &destination)?;
+        }
         let deadline = self.deadline();
         let attempt = |admin: &mut Self, destination, deadline| {
             let call = AdminCall::new(destination, request.clone(), deadline, verdict).version_max(version_max);

@@ -5,6 +5,7 @@ pub(crate) mod arguments;
 pub(crate) mod broker_settings;
 pub(crate) mod client_properties;
 pub(crate) mod client_settings;
+pub(crate) mod coordinator;
 pub(crate) mod failure;
 pub(crate) mod jaas_file;
 pub(crate) mod java_options;

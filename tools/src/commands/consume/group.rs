@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use corelane_client::{ConsumerOptions, MemberOptions, StartOffset};
+use corelane_client::{ConsumerOptions, Destination, MemberOptions, StartOffset};
 use corelane_perf::driver::Driver;
 use corelane_perf::reader::{GroupReader, ReadError};
 
 use super::{Consume, Printer, interrupt, note_unavailable};
+use crate::support::coordinator::note_missing_replicas;
 use crate::support::failure::Failure;
 
 /// The time allowed for the final commit and for leaving the group.
@@ -24,6 +25,8 @@ pub(super) fn read(
     driver: &mut Driver,
     printer: &mut Printer<'_>,
 ) -> Result<(), Failure> {
+    // The reader retries after a failed lookup.
+    let _ = note_missing_replicas(driver, &Destination::Group(group.to_owned()));
     let interrupted = interrupt::watch(driver.waker()).map_err(|error| Failure::from(error).during("signals"))?;
     let member = match &consume.membership {
         Some(member) => MemberOptions { group: group.to_owned(), topics, ..member.clone() },
