@@ -6,18 +6,23 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::arguments::read_properties;
+use crate::support::arguments::{read_properties, read_settings};
 use crate::support::failure::Failure;
+use crate::support::local_controller;
 use crate::support::output::{line, note};
 
 /// The program name of a started broker, by which kafka-server-stop finds it.
-const START: &str = "kafka-server-start";
+pub(super) const START: &str = "kafka-server-start";
 /// The output file of a background broker, in `LOG_DIR` or in `logs` beside the program's directory.
 const OUTPUT: &str = "kafkaServer.out";
+/// The longest wait for brokers to stop before their controller does.
+const BROKERS_STOP_MAX: Duration = Duration::from_secs(30);
+const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 fn is_start(program: &Path) -> bool {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
@@ -101,23 +106,22 @@ pub(super) struct ServerStop {
 }
 
 impl ServerStop {
-    /// Sends SIGTERM and does not wait. The brokers exit once everything is synced.
+    /// Sends SIGTERM and does not wait for the last nodes. They exit once everything is synced.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let found: Vec<Running> = running()?.into_iter().filter(|broker| self.means(broker)).collect();
         if found.is_empty() {
             line("No kafka server to stop")?;
             return Err(Failure::new("no broker that kafka-server-start.sh has started is meant"));
         }
-        for broker in found {
-            match kill_process(broker.id, Signal::TERM) {
-                // ESRCH means that the broker has already exited.
-                Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-                Err(error) => {
-                    return Err(Failure::new(format!("process {}: {error}", broker.id.as_raw_nonzero())));
-                }
-            }
+        // A broker hands its partitions over as it stops, and would wait for minutes if its controller were gone.
+        let (brokers, controllers): (Vec<_>, Vec<_>) = found.into_iter().partition(Running::is_only_broker);
+        brokers.iter().try_for_each(Running::stop)?;
+        let started = Instant::now();
+        let is_stopping = |node: &Running| brokers.iter().any(|broker| broker.id == node.id);
+        while !controllers.is_empty() && started.elapsed() < BROKERS_STOP_MAX && running()?.iter().any(is_stopping) {
+            std::thread::sleep(POLL_PAUSE);
         }
-        Ok(())
+        controllers.iter().try_for_each(Running::stop)
     }
 
     fn means(&self, broker: &Running) -> bool {
@@ -141,6 +145,22 @@ impl ServerStop {
 struct Running {
     id: Pid,
     config: PathBuf,
+}
+
+impl Running {
+    fn is_only_broker(&self) -> bool {
+        let mut settings = read_settings(&self.config).unwrap_or_default();
+        local_controller::expand(&mut settings).is_ok()
+            && settings.iter().rfind(|it| it.name == "process.roles").is_some_and(|it| it.value.trim() == "broker")
+    }
+
+    fn stop(&self) -> Result<(), Failure> {
+        match kill_process(self.id, Signal::TERM) {
+            // ESRCH means that the broker has already exited.
+            Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
+            Err(error) => Err(Failure::new(format!("process {}: {error}", self.id.as_raw_nonzero()))),
+        }
+    }
 }
 
 fn running() -> io::Result<Vec<Running>> {

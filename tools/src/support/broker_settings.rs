@@ -39,6 +39,13 @@ impl BrokerSettings {
 
     /// All settings; later ones override earlier ones. Without a file, the broker listens on localhost only.
     pub(crate) fn all(&self) -> Result<Vec<Setting>, Failure> {
+        let mut settings = self.as_written()?;
+        super::local_controller::expand(&mut settings)?;
+        Ok(settings)
+    }
+
+    /// Like [`Self::all`], but `corelane.local.controller` is not expanded.
+    pub(crate) fn as_written(&self) -> Result<Vec<Setting>, Failure> {
         let mut settings = match self.file()? {
             Some(settings) => settings,
             None => vec![

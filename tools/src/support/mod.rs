@@ -10,6 +10,7 @@ pub(crate) mod failure;
 pub(crate) mod jaas_file;
 pub(crate) mod java_options;
 mod librdkafka;
+pub(crate) mod local_controller;
 pub(crate) mod logging;
 pub(crate) mod name_pattern;
 pub(crate) mod output;

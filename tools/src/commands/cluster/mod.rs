@@ -164,7 +164,7 @@ fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Result<(), Failure
     }
 }
 
-fn describe_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
+pub(crate) fn describe_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
     let request = DescribeClusterRequest { endpoint_type: admin.endpoint_type(), ..DescribeClusterRequest::default() };
     let mut response = admin.call(Destination::Any, request)?;
     refused(response.error_code, response.error_message.as_ref())?;

@@ -117,19 +117,19 @@ impl Levels {
     }
 }
 
-fn parse(text: &str) -> Result<(&str, i16), Failure> {
+pub(crate) fn parse(text: &str) -> Result<(&str, i16), Failure> {
     let failed = |why: &str| Failure::new(format!("Can't parse feature=level string {text}: {why}."));
     let (name, level) = text.split_once('=').ok_or_else(|| failed("equals sign not found"))?;
     let level = level.trim();
     Ok((name.trim(), level.parse().map_err(|_| failed(&format!("unable to parse {level} as a short")))?))
 }
 
-fn version_name(level: i16) -> Option<&'static str> {
+pub(crate) fn version_name(level: i16) -> Option<&'static str> {
     (FIRST_VERSION..).zip(VERSIONS).find_map(|(known, name)| (known == level).then_some(*name))
 }
 
 /// The level of a name like `4.0-IV1`, or the last level of a release like `4.0` or `4.0.1`.
-fn version_of_release(text: &str) -> Result<i16, Failure> {
+pub(crate) fn version_of_release(text: &str) -> Result<i16, Failure> {
     let release = text.match_indices('.').nth(1).and_then(|(end, _)| text.get(..end)).unwrap_or(text);
     let is_meant = |name: &str| name == release || name.split('-').next() == Some(release);
     let levels = (FIRST_VERSION..).zip(VERSIONS).filter_map(|(level, name)| is_meant(name).then_some(level));
@@ -141,7 +141,7 @@ fn version_of_release(text: &str) -> Result<i16, Failure> {
     })
 }
 
-fn check_known(name: &str, level: i16) -> Result<(), Failure> {
+pub(crate) fn check_known(name: &str, level: i16) -> Result<(), Failure> {
     let known = cluster_features();
     let Some(feature) = known.iter().find(|feature| feature.name == name) else {
         let mut names: Vec<&str> =

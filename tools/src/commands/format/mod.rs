@@ -3,7 +3,8 @@
 //! A controller's directory also gets the first feature levels, users and voters of its cluster. Options and files are
 //! those of `kafka-storage format`, so Kafka's nodes start on the result too.
 
-mod levels;
+pub(crate) mod first_start;
+pub(crate) mod levels;
 mod voters;
 
 use std::collections::BTreeSet;

@@ -26,7 +26,7 @@ use self::new_member::{NewMember, of_other_cluster};
 use self::peers::Peers;
 use self::settings::{NODE_ID, Place};
 use crate::commands::certificates::parse_host;
-use crate::commands::format::identity;
+use crate::commands::format::{first_start, identity};
 use crate::support::broker_settings::{BrokerSettings, configure};
 use crate::support::failure::Failure;
 use crate::support::output::note;
@@ -97,7 +97,8 @@ impl Forming {
             let message = format!("--port {port}: a node of a cluster needs one from 1 to 65533\n");
             clap::Error::raw(clap::error::ErrorKind::ValueValidation, message).exit();
         }
-        let given = arguments.all()?;
+        let has_flag = self.cluster.is_some() || self.join.is_some();
+        let given = if has_flag { arguments.all()? } else { first_start::prepare(arguments)? };
         let as_given = || configure(&given).map(Startup::from);
         let mut user = given.clone();
         // That default is for single nodes.

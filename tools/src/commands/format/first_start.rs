@@ -1,0 +1,48 @@
+//! Formats a node with `corelane.local.controller` at its first start. Brokers with ZooKeeper had no such step.
+
+use std::time::{Duration, Instant};
+
+use corelane_core::config::{BrokerConfig, Setting};
+
+use super::{Directories, all, random_id};
+use crate::commands::cluster::describe_cluster;
+use crate::support::arguments::ClusterArguments;
+use crate::support::broker_settings::{BrokerSettings, refused};
+use crate::support::failure::Failure;
+use crate::support::local_controller::{self, LocalController, NAME};
+use crate::support::output::note;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Returns the settings of a start, after formatting the directories of such a node if all of them are new.
+pub(crate) fn prepare(arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
+    let mut settings = arguments.as_written()?;
+    let Some(controller) = local_controller::expand(&mut settings)? else { return Ok(settings) };
+    let (config, _) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
+    // The broker judges a directory that has any content, such as the topics of a Kafka with ZooKeeper.
+    if all(&config).iter().any(|directory| directory.read_dir().is_ok_and(|mut entries| entries.next().is_some())) {
+        return Ok(settings);
+    }
+    let cluster_id = match config.controller {
+        Some(_) => random_id()?.to_string(),
+        None => await_cluster_id(&controller, Duration::from_millis(config.cluster.registration_timeout_ms))?,
+    };
+    Directories::scan(&config, &cluster_id)?.format_empty()?;
+    Ok(settings)
+}
+
+fn await_cluster_id(controller: &LocalController, timeout: Duration) -> Result<String, Failure> {
+    let LocalController { id, address } = controller;
+    let remedy = format!("Start broker {id} too. If there is none, put the id of your first broker into {NAME}.");
+    let ask = || describe_cluster(&mut ClusterArguments::of(vec![address.clone()]).admin()?.through_controllers()?);
+    let started = Instant::now();
+    let mut answer = ask();
+    if answer.is_err() {
+        note(format!("corelane: waiting for the controller at {address}. {remedy}"));
+    }
+    while answer.is_err() && started.elapsed() < timeout {
+        std::thread::sleep(RETRY_PAUSE);
+        answer = ask();
+    }
+    answer.map(|cluster| cluster.cluster_id.to_string()).map_err(|failure| failure.during(NAME).remedy(remedy))
+}
