@@ -41,6 +41,8 @@ enum Command {
     Start(start::Start),
     /// Prepare the data directories of a broker or controller of a cluster.
     Format(format::Format),
+    /// Make the folders bin/ and config/ of Kafka's archive, so that Kafka's tutorials work as typed.
+    KafkaHome(kafka_tools::KafkaHome),
     /// List, create, describe, change and delete topics.
     Topics(topics::Topics),
     /// Send lines of the standard input as records.
@@ -121,6 +123,7 @@ pub fn run() -> ExitCode {
     let outcome = match command_line::parse(line).unwrap_or_else(|error| error.exit()).command {
         Command::Start(start) => start.run(levels),
         Command::Format(format) => format.run(),
+        Command::KafkaHome(home) => home.run(),
         Command::Topics(topics) => topics.run(),
         Command::Produce(produce) => produce.run(),
         Command::Consume(consume) => consume.run(),

@@ -24,6 +24,7 @@ use crate::support::output::{OutputArguments, line, print_json};
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
+pub(crate) const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 /// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
@@ -75,7 +76,7 @@ enum Action {
 }
 
 /// The entity to describe or alter. The options are those of kafka-configs.sh.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub(crate) struct EntityArguments {
     /// The type of the entity.
     #[arg(long, value_enum, value_name = "KIND")]
@@ -105,11 +106,12 @@ pub(crate) struct EntityArguments {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum EntityType {
+pub(crate) enum EntityType {
     Topics,
     Brokers,
     BrokerLoggers,
     Groups,
+    ClientMetrics,
 }
 
 /// The settings to add and delete.
@@ -123,13 +125,27 @@ pub(crate) struct Changes {
     add_config_file: Option<PathBuf>,
     /// Settings to reset to their defaults, separated by commas.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    delete_config: Vec<String>,
+    pub(crate) delete_config: Vec<String>,
     /// Sends the deletion of an unset setting to the broker instead of rejecting it here.
     #[arg(skip)]
     deletes_unset: bool,
 }
 
 impl Changes {
+    /// The settings to add. Fails if there is nothing to add or delete.
+    pub(crate) fn additions(&self) -> Result<BTreeMap<String, String>, Failure> {
+        if self.add_config.is_empty() && self.add_config_file.is_none() && self.delete_config.is_empty() {
+            return Err(Failure::new(
+                "say what to change: --add-config NAME=VALUE or --delete-config NAME, or name a file with \
+                 --add-config-file",
+            ));
+        }
+        let of_file = self.add_config_file.as_deref().map(read_properties).transpose()?.unwrap_or_default();
+        let mut additions: BTreeMap<String, String> = of_file.into_iter().collect();
+        additions.extend(parse_additions(&self.add_config)?);
+        Ok(additions)
+    }
+
     /// Returns a copy that lets the broker decide about deleting a setting that is not set.
     pub(crate) fn deleting_unset(&self) -> Self {
         Self { deletes_unset: true, ..self.clone() }
@@ -138,12 +154,13 @@ impl Changes {
 
 /// A config resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Entity {
+pub(crate) enum Entity {
     Topic(String),
     Broker(i32),
     Loggers(i32),
     AllBrokers,
     Group(String),
+    ClientMetrics(String),
 }
 
 impl Entity {
@@ -153,12 +170,13 @@ impl Entity {
             Self::Loggers(_) => BROKER_LOGGER,
             Self::Broker(_) | Self::AllBrokers => BROKER,
             Self::Group(_) => GROUP,
+            Self::ClientMetrics(_) => CLIENT_METRICS,
         }
     }
 
     fn name(&self) -> String {
         match self {
-            Self::Topic(name) | Self::Group(name) => name.clone(),
+            Self::Topic(name) | Self::Group(name) | Self::ClientMetrics(name) => name.clone(),
             Self::Broker(id) | Self::Loggers(id) => id.to_string(),
             Self::AllBrokers => String::new(),
         }
@@ -170,6 +188,7 @@ impl Entity {
             Self::Loggers(_) => "broker-loggers",
             Self::Broker(_) | Self::AllBrokers => "brokers",
             Self::Group(_) => "groups",
+            Self::ClientMetrics(_) => "client-metrics",
         }
     }
 
@@ -196,6 +215,7 @@ impl Entity {
             Self::Broker(_) => 2,
             Self::AllBrokers => 3,
             Self::Loggers(_) => 6,
+            Self::ClientMetrics(_) => 7,
             Self::Group(_) => 8,
         }
     }
@@ -219,22 +239,14 @@ impl std::fmt::Display for Entity {
             Self::Loggers(id) => write!(f, "broker-logger {id}"),
             Self::AllBrokers => f.write_str("brokers in the cluster"),
             Self::Group(name) => write!(f, "group {name}"),
+            Self::ClientMetrics(name) => write!(f, "client-metric {name}"),
         }
     }
 }
 
 impl EntityArguments {
-    /// The type and name of the entity, if exactly one topic or broker is named.
-    pub(crate) fn single(&self) -> Option<(&'static str, &str)> {
-        let name = self.entity_name.as_deref();
-        match self.entity_type {
-            Some(EntityType::Topics) => name.map(|name| ("topic", name)),
-            Some(EntityType::Brokers) => name.map(|name| ("broker", name)),
-            _ => {
-                let broker = self.broker.as_deref().map(|name| ("broker", name));
-                self.topic.as_deref().map(|name| ("topic", name)).or(broker)
-            }
-        }
+    pub(crate) fn of(entity_type: EntityType, name: Option<&str>, entity_default: bool) -> Self {
+        Self { entity_type: Some(entity_type), entity_name: name.map(str::to_owned), entity_default, ..Self::default() }
     }
 
     /// The selected entities: all of a type if no name is given.
@@ -258,7 +270,16 @@ impl EntityArguments {
                     .remedy("See --entity-type brokers, group.consumer.*."))
             }
             (_, _, Some(EntityType::Groups), Some(group)) => Ok(vec![Entity::Group(group.clone())]),
-            (_, _, Some(EntityType::Groups), None) => groups_with_settings(admin),
+            (_, _, Some(EntityType::Groups), None) => {
+                Ok(resource_names(admin, GROUP)?.into_iter().map(Entity::Group).collect())
+            }
+            (_, _, Some(EntityType::ClientMetrics), _) if self.entity_default => {
+                Err(Failure::new("client metrics have no common settings: name a subscription with --entity-name"))
+            }
+            (_, _, Some(EntityType::ClientMetrics), Some(name)) => Ok(vec![Entity::ClientMetrics(name.clone())]),
+            (_, _, Some(EntityType::ClientMetrics), None) => {
+                Ok(resource_names(admin, CLIENT_METRICS)?.into_iter().map(Entity::ClientMetrics).collect())
+            }
             (_, _, Some(EntityType::Topics), _) if self.entity_default => {
                 Err(Failure::new("topics have no common settings: they have those of their brokers")
                     .remedy("See --entity-type brokers --entity-default."))
@@ -287,16 +308,17 @@ impl EntityArguments {
     }
 }
 
-fn groups_with_settings(admin: &mut Admin) -> Result<Vec<Entity>, Failure> {
-    let request = ListConfigResourcesRequest { resource_types: vec![GROUP] };
+/// The names of the resources of a type that have settings.
+pub(crate) fn resource_names(admin: &mut Admin, kind: i8) -> Result<Vec<String>, Failure> {
+    let request = ListConfigResourcesRequest { resource_types: vec![kind] };
     let response = admin.call(Destination::Any, request)?;
     match response.error_code {
         ErrorCode::NONE => {}
-        code => return Err(Failure::new(format!("groups with settings: {} ({})", code.message(), code.name()))),
+        code => return Err(Failure::new(format!("resources with settings: {} ({})", code.message(), code.name()))),
     }
     // Version 0 of the API has no filter and lists only client metrics.
-    let groups = response.config_resources.into_iter().filter(|each| each.resource_type == GROUP);
-    Ok(groups.map(|each| Entity::Group(each.resource_name.to_string())).collect())
+    let resources = response.config_resources.into_iter().filter(|each| each.resource_type == kind);
+    Ok(resources.map(|each| each.resource_name.to_string()).collect())
 }
 
 impl Configs {
@@ -314,7 +336,7 @@ fn source_name(number: i8) -> &'static str {
     SOURCES.iter().find(|(source, _)| *source == number).map_or("UNKNOWN", |(_, name)| name)
 }
 
-fn fetch_configs(admin: &mut Admin, entity: &Entity) -> Result<Vec<ConfigRow>, Failure> {
+pub(crate) fn fetch_configs(admin: &mut Admin, entity: &Entity) -> Result<Vec<ConfigRow>, Failure> {
     let destination = entity.destination(admin)?;
     let resource = DescribeConfigsResource {
         resource_type: entity.kind(),
@@ -440,14 +462,7 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
         named => named.resolve(admin)?,
     };
     let [entity] = &entities[..] else { return Err(Failure::new("name the one thing that is to be changed")) };
-    if changes.add_config.is_empty() && changes.add_config_file.is_none() && changes.delete_config.is_empty() {
-        return Err(Failure::new(
-            "say what to change: --add-config NAME=VALUE or --delete-config NAME, or name a file with --add-config-file",
-        ));
-    }
-    let of_file = changes.add_config_file.as_deref().map(read_properties).transpose()?.unwrap_or_default();
-    let mut additions: BTreeMap<String, String> = of_file.into_iter().collect();
-    additions.extend(parse_additions(&changes.add_config)?);
+    let mut additions = changes.additions()?;
     for (name, value) in &mut additions {
         *value = plain_value(name, value)?;
     }
@@ -463,12 +478,25 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
                 .remedy("`corelane configs describe` prints what is set."));
         }
     }
+    send_changes(admin, entity, &additions, &changes.delete_config)?;
+    match entity {
+        Entity::AllBrokers => line("Completed updating default config for brokers in the cluster."),
+        entity => line(format!("Completed updating config for {entity}.")),
+    }
+}
+
+pub(crate) fn send_changes(
+    admin: &mut Admin,
+    entity: &Entity,
+    additions: &BTreeMap<String, String>,
+    deletions: &[String],
+) -> Result<(), Failure> {
     let set = additions.iter().map(|(name, value)| AlterableConfig {
         name: KafkaString::copied(name),
         config_operation: SET,
         value: Some(KafkaString::copied(value)),
     });
-    let delete = changes.delete_config.iter().map(|name| AlterableConfig {
+    let delete = deletions.iter().map(|name| AlterableConfig {
         name: KafkaString::copied(name),
         config_operation: DELETE,
         value: None,
@@ -488,10 +516,7 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
             return Err(entity.failure(code, result.error_message.as_deref()));
         }
     }
-    match entity {
-        Entity::AllBrokers => line("Completed updating default config for brokers in the cluster."),
-        entity => line(format!("Completed updating config for {entity}.")),
-    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use corelane_client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use corelane_core::protocol::messages::describe_client_quotas_request::ComponentData;
+use corelane_core::protocol::messages::describe_client_quotas_response::EntryData as Described;
 use corelane_core::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde::Serialize;
 
@@ -15,8 +16,9 @@ use crate::support::output::{OutputArguments, line, print_json, table};
 use crate::support::value_error::ValueError;
 
 /// Types of matches in a filter.
-const EXACT: i8 = 0;
-const DEFAULT: i8 = 1;
+pub(crate) const EXACT: i8 = 0;
+pub(crate) const DEFAULT: i8 = 1;
+pub(crate) const ANY: i8 = 2;
 
 /// Arguments of `corelane quotas`.
 #[derive(Args, Debug)]
@@ -127,7 +129,8 @@ impl Quotas {
             }
             Action::Set { cluster, entity, quotas } => {
                 let quotas = quotas.iter().map(|(name, value)| (name.clone(), Some(*value))).collect();
-                alter(&mut cluster.admin()?, &entity.parts(), quotas)
+                alter(&mut cluster.admin()?, &entity.parts(), quotas)?;
+                line("Quotas changed.")
             }
             Action::Remove { cluster, entity, quotas } => {
                 let (mut admin, parts) = (cluster.admin()?, entity.parts());
@@ -135,7 +138,8 @@ impl Quotas {
                 if names.is_empty() && !parts.is_empty() {
                     names = rows(&mut admin, &parts, true)?.into_iter().map(|row| row.quota).collect();
                 }
-                alter(&mut admin, &parts, names.into_iter().map(|name| (name, None)).collect())
+                alter(&mut admin, &parts, names.into_iter().map(|name| (name, None)).collect())?;
+                line("Quotas changed.")
             }
         }
     }
@@ -148,11 +152,8 @@ fn rows(admin: &mut Admin, parts: &[(&'static str, Option<&str>)], strict: bool)
         match_type: if name.is_some() { EXACT } else { DEFAULT },
         r#match: name.map(KafkaString::copied),
     };
-    let request = DescribeClientQuotasRequest { components: parts.iter().map(component).collect(), strict };
-    let response = admin.call(Destination::Any, request)?;
-    check(response.error_code, response.error_message.as_deref())?;
     let mut rows = Vec::new();
-    for entry in response.entries.unwrap_or_default() {
+    for entry in fetch(admin, parts.iter().map(component).collect(), strict)? {
         for value in &entry.values {
             let part = |part: &corelane_core::protocol::messages::describe_client_quotas_response::EntityData| Part {
                 r#type: part.entity_type.to_string(),
@@ -163,6 +164,17 @@ fn rows(admin: &mut Admin, parts: &[(&'static str, Option<&str>)], strict: bool)
         }
     }
     Ok(rows)
+}
+
+pub(crate) fn fetch(
+    admin: &mut Admin,
+    components: Vec<ComponentData>,
+    strict: bool,
+) -> Result<Vec<Described>, Failure> {
+    let request = DescribeClientQuotasRequest { components, strict };
+    let response = admin.call(Destination::Any, request)?;
+    check(response.error_code, response.error_message.as_deref())?;
+    Ok(response.entries.unwrap_or_default())
 }
 
 fn print(rows: &[Row]) -> Result<(), Failure> {
@@ -177,7 +189,7 @@ fn print(rows: &[Row]) -> Result<(), Failure> {
     table(&["USER", "CLIENT", "IP", "QUOTA", "VALUE"], &[], &cells).iter().try_for_each(line)
 }
 
-fn alter(
+pub(crate) fn alter(
     admin: &mut Admin,
     parts: &[(&'static str, Option<&str>)],
     quotas: Vec<(String, Option<f64>)>,
@@ -200,8 +212,7 @@ fn alter(
     let entry = EntryData { entity: parts.iter().map(part).collect(), ops: quotas.into_iter().map(op).collect() };
     let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
     let response = admin.call(Destination::Any, request)?;
-    response.entries.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))?;
-    line("Quotas changed.")
+    response.entries.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))
 }
 
 fn check(code: ErrorCode, message: Option<&str>) -> Result<(), Failure> {

@@ -1,21 +1,17 @@
-//! kafka-cluster.sh, kafka-broker-api-versions.sh, kafka-features.sh, kafka-metadata-quorum.sh and kafka-log-dirs.sh.
-
-use std::collections::BTreeMap;
+//! kafka-cluster.sh, kafka-broker-api-versions.sh, kafka-metadata-quorum.sh and kafka-log-dirs.sh.
 
 use clap::{Parser, Subcommand};
 use corelane_core::base::Uuid;
 
 use super::{Bootstrap, BootstrapOrControllers};
 use crate::commands::cluster;
+use crate::commands::cluster::quorum;
 use crate::commands::cluster::voters::{self, NewVoter};
-use crate::commands::cluster::{features, quorum};
-use crate::support::admin::Admin;
 use crate::support::failure::Failure;
-use crate::support::output::line;
 
 /// Describe a cluster, or unregister a broker.
 #[derive(Debug, Parser)]
-#[command(max_term_width = 100)]
+#[command(max_term_width = 100, mut_subcommands = with_short_options)]
 pub(super) struct ClusterTool {
     #[command(subcommand)]
     action: ClusterAction,
@@ -26,7 +22,13 @@ enum ClusterAction {
     /// Print the cluster's id.
     ClusterId(BootstrapOrControllers),
     /// Print the brokers, or the controllers.
-    ListEndpoints(BootstrapOrControllers),
+    ListEndpoints {
+        #[command(flatten)]
+        bootstrap: BootstrapOrControllers,
+        /// Also print brokers that are registered and down.
+        #[arg(long, conflicts_with = "bootstrap_controller")]
+        include_fenced_brokers: bool,
+    },
     /// Unregister a broker.
     Unregister {
         #[command(flatten)]
@@ -37,12 +39,21 @@ enum ClusterAction {
     },
 }
 
+fn with_short_options(action: clap::Command) -> clap::Command {
+    action
+        .mut_arg("bootstrap_server", |option| option.short('b'))
+        .mut_arg("bootstrap_controller", |option| option.short('C'))
+        .mut_arg("command_config", |option| option.short('c').alias("config"))
+}
+
 impl ClusterTool {
     pub(super) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             ClusterAction::Unregister { bootstrap, id } => cluster::unregister(&mut bootstrap.admin()?, *id, false),
             ClusterAction::ClusterId(bootstrap) => cluster::cluster_id(&mut bootstrap.admin()?),
-            ClusterAction::ListEndpoints(bootstrap) => cluster::list_endpoints(&mut bootstrap.admin()?),
+            ClusterAction::ListEndpoints { bootstrap, include_fenced_brokers } => {
+                cluster::list_endpoints(&mut bootstrap.admin()?, *include_fenced_brokers)
+            }
         }
     }
 }
@@ -58,78 +69,6 @@ pub(super) struct BrokerApiVersions {
 impl BrokerApiVersions {
     pub(super) fn run(&self) -> Result<(), Failure> {
         cluster::api_versions(&mut self.bootstrap.admin()?, false)
-    }
-}
-
-/// Print or upgrade the features of a cluster.
-#[derive(Debug, Parser)]
-#[command(max_term_width = 100)]
-pub(super) struct Features {
-    #[command(flatten)]
-    bootstrap: BootstrapOrControllers,
-    #[command(subcommand)]
-    action: FeaturesAction,
-}
-
-#[derive(Debug, Subcommand)]
-enum FeaturesAction {
-    /// Print features and their levels.
-    Describe,
-    /// Raise the levels of features.
-    Upgrade {
-        /// A feature and its new level, such as kraft.version=1.
-        #[arg(long, value_name = "FEATURE=LEVEL")]
-        feature: Vec<String>,
-        /// Validate the upgrade and change nothing.
-        #[arg(long)]
-        dry_run: bool,
-    },
-}
-
-impl Features {
-    pub(super) fn run(&self) -> Result<(), Failure> {
-        match &self.action {
-            FeaturesAction::Describe => features::features(&mut self.bootstrap.admin()?, false),
-            FeaturesAction::Upgrade { feature, dry_run } => {
-                let levels = parse_levels(feature)?;
-                upgrade(&mut self.bootstrap.admin()?, &levels, *dry_run)
-            }
-        }
-    }
-}
-
-/// The levels of `--feature`, sorted by name.
-fn parse_levels(features: &[String]) -> Result<Vec<(&str, i16)>, Failure> {
-    let mut levels = BTreeMap::new();
-    for text in features {
-        let failed = |why: &str| Failure::new(format!("Can't parse feature=level string {text}: {why}."));
-        let (name, level) = text.split_once('=').ok_or_else(|| failed("equals sign not found"))?;
-        let (name, level) = (name.trim(), level.trim());
-        let level = level.parse().map_err(|_| failed(&format!("unable to parse {level} as a short")))?;
-        if levels.insert(name, level).is_some() {
-            return Err(Failure::new(format!("Feature {name} was specified more than once.")));
-        }
-    }
-    if levels.is_empty() {
-        return Err(Failure::new("You must specify at least one feature to upgrade"));
-    }
-    Ok(levels.into_iter().collect())
-}
-
-fn upgrade(admin: &mut Admin, levels: &[(&str, i16)], dry_run: bool) -> Result<(), Failure> {
-    match features::upgrade_features(admin, levels, dry_run) {
-        Ok(()) => {
-            let verb = if dry_run { "can be" } else { "was" };
-            levels.iter().try_for_each(|(name, level)| line(format!("{name} {verb} upgraded to {level}.")))
-        }
-        Err(Failure::Because { broker: Some((_, why)), .. }) => {
-            let verb = if dry_run { "Can not" } else { "Could not" };
-            // A closed output must not hide the failure.
-            let _ =
-                levels.iter().try_for_each(|(name, level)| line(format!("{verb} upgrade {name} to {level}. {why}")));
-            Err(Failure::new(format!("{0} out of {0} operation(s) failed.", levels.len())))
-        }
-        Err(failure) => Err(failure),
     }
 }
 

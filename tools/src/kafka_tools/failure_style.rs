@@ -16,6 +16,8 @@ pub(super) enum FailureStyle {
     Topics,
     /// kafka-acls: like kafka-topics, with another text.
     Acls,
+    /// kafka-client-metrics: likewise.
+    ClientMetrics,
     /// kafka-consumer-groups: on the standard output, with status 0.
     Groups,
 }
@@ -40,6 +42,9 @@ impl FailureStyle {
                 (format!("\nError: Executing consumer group command failed due to {words}"), ExitCode::SUCCESS)
             }
             (Self::Acls, _) => (format!("Error while executing ACL command: {class}: {words}"), ExitCode::FAILURE),
+            (Self::ClientMetrics, _) => {
+                (format!("Error while executing client metrics command : {words}"), ExitCode::FAILURE)
+            }
             _ => (format!("Error while executing topic command : {words}"), ExitCode::FAILURE),
         };
         // The standard error below gets the message even if the output is closed.

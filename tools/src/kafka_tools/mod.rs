@@ -3,35 +3,46 @@
 //! match the tool's too ([`failure_style`]).
 
 mod acls;
+mod advice;
+mod client_metrics;
 mod cluster;
 mod configs;
 mod consumer;
+mod delegation_tokens;
 mod dump_log;
 mod failure_style;
+mod features;
 mod groups;
+mod home;
 mod offsets;
+mod old_releases;
 mod perf;
 mod producer;
 mod reassign;
 mod server;
 mod storage;
+mod streams_reset;
 mod topics;
+mod transactions;
 
 use std::error::Error as _;
 use std::ffi::OsString;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Args, Parser};
+use clap::{ArgMatches, Args, Parser};
 use corelane_client::Address;
 
 use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
+use advice::Advice;
 use failure_style::FailureStyle;
+pub(crate) use home::KafkaHome;
+use old_releases::Call;
 pub(crate) use server::ServerStart;
 
 /// The cluster that a tool works on.
@@ -117,7 +128,7 @@ const TOOLS: &[Tool] = &[
     ("kafka-console-producer", |line| Ok(parse::<producer::ConsoleProducer>(line)?.run())),
     ("kafka-console-consumer", |line| Ok(parse::<consumer::ConsoleConsumer>(line)?.run())),
     ("kafka-consumer-groups", |line| Ok(parse::<groups::ConsumerGroups>(line)?.run())),
-    ("kafka-configs", |line| Ok(parse::<configs::Configs>(line)?.run())),
+    ("kafka-configs", |line| parse_with_matches::<configs::Configs>(line).map(|(it, matches)| it.run(&matches))),
     ("kafka-acls", |line| Ok(parse::<acls::Acls>(line)?.run())),
     ("kafka-get-offsets", |line| Ok(parse::<offsets::GetOffsets>(line)?.run())),
     ("kafka-delete-records", |line| Ok(parse::<offsets::DeleteRecords>(line)?.run())),
@@ -129,13 +140,28 @@ const TOOLS: &[Tool] = &[
     ("kafka-producer-perf-test", |line| Ok(parse::<perf::ProducerPerf>(line)?.run())),
     ("kafka-consumer-perf-test", |line| Ok(parse::<perf::ConsumerPerf>(line)?.run())),
     ("kafka-e2e-latency", |line| Ok(parse::<perf::EndToEndLatency>(perf::by_name(line))?.run())),
-    ("kafka-features", |line| Ok(parse::<cluster::Features>(line)?.run())),
+    ("kafka-features", |line| Ok(parse::<features::Features>(line)?.run())),
     ("kafka-groups", |line| Ok(parse::<groups::Groups>(line)?.run())),
     ("kafka-reassign-partitions", |line| Ok(parse::<reassign::Reassign>(line)?.run())),
     ("kafka-leader-election", |line| Ok(parse::<reassign::LeaderElection>(line)?.run())),
     ("kafka-storage", |line| Ok(parse::<storage::Storage>(line)?.run())),
     ("kafka-server-stop", |line| Ok(parse::<server::ServerStop>(line)?.run())),
+    ("kafka-transactions", |line| Ok(parse::<transactions::Transactions>(line)?.run())),
+    ("kafka-delegation-tokens", |line| Ok(parse::<delegation_tokens::DelegationTokens>(line)?.run())),
+    ("kafka-client-metrics", |line| Ok(parse::<client_metrics::ClientMetrics>(line)?.run())),
+    ("kafka-streams-application-reset", |line| Ok(parse::<streams_reset::StreamsReset>(line)?.run())),
 ];
+
+/// The names of all scripts that the program answers to, without `.sh`.
+fn script_names() -> impl Iterator<Item = &'static str> {
+    let tools = TOOLS.iter().map(|(name, _)| *name).chain([server::START]);
+    tools.chain(old_releases::SCRIPTS.iter().copied()).chain(advice::SCRIPTS.iter().map(|(name, _)| *name))
+}
+
+/// Formats a list as Java does: `[a, b]`.
+fn java_list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    format!("[{}]", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", "))
+}
 
 /// The Kafka release that these tools imitate. Scripts check it to know which options exist.
 const KAFKA_VERSION: &str = "4.3.1";
@@ -145,45 +171,53 @@ const HELP_IS_NO_FAILURE: &[&str] = &["kafka-storage", "kafka-features", "kafka-
 
 /// Parses a tool's arguments. As in Kafka's tools, a prefix of an option is accepted. `run` handles `--version`.
 fn parse<T: Parser>(line: Vec<OsString>) -> Result<T, clap::Error> {
+    parse_with_matches(line).map(|(parsed, _)| parsed)
+}
+
+fn parse_with_matches<T: Parser>(line: Vec<OsString>) -> Result<(T, ArgMatches), clap::Error> {
     let mut command = T::command().disable_version_flag(true).infer_long_args(true);
     let matches = command.try_get_matches_from_mut(line)?;
-    T::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+    Ok((T::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?, matches))
 }
 
 /// Runs the tool that the program was called as. Returns `None` if the name is not one of Kafka's tools.
-pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
-    let called =
-        line.first().map(|name| Path::new(name).file_name().unwrap_or_default().to_string_lossy().into_owned())?;
-    let name = called.strip_suffix(".sh").unwrap_or(&called).to_owned();
-    let Some((_, tool)) = TOOLS.iter().find(|(tool, _)| *tool == name) else {
-        if !name.starts_with("kafka-") {
-            return None;
-        }
-        let names: Vec<&str> = TOOLS.iter().map(|(tool, _)| *tool).collect();
-        crate::support::output::note(format!("corelane: it cannot stand in for {name}, only for {}", names.join(", ")));
-        return Some(ExitCode::FAILURE);
+pub(crate) fn run(line: Vec<OsString>) -> Option<ExitCode> {
+    let mut call = Call::of(line).filter(|call| call.name.starts_with("kafka-") || Advice::of(&call.name).is_some())?;
+    Some(run_script(&mut call).unwrap_or_else(|failure| crate::exit_code(Err(failure), &call.name)))
+}
+
+fn run_script(call: &mut Call) -> Result<ExitCode, Failure> {
+    call.translate_script()?;
+    if let Some(advice) = Advice::of(&call.name) {
+        return Ok(advice.print(&call.name));
+    }
+    let Some(tool) = TOOLS.iter().find(|(name, _)| *name == call.name) else {
+        return Err(Failure::new(format!("corelane cannot stand in for {}", call.name))
+            .remedy(format!("{} lists the names that it knows.", advice::PAGE)));
     };
-    if line.iter().any(|argument| argument == "--version") {
+    call.translate_options()?;
+    Ok(run_tool(*tool, call.line()))
+}
+
+fn run_tool((name, tool): Tool, line: Vec<OsString>) -> ExitCode {
+    if line.iter().any(|argument| argument == "--version" || (argument == "-v" && name == "kafka-transactions")) {
         let _ = writeln!(std::io::stdout(), "{KAFKA_VERSION} (Corelane {})", env!("CARGO_PKG_VERSION"));
-        return Some(ExitCode::SUCCESS);
+        return ExitCode::SUCCESS;
     }
-    // Usage messages show the name by which the tool was called.
-    if let Some(first) = line.first_mut() {
-        *first = OsString::from(&called);
-    }
-    let style = match name.as_str() {
+    let style = match name {
+        "kafka-client-metrics" => FailureStyle::ClientMetrics,
         "kafka-topics" => FailureStyle::Topics,
         "kafka-consumer-groups" => FailureStyle::Groups,
         "kafka-acls" => FailureStyle::Acls,
         _ => FailureStyle::Stderr,
     };
-    Some(match tool(line) {
-        Ok(outcome) => style.exit_code(outcome, &name),
+    match tool(line) {
+        Ok(outcome) => style.exit_code(outcome, name),
         // Kafka's tool validates values only when it uses them, and then exits with success.
         Err(error) if style == FailureStyle::Groups && is_of_value(&error) => {
-            style.exit_code(Err(Failure::new(error.source().map_or_else(String::new, ToString::to_string))), &name)
+            style.exit_code(Err(Failure::new(error.source().map_or_else(String::new, ToString::to_string))), name)
         }
-        Err(error) if error.use_stderr() || HELP_IS_NO_FAILURE.contains(&name.as_str()) => {
+        Err(error) if error.use_stderr() || HELP_IS_NO_FAILURE.contains(&name) => {
             let _ = error.print();
             ExitCode::from(u8::from(error.use_stderr()))
         }
@@ -191,7 +225,7 @@ pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
             crate::support::output::note(help);
             ExitCode::FAILURE
         }
-    })
+    }
 }
 
 fn is_of_value(error: &clap::Error) -> bool {
@@ -220,7 +254,7 @@ mod tests {
         cluster::BrokerApiVersions::command().debug_assert();
         cluster::ClusterTool::command().debug_assert();
         cluster::MetadataQuorum::command().debug_assert();
-        cluster::Features::command().debug_assert();
+        features::Features::command().debug_assert();
         perf::ProducerPerf::command().debug_assert();
         perf::ConsumerPerf::command().debug_assert();
         perf::EndToEndLatency::command().debug_assert();
@@ -228,12 +262,16 @@ mod tests {
         reassign::Reassign::command().debug_assert();
         reassign::LeaderElection::command().debug_assert();
         storage::Storage::command().debug_assert();
+        transactions::Transactions::command().debug_assert();
+        delegation_tokens::DelegationTokens::command().debug_assert();
+        client_metrics::ClientMetrics::command().debug_assert();
+        streams_reset::StreamsReset::command().debug_assert();
         server::ServerStop::command().debug_assert();
     }
 
     #[test]
     fn only_tools_that_there_are_are_stood_in_for() {
         assert!(run(vec!["corelane".into()]).is_none());
-        assert!(run(vec!["/usr/bin/kafka-streams-application-reset.sh".into()]).is_some());
+        assert!(run(vec!["/usr/bin/kafka-unknown.sh".into()]).is_some());
     }
 }

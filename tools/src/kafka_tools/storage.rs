@@ -6,13 +6,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
-use corelane_core::config::BrokerConfig;
+use corelane_core::config::{BrokerConfig, Setting};
 use corelane_core::log::MetaProperties;
 
+use super::features::Lookup;
 use crate::commands::format::{self, Directories, NewCluster, check_cluster_id, identity, random_id};
 use crate::support::arguments::read_settings;
 use crate::support::broker_settings::configure;
 use crate::support::failure::Failure;
+use crate::support::local_controller;
 use crate::support::output::{line, note};
 
 /// Inspect data directories, and format new ones.
@@ -35,6 +37,8 @@ enum Action {
     },
     /// Format new data directories.
     Format(Format),
+    #[command(flatten)]
+    Lookup(Lookup),
 }
 
 #[derive(Args, Debug)]
@@ -58,12 +62,19 @@ impl Storage {
             Action::RandomUuid => line(random_id()?),
             Action::Info { config } => info(&read_config(config)?),
             Action::Format(format) => format.run(),
+            Action::Lookup(lookup) => lookup.run(),
         }
     }
 }
 
+fn read_expanded(path: &Path) -> Result<Vec<Setting>, Failure> {
+    let mut settings = read_settings(path)?;
+    local_controller::expand(&mut settings)?;
+    Ok(settings)
+}
+
 fn read_config(path: &Path) -> Result<BrokerConfig, Failure> {
-    let settings = read_settings(path)?;
+    let settings = read_expanded(path)?;
     // `corelane start` prints the notices.
     let (config, _) = configure(&settings)?;
     Ok(config)
@@ -110,7 +121,7 @@ fn info(config: &BrokerConfig) -> Result<(), Failure> {
 impl Format {
     fn run(&self) -> Result<(), Failure> {
         check_cluster_id(&self.cluster_id, "kafka-storage.sh")?;
-        let config = self.cluster.read(read_settings(&self.config)?)?;
+        let config = self.cluster.read(read_expanded(&self.config)?)?;
         let mut directories = Directories::scan(&config, &self.cluster_id)?;
         directories.choose_voters(&self.cluster)?;
         match directories.choose_levels(&self.cluster) {

@@ -65,7 +65,7 @@ fn exact<const N: usize>(bytes: &[u8]) -> Result<[u8; N], FormatterError> {
 }
 
 /// Formats a number as Java does: always with a fraction, and with an exponent if it is large or small.
-fn decimal(number: f64, plain: String, scientific: String) -> String {
+pub(crate) fn decimal(number: f64, plain: String, scientific: String) -> String {
     let with_fraction = |digits: &str| if digits.contains('.') { digits.to_owned() } else { format!("{digits}.0") };
     match number.abs() {
         _ if number.is_nan() => "NaN".to_owned(),

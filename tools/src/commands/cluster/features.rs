@@ -1,4 +1,4 @@
-//! Prints and raises the levels of features (KIP-584).
+//! Prints and changes the levels of features (KIP-584).
 
 use corelane_client::Destination;
 use corelane_core::protocol::KafkaString;
@@ -8,26 +8,27 @@ use serde::Serialize;
 
 use super::voters::verdict;
 use super::{fetch_api_versions, refused};
+use crate::commands::format::levels::version_name;
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS};
 use crate::support::failure::Failure;
 use crate::support::output::{line, print_json};
 
-/// Kafka's name of each level of `metadata.version`, from 7 on.
-const METADATA_VERSIONS: &[&str] = &[
-    "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
-    "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
-    "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0", "4.4-IV1", "4.4-IV2",
-];
-const FIRST_METADATA_VERSION: i16 = 7;
+/// The upgrade types of UpdateFeatures.
+pub(crate) const UPGRADE: i8 = 1;
+pub(crate) const SAFE_DOWNGRADE: i8 = 2;
+pub(crate) const UNSAFE_DOWNGRADE: i8 = 3;
 
 fn level_name(feature: &str, level: i16) -> String {
-    let index = usize::try_from(level - FIRST_METADATA_VERSION).ok();
-    let name = index.filter(|_| feature == "metadata.version").and_then(|index| METADATA_VERSIONS.get(index));
+    let name = version_name(level).filter(|_| feature == "metadata.version");
     name.map_or_else(|| level.to_string(), ToString::to_string)
 }
 
 /// Prints features, as `kafka-features.sh describe` does.
 pub(crate) fn features(admin: &mut Admin, json: bool) -> Result<(), Failure> {
+    features_of(admin, Destination::Any, json)
+}
+
+pub(crate) fn features_of(admin: &mut Admin, node: Destination, json: bool) -> Result<(), Failure> {
     #[derive(Serialize)]
     struct Row {
         feature: String,
@@ -36,7 +37,7 @@ pub(crate) fn features(admin: &mut Admin, json: bool) -> Result<(), Failure> {
         finalized_level: i16,
         epoch: i64,
     }
-    let versions = fetch_api_versions(admin, Destination::Any)?;
+    let versions = fetch_api_versions(admin, node)?;
     let level = |name: &KafkaString| {
         let finalized = versions.finalized_features.iter().find(|feature| feature.name == *name);
         finalized.map_or(0, |feature| feature.max_version_level)
@@ -70,11 +71,17 @@ pub(super) fn finalized_level(admin: &mut Admin, name: &str) -> Result<i16, Fail
     Ok(finalized.iter().find(|feature| feature.name == name).map_or(0, |feature| feature.max_version_level))
 }
 
-/// Raises all of these levels, or none.
-pub(crate) fn upgrade_features(admin: &mut Admin, levels: &[(&str, i16)], validate_only: bool) -> Result<(), Failure> {
+/// Sets all of these levels, or none.
+pub(crate) fn update_features(
+    admin: &mut Admin,
+    levels: &[(&str, i16)],
+    upgrade_type: i8,
+    validate_only: bool,
+) -> Result<(), Failure> {
     let updates = levels.iter().map(|(name, level)| FeatureUpdateKey {
         feature: KafkaString::copied(name),
         max_version_level: *level,
+        upgrade_type,
         ..FeatureUpdateKey::default()
     });
     let request =

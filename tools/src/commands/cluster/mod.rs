@@ -250,7 +250,7 @@ pub(crate) fn cluster_id(admin: &mut Admin) -> Result<(), Failure> {
 }
 
 /// Prints brokers or controllers, as `kafka-cluster.sh list-endpoints` does.
-pub(crate) fn list_endpoints(admin: &mut Admin) -> Result<(), Failure> {
+pub(crate) fn list_endpoints(admin: &mut Admin, includes_fenced: bool) -> Result<(), Failure> {
     if admin.endpoint_type() == CONTROLLERS {
         let rows = describe_cluster(admin)?.brokers.into_iter().map(|node| {
             let rack = node.rack.map_or_else(|| "null".to_owned(), |rack| rack.to_string());
@@ -265,7 +265,10 @@ pub(crate) fn list_endpoints(admin: &mut Admin) -> Result<(), Failure> {
         let header = ["ID", "HOST", "PORT", "RACK", "ENDPOINT_TYPE"];
         return table(&header, &[10, 9, 10, 10, 15], &rows.collect::<Vec<_>>()).iter().try_for_each(line);
     }
-    let rows = describe_cluster(admin)?.brokers.into_iter().map(|broker| {
+    let mut cluster = if includes_fenced { describe_registered_brokers(admin) } else { describe_cluster(admin) }?;
+    refused(cluster.error_code, cluster.error_message.as_ref())?;
+    cluster.brokers.sort_by_key(|broker| broker.broker_id);
+    let rows = cluster.brokers.into_iter().map(|broker| {
         let state = if broker.is_fenced { "fenced" } else { "unfenced" };
         vec![
             broker.broker_id.to_string(),

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use corelane_core::config::{BrokerConfig, Setting};
+use corelane_core::config::Setting;
 
 use super::{Directories, all, random_id};
 use crate::commands::cluster::describe_cluster;
 use crate::support::arguments::ClusterArguments;
-use crate::support::broker_settings::{BrokerSettings, refused};
+use crate::support::broker_settings::{BrokerSettings, configure};
 use crate::support::failure::Failure;
 use crate::support::local_controller::{self, LocalController, NAME};
 use crate::support::output::note;
@@ -18,7 +18,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) fn prepare(arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
     let mut settings = arguments.as_written()?;
     let Some(controller) = local_controller::expand(&mut settings)? else { return Ok(settings) };
-    let (config, _) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
+    let (config, _) = configure(&settings)?;
     // The broker judges a directory that has any content, such as the topics of a Kafka with ZooKeeper.
     if all(&config).iter().any(|directory| directory.read_dir().is_ok_and(|mut entries| entries.next().is_some())) {
         return Ok(settings);

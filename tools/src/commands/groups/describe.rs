@@ -8,6 +8,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::consumer_group_describe_response::{
     Assignment as NewAssignment, DescribedGroup as NewGroup,
 };
+use corelane_core::protocol::messages::leave_group_request::MemberIdentity;
 use corelane_core::protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest,
 };
@@ -43,7 +44,7 @@ struct Member {
 }
 
 /// A group as its coordinator describes it.
-pub(super) struct Group {
+pub(crate) struct Group {
     pub(super) state: String,
     kind: &'static str,
     assignor: String,
@@ -52,6 +53,16 @@ pub(super) struct Group {
 }
 
 impl Group {
+    /// The members, as LeaveGroup names them.
+    pub(crate) fn member_identities(&self) -> Vec<MemberIdentity> {
+        let identity = |member: &Member| MemberIdentity {
+            member_id: KafkaString::copied(&member.id),
+            group_instance_id: member.instance_id.as_deref().map(KafkaString::copied),
+            reason: None,
+        };
+        self.members.iter().map(identity).collect()
+    }
+
     /// Whether the group may have members.
     pub(super) fn is_active(&self) -> bool {
         !matches!(self.state.as_str(), "Empty" | "Dead")
@@ -59,7 +70,7 @@ impl Group {
 }
 
 /// Describes a classic group or a consumer group (KIP-848).
-pub(super) fn describe_group(admin: &mut Admin, name: &str) -> Result<Group, Failure> {
+pub(crate) fn describe_group(admin: &mut Admin, name: &str) -> Result<Group, Failure> {
     let request = DescribeGroupsRequest { groups: vec![KafkaString::copied(name)], ..DescribeGroupsRequest::default() };
     let verdict =
         |response: &DescribeGroupsResponse| response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code);

@@ -15,10 +15,10 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use corelane_core::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
-pub(crate) use self::describe::{View, describe};
+pub(crate) use self::describe::{View, describe, describe_group};
 pub(crate) use self::listing::{GroupFilter, Listing, list, list_all, names as group_names};
 pub(crate) use self::removal::{delete_groups, delete_offsets};
-pub(crate) use self::reset::{Mode, Reset, ResetTarget, Scope, reset};
+pub(crate) use self::reset::{Mode, Reset, ResetTarget, Scope, commit, offsets_at, parse_plan, reset};
 
 use crate::support::admin::{Admin, TopicPartition, by_topic};
 use crate::support::arguments::{ClusterArguments, read_text};

@@ -71,7 +71,7 @@ struct Row<'a> {
 }
 
 /// Reads lines `topic,partition,offset`, or `group,topic,partition,offset` for more than one group.
-pub(super) fn parse_plan(text: &str, groups: &[String]) -> Result<Plans, Failure> {
+pub(crate) fn parse_plan(text: &str, groups: &[String]) -> Result<Plans, Failure> {
     let mut plans = Plans::new();
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
@@ -172,19 +172,10 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
         }
         (Scope::Plan, _) => Vec::new(),
     };
-    let at_time = |admin: &mut Admin, time: i64| -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
-        let wanted = partitions.iter().map(|at| (at.clone(), time)).collect();
-        let mut offsets = BTreeMap::new();
-        for (at, found) in admin.list_offsets(&wanted)? {
-            let found = found.map_err(|code| Failure::of_topic(&at.topic, code, "").during(&at.to_string()))?;
-            offsets.insert(at, found.offset.map(|offset| offset.0));
-        }
-        Ok(offsets)
-    };
-    let starts = at_time(admin, EARLIEST)?;
-    let ends = at_time(admin, LATEST)?;
+    let starts = offsets_at(admin, &partitions, EARLIEST)?;
+    let ends = offsets_at(admin, &partitions, LATEST)?;
     let by_time = match reset.to {
-        ResetTarget::Time(time) => at_time(admin, time.0)?,
+        ResetTarget::Time(time) => offsets_at(admin, &partitions, time.0)?,
         _ => BTreeMap::new(),
     };
     let current = match reset.to {
@@ -193,7 +184,7 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
     };
     let mut plan = BTreeMap::new();
     for at in &partitions {
-        let bound = |offsets: &BTreeMap<TopicPartition, Option<i64>>| offsets.get(at).copied().flatten().unwrap_or(0);
+        let bound = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(at).copied().unwrap_or(0);
         let (start, end) = (bound(&starts), bound(&ends));
         let is_at = current.get(at).map(|(offset, _)| offset.0);
         let wanted = match &reset.to {
@@ -210,7 +201,7 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
                     .remedy("Set one with --to-offset, --to-earliest or --to-latest."));
                 }
             },
-            ResetTarget::Time(_) => by_time.get(at).copied().flatten().unwrap_or_else(|| {
+            ResetTarget::Time(_) => by_time.get(at).copied().unwrap_or_else(|| {
                 note(format!("no record of {at} is that young, so its end is taken"));
                 end
             }),
@@ -219,6 +210,21 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
         plan.insert(at.clone(), within(at, wanted, start, end));
     }
     Ok(plan)
+}
+
+/// The first offsets at or after a time. A partition without such a record is left out.
+pub(crate) fn offsets_at(
+    admin: &mut Admin,
+    partitions: &[TopicPartition],
+    time: i64,
+) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    let wanted = partitions.iter().map(|at| (at.clone(), time)).collect();
+    let mut offsets = BTreeMap::new();
+    for (at, found) in admin.list_offsets(&wanted)? {
+        let found = found.map_err(|code| Failure::of_topic(&at.topic, code, "").during(&at.to_string()))?;
+        offsets.extend(found.offset.map(|offset| (at, offset.0)));
+    }
+    Ok(offsets)
 }
 
 /// Clamps an offset to the log's range, with a notice if it was outside.
@@ -235,7 +241,7 @@ fn within(at: &TopicPartition, wanted: i64, start: i64, end: i64) -> i64 {
     offset
 }
 
-fn commit(admin: &mut Admin, group: &str, plan: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
+pub(crate) fn commit(admin: &mut Admin, group: &str, plan: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
     let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| OffsetCommitRequestTopic {
         name: KafkaString::copied(name),
         partitions: partitions

@@ -93,10 +93,10 @@ impl Mechanism {
 }
 
 #[derive(Serialize)]
-struct Row {
-    user: String,
-    mechanism: String,
-    iterations: i32,
+pub(crate) struct Row {
+    pub(crate) user: String,
+    pub(crate) mechanism: String,
+    pub(crate) iterations: i32,
 }
 
 impl Users {
@@ -145,7 +145,7 @@ impl Users {
     }
 }
 
-fn upsertion(
+pub(crate) fn upsertion(
     user: &str,
     hash: Hash,
     password: &str,
@@ -173,7 +173,7 @@ fn refused(user: &str, code: ErrorCode, message: Option<&KafkaString>) -> Failur
     }
 }
 
-fn list(admin: &mut Admin, users: &[String]) -> Result<Vec<Row>, Failure> {
+pub(crate) fn list(admin: &mut Admin, users: &[String]) -> Result<Vec<Row>, Failure> {
     let names = users.iter().map(|name| UserName { name: KafkaString::copied(name) }).collect();
     let request = DescribeUserScramCredentialsRequest { users: (!users.is_empty()).then_some(names) };
     let response = admin.call(Destination::Any, request)?;
@@ -195,7 +195,7 @@ fn list(admin: &mut Admin, users: &[String]) -> Result<Vec<Row>, Failure> {
     Ok(rows)
 }
 
-fn alter(admin: &mut Admin, request: AlterUserScramCredentialsRequest) -> Result<(), Failure> {
+pub(crate) fn alter(admin: &mut Admin, request: AlterUserScramCredentialsRequest) -> Result<(), Failure> {
     let response = admin.call(Destination::Any, request)?;
     let failed = response.results.iter().find(|result| !result.error_code.is_none());
     failed.map_or(Ok(()), |result| Err(refused(&result.user, result.error_code, result.error_message.as_ref())))

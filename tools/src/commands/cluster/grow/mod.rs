@@ -17,7 +17,7 @@ use corelane_perf::driver::Cluster;
 
 use self::nodes::Nodes;
 use self::replicas::Topics;
-use super::features::{finalized_level, upgrade_features};
+use super::features::{UPGRADE, finalized_level, update_features};
 use super::{moves, settings};
 use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
@@ -151,7 +151,7 @@ fn next_step(admin: &mut Admin) -> Result<Step, Failure> {
         return Ok(step);
     }
     if finalized_level(admin, ELR_VERSION)? == 0 {
-        upgrade_features(admin, &[(ELR_VERSION, 1)], false)?;
+        update_features(admin, &[(ELR_VERSION, 1)], UPGRADE, false)?;
         return Ok(Step::Changed("Turned on eligible leader replicas.".to_owned()));
     }
     if let Some(progress) = moves::progress(admin)? {
