@@ -54,12 +54,9 @@ def test_people_find_what_they_expect(containers, image):
     assert owners["usr/bin/corelane"] == (0, 0)
     container = containers()
     assert container.run("bash", "-c", "echo $BASH_VERSION | wc -l; command -v nc ps vi env").split()[0] == "1"
-    # An unknown name gets the list of those that the program goes by. kafka-server-start is not among them.
-    unknown = container.command("bash", "-c", "exec -a kafka-nothing corelane")
-    asked = subprocess.run(unknown, check=False, capture_output=True, text=True)
-    tools = {"kafka-server-start", *re.findall(r"kafka-[\w-]+", asked.stderr.partition("only for")[2])}
-    assert len(tools) > 20
-    assert set(container.run("ls", "/opt/kafka/bin").split()) == tools | {f"{tool}.sh" for tool in tools}
+    made = container.run("sh", "-c", "cd /var/lib/kafka && corelane kafka-home made >/dev/null && ls made/bin")
+    assert {"kafka-transactions", "zookeeper-server-start.sh"} < set(made.split())
+    assert container.run("ls", "/opt/kafka/bin") == made
 
 
 APACHE = {
