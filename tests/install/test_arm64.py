@@ -46,6 +46,8 @@ def broker(program, brokers):
 
 @pytest.mark.parametrize("settings", [{}, {"flush_messages": 1}], ids=["plain", "strict"])
 def test_records_survive_a_kill_and_a_move_to_the_native_program(broker, settings):
+    # Direct writes need pwritev2, which qemu-user 7.2 lacks.
+    broker.settings["corelane.append.engine"] = "inline"
     SECURED.add_listener(broker, WAYS["scram"])
     broker.start()
     client, written = Confluent(), {}
