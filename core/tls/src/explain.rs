@@ -27,8 +27,8 @@ pub(super) fn explain(error: &TlsError, has_certificate: bool) -> String {
         )) => {
             if has_certificate {
                 format!(
-                    "it refuses the certificate in ssl.keystore.location ({alert:?}); use one that is valid and signed by \
-                     an authority in its trust store"
+                    "it refuses this side's certificate ({alert:?}); use a valid one from an authority in its trust \
+                     store. Its log names the cause, in Corelane with RUST_LOG=info"
                 )
             } else {
                 format!("it wants a certificate of its clients ({alert:?}); set ssl.keystore.location")

@@ -121,5 +121,5 @@ fn a_client_shows_its_certificate_if_it_has_one() {
     };
     assert_eq!(show(&own(&signed.authority)), Ok(()));
     let error = show(&own(&Signed::new("localhost", true).authority)).unwrap_err();
-    assert!(error.contains("refuses the certificate in ssl.keystore.location"), "{error}");
+    assert!(error.contains("refuses this side's certificate"), "{error}");
 }
