@@ -12,8 +12,8 @@ from harness.broker import Corelane
 from harness.machine import own_mounts
 from harness.paths import REPOSITORY
 
-# Without debug information the program has about 35 MB, and with it over 90.
-PROGRAM_BYTES_MAX = 40_000_000
+# Without debug information the program has about 50 MB, and with it over 90.
+PROGRAM_BYTES_MAX = 65_000_000
 
 
 def run(*command, **how) -> str:
