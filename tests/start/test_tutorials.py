@@ -75,6 +75,7 @@ def test_the_quickstart_with_zookeeper_and_three_brokers(home):
         cp config/server.properties config/server-2.properties
         printf '%s\n' broker.id=1 port=9093 log.dir=$PWD/logs-1 >>config/server-1.properties
         printf '%s\n' broker.id=2 listeners=PLAINTEXT://:9094 log.dirs=$PWD/logs-2 >>config/server-2.properties
+        bin/kafka-server-start.sh config/server-2.properties --override broker.id=0 2>&1 | grep 'another broker.id'
         start config/server-2.properties
         start config/server-1.properties
         bin/kafka-topics.sh --create --zookeeper localhost:2181 --replica-assignment 1:2:0 --topic copied

@@ -131,7 +131,7 @@ impl RegistryError {
 
 impl From<RegistryError> for Failure {
     fn from(error: RegistryError) -> Self {
-        let failure = Self::new(error.to_string());
+        let failure = Self::new(error.to_string().replace("force=true", "--force"));
         let remedy = match error {
             RegistryError::Unreachable { .. } => {
                 "Check its URL, also for http or https. It comes from --registry, the environment or \

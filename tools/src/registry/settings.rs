@@ -1,5 +1,6 @@
 //! Finds the registry's URL, login and TLS settings. Client properties have the names of Confluent's serializers.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use base64::Engine;
@@ -18,6 +19,7 @@ use super::{Endpoint, Registry};
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::OF_TLS;
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 const DEFAULT_URL: &str = "http://localhost:8081";
 const PREFIX: &str = "schema.registry.";
@@ -60,7 +62,14 @@ impl RegistryArguments {
         match self.open(cluster)? {
             Some(registry) => Ok(registry),
             None if cluster.has_servers() => Err(missing()),
-            None => open(DEFAULT_URL, "--registry", cluster),
+            None => {
+                if std::io::stderr().is_terminal() {
+                    note(format!(
+                        "hint: produce and consume use schemas only after export CORELANE_SCHEMA_REGISTRY_URL={DEFAULT_URL}"
+                    ));
+                }
+                open(DEFAULT_URL, "--registry", cluster)
+            }
         }
     }
 }

@@ -108,7 +108,7 @@ impl From<RequestError> for Failure {
         match &error {
             RequestError::Connection { address, error: ConnectionError::Unreachable(_) } => failure.remedy(format!(
                 "Is a broker running at {address}? Start one with `corelane start`, or name another with \
-                 --bootstrap-server host:port."
+                 --bootstrap-server host:port. `corelane profile list` shows whether a profile chose this one."
             )),
             // A listener that requires TLS or SASL causes these errors in a plaintext client.
             RequestError::Connection { error: ConnectionError::Closed(_) | ConnectionError::Frame(_), .. } => failure

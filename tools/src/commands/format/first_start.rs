@@ -1,7 +1,10 @@
 //! Formats a node with `corelane.local.controller` at its first start. Brokers with ZooKeeper had no such step.
 
+use std::io::ErrorKind;
+use std::net::{TcpListener, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
+use corelane_client::Address;
 use corelane_core::config::Setting;
 
 use super::{Directories, all, random_id};
@@ -24,11 +27,23 @@ pub(crate) fn prepare(arguments: &BrokerSettings) -> Result<Vec<Setting>, Failur
         return Ok(settings);
     }
     let cluster_id = match config.controller {
+        // A copy of the file whose id was not changed must leave its directory empty for the next try.
+        Some(_) if is_taken(&controller.address) => {
+            let LocalController { id, address } = controller;
+            return Err(Failure::new(format!("{address} is in use, so broker {id} seems to run already")).remedy(
+                format!("Give this broker another broker.id. For a second cluster, change the port in {NAME}."),
+            ));
+        }
         Some(_) => random_id()?.to_string(),
         None => await_cluster_id(&controller, Duration::from_millis(config.cluster.registration_timeout_ms))?,
     };
     Directories::scan(&config, &cluster_id)?.format_empty()?;
     Ok(settings)
+}
+
+fn is_taken(address: &Address) -> bool {
+    let is_bound = |at| TcpListener::bind(at).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    (address.host.as_str(), address.port).to_socket_addrs().is_ok_and(|mut all| all.any(is_bound))
 }
 
 fn await_cluster_id(controller: &LocalController, timeout: Duration) -> Result<String, Failure> {

@@ -53,7 +53,7 @@ impl KafkaHome {
         }
         line(format!(
             "{report}bin/ and config/ are ready. Follow a Kafka tutorial from the step after the download:\n    \
-             cd {}\n    bin/kafka-server-start.sh config/server.properties",
+             cd {}",
             quoted(&self.folder.to_string_lossy())
         ))
     }
