@@ -1,6 +1,8 @@
 """`corelane consume` and `produce`. confluent-kafka and its serializers write and judge the records."""
 
 import json
+import random
+import struct
 import time
 from contextlib import closing
 from dataclasses import replace
@@ -104,6 +106,24 @@ def test_decimals_string_keys_and_tombstones_survive_a_copy(cli, topic):
     decode, context = AvroDeserializer(connect(cli.registry)), SerializationContext(topic, MessageField.VALUE)
     pairs = [(decode(key, context), decode(value, context)) for key, value, *_ in read(cli, topic, 4)]
     assert pairs == [("tea", {"price": Decimal(price)}), ("7", None)] * 2
+
+
+def test_protobuf_floats_survive_a_copy(cli, topic):
+    text = 'syntax = "proto3"; message M { repeated double a = 1; float b = 2; }'
+    number = json.loads(cli.out("schemas", "register", topic, "-", "--type", "protobuf", "-J", stdin=text))["id"]
+    rng, float_max = random.Random(1), 3.4028234663852886e38
+    pairs = [(rng.random() * 1000, rng.random()) for _ in range(200)] + [(3.4028235e38, float_max), (0.1, -float_max)]
+    prefix = struct.pack(">bib", 0, number, 0)
+    write(cli, topic, *({"value": prefix + struct.pack("<bbdbf", 0x0A, 8, a, 0x15, b)} for a, b in pairs))
+    cli.run("produce", f"{topic}-copy", "-J", stdin=cli.out("consume", topic, *ALL, "-J"))
+    assert read(cli, f"{topic}-copy", len(pairs)) == read(cli, topic, len(pairs))
+
+
+def test_a_record_with_much_larger_json_survives_a_copy(cli, topic):
+    write(cli, topic, {"value": struct.pack(">bi", 0, register(cli, topic, "bytes")) + bytes(200_000)})
+    cli.run("produce", topic, "-J", stdin=cli.out("consume", topic, *ALL, "-J"))
+    original, copy = read(cli, topic, 2)
+    assert copy == original
 
 
 def test_data_that_fits_no_schema(cli, plain, topic):

@@ -27,7 +27,7 @@ use crate::error::{Result, ensure};
 pub use crate::identity::Equality;
 use crate::json::Json;
 use crate::json_schema::JsonSchema;
-use crate::limits::{RECORD_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
+use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::protobuf::Protobuf;
 
 /// A schema language: `schemaType` in the registry's API.
@@ -226,10 +226,12 @@ impl Schema {
     /// Checks JSON against the schema, and converts it to a payload for [`wire::frame`]. `message` selects a message
     /// of a Protobuf schema; the default is the first.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
-        ensure!(json.len() <= RECORD_BYTES_MAX, "values of more than {RECORD_BYTES_MAX} bytes are not encoded");
+        // The JSON that `decode` gives for a binary record is larger than the record.
+        let bytes_max = if self.format() == Format::Json { RECORD_BYTES_MAX } else { OUTPUT_BYTES_MAX };
+        ensure!(json.len() <= bytes_max, "values of more than {bytes_max} bytes are not encoded");
         let value = Json::parse(json)?;
         match (&self.parsed, message) {
-            (Parsed::Protobuf(schema), _) => schema.encode(without_bom(json), message),
+            (Parsed::Protobuf(schema), _) => schema.encode(without_bom(json), &value, message),
             (_, Some(_)) => Err(Error::new("only Protobuf schemas have messages; leave the message name out")),
             (Parsed::Avro(schema), None) => schema.encode(&value),
             (Parsed::Json(schema), None) => schema.check(&value).map(|()| value.to_string().into_bytes()),
@@ -240,6 +242,11 @@ impl Schema {
 /// Indents JSON, and keeps the order of its members and the digits of its numbers. `None` if the text is not JSON.
 pub fn pretty_json(text: &str) -> Option<String> {
     Json::parse(text).ok().map(|json| json.pretty())
+}
+
+/// As [`pretty_json`], but without any white space.
+pub fn compact_json(text: &str) -> Option<String> {
+    Json::parse(text).ok().map(|json| json.to_string())
 }
 
 fn check_size(text: &str, references: &[Reference]) -> Result<()> {

@@ -6,9 +6,9 @@ use crate::error::{Result, ensure};
 pub const SCHEMA_BYTES_MAX: usize = 4 << 20;
 /// Direct and indirect references of a schema.
 pub const REFERENCES_MAX: usize = 1_000;
-/// A payload to decode, or JSON to encode.
+/// A payload to decode, or a value to check against a JSON Schema.
 pub const RECORD_BYTES_MAX: usize = 1 << 20;
-/// The JSON of a decoded record. Field names make it larger than the payload.
+/// The JSON of an Avro or Protobuf record. Field names make it larger than the payload.
 pub const OUTPUT_BYTES_MAX: usize = 16 << 20;
 /// Values in one JSON document.
 pub const JSON_VALUES_MAX: usize = 500_000;

@@ -9,6 +9,7 @@ mod builtin;
 mod compare;
 mod cost;
 mod descriptor;
+mod from_json;
 mod identity;
 mod imports;
 mod link;

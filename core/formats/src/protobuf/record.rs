@@ -9,8 +9,9 @@ use prost::Message as _;
 use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value};
 
-use super::{Protobuf, cost};
+use super::{Protobuf, cost, from_json};
 use crate::error::{Error, Result, bail, ensure};
+use crate::json::Json;
 use crate::limits::{Budget, OUTPUT_BYTES_MAX, PROTOBUF_RECORD_DEPTH_MAX};
 use crate::wire::{read_zigzag, write_zigzag};
 
@@ -55,7 +56,7 @@ impl Protobuf {
         String::from_utf8(serializer.into_inner().0).map_err(Error::new)
     }
 
-    pub(crate) fn encode(&self, json: &str, name: Option<&str>) -> Result<Vec<u8>> {
+    pub(crate) fn encode(&self, text: &str, json: &Json, name: Option<&str>) -> Result<Vec<u8>> {
         let found = name.map_or(self.messages().next(), |name| {
             self.own_message(name).or_else(|| self.own_message(&format!("{}.{name}", self.linked.package_name())))
         });
@@ -68,9 +69,8 @@ impl Protobuf {
         let mut payload = Vec::new();
         write_zigzag(indexes.len() as i64, &mut payload);
         indexes.iter().for_each(|index| write_zigzag((*index).into(), &mut payload));
-        cost::charge_json(descriptor.parent_pool(), json, &mut Budget::default())?;
-        let message = DynamicMessage::deserialize(descriptor, &mut serde_json::Deserializer::from_str(json))
-            .map_err(Error::new)?;
+        cost::charge_json(descriptor.parent_pool(), text, &mut Budget::default())?;
+        let message = from_json::read(&descriptor, text, json).map_err(Error::new)?;
         check_fields(&message, &mut Budget::default())?;
         payload.extend(message.encode_to_vec());
         Ok(payload)
