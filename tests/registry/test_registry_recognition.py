@@ -80,6 +80,22 @@ def test_a_topic_of_the_last_release_gives_the_same_answers(take_over):
         assert registry.call(f"GET /schemas/guids/{former['guid']}")["id"] == former["id"]
 
 
+def test_ecmascript_classes_and_blank_metadata_are_valid(registry):
+    patterns = {"patternProperties": dict.fromkeys(["^[^[]+$", "[^]", "[:-@[-`]"], True)}
+    assert registry.register("json", {"schemaType": "JSON", "schema": json.dumps(patterns)}) == 1
+    assert registry.error(POST, {"schemaType": "JSON", "schema": '{"pattern": "[a][b"}'}, saying="unclosed") == 42201
+    assert registry.register("s", INT | {"metadata": [], "ruleSet": ""}) == registry.register("t", INT)
+    assert registry.error(POST, INT | {"metadata": "x"}, saying="must be an object") == 42201
+
+
+def test_of_equal_versions_the_one_that_reads_the_records_alike_is_found(take_over):
+    nested, field = "message N {} message O {}", "map<int32, M> a = 1;"
+    bodies = [proto(f"message M {{ {one} {other} }}") for one, other in [(nested, field), (field, nested)]]
+    bodies += [proto("") | {"schema": f"enum E {{ {it} }}"} for it in ("A = 1; B = 2;", "B = 2; A = 1;")]
+    with take_over(*(stored("s", number, number, body) for number, body in enumerate(bodies, 1))) as registry:
+        assert [registry.call(f"{LOOK_UP}?normalize=true", body)["id"] for body in bodies] == [1, 2, 3, 4]
+
+
 def test_avro_references_may_be_spelled_out(registry):
     address = avro("Address", street="string")
     registry.register("address", address)

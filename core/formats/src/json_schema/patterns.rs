@@ -60,6 +60,8 @@ pub(super) fn check_syntax(pattern: &str) -> Result<()> {
         | ErrorKind::GroupUnopened
         | ErrorKind::RepetitionCountInvalid
         | ErrorKind::RepetitionMissing = error.kind()
+        // In ECMAScript, `[^[]` and `[^]` are whole classes.
+        && (*error.kind() != ErrorKind::ClassUnclosed || pattern.rfind(']') < pattern.rfind('['))
     {
         bail!("the pattern '{pattern:.80}' is not a regular expression: {}", error.kind())
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use corelane_formats::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use corelane_formats::{Format, Schema, pretty_json};
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::Api;
 use super::request::subject_name;
@@ -33,8 +33,8 @@ struct Body {
     references: Vec<Reference>,
     id: Option<i32>,
     version: Option<i32>,
-    metadata: Option<Map<String, Value>>,
-    rule_set: Option<Map<String, Value>>,
+    metadata: Option<Value>,
+    rule_set: Option<Value>,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
 }
@@ -69,7 +69,11 @@ impl Body {
             return Err(Error::unsupported(&format!("the field '{name}'"), "write the tags into the schema"));
         }
         for (name, part) in [("metadata", &self.metadata), ("ruleSet", &self.rule_set)] {
-            let mut part = Value::from(part.clone());
+            let mut part = part.clone().unwrap_or_default();
+            // PHP, for one, writes an empty map as `[]`.
+            if !part.is_object() && !is_blank(&part) {
+                return Err(Code::InvalidSchema.because(format!("The field '{name}' must be an object.")));
+            }
             take_version(&mut part);
             if mode != Mode::Import && !is_blank(&part) {
                 return Err(Error::unsupported(&format!("the field '{name}' outside IMPORT mode"), "leave it out"));
@@ -112,8 +116,8 @@ impl Api<'_> {
             subject: subject.to_owned(),
             schema_type: (format != Format::Avro).then(|| format.name().to_owned()),
             references: body.references,
-            metadata: body.metadata.map(|members| Value::Object(members).into()),
-            rule_set: body.rule_set.map(|members| Value::Object(members).into()),
+            metadata: body.metadata.filter(Value::is_object).map(Into::into),
+            rule_set: body.rule_set.filter(Value::is_object).map(Into::into),
             schema: match &schema {
                 Ok(schema) if is_normalized => schema.normalized(),
                 Ok(schema) if !is_import || !is_readable_by_clients(schema, &sent) => schema.canonical().to_owned(),

@@ -37,10 +37,30 @@ impl<'a> Api<'a> {
         let equality = schema.equality(candidate.is_normalized);
         let identities = [Some(schema.identity(equality)), schema.identity_without_custom_options(equality)];
         for wanted in identities.iter().flatten().map(|identity| sha256(identity)) {
-            for version in &versions {
+            let mut equal = Vec::new();
+            for &version in &versions {
                 if self.identity_digest(version, equality)? == Some(&wanted) && self.state.fits_id(version) {
-                    return Ok(Some(version));
+                    if !candidate.is_normalized || schema.format() != Format::Protobuf {
+                        return Ok(Some(version));
+                    }
+                    equal.push(version);
                 }
+            }
+            match equal[..] {
+                [] => {}
+                [only] => return Ok(Some(only)),
+                [first, ..] => return Ok(self.with_normalized_text(candidate, &equal)?.or(Some(first))),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Equal Protobuf versions can differ in the positions of nested messages and in the default of an enum. Both
+    /// change how a record is read, and the normalized text keeps both.
+    fn with_normalized_text(self, candidate: &Candidate, versions: &[&'a Version]) -> Result<Option<&'a Version>> {
+        for &version in versions {
+            if self.parse_stored(version)?.normalized() == candidate.value.schema {
+                return Ok(Some(version));
             }
         }
         Ok(None)
