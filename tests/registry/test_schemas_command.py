@@ -48,6 +48,28 @@ def test_the_life_of_a_subject(cli, tmp_path):
     assert cli.out("schemas", "register", "s", first, "--id", 70, "--version", 5).split()[-3:] == ["5", "70", "AVRO"]
 
 
+def test_an_exported_schema_is_imported_with_its_guid(cli, tmp_path):
+    file = tmp_path / "order.json"
+    file.write_text(json.dumps(ORDER))
+    [original] = cli.rows("schemas", "register", "s", file)
+    file.write_text(cli.out("schemas", "get", "s"))
+    cli.run("schemas", "mode", "copy", "--set", "import")
+    for number in (5, 2):
+        [copy] = cli.rows("schemas", "register", "copy", file, "--id", number, "--version", number)
+        assert copy == original | {"subject": "copy", "id": number, "version": number}
+
+
+def test_avro_with_a_comment_is_recognized_under_any_name(cli, tmp_path):
+    file = tmp_path / "order.json"
+    file.write_text(f"/* A licence. */ {json.dumps(ORDER)}")
+    assert cli.rows("schemas", "register", "s", file)[0]["schemaType"] == "AVRO"
+
+
+def test_a_comment_ends_at_any_line_end(cli):
+    cli.run("schemas", "register", "s", "-", "--type", "proto", stdin='syntax = "proto3";\r// Text.\rmessage M {}\r')
+    assert "message M" in cli.out("schemas", "get", "s")
+
+
 def test_references_of_references(cli, tmp_path):
     for name, text, options in [
         ("a", "message A { int32 n = 1; }", []),
@@ -64,7 +86,7 @@ def test_references_of_references(cli, tmp_path):
     assert cli.out("consume", "t", *ALL) == value
 
 
-def test_https_with_a_login(brokers, tmp_path):
+def test_https_with_a_login(brokers, tmp_path, monkeypatch):
     key_store, authority = WAYS["scram"].files
     address, file = f"127.0.0.1:{free_port()}", tmp_path / "client.properties"
     settings = {"corelane.web.ssl.keystore.location": key_store, "ssl.truststore.location": authority}
@@ -93,6 +115,14 @@ def test_https_with_a_login(brokers, tmp_path):
     assert cli.out("schemas", "list", *config, "--registry", f"https://{address}") == "t-value\n"
     by_name = f"https://{address.replace('127.0.0.1', 'localhost')}"
     assert "is not for localhost" in cli.errors("schemas", "list", *config, "--registry", by_name)
+
+    monkeypatch.setenv("CORELANE_PROFILES_DIR", str(tmp_path / "profiles"))
+    typed = ("--registry", f"https://{address}", "--registry-user", USER)
+    trust = ("--set", f"schema.registry.ssl.truststore.location={authority}")
+    for name, options in [("copied", ("--from", file)), ("typed", typed + trust)]:
+        cli.run("profile", "create", name, *options, stdin=PASSWORD)
+        assert cli.out("consume", "t", *ALL) == '{"id":1}\n'
+        assert cli.out("schemas", "list", "--profile", name) == "t-value\n"
 
 
 class TerseRegistry(BaseHTTPRequestHandler):

@@ -6,15 +6,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use corelane_core::config::decode_properties;
-use corelane_formats::Format;
 use corelane_formats::limits::SCHEMA_BYTES_MAX;
+use corelane_formats::{Format, Schema, compact_json};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use ureq::http::Method;
 
 use super::print_versions;
 use super::subjects::version_number;
-use crate::registry::{Link, Registry, RegistryError, SUBJECT_NOT_FOUND, Version, parse_subject, segment};
+use crate::registry::{Link, Registry, RegistryError, SUBJECT_NOT_FOUND, Stored, Version, parse_subject, segment};
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, note, print_json};
 use crate::support::value_error::ValueError;
@@ -82,12 +82,14 @@ impl SchemaFile {
         if input.take(SCHEMA_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > SCHEMA_BYTES_MAX {
             return Err(Failure::new(format!("a schema has at most {SCHEMA_BYTES_MAX} bytes")));
         }
-        Ok(decode_properties(&bytes).trim_start_matches('\u{feff}').to_owned())
+        // Only a line feed ends a comment in Protobuf. In IMPORT mode, other line ends would also change the GUID.
+        Ok(decode_properties(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
     }
 
     fn detect_format(&self, text: &str) -> Option<Format> {
         // Avro schemas are often saved as .json. JSON Schema has none of these types.
-        let document: Value = serde_json::from_str(text).unwrap_or_default();
+        let without_comments = || serde_json::from_str(Schema::parse(Format::Avro, text, &[]).ok()?.canonical()).ok();
+        let document: Value = serde_json::from_str(text).ok().or_else(without_comments).unwrap_or_default();
         if document.is_string() || matches!(document["type"].as_str(), Some("record" | "enum" | "fixed")) {
             return Some(Format::Avro);
         }
@@ -109,14 +111,22 @@ pub(super) struct Register {
 
 impl Register {
     pub(super) fn run(&self, registry: &mut Registry, output: OutputArguments) -> Result<(), Failure> {
-        let schema = self.schema.body(registry)?;
+        let mut schema = self.schema.body(registry)?;
+        // IMPORT hashes the text as it is sent. Registries store JSON without the layout that `schemas get` adds.
+        if let Some(text) = self.id.and(schema["schema"].as_str()).and_then(compact_json) {
+            schema["schema"] = text.into();
+        }
         let mut body = schema.clone();
         for (name, number) in [("id", self.id), ("version", self.version)] {
             if let Some(number) = number {
                 body[name] = number.into();
             }
         }
-        registry.call::<Value>(&Method::POST, &self.schema.path("/versions"), Some(&body))?;
+        let response = registry.call(&Method::POST, &self.schema.path("/versions"), Some(&body))?;
+        if let Ok(mut stored @ Stored { version: Some(_), .. }) = serde_json::from_value(response) {
+            stored.subject = Some(self.schema.subject.clone());
+            return print_versions(&[stored], output);
+        }
         // Older registries answer only with the id.
         let stored = registry.call(&Method::POST, &self.schema.path(""), Some(&schema));
         let stored =
