@@ -9,9 +9,10 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use corelane_core::config::{Setting, last_value, parse_override};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::arguments::{read_properties, read_settings};
+use crate::support::arguments::read_settings;
 use crate::support::failure::Failure;
 use crate::support::local_controller;
 use crate::support::output::{line, note};
@@ -125,19 +126,16 @@ impl ServerStop {
     }
 
     fn means(&self, broker: &Running) -> bool {
-        let wanted = [(&self.node_id, &["node.id", "broker.id"][..]), (&self.process_role, &["process.roles"])];
-        if wanted.iter().all(|(value, _)| value.is_none()) {
+        if self.node_id.is_none() && self.process_role.is_none() {
             return true;
         }
-        let settings = read_properties(&broker.config).unwrap_or_else(|failure| {
+        let settings = broker.settings().unwrap_or_else(|failure| {
             note(format!("kafka-server-stop: {failure}"));
             Vec::new()
         });
-        wanted.iter().all(|(value, names)| {
-            let is_it =
-                |value: &String| settings.iter().any(|(name, set)| names.contains(&name.as_str()) && set == value);
-            value.as_ref().is_none_or(is_it)
-        })
+        let value = |name| last_value(&settings, name).map(str::trim);
+        self.node_id.as_deref().is_none_or(|id| value("node.id").or(value("broker.id")) == Some(id))
+            && self.process_role.as_deref().is_none_or(|roles| value("process.roles") == Some(roles))
     }
 }
 
@@ -145,13 +143,18 @@ impl ServerStop {
 struct Running {
     id: Pid,
     config: PathBuf,
+    overrides: Vec<Setting>,
 }
 
 impl Running {
+    fn settings(&self) -> Result<Vec<Setting>, Failure> {
+        let mut settings = [read_settings(&self.config)?, self.overrides.clone()].concat();
+        local_controller::expand(&mut settings)?;
+        Ok(settings)
+    }
+
     fn is_only_broker(&self) -> bool {
-        let mut settings = read_settings(&self.config).unwrap_or_default();
-        local_controller::expand(&mut settings).is_ok()
-            && settings.iter().rfind(|it| it.name == "process.roles").is_some_and(|it| it.value.trim() == "broker")
+        self.settings().is_ok_and(|settings| last_value(&settings, "process.roles").map(str::trim) == Some("broker"))
     }
 
     fn stop(&self) -> Result<(), Failure> {
@@ -178,7 +181,9 @@ fn running() -> io::Result<Vec<Running>> {
             continue;
         }
         let folder = fs::read_link(entry.path().join("cwd")).unwrap_or_default();
-        found.push(Running { id, config: folder.join(arguments.next().unwrap_or_default()) });
+        let config = folder.join(arguments.next().unwrap_or_default());
+        let overrides = arguments.filter_map(|word| parse_override(word.trim_start_matches("--override=")).ok());
+        found.push(Running { id, config, overrides: overrides.collect() });
     }
     Ok(found)
 }
