@@ -11,12 +11,14 @@ use corelane_core::protocol::messages::LeaveGroupRequest;
 use corelane_perf::report::wall_clock;
 
 use super::{Bootstrap, java_list};
-use crate::commands::groups::{commit, committed, describe_group, failure_of_group, offsets_at, parse_plan};
+use crate::commands::groups::{
+    commit, committed, describe_group, failure_of_group, group_names, offsets_at, parse_plan,
+};
 use crate::commands::topics;
 use crate::support::admin::{Admin, EARLIEST, LATEST, TopicPartition};
 use crate::support::arguments::read_text;
 use crate::support::failure::Failure;
-use crate::support::output::line;
+use crate::support::output::{line, note};
 use crate::support::time::{parse_datetime, parse_duration};
 
 type Offsets = BTreeMap<TopicPartition, i64>;
@@ -91,6 +93,10 @@ impl StreamsReset {
         let names = admin.topics(None)?.into_iter().filter_map(|topic| topic.name);
         let existing: Vec<String> = names.map(|name| name.to_string()).collect();
         let internal = self.topics_to_delete(&existing)?;
+        match self.check_owner(admin, &internal) {
+            Err(failure) if self.dry_run => note(format!("warning: {failure}")),
+            checked => checked?,
+        }
         self.remove_members(admin)?;
         if self.dry_run {
             report("----Dry run displays the actions which will be performed when running Streams Reset Tool----");
@@ -119,6 +125,23 @@ impl StreamsReset {
         }
         internal.retain(|topic| self.internal_topics.is_empty() || self.internal_topics.contains(topic));
         Ok(internal)
+    }
+
+    /// The topics of `app-v2` also have the prefix of `app`. Kafka's tool deletes them.
+    fn check_owner(&self, admin: &mut Admin, internal: &[String]) -> Result<(), Failure> {
+        if internal.is_empty() || !self.internal_topics.is_empty() {
+            return Ok(());
+        }
+        let prefix = format!("{}-", self.application_id);
+        for other in group_names(admin)?.iter().filter(|group| group.starts_with(&prefix)) {
+            let prefix = format!("{other}-");
+            if let Some(topic) = internal.iter().find(|topic| topic.starts_with(&prefix)) {
+                return Err(Failure::new(format!("the topic {topic} may belong to the application {other}")).remedy(
+                    "Nothing was changed. Name the topics to delete with --internal-topics; --dry-run prints all.",
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn remove_members(&self, admin: &mut Admin) -> Result<(), Failure> {
