@@ -16,7 +16,7 @@ use corelane_core::protocol::messages::{
 use serde::Serialize;
 
 use crate::support::admin::{Admin, CONTROLLERS};
-use crate::support::arguments::{ClusterArguments, plain_value, read_properties};
+use crate::support::arguments::{ClusterArguments, may_hold_secret, plain_value, read_properties};
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, print_json};
 
@@ -419,18 +419,21 @@ fn parse_additions(texts: &[String]) -> Result<BTreeMap<String, String>, Failure
     let mut additions = BTreeMap::new();
     for text in texts {
         let mut rest = text.as_str();
+        let shown = |part: &str| if may_hold_secret(text) { "a hidden part".to_owned() } else { format!("`{part}`") };
         while !rest.is_empty() {
-            let wrong = || Failure::new(format!("--add-config: `{rest}` is not NAME=VALUE"));
+            let wrong = || Failure::new(format!("--add-config: {} is not NAME=VALUE", shown(rest)));
             let (name, behind) = rest.split_once('=').filter(|(name, _)| !name.trim().is_empty()).ok_or_else(wrong)?;
             let (value, next) = match behind.strip_prefix('[') {
                 Some(list) => {
                     let (value, next) = list.split_once(']').ok_or_else(|| {
-                        Failure::new(format!("--add-config: the bracket of `{behind}` is not closed"))
+                        Failure::new(format!("--add-config: the bracket of {} is not closed", shown(behind)))
                     })?;
                     match next.strip_prefix(',') {
                         Some(next) => (value, next),
                         None if next.is_empty() => (value, next),
-                        None => return Err(Failure::new(format!("--add-config: `{next}` stands behind a bracket"))),
+                        None => {
+                            return Err(Failure::new(format!("--add-config: {} stands behind a bracket", shown(next))));
+                        }
                     }
                 }
                 None => behind.split_once(',').unwrap_or((behind, "")),

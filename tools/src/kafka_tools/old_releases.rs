@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use super::advice::JAVA_PAGE;
+use crate::support::arguments::may_hold_secret;
 use crate::support::failure::Failure;
 use crate::support::output::{escaped, note};
 
@@ -97,7 +98,10 @@ impl Call {
                 self.rename("--replica-assignment-list", "--replica-assignment");
                 self.switch_to("kafka-topics", &["--create"]);
             }
-            "kafka-delete-topic" => self.switch_to("kafka-topics", &["--delete"]),
+            "kafka-delete-topic" => {
+                self.escape_topic()?;
+                self.switch_to("kafka-topics", &["--delete"]);
+            }
             "kafka-list-topic" => self.switch_to("kafka-topics", &["--describe"]),
             "kafka-preferred-replica-election" => {
                 if self.find("--path-to-json-file").is_none() {
@@ -127,6 +131,17 @@ impl Call {
                 "Java clients and Kafka Streams work with Corelane. Use the script in Kafka's archive: see {JAVA_PAGE}."
             ))
         })
+    }
+
+    /// The old script took one name. kafka-topics takes a pattern, in which `a.b` also matches `a_b`.
+    fn escape_topic(&mut self) -> Result<(), Failure> {
+        let Some((at, topic)) = self.take("--topic") else { return Ok(()) };
+        if !topic.chars().all(|character| character.is_ascii_alphanumeric() || "._-".contains(character)) {
+            return Err(Failure::new(format!("`{topic}` is not the name of one topic"))
+                .remedy("Use kafka-topics.sh --delete for a pattern."));
+        }
+        self.insert(at, &["--topic", &topic.replace('.', r"\.")]);
+        Ok(())
     }
 
     fn translate_topic_configs(&mut self) {
@@ -219,13 +234,14 @@ impl Call {
     fn for_shell(&self) -> String {
         let program = self.program.with_file_name(self.file_name()).into_os_string();
         let words = [&program].into_iter().chain(&self.arguments);
-        words.map(|word| quoted(&without_password(&word.to_string_lossy()))).collect::<Vec<_>>().join(" ")
+        words.map(|word| quoted(&without_secrets(&word.to_string_lossy()))).collect::<Vec<_>>().join(" ")
     }
 }
 
-/// The standard error often ends up in a log.
-fn without_password(word: &str) -> String {
-    word.split_once("password=").map_or_else(|| word.to_owned(), |(before, _)| format!("{before}password=..."))
+/// Cuts a word off before its first secret value.
+fn without_secrets(word: &str) -> String {
+    let mut heads = word.match_indices('=').map(|(at, _)| &word[..at]);
+    heads.find(|head| may_hold_secret(head)).map_or_else(|| word.to_owned(), |head| format!("{head}=..."))
 }
 
 /// Quotes a word for a POSIX shell, if it needs that.

@@ -201,6 +201,13 @@ pub(crate) fn plain_value(name: &str, value: &str) -> Result<String, Failure> {
     plain_setting(name, value).map_err(|error| Failure::new(format!("{name}: {error}")))
 }
 
+/// Whether a text names a setting whose value must stay out of messages, which often end up in a log.
+pub(crate) fn may_hold_secret(text: &str) -> bool {
+    const WORDS: [&str; 8] = ["password", "secret", "jaas", "scram-sha", "token", "user.info", "store.key", "key.pem"];
+    let text = text.to_ascii_lowercase();
+    WORDS.iter().any(|word| text.contains(word))
+}
+
 /// Parses `name=value`.
 pub(crate) fn parse_pair(text: &str) -> Result<(String, String), ValueError> {
     match text.split_once('=') {
