@@ -24,7 +24,7 @@ def test_every_script_has_help_or_advice_and_is_in_the_manual(tmp_path):
             assert done.returncode == 0 and "bin/kafka-server-" in done.stdout
         elif not re.search("Usage: (kafka-|corelane start)", said):
             assert done.returncode == 1 and "Use " in done.stderr, f"{name}: {said}"
-        assert ("streams-and-connect.md" in said) == bool(re.match("connect-|trogdor|kafka-mirror", name))
+        assert ("streams-and-connect.md" in said) == bool(re.match("connect-|kafka-mirror", name))
 
 
 def test_a_second_run_mends_links_and_replaces_no_file(tmp_path):
@@ -48,5 +48,5 @@ def test_a_command_for_another_zookeeper_is_only_printed(tmp_path):
     assert done.returncode == 1
     assert done.stderr.splitlines()[-1] == (
         r"    bin/kafka-configs.sh --bootstrap-server localhost:9092 --user 'it'\''s $me' "
-        "--add-config 'SCRAM-SHA-256=[password=...'"
+        "--add-config SCRAM-SHA-256=..."
     )

@@ -61,7 +61,7 @@ pub(super) const SCRIPTS: &[(&str, Advice)] = &[
     ("kafka-verifiable-consumer", Instead("Use `corelane consume --group GROUP --json`, or Kafka's own program.")),
     ("kafka-verifiable-producer", Instead("Use `corelane produce --print-offsets`, or Kafka's own program.")),
     ("kafka-verifiable-share-consumer", SHARE_GROUPS),
-    ("trogdor", Java("Trogdor, whose loads resemble those of `corelane perf`,")),
+    ("trogdor", Instead("Use `corelane perf` to put load on a cluster.")),
     ("zookeeper-security-migration", Instead("There is no ZooKeeper to secure. Use docs/operate/security.md.")),
     ("zookeeper-server-start", Skip("Start the broker next:\n    bin/kafka-server-start.sh config/server.properties")),
     ("zookeeper-server-stop", Skip("This stops the broker:\n    bin/kafka-server-stop.sh")),
