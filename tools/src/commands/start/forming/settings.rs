@@ -8,7 +8,9 @@ use std::path::Path;
 
 use corelane_client::Address;
 use corelane_core::base::NodeId;
-use corelane_core::config::{BrokerConfig, Listener, NodeKind, Notice, Setting, SettingSource, list_elements};
+use corelane_core::config::{
+    BrokerConfig, Listener, NodeKind, Notice, Setting, SettingSource, last_value, list_elements,
+};
 
 use super::inherited;
 use crate::commands::certificates::NodeStores;
@@ -99,13 +101,9 @@ fn comma_separated(all: &[impl ToString]) -> String {
     all.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
-    settings.iter().rfind(|setting| setting.name == name).map(|setting| setting.value.as_str())
-}
-
 /// The node id that the user has chosen, if any.
 pub(super) fn chosen_id(user: &[Setting]) -> Option<NodeId> {
-    let id = value(user, NODE_ID).or(value(user, "broker.id"))?;
+    let id = last_value(user, NODE_ID).or(last_value(user, "broker.id"))?;
     id.trim().parse().ok().filter(|id| *id >= 0).map(NodeId)
 }
 
@@ -126,9 +124,9 @@ pub(super) fn read(
 
 fn merge(stored: &[Setting], user: &[Setting]) -> Vec<Setting> {
     let applies = |setting: &&Setting| match setting.name.as_str() {
-        name if value(user, name).is_some() || inherited::is_replaced(name, user) => false,
-        INTER_BROKER => value(user, INTER_BROKER_PROTOCOL).is_none(),
-        SUPER_USERS => value(user, AUTHORIZER).is_some_and(|name| !name.trim().is_empty()),
+        name if last_value(user, name).is_some() || inherited::is_replaced(name, user) => false,
+        INTER_BROKER => last_value(user, INTER_BROKER_PROTOCOL).is_none(),
+        SUPER_USERS => last_value(user, AUTHORIZER).is_some_and(|name| !name.trim().is_empty()),
         _ => true,
     };
     let mut settings: Vec<Setting> = stored.iter().filter(applies).chain(user).cloned().collect();
@@ -141,16 +139,16 @@ fn merge(stored: &[Setting], user: &[Setting]) -> Vec<Setting> {
         replace(LISTENERS, comma_separated(&listeners));
         replace(ADVERTISED, comma_separated(&advertised));
     }
-    if let (Some(stored), Some(user)) = (value(stored, PROTOCOLS), value(user, PROTOCOLS)) {
+    if let (Some(stored), Some(user)) = (last_value(stored, PROTOCOLS), last_value(user, PROTOCOLS)) {
         let name = |entry: &str| entry.split(':').next().unwrap_or_default().trim().to_ascii_uppercase();
         let kept = list_elements(stored).filter(|entry| list_elements(user).all(|own| name(own) != name(entry)));
         replace(PROTOCOLS, comma_separated(&list_elements(user).chain(kept).collect::<Vec<_>>()));
     }
-    if let (Some(stored), Some(user)) = (value(stored, SUPER_USERS), value(user, SUPER_USERS)) {
+    if let (Some(stored), Some(user)) = (last_value(stored, SUPER_USERS), last_value(user, SUPER_USERS)) {
         replace(SUPER_USERS, format!("{user};{stored}"));
     }
     // Kafka's sample file names the node itself.
-    if let (Some(stored), Some(user)) = (value(stored, CONTROLLERS), value(user, CONTROLLERS)) {
+    if let (Some(stored), Some(user)) = (last_value(stored, CONTROLLERS), last_value(user, CONTROLLERS)) {
         let further = list_elements(user).filter(|own| list_elements(stored).all(|entry| entry != *own));
         replace(CONTROLLERS, comma_separated(&list_elements(stored).chain(further).collect::<Vec<_>>()));
     }
@@ -160,7 +158,7 @@ fn merge(stored: &[Setting], user: &[Setting]) -> Vec<Setting> {
 /// The listeners and their advertised addresses. `None` if a list is malformed, which the broker's check reports.
 fn merge_listeners(stored: &[Setting], user: &[Setting]) -> Option<(Vec<Listener>, Vec<Listener>)> {
     let list = |settings, name| -> Option<Vec<Listener>> {
-        list_elements(value(settings, name).unwrap_or_default()).map(|text| Listener::parse(text).ok()).collect()
+        list_elements(last_value(settings, name).unwrap_or_default()).map(|text| Listener::parse(text).ok()).collect()
     };
     let find = |list: &[Listener], name: &str| list.iter().find(|listener| listener.name == name).cloned();
     let (own, stored_advertised) = (list(user, LISTENERS)?, list(stored, ADVERTISED)?);
@@ -186,11 +184,11 @@ fn merge_listeners(stored: &[Setting], user: &[Setting]) -> Option<(Vec<Listener
 pub(super) fn as_started(mut member: Vec<Setting>, user: &[Setting]) -> Vec<Setting> {
     let merged = merge(&member, user);
     for setting in member.iter_mut().filter(|it| ![SUPER_USERS, CONTROLLERS, REPLICATION_FACTOR].contains(&&*it.name)) {
-        if let Some(value) = value(&merged, &setting.name) {
+        if let Some(value) = last_value(&merged, &setting.name) {
             value.clone_into(&mut setting.value);
         }
     }
-    let authorizer = value(user, AUTHORIZER).filter(|name| !name.trim().is_empty());
+    let authorizer = last_value(user, AUTHORIZER).filter(|name| !name.trim().is_empty());
     member.extend(authorizer.map(|name| Setting::built_in(AUTHORIZER, name)));
     member
 }
@@ -236,15 +234,16 @@ pub(super) fn check(config: &BrokerConfig, place: &Place, user: &[Setting]) -> R
 
 /// A settings file that is forgotten or added later must not turn off the node's ACLs or its mutual TLS.
 pub(super) fn check_later_start(config: &BrokerConfig, stored: &[Setting], user: &[Setting]) -> Result<(), Failure> {
-    if value(stored, AUTHORIZER).is_some() && value(user, AUTHORIZER).is_none() {
+    if last_value(stored, AUTHORIZER).is_some() && last_value(user, AUTHORIZER).is_none() {
         return Err(Failure::new(format!("this node has had {AUTHORIZER}, and your settings lack it")).remedy(
             "Name its settings file with --config. To turn ACLs off, remove that line from cluster.properties.",
         ));
     }
     check_logins(config, user, |name| {
-        let is_used = name == CONTROLLER || value(stored, INTER_BROKER) == Some(name);
-        let has_tls = list_elements(value(stored, PROTOCOLS).unwrap_or_default()).any(|it| it == format!("{name}:SSL"));
-        is_used && has_tls && value(stored, &client_auth(name)) == Some("required")
+        let is_used = name == CONTROLLER || last_value(stored, INTER_BROKER) == Some(name);
+        let has_tls =
+            list_elements(last_value(stored, PROTOCOLS).unwrap_or_default()).any(|it| it == format!("{name}:SSL"));
+        is_used && has_tls && last_value(stored, &client_auth(name)) == Some("required")
     })
 }
 
