@@ -5,7 +5,7 @@
 //! broker never sees it.
 
 use corelane_client::Address;
-use corelane_core::config::{Listener, Setting};
+use corelane_core::config::{Listener, Setting, last_value};
 
 use super::failure::Failure;
 use super::output::note;
@@ -44,17 +44,7 @@ impl LocalController {
 pub(crate) fn expand(settings: &mut Vec<Setting>) -> Result<Option<LocalController>, Failure> {
     let Some(shorthand) = take_last(settings, &[NAME]) else { return Ok(None) };
     let place = format!("{}: {NAME}", shorthand.location);
-    let controller = LocalController::parse(&shorthand.value).ok_or_else(|| {
-        Failure::new(format!("{place}: `{}` is not like 0@localhost:9089", shorthand.value))
-            .remedy("For a cluster of several machines, see docs/start/cluster.md.")
-    })?;
-    // Tutorials use either name of these settings, and the line that the user has added must win.
-    for names in [["node.id", "broker.id"], ["log.dirs", "log.dir"]] {
-        let last = take_last(settings, &names);
-        settings.extend(last);
-    }
-    let own_id = value(settings, "node.id").or(value(settings, "broker.id"));
-    let is_controller = own_id.and_then(|id| id.parse().ok()) == Some(controller.id);
+    let (controller, is_controller) = resolve(&shorthand, settings)?;
     let mut listener = match plain_listener(settings) {
         Ok(listener) => listener,
         Err(name) if is_controller || value(settings, "process.roles").is_some() => {
@@ -86,6 +76,35 @@ pub(crate) fn expand(settings: &mut Vec<Setting>) -> Result<Option<LocalControll
     Ok(Some(controller))
 }
 
+/// Removes the shorthand for a start with `flag`, which forms no such cluster. A further broker must not run alone.
+pub(crate) fn remove(settings: &mut Vec<Setting>, flag: &str) -> Result<(), Failure> {
+    let Some(shorthand) = take_last(settings, &[NAME]) else { return Ok(()) };
+    let place = format!("{}: {NAME}", shorthand.location);
+    let (LocalController { id, .. }, is_controller) = resolve(&shorthand, settings)?;
+    if !is_controller && value(settings, "process.roles").is_none() {
+        return Err(Failure::new(format!("{place}: with {flag}, this broker cannot join broker {id}"))
+            .remedy(format!("Leave out {flag}, or remove this line for a single node.")));
+    }
+    note(format!("corelane: {place}: it has no effect with {flag}"));
+    Ok(())
+}
+
+/// Returns the controller, and whether the settings are its own.
+fn resolve(shorthand: &Setting, settings: &mut Vec<Setting>) -> Result<(LocalController, bool), Failure> {
+    let controller = LocalController::parse(&shorthand.value).ok_or_else(|| {
+        Failure::new(format!("{}: {NAME}: `{}` is not like 0@localhost:9089", shorthand.location, shorthand.value))
+            .remedy("For a cluster of several machines, see docs/start/cluster.md.")
+    })?;
+    // Tutorials use either name of these settings, and the line that the user has added must win.
+    for names in [["node.id", "broker.id"], ["log.dirs", "log.dir"]] {
+        let last = take_last(settings, &names);
+        settings.extend(last);
+    }
+    let own_id = value(settings, "node.id").or(value(settings, "broker.id"));
+    let is_controller = own_id.and_then(|id| id.parse().ok()) == Some(controller.id);
+    Ok((controller, is_controller))
+}
+
 /// The only listener of a broker without security, or the name of the setting that asks for more.
 fn plain_listener(settings: &[Setting]) -> Result<Listener, &'static str> {
     if let Some(name) = CONFLICTING.into_iter().find(|name| value(settings, name).is_some()) {
@@ -96,7 +115,7 @@ fn plain_listener(settings: &[Setting]) -> Result<Listener, &'static str> {
 }
 
 fn value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
-    settings.iter().rfind(|setting| setting.name == name).map(|setting| setting.value.trim())
+    last_value(settings, name).map(str::trim)
 }
 
 /// Removes all settings with these names, and returns the last one.

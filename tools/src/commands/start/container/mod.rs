@@ -21,6 +21,7 @@ use crate::commands::format::{Directories, all, identity, random_id};
 use crate::support::broker_settings::{BrokerSettings, configure_with, read_file, read_text, refused};
 use crate::support::failure::Failure;
 use crate::support::java_options::JavaOptions;
+use crate::support::local_controller;
 use crate::support::output::note;
 
 /// The mount paths of the settings in the images of apache/kafka and Bitnami.
@@ -90,6 +91,7 @@ impl Container {
             settings.push(Setting::built_in("log.dirs", data_directory(&mounts)));
         }
         settings.extend(arguments.overrides()?);
+        local_controller::remove(&mut settings, "--from-environment")?;
         Ok(settings)
     }
 

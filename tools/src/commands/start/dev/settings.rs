@@ -4,6 +4,7 @@ use corelane_core::config::{BrokerConfig, Notice, Setting, SettingSource};
 
 use crate::support::broker_settings::{configure, default_data_directory};
 use crate::support::failure::Failure;
+use crate::support::local_controller;
 
 const DEFAULT_PORT: u16 = 9092;
 /// `localhost` would be two addresses, and a port that is free on the first may be taken on the second.
@@ -32,7 +33,8 @@ pub(super) fn read(
         let replaced = file.extract_if(.., |it| LOG_DIRS.contains(&&*it.name));
         notices.extend(replaced.map(|setting| notice(&setting, "has no effect: --temporary names the directory")));
     }
-    let given = [file, overrides].concat();
+    let mut given = [file, overrides].concat();
+    local_controller::remove(&mut given, "--dev")?;
     let mut settings = addresses(port.unwrap_or(DEFAULT_PORT));
     settings.extend(storage(temporary, &given));
     settings.extend(quick_rebalances(&given));
