@@ -63,13 +63,18 @@ impl BrokerSettings {
     }
 
     pub(crate) fn overrides(&self) -> Result<Vec<Setting>, Failure> {
-        let parse = |text: &String| {
-            let setting = parse_override(text).map_err(|error| refused(&[error]))?;
-            let value = plain_value(&setting.name, &setting.value).map_err(|failure| failure.during("--override"))?;
-            Ok(Setting { value, ..setting })
-        };
-        self.r#override.iter().map(parse).collect()
+        parse_overrides(&self.r#override)
     }
+}
+
+/// Parses the values of `--override`, which may have units.
+pub(crate) fn parse_overrides(texts: &[String]) -> Result<Vec<Setting>, Failure> {
+    let parse = |text: &String| {
+        let setting = parse_override(text).map_err(|error| refused(&[error]))?;
+        let value = plain_value(&setting.name, &setting.value).map_err(|failure| failure.during("--override"))?;
+        Ok(Setting { value, ..setting })
+    };
+    texts.iter().map(parse).collect()
 }
 
 /// Validates a broker's settings, together with those that the process's options for a Java VM stand for.

@@ -14,7 +14,7 @@ use std::thread;
 use std::time::Instant;
 
 use clap::Args;
-use corelane_core::config::{BrokerConfig, Setting, parse_override, parse_properties};
+use corelane_core::config::{BrokerConfig, Setting, parse_properties};
 use corelane_server::sys::linux::allowed_cores;
 use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
@@ -22,7 +22,7 @@ use signal_hook::iterator::Signals;
 
 use crate::commands::format::{Directories, random_id, write_secret};
 use crate::commands::start::hang_up::ignores_hang_up;
-use crate::support::broker_settings::{configure, default_data_directory, read_file, refused};
+use crate::support::broker_settings::{configure, default_data_directory, parse_overrides, read_file, refused};
 use crate::support::failure::Failure;
 use crate::support::output::{line, table};
 
@@ -82,8 +82,7 @@ impl Local {
         let directory = std::path::absolute(directory)?;
         let node = |id| Node { id, path: directory.join(format!("node-{id}")), process: None, is_ready: false };
         let nodes: Vec<Node> = (1..=NODES).map(node).collect();
-        let overrides = self.r#override.iter().map(|text| parse_override(text).map_err(|error| refused(&[error])));
-        let overrides = overrides.collect::<Result<Vec<_>, _>>()?;
+        let overrides = parse_overrides(&self.r#override)?;
         if !nodes.iter().all(|node| node.settings_path().exists()) {
             create(&directory, &nodes, self.port.unwrap_or(DEFAULT_PORT), &overrides)?;
         }

@@ -16,6 +16,7 @@ use crate::commands::configs::Changes;
 use crate::commands::{quotas, users};
 use crate::records::deserializer::decimal;
 use crate::support::admin::Admin;
+use crate::support::arguments::plain_value;
 use crate::support::failure::Failure;
 use crate::support::output::{escaped, line};
 
@@ -101,7 +102,7 @@ fn alter_quotas(
     let mut changes = Vec::new();
     for (name, value) in additions {
         // The message omits the value, which is a password if the mechanism is misspelt.
-        let number = value.trim().parse().map_err(|_| {
+        let number = plain_value(name, value)?.trim().parse().map_err(|_| {
             Failure::new(format!("the value of {name} is no number"))
                 .remedy("Quotas are numbers. Passwords have the names SCRAM-SHA-256 and SCRAM-SHA-512.")
         })?;
