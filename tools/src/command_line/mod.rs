@@ -8,10 +8,19 @@ use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
-use corelane_client::{Unit, UnitError};
+use corelane_client::Unit;
 
 use self::words::{Role, Walker, value_name};
 use crate::CommandLine;
+
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error(transparent)]
+    Unit(#[from] corelane_client::UnitError),
+    /// The parser would join both lists. Behind an alias with `-b`, a command would then reach the alias's cluster.
+    #[error("--bootstrap-server stands both before and after a command; give it once")]
+    TwoClusters,
+}
 
 /// All commands, with their singular names and examples.
 fn definition() -> Command {
@@ -48,11 +57,11 @@ pub(crate) fn parse(line: Vec<OsString>) -> Result<CommandLine, clap::Error> {
 }
 
 /// Moves connection options behind the last subcommand, and converts values with units.
-fn normalized(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>, UnitError> {
+fn normalized(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>, LineError> {
     let mut words = line.into_iter();
     let mut line: Vec<OsString> = words.next().into_iter().collect();
     let (mut early, mut path_end) = (Vec::new(), line.len());
-    let mut walker = Walker::new(root);
+    let (mut walker, mut servers_at) = (Walker::new(root), None);
     for mut word in words {
         let text = word.to_string_lossy().into_owned();
         let role = walker.step(&text);
@@ -60,6 +69,11 @@ fn normalized(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>, Unit
             && let Some(unit) = unit_of(argument)
         {
             word = format!("{}{}", &text[..start], unit.plain(&text[start..])?).into();
+        }
+        if matches!(role, Role::Value { argument, .. } if argument.get_id() == "bootstrap_server")
+            && *servers_at.get_or_insert(path_end) != path_end
+        {
+            return Err(LineError::TwoClusters);
         }
         if role.is_of_connection() && walker.command.has_subcommands() {
             early.push(word);

@@ -19,6 +19,7 @@ fn commands_work_as_users_of_other_tools_type_them() {
         ("configs -b @ describe -t 7d", "segment.bytes=1073741824"),
         ("-b @ configs describe --broker 1 --all", "log.retention.hours=72"),
         ("-b @ quota set --user ann producer_byte_rate=1MiB", ""),
+        ("offsets 7d -b @ -b @ --time -1.5days", ""),
         ("-b @ quota list", "1048576"),
         ("-b @ cluster quorum", "LeaderId"),
         ("-b @ cluster status --check", "All replicas are in sync"),
@@ -37,6 +38,7 @@ fn commands_work_as_users_of_other_tools_type_them() {
 fn misplaced_options_and_units_are_refused() {
     for (line, expected) in [
         ("corelane -b a:1 start", "unexpected argument '-b'"),
+        ("corelane -b a:1 topics delete t -b b:1", "give it once"),
         ("corelane -b a:1 topcs list", "unrecognized subcommand 'topcs'"),
         ("corelane topics list --request-timeout-ms 1KiB", "not a duration"),
         ("corelane console --address https://localhost:1", "host:port"),
