@@ -159,6 +159,22 @@ def test_additions_to_the_scripts_and_variables_take_effect(container):
     assert container.run("wget", "-qO-", "http://127.0.0.1:8081/subjects") == "[]"
 
 
+@pytest.mark.full_only
+def test_the_scripts_format_and_start_with_a_jaas_file(container):
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";'
+    container.copy_in("/tmp/jaas.conf", f"KafkaServer {{ {login} }};".encode(), 0o644)
+    client = f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}"
+    container.copy_in("/tmp/client", client.encode(), 0o644)
+    address = GO.start(
+        container,
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP="PLAINTEXT:SASL_PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        KAFKA_SASL_ENABLED_MECHANISMS="PLAIN",
+        KAFKA_OPTS="-Djava.security.auth.login.config=/tmp/jaas.conf",
+    )
+    said = container.run("corelane", "topics", "create", "t", "-b", address, "--command-config=/tmp/client")
+    assert "created t" in said
+
+
 @pytest.fixture
 def engine(container, monkeypatch):
     """Replaces Docker's client in Python's module."""

@@ -184,6 +184,81 @@ def test_a_further_broker_says_why_it_cannot_start(home):
         assert words in done.stderr
 
 
+def test_the_stop_script_goes_by_the_settings_in_effect(home):
+    typed(home, r"""
+        cp config/server.properties one
+        printf '%s\n' broker.id=7 broker.id=1 port=9093 log.dir=logs-1 >>one
+        start config/server.properties
+        start one
+        first=$!
+        cp one two
+        start two --override broker.id=2 --override=port=9094 --override log.dir=logs-2
+        if bin/kafka-server-stop.sh --node-id 7; then exit 1; fi
+        bin/kafka-server-stop.sh --node-id 2
+        wait $!
+        bin/kafka-server-stop.sh --process-role broker
+        wait $first
+        bin/kafka-topics.sh --create --topic alive --bootstrap-server localhost:9092
+    """)
+
+
+@pytest.mark.parametrize("flag", ["--dev", "--from-environment"])
+def test_only_the_first_broker_runs_alone(home, flag):
+    done = typed(home, f"""
+        start config/server.properties {flag}
+        grep 'no effect with {flag}' server.properties.out
+        ! bin/kafka-server-start.sh config/server.properties {flag} --override broker.id=1
+    """)
+    assert "cannot join broker 0" in done.stderr
+
+
+def test_the_old_script_deletes_only_the_named_topic(home):
+    done = typed(home, """
+        start config/server.properties
+        for topic in a.b a-b; do bin/kafka-create-topic.sh --zookeeper localhost:2181 --topic $topic >&2; done
+        bin/kafka-delete-topic.sh --zookeeper localhost:2181 --topic a.b
+        bin/kafka-delete-topic.sh --zookeeper localhost:2181 --topic '.*' || echo refused
+        await "! bin/kafka-topics.sh --zookeeper localhost:2181 --list | grep -qF a.b"
+        bin/kafka-topics.sh --zookeeper localhost:2181 --list
+    """)
+    assert done.stdout == "refused\na-b\n"
+
+
+def test_a_reset_spares_the_topics_of_an_application_with_a_longer_id(home):
+    done = typed(home, f"""
+        start config/server.properties --override offsets.topic.num.partitions=1
+        {Corelane.binary} topics create in app-s-changelog app-v2-s-changelog -b localhost:9092
+        {Corelane.binary} groups reset-offsets app-v2 -t in --to-earliest --execute -b localhost:9092
+        if bin/kafka-streams-application-reset.sh --application-id app; then exit 1; fi
+        bin/kafka-streams-application-reset.sh --application-id app --dry-run
+        bin/kafka-streams-application-reset.sh --application-id app --internal-topics app-s-changelog
+        bin/kafka-streams-application-reset.sh --application-id app-v2
+    """)
+    assert done.stderr.count("may belong to the application app-v2") == 2
+    assert done.stdout.endswith("topics [app-v2-s-changelog]\nDone.\n")
+
+
+def test_messages_repeat_no_secret(home):
+    done = typed(home, """
+        start config/server.properties
+        for setting in password.encoder.secret=HUSH 'sasl.jaas.config=M required user_a="HUSH";' ssl.keystore.key=HUSH \
+                'SCRAM-SHA-256=[password=HUSH' SCRAM-SHA-256=password=a,HUSH 'SCRAM-SHA-256=[password=a]HUSH]'; do
+            bin/kafka-configs.sh --zookeeper localhost:2181 --alter --user a --add-config "$setting" || echo $?
+        done
+    """)
+    assert done.stdout == "1\n" * 6 and "HUSH" not in done.stderr
+
+
+def test_a_local_cluster_and_quotas_take_units(home):
+    typed(home, f"""
+        XDG_DATA_HOME=$PWD {Corelane.binary} cluster local --override log.retention.hours=3d &>local.out &
+        configs="bin/kafka-configs.sh --bootstrap-server localhost:9092"
+        await "kill -0 $! || exit 1; $configs --describe --broker 1 --all | grep log.retention.hours=72"
+        $configs --alter --user a --add-config producer_byte_rate=1MiB
+        await "$configs --describe --user a | grep =1048576"
+    """)
+
+
 def test_the_console_producer_prompts_on_a_terminal(home, broker, topic):
     create_topic(broker, topic)
     user, terminal = pty.openpty()
