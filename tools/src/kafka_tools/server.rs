@@ -112,7 +112,9 @@ impl ServerStop {
         let found: Vec<Running> = running()?.into_iter().filter(|broker| self.means(broker)).collect();
         if found.is_empty() {
             line("No kafka server to stop")?;
-            return Err(Failure::new("no broker that kafka-server-start.sh has started is meant"));
+            return Err(Failure::new(
+                "found no such broker; it sees only those that kafka-server-start.sh has started",
+            ));
         }
         // A broker hands its partitions over as it stops, and would wait for minutes if its controller were gone.
         let (brokers, controllers): (Vec<_>, Vec<_>) = found.into_iter().partition(Running::is_only_broker);

@@ -105,11 +105,11 @@ pub(crate) fn configure_with(
 }
 
 pub(crate) fn read_file(path: &Path) -> Result<Vec<Setting>, Failure> {
-    parse_properties(&path.display().to_string(), &read_text(path)?).map_err(|errors| refused(&errors))
+    parse_properties(&path.display().to_string(), &read_small_text(path)?).map_err(|errors| refused(&errors))
 }
 
 /// The text of a file with settings or secrets, in any encoding that an editor saves.
-pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
+pub(crate) fn read_small_text(path: &Path) -> Result<String, Failure> {
     const BYTES_MAX: u64 = 16 << 20;
     let (name, mut bytes) = (path.display(), Vec::new());
     let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));

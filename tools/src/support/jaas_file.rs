@@ -9,7 +9,7 @@ use corelane_core::config::{
 };
 use corelane_core::security::{JaasEntry, JaasFile, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 
-use super::broker_settings::read_text;
+use super::broker_settings::read_small_text;
 use super::failure::Failure;
 use super::java_options::JavaOptions;
 
@@ -106,7 +106,7 @@ impl<'a> Source<'a> {
     }
 
     fn read(&self) -> Result<JaasFile, Notice> {
-        let text = read_text(Path::new(self.path)).map_err(|failure| Notice {
+        let text = read_small_text(Path::new(self.path)).map_err(|failure| Notice {
             location: self.variable.clone(),
             message: format!("{failure}; correct the path of the JAAS file, or its permissions"),
         })?;

@@ -18,7 +18,7 @@ use rustix::fs::{Access, access};
 use self::quorum::INITIAL_CONTROLLERS;
 use self::secrets::Secrets;
 use crate::commands::format::{Directories, all, identity, random_id};
-use crate::support::broker_settings::{BrokerSettings, configure_with, read_file, read_text, refused};
+use crate::support::broker_settings::{BrokerSettings, configure_with, read_file, read_small_text, refused};
 use crate::support::failure::Failure;
 use crate::support::java_options::JavaOptions;
 use crate::support::local_controller;
@@ -61,7 +61,7 @@ impl Container {
             std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
         for name in FROM_FILES.iter().chain(users::VARIABLES).chain(stores::BITNAMI_VARIABLES) {
             if let Some(path) = variables.remove(&format!("{name}_FILE")).filter(|path| !path.is_empty()) {
-                let content = read_text(Path::new(&path)).map_err(|it| it.during(&format!("{name}_FILE")))?;
+                let content = read_small_text(Path::new(&path)).map_err(|it| it.during(&format!("{name}_FILE")))?;
                 variables.insert((*name).to_owned(), content.trim().to_owned());
             }
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use corelane_core::config::{Notice, Setting, last_value, listener_protocols};
 
 use super::secrets::{BITNAMI_CONFIG, Secrets, add_default, notice};
-use crate::support::broker_settings::read_text;
+use crate::support::broker_settings::read_small_text;
 use crate::support::failure::Failure;
 
 /// Apache's variables name files in this folder.
@@ -79,7 +79,7 @@ fn add_apache(secrets: &Secrets, store: &Store, settings: &mut Vec<Setting>) -> 
                 .push(notice(variable, format!("it names no file in {APACHE_SECRETS}; mount one with the password")));
             continue;
         }
-        let password = read_text(Path::new(&path)).map_err(|failure| failure.during(variable))?;
+        let password = read_small_text(Path::new(&path)).map_err(|failure| failure.during(variable))?;
         if !password.trim().is_empty() {
             add_default(settings, variable, setting, password.trim());
         }
@@ -102,8 +102,8 @@ fn add_bitnami(secrets: &Secrets, settings: &mut Vec<Setting>) -> Result<Vec<Not
             (Some(store), _) if !is_pem => add_default(settings, PASSWORD, KEYS.location, &store.to_string_lossy()),
             (Some(chain), Some(key)) => {
                 add_default(settings, TYPE, "ssl.keystore.type", "PEM");
-                add_default(settings, TYPE, KEYS.inline, &read_text(&key)?);
-                add_default(settings, TYPE, "ssl.keystore.certificate.chain", &read_text(&chain)?);
+                add_default(settings, TYPE, KEYS.inline, &read_small_text(&key)?);
+                add_default(settings, TYPE, "ssl.keystore.certificate.chain", &read_small_text(&chain)?);
             }
             (None, Some(_)) if !is_pem => notices.push(notice(TYPE, "set it to PEM to use kafka.keystore.key".into())),
             _ => {
