@@ -44,6 +44,8 @@ pub(super) struct RequestReader<'a, S: ShardSys> {
     buffer: BytesMut,
     /// When the last of them came.
     received_at: Monotonic,
+    /// A request has waited after a pause of this node. Those behind it in the socket may be as old.
+    was_held: bool,
     large: LargeRequest,
     read_ahead: ReadAhead,
     /// Requests whose appends the write batcher has deferred. It is empty whenever the reader has to wait.
@@ -82,6 +84,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             peer,
             buffer: received,
             received_at,
+            was_held: false,
             large,
             read_ahead,
             deferred,
@@ -266,7 +269,12 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             self.write_deferred();
             responses.flush().await;
             Box::pin(pause.opened(shard)).await;
+            self.was_held = true;
             self.now = shard.sys.now();
+        }
+        // The client may have committed later offsets elsewhere, and this node may coordinate its group again by now.
+        if request.key == ApiKey::OffsetCommit && self.was_held {
+            return Err(End::Broker("its OffsetCommit may have waited through a pause of this node".to_owned()));
         }
         // A client with a quota gets no pipelining: nothing more is read until its throttle time is known.
         let overlaps =

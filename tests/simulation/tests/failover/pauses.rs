@@ -1,5 +1,6 @@
 //! A node is slow, and not lost.
 
+use corelane_core::protocol::messages::{HeartbeatRequest, OffsetCommitRequest};
 use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_core::record::BatchOptions;
 use corelane_simulation::cluster::faults::Fault;
@@ -68,5 +69,28 @@ fn a_record_that_waited_for_a_paused_leader_is_refused() {
         cluster.executor().spawn_client("creator", async move { creator.create("new", &[&survivors], &[]).await });
         trial.sleep_ms(PAUSE_MS - 500).await;
         assert_eq!(produce().await, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    });
+}
+
+/// It could overwrite a later commit, if the node coordinates the group again when its wait ends.
+#[test]
+fn a_commit_that_waited_through_a_pause_is_dropped() {
+    for_each_role(async |trial: &Trial| {
+        let cluster = &trial.cluster;
+        let commit = OffsetCommitRequest { group_id: "group".into(), ..Default::default() };
+        let mut link = cluster.connect(trial.victim);
+        link.call(2, &commit).await.expect("the broker answers");
+        // The others stay paused, so that nothing ends the victim's wait early.
+        for broker in trial.survivors {
+            cluster.strike(Fault::Pause { broker, ms: 2 * PAUSE_MS });
+        }
+        cluster.strike(Fault::Pause { broker: trial.victim, ms: PAUSE_MS });
+        trial.sleep_ms(PAUSE_MS / 2).await;
+        link.send(0, &HeartbeatRequest::default()).await.expect("the socket has room");
+        link.send(2, &commit).await.expect("the socket has room");
+        let _ = link.answer::<HeartbeatRequest>().await;
+        assert!(link.answer::<OffsetCommitRequest>().await.is_err(), "the old commit is served");
+        trial.sleep_ms(2 * PAUSE_MS).await;
+        cluster.connect(trial.victim).call(2, &commit).await.expect("a new commit is served");
     });
 }
