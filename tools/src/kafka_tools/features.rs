@@ -110,7 +110,7 @@ pub(super) enum Lookup {
 
 impl Features {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let downgrade = |is_unsafe: bool| if is_unsafe { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
+        let downgrade = |is_lossy: bool| if is_lossy { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
         match &self.action {
             Action::Lookup(lookup) => lookup.run(),
             Action::Describe { node_id: None } => features_of(&mut self.admin()?, Destination::Any, false),
