@@ -15,6 +15,7 @@ from harness.broker import KINDS, Broker, Corelane
 from harness.drivers import CLIENTS, OLD_CLIENTS, Client
 from harness.java import QUICK_START
 from harness.machine import SmallDisk, without_io_uring
+from harness.newest_kafka import NewestToolbox
 from harness.paths import WORK
 from harness.released import build_released
 from harness.secured import SECURED, WAYS
@@ -216,8 +217,8 @@ def brokers(tmp_path):
 
 
 @pytest.fixture(scope="module")
-def broker_of_module(module_brokers, broker_kind):
-    return module_brokers.share(broker_kind)
+def broker_of_module(module_brokers, broker_kind, request):
+    return module_brokers.share(broker_kind, **getattr(request.module, "BROKER_SETTINGS", {}))
 
 
 @pytest.fixture
@@ -269,6 +270,14 @@ def toolbox():
     """Kafka's tools in one Java VM. It ends with the brokers of its module: clients that tools have not closed (those of
     kafka-transactions) would go on asking for these, many times a second each, beside every later test."""
     toolbox = Toolbox()
+    yield toolbox
+    toolbox.close()
+
+
+@pytest.fixture(scope="module")
+def newest_toolbox():
+    """The tools of Kafka 4.4.0."""
+    toolbox = NewestToolbox()
     yield toolbox
     toolbox.close()
 

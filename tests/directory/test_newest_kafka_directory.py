@@ -3,9 +3,9 @@
 import pytest
 
 from harness.batch import decode_all, small
-from harness.broker import Corelane
+from harness.broker import Corelane, NewestKafka
 from harness.errors import INVALID_REQUEST, TOPIC_AUTHORIZATION_FAILED
-from harness.newest_kafka import NewestKafka, tool
+from harness.newest_kafka import tool
 from harness.session import Session
 from harness.topics import create_topic
 from harness.waiting import until

@@ -233,6 +233,16 @@ class OldKafka(ApacheKafka):
         return ["env", "KAFKA_VERSION=3.9.2", *super().command()]
 
 
+class NewestKafka(ApacheKafka):
+    """The reference for share groups and streams groups; see newest_kafka.py."""
+
+    kind = "kafka-4.4"
+    version = "4.4.0"
+
+    def command(self) -> list[str]:
+        return ["env", f"KAFKA_VERSION={self.version}", *super().command()]
+
+
 KINDS = {
     "corelane-1": lambda directory, settings=None: Corelane(directory, 1, settings),
     "corelane-2": lambda directory, settings=None: Corelane(directory, 2, settings),
@@ -240,4 +250,5 @@ KINDS = {
     "direct-2": lambda directory, settings=None: CoreDirect(directory, settings),
     "kafka": lambda directory, settings=None: ApacheKafka(directory, settings),
     "kafka-3.9": lambda directory, settings=None: OldKafka(directory, settings),
+    "kafka-4.4": lambda directory, settings=None: NewestKafka(directory, settings),
 }

@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import zlib
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 
@@ -546,19 +547,21 @@ class Segmentio(GoProgram):
 class Java(JsonLines):
     name = "java"
     main_class = "Driver"
+    # The values of KAFKA_VERSION whose jars it runs with.
+    releases: tuple[str, ...] = ("",)
     lacks = {"refused timeout": "Java tells this refusal in words, without its number"}
 
     @classmethod
     def program(cls):
-        classes = WORK / "java"
-        jars = f"{WORK}/kafka/libs/*"
-        sources = list((TESTS / "clients" / "java").glob("*.java"))
-        newest = max(source.stat().st_mtime for source in sources)
-        made = classes / f"{cls.main_class}.class"
+        jars = ":".join(f"{WORK}/kafka{release and '-'}{release}/libs/*" for release in cls.releases)
+        sources = sorted((TESTS / "clients" / "java").glob("*.java"))
+        # The programs are compiled against the reference, and run with later releases too.
+        classes = WORK / "java" / f"{zlib.crc32(b''.join(source.read_bytes() for source in sources)):08x}"
         with one_builds():
-            subprocess.run([KAFKA / "fetch"], check=True)
-            if not made.exists() or made.stat().st_mtime < newest:
-                subprocess.run(["javac", "-d", classes, "-cp", jars, *sources], check=True)
+            for release in {"", *cls.releases}:
+                subprocess.run([KAFKA / "fetch"], env=os.environ | {"KAFKA_VERSION": release}, check=True)
+            if not (classes / f"{cls.main_class}.class").exists():
+                subprocess.run(["javac", "-proc:none", "-d", classes, "-cp", f"{WORK}/kafka/libs/*", *sources], check=True)
         return [
             "java", "-Xmx1G", *QUICK_START,
             f"-Dlog4j2.configurationFile={KAFKA}/log4j2.properties", "-Dkafka.log.level=ERROR",

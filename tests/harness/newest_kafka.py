@@ -1,17 +1,39 @@
-"""Apache Kafka 4.4.0. It is not the reference, but Corelane must join its clusters and open its directories."""
+"""Apache Kafka 4.4.0. Corelane must join its clusters and open its directories.
+
+It is also the reference for share groups and streams groups. A test file of those sets `REFERENCE = "kafka-4.4"` and
+`BROKER_SETTINGS = QUICK_GROUPS`.
+"""
 
 import os
 import subprocess
 from pathlib import Path
 
-from harness.broker import ApacheKafka
+from harness.broker import NewestKafka
 from harness.cluster import Cluster
+from harness.drivers import Java
 from harness.nodes import KafkaBroker, KafkaController
 from harness.paths import KAFKA
 from harness.toolbox import Toolbox
 
-VERSION = "4.4.0"
+VERSION = NewestKafka.version
 TOOL_SECONDS_MAX = 300
+MOVED_TOOLS = {"kafka-configs": "org.apache.kafka.tools.ConfigCommand"}
+# Members get their assignments at once. Sessions and locks keep their defaults, but a group may shorten them to 1 s.
+QUICK_GROUPS: dict[str, object] = {
+    "offsets.topic.num.partitions": 4,
+    "transaction.state.log.num.partitions": 4,
+    "share.coordinator.state.topic.num.partitions": 4,
+    "group.share.assignment.interval.ms": 0,
+    "group.share.heartbeat.interval.ms": 200,
+    "group.share.min.heartbeat.interval.ms": 100,
+    "group.share.min.session.timeout.ms": 1000,
+    "group.share.min.record.lock.duration.ms": 1000,
+    "group.streams.assignment.interval.ms": 0,
+    "group.streams.heartbeat.interval.ms": 200,
+    "group.streams.min.heartbeat.interval.ms": 100,
+    "group.streams.min.session.timeout.ms": 1000,
+    "group.streams.initial.rebalance.delay.ms": 0,
+}
 
 
 def tool(name: str, *arguments: object) -> str:
@@ -24,13 +46,20 @@ def tool(name: str, *arguments: object) -> str:
     return done.stdout
 
 
-class NewestKafka(ApacheKafka):
-    """A single node."""
+class NewestJava(Java):
+    """Runs `main_class` of clients/java with this release's clients and Kafka Streams."""
 
-    kind = "kafka-4.4"
+    name = "java-4.4"
+    releases = (VERSION, f"{VERSION}-streams")
+    built = None
 
-    def command(self) -> list[str]:
-        return ["env", f"KAFKA_VERSION={VERSION}", *super().command()]
+
+class NewestToolbox(Toolbox):
+    releases = (VERSION,)
+    built = None
+
+    def run(self, tool: str, *arguments: object, typed: str = "") -> tuple[int, str, str]:
+        return super().run(MOVED_TOOLS.get(tool, tool), *arguments, typed=typed)
 
 
 class NewestBroker(KafkaBroker):

@@ -9,10 +9,11 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.lang.reflect.Field;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Proxy;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
-import org.apache.kafka.common.utils.Exit;
+import java.util.function.Consumer;
 
 /**
  * Runs Kafka's command line tools, one after the other, in one VM: a tool of its own VM needs a second to start.
@@ -58,19 +59,19 @@ public final class Toolbox {
         ByteArrayOutputStream err = new ByteArrayOutputStream();
         PrintStream errors = new PrintStream(err, true, StandardCharsets.UTF_8);
         int[] status = {-1};
-        Exit.Procedure end = (code, message) -> {
+        Consumer<Object[]> end = given -> {
             synchronized (status) {
                 // A tool may catch what is thrown here and end again, with another status.
                 if (status[0] < 0) {
-                    status[0] = code;
+                    status[0] = (Integer) given[0];
                 }
             }
             throw new Ended();
         };
-        Exit.setExitProcedure(end);
-        Exit.setHaltProcedure(end);
+        setInExit("setExitProcedure", "Procedure", end);
+        setInExit("setHaltProcedure", "Procedure", end);
         List<Runnable> hooks = new ArrayList<>();
-        Exit.setShutdownHookAdder((name, hook) -> hooks.add(hook));
+        setInExit("setShutdownHookAdder", "ShutdownHookAdder", given -> hooks.add((Runnable) given[1]));
         System.setIn(new ByteArrayInputStream(asked.get("typed").asText().getBytes(StandardCharsets.UTF_8)));
         System.setOut(new PrintStream(out, true, StandardCharsets.UTF_8));
         System.setErr(errors);
@@ -112,6 +113,22 @@ public final class Toolbox {
                 .put("status", status[0] < 0 ? thrown[0] : status[0])
                 .put("out", out.toString(StandardCharsets.UTF_8))
                 .put("err", err.toString(StandardCharsets.UTF_8));
+    }
+
+    /** Calls a setter of {@code Exit} by reflection, because Kafka 4.4 has moved that class. */
+    private static void setInExit(String setter, String type, Consumer<Object[]> action) throws Exception {
+        Class<?> exit;
+        try {
+            exit = Class.forName("org.apache.kafka.common.utils.Exit");
+        } catch (ClassNotFoundException moved) {
+            exit = Class.forName("org.apache.kafka.common.utils.internals.Exit");
+        }
+        Class<?>[] types = {Class.forName(exit.getName() + "$" + type)};
+        Object procedure = Proxy.newProxyInstance(exit.getClassLoader(), types, (self, method, given) -> {
+            action.accept(given);
+            return null;
+        });
+        exit.getMethod(setter, types).invoke(null, procedure);
     }
 
     /** kafka-console-consumer counts in a static field. */
