@@ -1,9 +1,8 @@
 //! OffsetCommit, TxnOffsetCommit and OffsetFetch.
 
-use super::classic::{ClassicGroup, State};
-use super::consumer::{ConsumerGroup, Member};
 use super::context::{Draft, OffsetChange, OnAppend};
-use super::coordinator::{GroupCoordinator, Kind};
+use super::coordinator::GroupCoordinator;
+use super::kind::Committer;
 use super::log_record::{CommittedOffset, OffsetKey, offset_record};
 use super::message::{Answer, Request, RequestContext, detached_text};
 use super::offsets::is_of_another_topic;
@@ -27,21 +26,6 @@ use crate::protocol::{ErrorCode, KafkaString};
 
 /// From this version on, a missing group is reported as GROUP_ID_NOT_FOUND.
 const GROUP_NOT_FOUND_FROM: i16 = 9;
-
-/// First version of OffsetCommit that carries a member's epoch.
-const EPOCHS_FROM: i16 = 9;
-
-/// The fields of a commit request that decide whether it is allowed.
-struct Committer<'a> {
-    group_id: &'a KafkaString,
-    member_id: &'a str,
-    instance_id: Option<&'a str>,
-    generation: i32,
-    is_transactional: bool,
-    version: i16,
-    /// The partitions whose offsets are committed.
-    topic_partitions: Vec<(TopicId, PartitionIndex)>,
-}
 
 /// The offset changes and records collected from one request.
 struct Gathering {
@@ -186,8 +170,8 @@ impl GroupCoordinator {
             // After this error, clients retry without looking for another coordinator.
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
-        let is_member = committer.generation >= 0 || !committer.member_id.is_empty() || committer.instance_id.is_some();
-        match self.groups.get(committer.group_id).map(|group| &group.kind) {
+        match self.with_any(now, committer.group_id, |group, context| group.check_commit(context, committer)) {
+            Some(result) => result,
             None if committer.generation >= 0 => {
                 let has_own_code = committer.version >= GROUP_NOT_FOUND_FROM && !committer.is_transactional;
                 Err(if has_own_code { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::ILLEGAL_GENERATION })
@@ -197,27 +181,6 @@ impl GroupCoordinator {
                 self.create(now, committer.group_id);
                 Ok(())
             }
-            Some(Kind::Consumer(_)) => self
-                .with_consumer(now, committer.group_id, |group, context| {
-                    check_consumer_commit(group, committer, is_member)?;
-                    if !committer.is_transactional && group.member(committer.member_id).is_some_and(Member::is_classic)
-                    {
-                        group.touch(context, committer.member_id);
-                    }
-                    Ok(())
-                })
-                .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR)),
-            Some(Kind::Other { members, .. }) if members.is_empty() && !is_member => Ok(()),
-            Some(Kind::Other { .. }) => Err(ErrorCode::UNKNOWN_MEMBER_ID),
-            Some(Kind::Classic(_)) => self
-                .with_classic(now, committer.group_id, |group, context| {
-                    check_classic_commit(group, committer, is_member)?;
-                    if !committer.is_transactional {
-                        group.touch(context, committer.member_id);
-                    }
-                    Ok(())
-                })
-                .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR)),
         }
     }
 
@@ -291,17 +254,11 @@ impl GroupCoordinator {
         }
     }
 
-    /// Checks the member id and epoch, which only members of a consumer-protocol group send.
+    /// Checks the member id and epoch, which members of classic groups do not send.
     fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
-        let Some(Kind::Consumer(group)) = self.groups.get(&request.group_id).map(|group| &group.kind) else {
-            return Ok(());
-        };
-        if request.member_epoch < 0 && request.member_id.is_none() {
-            return Ok(());
-        }
-        let member =
-            group.member(request.member_id.as_deref().unwrap_or_default()).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        if member.epoch() == request.member_epoch { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
+        let names_member = request.member_epoch >= 0 || request.member_id.is_some();
+        let Some(group) = self.groups.get(&request.group_id).filter(|_| names_member) else { return Ok(()) };
+        group.kind.check_fetch(request.member_id.as_deref().unwrap_or_default(), request.member_epoch)
     }
 
     /// Builds the response from the offsets that are committed now.
@@ -359,55 +316,6 @@ impl GroupCoordinator {
 
 fn topic_partitions(all: impl Iterator<Item = (TopicId, i32)>) -> Vec<(TopicId, PartitionIndex)> {
     all.map(|(topic, index)| (topic, PartitionIndex(index))).collect()
-}
-
-/// Checks a commit to a group of the consumer protocol. A non-member may commit only while the group is empty.
-/// Transactions of old clients are exempt, because they send no member id.
-fn check_consumer_commit(group: &ConsumerGroup, committer: &Committer<'_>, is_member: bool) -> Result<(), ErrorCode> {
-    if group.is_dead {
-        return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    }
-    if committer.generation < 0 && group.is_empty() || committer.is_transactional && !is_member {
-        return Ok(());
-    }
-    let member = group.member(committer.member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-    if member.is_classic() {
-        let is_current = committer.generation == member.epoch();
-        return if is_current { Ok(()) } else { Err(ErrorCode::ILLEGAL_GENERATION) };
-    }
-    if !committer.is_transactional && committer.version < EPOCHS_FROM {
-        return Err(ErrorCode::UNSUPPORTED_VERSION);
-    }
-    let is_its = |(topic, index): &(TopicId, PartitionIndex)| member.may_commit(committer.generation, *topic, *index);
-    let is_current = committer.generation == member.epoch();
-    if is_current || committer.generation < member.epoch() && committer.topic_partitions.iter().all(is_its) {
-        return Ok(());
-    }
-    // TxnOffsetCommit has no error code for a stale epoch.
-    Err(if committer.is_transactional { ErrorCode::ILLEGAL_GENERATION } else { ErrorCode::STALE_MEMBER_EPOCH })
-}
-
-/// Checks a commit to a classic group. Transactions may commit during a rebalance. Those of old clients, which send no
-/// member id, may commit even while the group has members.
-fn check_classic_commit(group: &ClassicGroup, committer: &Committer<'_>, is_member: bool) -> Result<(), ErrorCode> {
-    match group.state {
-        State::Dead => return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-        State::Empty if committer.generation < 0 => return Ok(()),
-        _ => {}
-    }
-    if is_member {
-        group.check_member(committer.member_id, committer.instance_id)?;
-        if committer.generation != group.generation {
-            return Err(ErrorCode::ILLEGAL_GENERATION);
-        }
-    } else if !committer.is_transactional {
-        return Err(ErrorCode::UNKNOWN_MEMBER_ID);
-    }
-    if !committer.is_transactional && group.state == State::CompletingRebalance {
-        // The member has joined the new generation, but its offsets belong to the old assignment.
-        return Err(ErrorCode::REBALANCE_IN_PROGRESS);
-    }
-    Ok(())
 }
 
 fn found(partition: PartitionIndex, committed: &CommittedOffset) -> OffsetFetchResponsePartitions {

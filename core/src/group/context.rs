@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::classic::Protocol;
-use super::consumer::RecordKey;
 use super::log_record::CommittedOffset;
 use super::message::{Answer, Request};
+use super::record_key::RecordKey;
 use super::settings::GroupSettings;
 use super::topic_history::TopicHistory;
 use crate::base::{PartitionIndex, ProducerEpoch, ProducerId};
@@ -85,7 +85,7 @@ pub(super) enum OnAppend {
     Replaced(Box<Replacement>),
     /// Send the answer, or refuse the request if the append failed.
     Answer { id: RequestId, answer: Box<Answer>, request: Box<Request>, version: i16 },
-    /// These records of a consumer group are in the log, or must be written again.
+    /// These records of a group are in the log, or must be written again.
     Written(BTreeSet<RecordKey>),
     /// The group is deleted. `request_id` is `None` if it expired.
     Deleted { request_id: Option<RequestId> },

@@ -13,14 +13,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::classic::ClassicGroup;
-use super::consumer::{ConsumerGroup, Part};
-use super::coordinator::{Group, GroupCoordinator, Kind};
-use super::log_record::{
-    CommittedOffset, DecodedRecord, LogRecordError, OffsetKey, OtherKind, OtherPart, decode_log_record,
-};
+use super::coordinator::GroupCoordinator;
+use super::kind::GroupKind;
+use super::log_record::{CommittedOffset, DecodedRecord, LogRecordError, OffsetKey, decode_log_record};
 use super::message::detached_text;
 use super::offsets::Stored;
 use super::settings::GroupSettings;
+use super::unserved::UnservedGroup;
 use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
 use crate::coordinator::{self, Now};
 use crate::limits::GROUP_LOAD_FACTOR;
@@ -110,8 +109,7 @@ impl GroupLoader {
     pub fn finish(self, now: Now) -> (GroupCoordinator, LoadReport) {
         let Self { mut coordinator, mut report } = self;
         report.groups = coordinator.groups.len();
-        report.other_groups =
-            coordinator.groups.values().filter(|group| matches!(group.kind, Kind::Other { .. })).count();
+        report.other_groups = coordinator.groups.values().filter(|group| group.kind.is::<UnservedGroup>()).count();
         report.offsets = coordinator.offset_count;
         coordinator.resume(now);
         (coordinator, report)
@@ -151,108 +149,59 @@ impl GroupCoordinator {
 
     /// Creates a group that only has offsets so far.
     fn replay_new(&mut self, id: &KafkaString) {
-        let group = ClassicGroup::new(detached_text(id), Timestamp::NONE);
-        self.replay_kind(id, Kind::Classic(Box::new(group)), false);
+        self.replay_kind(id, ClassicGroup::new(detached_text(id), Timestamp::NONE), false);
     }
 
-    fn replay_kind(&mut self, id: &KafkaString, kind: Kind, is_recorded: bool) {
-        match self.groups.get_mut(id) {
-            Some(group) => {
-                let before = group.bytes();
-                group.kind = kind;
-                group.is_recorded = is_recorded;
-                self.bytes = self.bytes - before + group.bytes();
-            }
-            None => {
-                let mut group = Group::new(kind);
-                group.is_recorded = is_recorded;
-                self.bytes += group.bytes();
-                self.groups.insert(detached_text(id), group);
-            }
+    fn replay_kind(&mut self, id: &KafkaString, kind: impl GroupKind, is_recorded: bool) {
+        if self.groups.contains_key(id) {
+            self.set_kind(id, Box::new(kind));
+        } else {
+            self.insert(kind);
+        }
+        if let Some(group) = self.groups.get_mut(id) {
+            group.is_recorded = is_recorded;
         }
     }
 
     fn replay_group(&mut self, id: &KafkaString, value: Option<&GroupMetadataValue>) {
         match value {
-            Some(value) => {
-                let group = ClassicGroup::loaded(detached_text(id), value);
-                self.replay_kind(id, Kind::Classic(Box::new(group)), true);
-            }
-            None => self.replay_end(id, |kind| matches!(kind, Kind::Classic(_))),
+            Some(value) => self.replay_kind(id, ClassicGroup::loaded(detached_text(id), value), true),
+            None => self.replay_end::<ClassicGroup>(id),
         }
     }
 
-    /// Applies a group's tombstone. Any remaining offsets stay, in a group that only has offsets.
-    fn replay_end(&mut self, id: &KafkaString, is_meant: impl FnOnce(&Kind) -> bool) {
-        match self.groups.get(id) {
-            Some(group) if !is_meant(&group.kind) => {}
+    /// Applies the tombstone of a group of the kind `K`. Any remaining offsets stay, in a group that only has offsets.
+    pub(super) fn replay_end<K: GroupKind>(&mut self, id: &KafkaString) {
+        match self.groups.get(id).filter(|group| group.kind.is::<K>()) {
             Some(group) if group.offsets.is_empty() => self.remove_group(id),
             Some(_) => self.replay_new(id),
             None => {}
         }
     }
 
-    fn replay_consumer(&mut self, id: &KafkaString, part: Part) {
-        let is_it = |kind: &Kind| matches!(kind, Kind::Consumer(_));
-        if part == Part::Group(None) {
-            return self.replay_end(id, is_it);
+    /// Applies any other record of a group of the kind `K`. A record with a value creates the group if necessary. A
+    /// tombstone does not, because it may be left over from a group that was deleted or converted.
+    pub(super) fn replay_part<K: GroupKind>(
+        &mut self,
+        id: &KafkaString,
+        has_value: bool,
+        new: impl FnOnce(KafkaString) -> K,
+        apply: impl FnOnce(&mut K),
+    ) {
+        if has_value && self.group::<K>(id).is_none() {
+            self.replay_kind(id, new(detached_text(id)), true);
         }
-        if !self.groups.get(id).is_some_and(|group| is_it(&group.kind)) {
-            if part.is_gone() {
-                // This record is left over from a group that was deleted or converted.
-                return;
-            }
-            let group = ConsumerGroup::new(detached_text(id));
-            self.replay_kind(id, Kind::Consumer(Box::new(group)), true);
-        }
-        let Some(group) = self.groups.get_mut(id) else { return };
-        let Kind::Consumer(consumer) = &mut group.kind else { return };
-        let before = consumer.bytes();
-        consumer.replay(part);
-        self.bytes = self.bytes - before + consumer.bytes();
-    }
-
-    fn replay_other(&mut self, other: OtherKind, id: &KafkaString, part: OtherPart, exists: bool) {
-        let is_it = |kind: &Kind| matches!(kind, Kind::Other { kind, .. } if *kind == other);
-        if exists && !self.groups.get(id).is_some_and(|group| is_it(&group.kind)) {
-            // Deleting a group deletes all its records, so a record with a value proves that the group exists.
-            let kind = Kind::Other { kind: other, members: Default::default() };
-            self.replay_kind(id, kind, true);
-        }
-        let Some(group) = self.groups.get_mut(id) else { return };
-        let Kind::Other { kind, members } = &mut group.kind else { return };
-        if *kind != other {
-            return;
-        }
-        match part {
-            OtherPart::Group if !exists => self.replay_end(id, is_it),
-            OtherPart::Member(member) => {
-                let bytes = 64 + member.len();
-                if exists && members.insert(detached_text(&member)) {
-                    self.bytes += bytes;
-                } else if !exists && members.remove(&member) {
-                    self.bytes -= bytes;
-                }
-            }
-            OtherPart::Group | OtherPart::Detail => {}
-        }
+        let Some(group) = self.groups.get_mut(id).and_then(|group| group.kind.downcast_mut::<K>()) else { return };
+        let before = group.bytes();
+        apply(group);
+        self.bytes = self.bytes - before + group.bytes();
     }
 
     fn resume(&mut self, now: Now) {
         self.expiry_at = now.monotonic.plus_ms(self.settings.retention_check_interval_ms);
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for id in ids {
-            self.with_kind(now, &id, |kind, context| match kind {
-                Kind::Classic(group) => {
-                    group.resume(context.now);
-                    if group.members.len() > context.settings.group_size_max {
-                        // `group.max.size` was lowered. All members rejoin, and the last ones are refused.
-                        group.prepare_rebalance(context);
-                    }
-                }
-                Kind::Consumer(group) => group.resume(context),
-                Kind::Other { .. } => {}
-            });
+            self.with_kind(now, &id, |kind, context| kind.resume(context));
         }
         assert_eq!(self.append_count(), 0, "members that were just loaded have not joined again");
     }

@@ -28,18 +28,23 @@ mod commit;
 mod consumer;
 mod context;
 mod coordinator;
+mod kind;
+mod listing;
 mod load;
 mod log_record;
 mod message;
 mod offsets;
 mod progress;
+mod record_key;
 mod removal;
 mod settings;
 mod topic_history;
+mod unserved;
 mod versions;
 
 pub use consumer::{Assignor, Part as ConsumerGroupPart, PatternMatches, PatternSearch};
 pub use coordinator::GroupCoordinator;
+pub use listing::short_list_filter;
 pub use load::{GroupLoader, LoadError, LoadReport};
 pub use log_record::{
     CommittedOffset, DecodedRecord, LogRecordError, OffsetKey, OtherKind, OtherPart, decode_log_record, group_record,
@@ -49,7 +54,6 @@ pub use message::{
     Answer, DeleteGroup, DescribeConsumerGroup, DescribeGroup, Effect, ListGroups, OffsetFetch, Request, RequestContext,
 };
 pub use progress::GroupProgress;
-pub use removal::short_list_filter;
 pub use settings::{ConsumerSettings, ConsumerTiming, GroupSettings, MigrationPolicy};
 pub use versions::{offset_fetch_groups, offset_fetch_response};
 

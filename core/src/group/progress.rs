@@ -1,6 +1,6 @@
 //! Snapshots of groups and their committed offsets, for monitoring.
 
-use super::coordinator::{GroupCoordinator, Kind};
+use super::coordinator::GroupCoordinator;
 use crate::base::{Offset, PartitionIndex};
 use crate::protocol::KafkaString;
 
@@ -23,11 +23,7 @@ impl GroupCoordinator {
         use std::ops::Bound::{Excluded, Unbounded};
         let range = (after.map_or(Unbounded, |after| Excluded(after.clone())), Unbounded);
         let (id, group) = self.groups.range::<KafkaString, _>(range).next()?;
-        let (state, members) = match &group.kind {
-            Kind::Classic(group) => (group.state.name(), group.members.len()),
-            Kind::Consumer(group) => (group.state_name(), group.member_count()),
-            Kind::Other { members, .. } => (if members.is_empty() { "Empty" } else { "Unknown" }, members.len()),
-        };
+        let (state, members) = (group.kind.state_name(), group.kind.member_count());
         let committed = group.offsets.committed().flat_map(|(topic, partitions)| {
             partitions.iter().map(|(index, stored)| (topic.clone(), *index, stored.committed.offset))
         });

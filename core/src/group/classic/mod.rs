@@ -4,7 +4,9 @@
 //! assigns) to Stable. One starts whenever a member joins, leaves or changes its metadata, and it yields a new
 //! generation.
 
+mod coordination;
 mod join;
+mod kind;
 mod leave;
 mod member;
 mod rebalance;
@@ -131,10 +133,6 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     pub(super) fn is_leader(&self, member_id: &str) -> bool {
         self.leader.as_deref() == Some(member_id)
     }
@@ -151,18 +149,6 @@ impl ClassicGroup {
     fn enter(&mut self, context: &GroupContext<'_>, state: State) {
         self.state = state;
         self.since = context.now.wall;
-    }
-
-    /// Refuses all requests until the tombstones are written.
-    pub(super) fn begin_deletion(&mut self) {
-        assert_eq!(self.state, State::Empty, "only an empty group is deleted");
-        self.state = State::Dead;
-    }
-
-    /// Restores the empty group after a failed deletion.
-    pub(super) fn end_deletion(&mut self) {
-        assert_eq!(self.state, State::Dead, "a deletion ends once");
-        self.state = State::Empty;
     }
 
     /// Checks that the member exists and that it owns the instance id.
@@ -327,7 +313,7 @@ fn millis(timeout_ms: i32) -> u64 {
 #[cfg(test)]
 impl ClassicGroup {
     /// Checks the invariants of the group.
-    pub(super) fn assert_consistent(&self) {
+    fn assert_invariants(&self) {
         let mut plain = Self::new(self.id.clone(), self.since);
         for member in self.members.values() {
             plain.count_in(member);

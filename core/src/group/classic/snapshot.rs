@@ -13,7 +13,6 @@ use crate::coordinator::LogRecord;
 use crate::coordinator::Now;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
-use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::records::GroupMetadataValue;
 use crate::protocol::records::group_metadata_value::MemberMetadata;
 use crate::protocol::wire::{EncodeError, Reader};
@@ -115,12 +114,12 @@ impl ClassicGroup {
         group.generation = generation;
         group.protocol_name = group.select_protocol();
         group.state = State::Stable;
-        group.resume(context.now);
+        group.start_sessions(context.now);
         group
     }
 
     /// Starts the sessions of a loaded group.
-    pub(in super::super) fn resume(&mut self, now: Now) {
+    pub(in super::super) fn start_sessions(&mut self, now: Now) {
         for member in self.members.values_mut() {
             let deadline = now.monotonic.plus_ms(super::millis(member.parameters.session_timeout_ms));
             member.deadline = Some(deadline);
@@ -147,15 +146,6 @@ impl ClassicGroup {
             protocol_data: protocol.clone(),
             members: self.members.values().map(member).collect(),
             ..Default::default()
-        }
-    }
-
-    pub(in super::super) fn list(&self) -> ListedGroup {
-        ListedGroup {
-            group_id: self.id.clone(),
-            protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            group_state: KafkaString::from_static(self.state.name()),
-            group_type: KafkaString::from_static("classic"),
         }
     }
 

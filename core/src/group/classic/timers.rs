@@ -28,11 +28,6 @@ enum Timer {
 }
 
 impl ClassicGroup {
-    /// No timer of the group is due before this instant.
-    pub(in super::super) fn wake(&self) -> Option<Monotonic> {
-        self.wake
-    }
-
     pub(super) fn wake_at(&mut self, at: Monotonic) {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
@@ -46,7 +41,7 @@ impl ClassicGroup {
     }
 
     /// Runs the timers that are due.
-    pub(in super::super) fn on_time(&mut self, context: &mut GroupContext<'_>) {
+    pub(super) fn run_timers(&mut self, context: &mut GroupContext<'_>) {
         for (at, timer) in self.due(context.now.monotonic) {
             // An earlier timer may have cancelled or moved this one.
             match timer {

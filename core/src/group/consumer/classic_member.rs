@@ -212,7 +212,7 @@ impl ConsumerGroup {
         });
         let mut parts: Vec<_> = parts.collect();
         parts.reverse();
-        parts.extend([RecordKey::TargetMetadata, RecordKey::Group].into_iter().zip(self.tombstones()));
+        parts.extend([RecordKey::TargetMetadata, RecordKey::Group].into_iter().zip(self.own_tombstones()));
         context.append_parts(parts);
         let members = members.into_values().filter_map(|member| {
             let assignment = member.assignment_bytes(metadata);

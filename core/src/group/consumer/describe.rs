@@ -1,20 +1,17 @@
-//! The descriptions of a group for ConsumerGroupDescribe and ListGroups.
+//! The description of a group for ConsumerGroupDescribe.
 
 use super::ConsumerGroup;
 use super::assignor::Partitions;
 use super::member::Member;
 use crate::group::context::GroupContext;
+use crate::group::kind::GroupKind;
 use crate::metadata::MetadataImage;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::consumer_group_describe_response::{self as response, DescribedGroup};
-use crate::protocol::messages::list_groups_response::ListedGroup;
 
 /// Kafka's member types for the classic and the consumer protocol.
 const MEMBER_TYPE_CLASSIC: i8 = 0;
 const MEMBER_TYPE_CONSUMER: i8 = 1;
-
-/// Kafka's name of the type of such groups.
-const TYPE: &str = "consumer";
 
 impl ConsumerGroup {
     pub(in super::super) fn describe(&self, context: &GroupContext<'_>) -> DescribedGroup {
@@ -26,15 +23,6 @@ impl ConsumerGroup {
             assignor_name: KafkaString::from_static(self.assignor(context).name()),
             members: self.members.values().map(|member| member.describe(context.metadata)).collect(),
             ..Default::default()
-        }
-    }
-
-    pub(in super::super) fn list(&self) -> ListedGroup {
-        ListedGroup {
-            group_id: self.id.clone(),
-            protocol_type: KafkaString::from_static(TYPE),
-            group_state: KafkaString::from_static(self.state_name()),
-            group_type: KafkaString::from_static(TYPE),
         }
     }
 }

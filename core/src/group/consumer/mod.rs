@@ -21,6 +21,7 @@ mod classic_member;
 mod coordination;
 mod describe;
 mod heartbeat;
+mod kind;
 mod member;
 mod pattern_search;
 mod reconciliation;
@@ -37,9 +38,9 @@ pub(super) use self::member::Member;
 pub use self::pattern_search::{PatternMatches, PatternSearch};
 use self::reconciliation::{Holding, MemberState, Target};
 pub use self::records::Part;
-pub(super) use self::records::RecordKey;
 use self::subscription::Pattern;
 use super::context::GroupContext;
+use super::record_key::RecordKey;
 use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::coordinator::{LogRecord, Now};
 use crate::metadata::MetadataImage;
@@ -110,33 +111,8 @@ impl ConsumerGroup {
         }
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes + self.owners.len() * OWNED_BYTES
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    pub(super) fn member_count(&self) -> usize {
-        self.members.len()
-    }
-
     pub(super) fn member(&self, id: &str) -> Option<&Member> {
         self.members.get(id)
-    }
-
-    /// Kafka's name of its state, which tools show.
-    pub(super) fn state_name(&self) -> &'static str {
-        let is_behind =
-            |member: &Member| member.holding.state != MemberState::Stable || member.holding.epoch != self.target_epoch;
-        match self {
-            _ if self.is_dead => "Dead",
-            _ if self.members.is_empty() => "Empty",
-            _ if self.epoch > self.target_epoch => "Assigning",
-            _ if self.members.values().any(is_behind) => "Reconciling",
-            _ => "Stable",
-        }
     }
 
     /// Checks that the member owns the instance id.
@@ -326,23 +302,6 @@ impl ConsumerGroup {
         }
     }
 
-    /// No timer of the group is due before this instant.
-    pub(super) fn wake(&self) -> Option<Monotonic> {
-        self.wake
-    }
-
-    /// Removes the members whose session or rebalance timeout has expired.
-    pub(super) fn on_time(&mut self, context: &mut GroupContext<'_>) {
-        let now = context.now.monotonic;
-        let is_over = |member: &&Member| member.deadlines().any(|at| at <= now);
-        let over: Vec<KafkaString> = self.members.values().filter(is_over).map(|member| member.id.clone()).collect();
-        for id in over {
-            self.remove_member(context.metadata, &id);
-        }
-        self.wake = self.members.values().flat_map(Member::deadlines).min();
-        self.write(context);
-    }
-
     /// Appends the records that have changed.
     pub(super) fn write(&mut self, context: &mut GroupContext<'_>) {
         if self.unwritten.is_empty() {
@@ -361,38 +320,6 @@ impl ConsumerGroup {
         context.append_parts(gone);
     }
 
-    /// Whether every change is in the log or in flight.
-    pub(super) fn is_written(&self) -> bool {
-        self.unwritten.is_empty()
-    }
-
-    /// Notes the records of a failed append for the next write.
-    pub(super) fn was_not_written(&mut self, keys: BTreeSet<RecordKey>) {
-        self.unwritten.extend(keys);
-    }
-
-    /// Starts the sessions of a loaded group, and drops assignments whose member has no metadata record.
-    pub(super) fn resume(&mut self, context: &mut GroupContext<'_>) {
-        let partial: Vec<_> = self.members.values().filter(|member| !member.is_known).map(|it| it.id.clone()).collect();
-        partial.iter().for_each(|id| drop(self.take_out(id)));
-        self.unwritten.clear();
-        self.resume_patterns(context);
-        let newest = self.members.values().map(Member::epoch).max().unwrap_or(0);
-        if newest > self.target_epoch || self.target_epoch > self.epoch {
-            // The log has a later append but lacks an earlier one that failed. No member got a response that relies on
-            // either.
-            self.epoch = self.epoch.max(self.target_epoch).max(newest) + 1;
-            self.target_epoch = 0;
-            self.unwritten.insert(RecordKey::Group);
-        }
-        let ids: Vec<KafkaString> = self.members.keys().cloned().collect();
-        for id in ids {
-            self.touch(context, &id);
-            self.change_member(&id, |member| member.resume(context.now));
-        }
-        self.wake = self.members.values().flat_map(Member::deadlines).min();
-    }
-
     /// Drops the patterns without a subscriber, and adds the subscribed ones that have no record.
     fn resume_patterns(&mut self, context: &GroupContext<'_>) {
         let read: BTreeSet<_> = self.members.values().filter_map(|member| member.metadata.pattern.clone()).collect();
@@ -403,17 +330,6 @@ impl ConsumerGroup {
             self.add_pattern(text);
             self.bump(context.metadata);
         }
-    }
-
-    /// Refuses all requests until the tombstones are written.
-    pub(super) fn begin_deletion(&mut self) {
-        assert!(self.members.is_empty(), "only an empty group is deleted");
-        self.is_dead = true;
-    }
-
-    /// Restores the empty group after a failed deletion.
-    pub(super) fn end_deletion(&mut self) {
-        self.is_dead = false;
     }
 }
 
@@ -431,7 +347,7 @@ impl Member {
 #[cfg(test)]
 impl ConsumerGroup {
     /// Checks the invariants of the group.
-    pub(super) fn assert_consistent(&self) {
+    fn assert_invariants(&self) {
         let members: usize = self.members.values().map(Member::bytes).sum();
         let patterns: usize = self.patterns.iter().map(|(text, pattern)| pattern.bytes(text)).sum();
         assert_eq!(GROUP_BYTES + self.id.len() + members + patterns, self.bytes);

@@ -12,6 +12,7 @@ use crate::base::{PartitionIndex, Timestamp, Uuid};
 use crate::coordinator::{LogRecord, record_bytes};
 use crate::group::classic::Protocol;
 use crate::group::message::{detached, detached_text};
+use crate::group::record_key::RecordKey;
 use crate::limits::OFFSETS_BATCH_BYTES_MAX;
 use crate::protocol::records::{
     ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey,
@@ -27,24 +28,6 @@ use crate::protocol::{KafkaString, Record};
 
 /// The record of a pattern lists its topics only if they take less than this together.
 const PATTERN_RECORD_BYTES_MAX: usize = OFFSETS_BATCH_BYTES_MAX / 4;
-
-/// Identifies a record of a group. Records are written in this order, so that none precedes a record that it depends
-/// on.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in super::super) enum RecordKey {
-    /// A member's identity and subscription.
-    Member(KafkaString),
-    /// A pattern and its matching topics.
-    Pattern(KafkaString),
-    /// The group and its epoch.
-    Group,
-    /// A member's target assignment.
-    Target(KafkaString),
-    /// Epoch of the target.
-    TargetMetadata,
-    /// A member's current assignment.
-    Current(KafkaString),
-}
 
 /// A decoded record of a group. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
@@ -132,7 +115,7 @@ impl ConsumerGroup {
     }
 
     /// The tombstones of the group's own records. Those of a member are written when it is removed.
-    pub(in super::super) fn tombstones(&self) -> [Result<LogRecord, EncodeError>; 2] {
+    pub(super) fn own_tombstones(&self) -> [Result<LogRecord, EncodeError>; 2] {
         let group_id = &self.id;
         [
             record::<_, ConsumerGroupTargetAssignmentMetadataValue>(

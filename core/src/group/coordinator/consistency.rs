@@ -11,11 +11,7 @@ impl GroupCoordinator {
             count += group.offsets.count();
             in_flight += group.in_flight;
             group.offsets.assert_consistent();
-            match &group.kind {
-                Kind::Classic(group) => group.assert_consistent(),
-                Kind::Consumer(group) => group.assert_consistent(),
-                Kind::Other { .. } => {}
-            }
+            group.kind.assert_consistent();
             assert_eq!(group.kind.wake(), group.armed);
             assert!(group.armed.is_none_or(|armed| self.timers.contains(&(armed, id.clone()))));
         }

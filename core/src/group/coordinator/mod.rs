@@ -10,69 +10,23 @@ mod consistency;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::classic::{ClassicGroup, Join, Protocol, State};
-use super::consumer::ConsumerGroup;
-use super::context::{Draft, GroupContext, JoinParameters, OffsetChange, OnAppend, Step, Waiting};
-use super::log_record::OtherKind;
+use super::classic::{ClassicGroup, State};
+use super::context::{Draft, GroupContext, OffsetChange, OnAppend, Step, Waiting};
+use super::kind::GroupKind;
 use super::message::{Answer, Effect, Request, RequestContext, detached_text};
 use super::offsets::{Offsets, Stored};
 use super::settings::GroupSettings;
 use super::topic_history::TopicHistory;
 use crate::base::{Monotonic, Offset, ProducerId};
-use crate::coordinator::{Append, AppendId, Appends, LogRecord, Now, RequestId, append_error, is_too_long};
-use crate::limits::GROUPS_MAX;
+use crate::coordinator::{Append, AppendId, Appends, Now, RequestId, append_error};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::{HeartbeatResponse, JoinGroupRequest};
-use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
 
 #[derive(Debug)]
-pub(super) enum Kind {
-    /// A group of the classic protocol, or one that only has offsets.
-    Classic(Box<ClassicGroup>),
-    /// A group of the consumer protocol.
-    Consumer(Box<ConsumerGroup>),
-    /// A group from the log whose protocol this broker does not support. Its records stay untouched. Clients can fetch
-    /// its offsets, but cannot join it, commit as a member or delete it.
-    Other {
-        kind: OtherKind,
-        /// Its members in the log. While there are any, non-members may not commit.
-        members: BTreeSet<KafkaString>,
-    },
-}
-
-impl Kind {
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Classic(group) => group.bytes(),
-            Self::Consumer(group) => group.bytes(),
-            Self::Other { members, .. } => 512 + members.iter().map(|id| 64 + id.len()).sum::<usize>(),
-        }
-    }
-
-    fn wake(&self) -> Option<Monotonic> {
-        match self {
-            Self::Classic(group) => group.wake(),
-            Self::Consumer(group) => group.wake(),
-            Self::Other { .. } => None,
-        }
-    }
-
-    /// Whether the group's tombstones are in flight.
-    pub(super) fn is_dead(&self) -> bool {
-        match self {
-            Self::Classic(group) => group.state == State::Dead,
-            Self::Consumer(group) => group.is_dead,
-            Self::Other { .. } => false,
-        }
-    }
-}
-
-#[derive(Debug)]
 pub(super) struct Group {
-    pub(super) kind: Kind,
+    pub(super) kind: Box<dyn GroupKind>,
     pub(super) offsets: Offsets,
     /// The number of the group's in-flight appends; `last_append` is the latest.
     pub(super) in_flight: usize,
@@ -84,7 +38,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    pub(super) fn new(kind: Kind) -> Self {
+    pub(super) fn new(kind: Box<dyn GroupKind>) -> Self {
         Self {
             kind,
             offsets: Offsets::default(),
@@ -101,12 +55,7 @@ impl Group {
 
     /// Whether there is nothing left of it, in memory or in the log.
     fn is_nothing(&self) -> bool {
-        let is_empty = match &self.kind {
-            Kind::Classic(group) => group.state == State::Empty && group.pending.is_empty(),
-            Kind::Consumer(group) => group.is_empty(),
-            Kind::Other { .. } => false,
-        };
-        is_empty && !self.is_recorded && self.in_flight == 0 && self.offsets.is_empty()
+        self.kind.is_empty() && !self.is_recorded && self.in_flight == 0 && self.offsets.is_empty()
     }
 }
 
@@ -241,11 +190,7 @@ impl GroupCoordinator {
     /// Handles expired sessions, rebalance timeouts and expired offsets.
     pub fn on_time(&mut self, now: Now) -> Vec<Effect> {
         while let Some((_, id)) = self.timers.first().filter(|(at, _)| *at <= now.monotonic).cloned() {
-            let known = self.with_group(now, &id, |kind, context| match kind {
-                Kind::Classic(group) => group.on_time(context),
-                Kind::Consumer(group) => group.on_time(context),
-                Kind::Other { .. } => {}
-            });
+            let known = self.with_any(now, &id, |group, context| group.on_time(context));
             assert!(known.is_some(), "a group that is gone has no timer");
         }
         if self.expiry_at <= now.monotonic {
@@ -286,9 +231,7 @@ impl GroupCoordinator {
         }
         let mut context = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
         for group in self.groups.values_mut() {
-            if let Kind::Classic(group) = &mut group.kind {
-                group.disband(&mut context, code);
-            }
+            group.kind.resign(&mut context);
         }
         let answers = context.steps.into_iter().filter_map(|step| match step {
             Step::Answer(id, answer) => Some(Effect::Answer(id, answer)),
@@ -321,161 +264,37 @@ impl GroupCoordinator {
         self.effects.push(Effect::Answer(id, answer));
     }
 
-    fn join(&mut self, now: Now, id: RequestId, origin: &RequestContext, request: &JoinGroupRequest) {
-        let refuse = |code| Request::JoinGroup(request.clone()).refuse(origin.version, code);
-        if let Err(code) = self.check_join(request) {
-            return self.answer(id, refuse(code));
-        }
-        // Version 0 had one timeout for both.
-        let rebalance_timeout_ms =
-            if origin.version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
-        let protocols = Protocol::copied(&request.protocols);
-        let parameters =
-            JoinParameters { protocols, session_timeout_ms: request.session_timeout_ms, rebalance_timeout_ms };
-        let group_id = &request.group_id;
-        let is_new = self.groups.get(group_id).is_none_or(|group| matches!(group.kind, Kind::Consumer(_)));
-        match self.groups.get(group_id).map(|group| &group.kind) {
-            Some(Kind::Consumer(group)) if group.is_empty() && !group.is_dead => {
-                let tombstones = group.tombstones();
-                self.convert(now, group_id, tombstones.into_iter().collect(), |id, now| {
-                    Kind::Classic(Box::new(ClassicGroup::new(id, now.wall)))
-                });
-            }
-            Some(Kind::Consumer(_)) => {
-                let join = Join { request_id: id, origin, request, parameters };
-                self.with_consumer(now, group_id, |group, context| group.classic_join(context, join));
-                return;
-            }
-            Some(Kind::Other { .. }) => return self.answer(id, refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)),
-            Some(Kind::Classic(_)) => {}
-            None if !request.member_id.is_empty() => return self.answer(id, refuse(ErrorCode::UNKNOWN_MEMBER_ID)),
-            None if request.protocol_type.is_empty() || parameters.protocols.is_empty() => {
-                return self.answer(id, refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
-            }
-            None => {
-                self.create(now, group_id);
-            }
-        }
-        let mut first_record = None;
-        self.with_classic(now, group_id, |group, context| {
-            group.join(context, Join { request_id: id, origin, request, parameters });
-            if is_new && !context.appends() {
-                // As in Kafka, a group is in the log from the first attempt to join it.
-                first_record = Some(group.first_record());
-            }
-        });
-        if let Some(record) = first_record {
-            let draft = Draft {
-                records: record.map(|r| vec![r]),
-                producer: None,
-                changes: Vec::new(),
-                on_append: OnAppend::Created,
-            };
-            self.begin_append(now, group_id, draft);
-        }
-    }
-
-    fn check_join(&self, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
-        if request.group_id.is_empty() || is_too_long(&request.group_id) {
-            return Err(ErrorCode::INVALID_GROUP_ID);
-        }
-        let allowed = self.settings.session_timeout_ms_min..=self.settings.session_timeout_ms_max;
-        if !allowed.contains(&request.session_timeout_ms) {
-            return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
-        }
-        if request.group_instance_id.as_deref().is_some_and(|id| id.is_empty() || is_too_long(id))
-            || is_too_long(&request.protocol_type)
-            || request.protocols.iter().any(|protocol| is_too_long(&protocol.name))
-        {
-            return Err(ErrorCode::INVALID_REQUEST);
-        }
-        let request_bytes =
-            request.protocols.iter().map(|one| one.name.len() + one.metadata.len() + 128).sum::<usize>();
-        // A rejoining member reuses the memory that it already has.
-        let known_bytes = match self.groups.get(&request.group_id).map(|group| &group.kind) {
-            Some(Kind::Classic(group)) => group.members.get(&request.member_id).map_or(0, |member| member.bytes()),
-            _ => 0,
-        };
-        let is_full =
-            self.bytes.saturating_add(request_bytes) > self.settings.state_bytes_max.saturating_add(known_bytes);
-        let is_over = !self.groups.contains_key(&request.group_id) && self.groups.len() >= GROUPS_MAX;
-        if is_full || is_over { Err(ErrorCode::GROUP_MAX_SIZE_REACHED) } else { Ok(()) }
-    }
-
-    pub(super) fn create(&mut self, now: Now, id: &KafkaString) -> &mut Group {
-        let id = detached_text(id);
-        let group = Group::new(Kind::Classic(Box::new(ClassicGroup::new(id.clone(), now.wall))));
+    /// Adds a group that has no record yet.
+    pub(super) fn insert(&mut self, kind: impl GroupKind) {
+        let group = Group::new(Box::new(kind));
         self.bytes += group.bytes();
-        self.groups.entry(id).or_insert(group)
+        let known = self.groups.insert(group.kind.id().clone(), group);
+        assert!(known.is_none(), "a group is added once");
     }
 
-    fn handle_member_request(&mut self, now: Now, id: RequestId, origin: &RequestContext, request: &Request) {
-        let group_id = match request {
-            Request::SyncGroup(request) => &request.group_id,
-            Request::Heartbeat(request) => &request.group_id,
-            Request::LeaveGroup(request) => &request.group_id,
-            _ => unreachable!("only requests of members come here"),
-        };
-        let version = origin.version;
-        // Kafka checks this before it looks up the group.
-        if request.lacks_protocol(version) {
-            return self.answer(id, request.refuse(version, ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
-        }
-        if group_id.is_empty() {
-            return self.answer(id, request.refuse(version, ErrorCode::INVALID_GROUP_ID));
-        }
-        if let Request::SyncGroup(sync) = request {
-            let brought = sync.assignments.iter().map(|one| one.assignment.len()).sum::<usize>();
-            if self.bytes.saturating_add(brought) > self.settings.state_bytes_max && brought > 0 {
-                // Same code as for an assignment that is too large for the log: the leader fails, and another tries.
-                return self.answer(id, request.refuse(version, ErrorCode::UNKNOWN_SERVER_ERROR));
-            }
-        }
-        let known = self.with_group(now, group_id, |kind, context| {
-            match (kind, request) {
-                (Kind::Classic(group), Request::SyncGroup(request)) => group.sync(context, id, origin, request),
-                (Kind::Classic(group), Request::LeaveGroup(request)) => group.leave(context, id, origin, request),
-                (Kind::Classic(group), Request::Heartbeat(request)) => {
-                    let error_code = group.heartbeat(context, request);
-                    context.answer(id, Answer::Heartbeat(HeartbeatResponse { error_code, ..Default::default() }));
-                }
-                (Kind::Consumer(group), Request::SyncGroup(request)) => {
-                    group.classic_sync(context, id, origin, request)
-                }
-                (Kind::Consumer(group), Request::LeaveGroup(request)) => {
-                    group.classic_leave(context, id, origin, request)
-                }
-                (Kind::Consumer(group), Request::Heartbeat(request)) => group.classic_heartbeat(context, id, request),
-                _ => return false,
-            }
-            true
-        });
-        if known != Some(true) {
-            self.answer(id, request.refuse(version, ErrorCode::UNKNOWN_MEMBER_ID));
-        }
+    /// Adds an empty classic group, which is also the kind of a group that only has offsets.
+    pub(super) fn create(&mut self, now: Now, id: &KafkaString) {
+        self.insert(ClassicGroup::new(detached_text(id), now.wall));
     }
 
-    /// Converts an empty group to another kind and keeps its offsets. `tombstones` delete its old records.
-    pub(super) fn convert(
-        &mut self,
-        now: Now,
-        id: &KafkaString,
-        tombstones: Vec<Result<LogRecord, EncodeError>>,
-        kind: impl FnOnce(KafkaString, Now) -> Kind,
-    ) {
-        if !tombstones.is_empty() {
-            let records = tombstones.into_iter().collect();
-            self.begin_append(
-                now,
-                id,
-                Draft { records, producer: None, changes: Vec::new(), on_append: OnAppend::Removed },
-            );
+    /// The group with this id, if it is of the kind `K`.
+    pub(super) fn group<K: GroupKind>(&self, id: &str) -> Option<&K> {
+        self.groups.get(id)?.kind.downcast_ref()
+    }
+
+    /// Replaces a group by `next`, which is of another kind. The offsets stay, and the old records are deleted.
+    pub(super) fn convert(&mut self, now: Now, next: impl GroupKind) {
+        let id = next.id().clone();
+        if let Some(group) = self.groups.get(&id).filter(|group| group.is_recorded || group.in_flight > 0) {
+            let records = group.kind.tombstones().into_iter().collect();
+            let draft = Draft { records, producer: None, changes: Vec::new(), on_append: OnAppend::Removed };
+            self.begin_append(now, &id, draft);
         }
-        self.set_kind(id, kind(detached_text(id), now));
+        self.set_kind(&id, Box::new(next));
     }
 
     /// Replaces the group by one of another kind, which has no record yet.
-    pub(super) fn set_kind(&mut self, id: &KafkaString, kind: Kind) {
+    pub(super) fn set_kind(&mut self, id: &KafkaString, kind: Box<dyn GroupKind>) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let before = group.bytes();
         group.kind = kind;
@@ -484,46 +303,27 @@ impl GroupCoordinator {
         self.arm(id);
     }
 
-    /// Runs `handle` on a classic group and performs the resulting steps. `None` if there is no such group.
-    pub(super) fn with_classic<R>(
+    /// Runs `handle` on a group of the kind `K` and performs the resulting steps. `None` if there is no such group.
+    pub(super) fn with_group<K: GroupKind, R>(
         &mut self,
         now: Now,
         id: &KafkaString,
-        handle: impl FnOnce(&mut ClassicGroup, &mut GroupContext<'_>) -> R,
+        handle: impl FnOnce(&mut K, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
-        self.with_group(now, id, |kind, context| match kind {
-            Kind::Classic(group) => Some(handle(group, context)),
-            Kind::Consumer(_) | Kind::Other { .. } => None,
-        })?
+        self.with_any(now, id, |group, context| Some(handle(group.downcast_mut()?, context)))?
     }
 
-    /// The same for a group of the consumer protocol.
-    pub(super) fn with_consumer<R>(
+    /// The same for a group of any kind. Afterwards its [successor](GroupKind::successor) replaces it, if it has one.
+    pub(super) fn with_any<R>(
         &mut self,
         now: Now,
         id: &KafkaString,
-        handle: impl FnOnce(&mut ConsumerGroup, &mut GroupContext<'_>) -> R,
-    ) -> Option<R> {
-        self.with_group(now, id, |kind, context| match kind {
-            Kind::Consumer(group) => Some(handle(group, context)),
-            Kind::Classic(_) | Kind::Other { .. } => None,
-        })?
-    }
-
-    /// The same for a group of any kind. Downgrades a consumer group that has only classic members left.
-    pub(super) fn with_group<R>(
-        &mut self,
-        now: Now,
-        id: &KafkaString,
-        handle: impl FnOnce(&mut Kind, &mut GroupContext<'_>) -> R,
+        handle: impl FnOnce(&mut dyn GroupKind, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         self.with_kind(now, id, |kind, context| {
-            let result = handle(kind, context);
-            if let Kind::Consumer(group) = kind
-                && group.is_to_be_classic(context)
-            {
-                let group = std::mem::replace(&mut **group, ConsumerGroup::new(KafkaString::EMPTY));
-                *kind = Kind::Classic(Box::new(group.into_classic(context)));
+            let result = handle(&mut **kind, context);
+            if let Some(next) = kind.successor(context) {
+                *kind = next;
             }
             result
         })
@@ -533,7 +333,7 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: &KafkaString,
-        handle: impl FnOnce(&mut Kind, &mut GroupContext<'_>) -> R,
+        handle: impl FnOnce(&mut Box<dyn GroupKind>, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         let metadata = Arc::clone(&self.metadata);
         let group = self.groups.get_mut(id)?;
@@ -590,11 +390,7 @@ impl GroupCoordinator {
                 if bytes > self.settings.batch_bytes_max { Err(ErrorCode::MESSAGE_TOO_LARGE) } else { Ok(records) }
             }
         };
-        let group_id = match &group.kind {
-            Kind::Classic(group) => group.id.clone(),
-            Kind::Consumer(group) => group.id.clone(),
-            Kind::Other { .. } => detached_text(group_id),
-        };
+        let group_id = group.kind.id().clone();
         let pending = Pending {
             group: group_id.clone(),
             producer: producer.map(|(id, _)| id),
@@ -656,7 +452,7 @@ impl GroupCoordinator {
             OnAppend::Created => {
                 self.has_recorded(&id, result);
                 if let Err(code) = result {
-                    self.with_classic(now, &id, |group, context| {
+                    self.with_group(now, &id, |group: &mut ClassicGroup, context| {
                         // A group that has advanced meanwhile is written with its next record, or is being deleted.
                         if group.generation == 0 && group.state != State::Dead {
                             group.disband(context, code);
@@ -666,13 +462,15 @@ impl GroupCoordinator {
             }
             OnAppend::Assigned { generation, assignments } => {
                 self.has_recorded(&id, result);
-                self.with_classic(now, &id, |group, context| {
+                self.with_group(now, &id, |group: &mut ClassicGroup, context| {
                     group.on_assignment_written(context, generation, assignments, result)
                 });
             }
             OnAppend::Replaced(replacement) => {
                 self.has_recorded(&id, result);
-                self.with_classic(now, &id, |group, context| group.replaced(context, *replacement, result));
+                self.with_group(now, &id, |group: &mut ClassicGroup, context| {
+                    group.replaced(context, *replacement, result)
+                });
             }
             OnAppend::Answer { id: request_id, answer, request, version } => {
                 if matches!(*request, Request::LeaveGroup(_)) {
@@ -688,7 +486,7 @@ impl GroupCoordinator {
             OnAppend::Written(keys) => {
                 self.has_recorded(&id, result);
                 if result.is_err() {
-                    self.with_consumer(now, &id, |group, _| group.was_not_written(keys));
+                    self.with_any(now, &id, |group, _| group.was_not_written(keys));
                 }
             }
         }
@@ -709,6 +507,28 @@ impl GroupCoordinator {
             self.answer(request_id, Answer::OffsetFetch(answer));
         }
         self.forget_if_nothing(&id);
+    }
+
+    /// Sends an answer once all in-flight appends of the group are in the log.
+    fn answer_when_written(&mut self, id: &KafkaString, waiting: Waiting) {
+        let group = self.groups.get(id);
+        let last = group.filter(|group| group.in_flight > 0).map(|group| group.last_append);
+        let is_written = group.is_none_or(|group| group.kind.is_written());
+        match last.and_then(|last| self.appends.get_mut(last)) {
+            // The write that was just attempted failed before it reached the log.
+            _ if !is_written => self.answer(waiting.request_id, waiting.error_answer(ErrorCode::UNKNOWN_SERVER_ERROR)),
+            Some(pending) => pending.waiting.push(waiting),
+            None => self.answer(waiting.request_id, *waiting.answer),
+        }
+    }
+
+    /// Fails all answers that wait for the group's appends, because one of those appends has failed.
+    fn refuse_waiting(&mut self, id: &KafkaString, code: ErrorCode) {
+        let of_group = self.appends.changes_mut().filter(|pending| pending.group == *id);
+        let refused: Vec<_> = of_group.flat_map(|pending| pending.waiting.drain(..)).collect();
+        for waiting in refused {
+            self.answer(waiting.request_id, waiting.error_answer(code));
+        }
     }
 
     fn has_recorded(&mut self, id: &KafkaString, result: Result<(), ErrorCode>) {

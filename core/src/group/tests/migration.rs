@@ -487,8 +487,7 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
                 }
             }
             check_readers(&clients, broker.now_ms, seed);
-            let now =
-                broker.coordinator.groups.get("g").map(|group| format!("{:?}", std::mem::discriminant(&group.kind)));
+            let now = broker.coordinator.groups.get("g").map(|group| group.kind.type_name());
             if let Some(now) = now.filter(|now| *now != kind) {
                 let described = broker.list();
                 match described.first().map(|group| group.group_type.as_str()) {

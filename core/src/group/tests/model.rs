@@ -168,10 +168,7 @@ impl World {
     /// Checks that offsets expire only when the group no longer reads them.
     fn check_expiry(&mut self) {
         let group = self.broker.coordinator.groups.get("g");
-        let has_members = group.is_some_and(|group| match &group.kind {
-            super::super::coordinator::Kind::Classic(classic) => !classic.members.is_empty(),
-            super::super::coordinator::Kind::Consumer(_) | super::super::coordinator::Kind::Other { .. } => false,
-        });
+        let has_members = group.is_some_and(|group| group.kind.member_count() > 0);
         if has_members {
             self.had_members_at_ms = self.broker.now_ms;
         }
