@@ -111,9 +111,11 @@ pub(super) mod tests {
     #[test]
     fn only_a_new_cluster_gets_eligible_leaders() {
         let (empty, cluster) = (MetadataImage::default(), controller_config("min.insync.replicas=2"));
-        let single = levels(&[(METADATA_VERSION, 30), ("group.version", 1), ("transaction.version", 2)]);
+        let others =
+            levels(&[("group.version", 1), ("share.version", 1), ("streams.version", 1), ("transaction.version", 2)]);
+        let single = [levels(&[(METADATA_VERSION, 30)]), others.clone()].concat();
         assert_eq!(activation_records(&empty, None, &BrokerConfig::default()), single);
-        let all = levels(&[(METADATA_VERSION, 30), (ELR_VERSION, 1), ("group.version", 1), ("transaction.version", 2)]);
+        let all = [levels(&[(METADATA_VERSION, 30), (ELR_VERSION, 1)]), others].concat();
         for formatted in [None, Some(&empty)] {
             assert_eq!(activation_records(&empty, formatted, &cluster), [all.clone(), minimum("2")].concat());
         }
@@ -129,9 +131,9 @@ pub(super) mod tests {
             activation_records(&MetadataImage::default(), Some(&formatted), config)
         };
         let (single, cluster) = (BrokerConfig::default(), controller_config(""));
-        let newest = [(METADATA_VERSION, 33), (ELR_VERSION, 1), ("share.version", 2), ("streams.version", 1)];
-        assert_eq!(activated(&newest, &cluster), [levels(&newest[..2]), user.clone(), minimum("1")].concat());
-        assert_eq!(activated(&newest, &single), [levels(&newest[..1]), user.clone()].concat());
+        let newest = [(METADATA_VERSION, 33), (ELR_VERSION, 1), ("share.version", 2), ("later.version", 1)];
+        assert_eq!(activated(&newest, &cluster), [levels(&newest[..3]), user.clone(), minimum("1")].concat());
+        assert_eq!(activated(&newest, &single), [levels(&[newest[0], newest[2]]), user.clone()].concat());
         let few = [(METADATA_VERSION, 30), ("transaction.version", 1)];
         assert_eq!(activated(&few, &cluster), [levels(&few), user.clone()].concat());
         assert_eq!(activated(&[(METADATA_VERSION, 21)], &single), [bootstrap_records(), user.clone()].concat());

@@ -12,16 +12,19 @@ use crate::config::BrokerConfig;
 use crate::metadata::{
     ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, KRAFT_VERSION_DYNAMIC, METADATA_VERSION,
     METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX, METADATA_VERSION_WITH_ADDRESS_RANGES, MetadataImage,
-    MetadataRecord, SHARE_VERSION, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
+    MetadataRecord, SHARE_VERSION, SHARE_VERSION_LEVEL_MAX, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION,
+    TRANSACTION_VERSION_LEVEL,
 };
 use crate::protocol::{ApiError, ErrorCode};
 
 /// The features that the controller can finalize, by name.
-const SERVED: [(&str, RangeInclusive<i16>); 5] = [
+const SERVED: [(&str, RangeInclusive<i16>); 7] = [
     (ELR_VERSION, 0..=1),
     (GROUP_VERSION, 0..=GROUP_VERSION_LEVEL),
     (KRAFT_VERSION, 0..=KRAFT_VERSION_DYNAMIC),
     (METADATA_VERSION, METADATA_VERSION_LEVEL..=METADATA_VERSION_LEVEL_MAX),
+    (SHARE_VERSION, 0..=SHARE_VERSION_LEVEL_MAX),
+    (STREAMS_VERSION, 0..=1),
     (TRANSACTION_VERSION, 0..=TRANSACTION_VERSION_LEVEL),
 ];
 
@@ -122,7 +125,7 @@ fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate, config: &Brok
     }
     if *level == current {
         // A single node lets any name be turned off.
-        let is_known = served.is_some() || current > 0 || [SHARE_VERSION, STREAMS_VERSION].contains(&name.as_str());
+        let is_known = served.is_some() || current > 0;
         return (!is_known && config.takes_members()).then(|| format!("Feature {name} not found."));
     }
     if served.is_none() && *level > 0 {
@@ -201,11 +204,29 @@ mod tests {
 
     #[test]
     fn a_feature_that_is_not_served_can_only_be_turned_off() {
-        let share = |level| MetadataRecord::feature_level(SHARE_VERSION, level);
-        assert!(updated(&[], feature_update(SHARE_VERSION, 1, 1)).is_err());
-        assert!(updated(&[share(2)], feature_update(SHARE_VERSION, 1, 2)).is_err());
-        assert_eq!(updated(&[share(1)], feature_update(SHARE_VERSION, 1, 1)), Ok(Vec::new()));
-        assert_eq!(updated(&[share(2)], feature_update(SHARE_VERSION, 0, 2)), Ok(vec![share(0)]));
+        let later = |level| MetadataRecord::feature_level("later.version", level);
+        assert!(updated(&[], feature_update("later.version", 1, 1)).is_err());
+        assert!(updated(&[later(2)], feature_update("later.version", 1, 2)).is_err());
+        assert_eq!(updated(&[later(1)], feature_update("later.version", 1, 1)), Ok(Vec::new()));
+        assert_eq!(updated(&[later(2)], feature_update("later.version", 0, 2)), Ok(vec![later(0)]));
+    }
+
+    #[test]
+    fn dead_letter_queues_need_brokers_that_know_them() {
+        let has_them = |metadata_version, level, supported| {
+            let features = vec![SupportedFeature {
+                name: SHARE_VERSION.into(),
+                min_supported_version: 0,
+                max_supported_version: supported,
+            }];
+            let mut image = MetadataImage::default();
+            apply(&mut image, &MetadataRecord::feature_level(METADATA_VERSION, metadata_version)).unwrap();
+            apply(&mut image, &MetadataRecord::feature_level(SHARE_VERSION, level)).unwrap();
+            apply(&mut image, &BrokerRegistration { features, ..Default::default() }.into()).unwrap();
+            image.has_dead_letter_queues()
+        };
+        assert!(has_them(30, 1, 2) && has_them(30, 2, 2) && has_them(33, 2, 2));
+        assert!(!has_them(30, 0, 2) && !has_them(30, 1, 1) && !has_them(33, 1, 2));
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The levels of `metadata.version`, the first records of a log, and blocks of producer ids.
 
-use super::features::{GROUP_VERSION, GROUP_VERSION_LEVEL, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL};
+use super::features::{
+    GROUP_VERSION, GROUP_VERSION_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
+};
 use super::records::MetadataRecord;
 use crate::base::ProducerId;
 
@@ -17,13 +19,14 @@ pub(crate) const METADATA_VERSION_WITH_ADDRESS_RANGES: i16 = 32;
 /// The highest `metadata.version` whose records this release knows: 4.4-IV2.
 pub(crate) const METADATA_VERSION_LEVEL_MAX: i16 = 33;
 
-/// The first records of an empty metadata log. Every other feature stays at level 0 until the broker implements it,
-/// because clients change their behaviour by the level.
+/// The first records of an empty metadata log. The levels are those of Kafka 4.3.
 #[must_use]
 pub fn bootstrap_records() -> Vec<MetadataRecord> {
     vec![
         MetadataRecord::feature_level(METADATA_VERSION, METADATA_VERSION_LEVEL),
         MetadataRecord::feature_level(GROUP_VERSION, GROUP_VERSION_LEVEL),
+        MetadataRecord::feature_level(SHARE_VERSION, 1),
+        MetadataRecord::feature_level(STREAMS_VERSION, 1),
         MetadataRecord::feature_level(TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL),
     ]
 }

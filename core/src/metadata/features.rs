@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL_MAX};
+use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX};
 use super::image::{MetadataImage, SupportedFeature};
 
 /// Name of the feature that says how transactions are done.
@@ -26,6 +26,9 @@ pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 /// Name of the feature that turns share groups on.
 pub const SHARE_VERSION: &str = "share.version";
 
+/// Its highest level: dead-letter queues (KIP-1191).
+pub const SHARE_VERSION_LEVEL_MAX: i16 = 2;
+
 /// Name of the feature that turns streams groups on.
 pub const STREAMS_VERSION: &str = "streams.version";
 
@@ -47,15 +50,35 @@ pub fn cluster_features() -> Vec<SupportedFeature> {
         feature(TRANSACTION_VERSION, 0, TRANSACTION_VERSION_LEVEL),
         feature(GROUP_VERSION, 0, GROUP_VERSION_LEVEL),
         feature(ELR_VERSION, 0, 1),
-        // Neither kind of group is served. A default cluster has both finalized, so a broker must list them to join.
-        feature(SHARE_VERSION, 0, 2),
+        feature(SHARE_VERSION, 0, SHARE_VERSION_LEVEL_MAX),
         feature(STREAMS_VERSION, 0, 1),
     ]
 }
 
-/// The kinds of groups that the cluster has turned on and this broker does not serve.
-#[must_use]
-pub fn unserved_groups(image: &MetadataImage) -> Vec<&'static str> {
-    let kinds = [(SHARE_VERSION, "share groups"), (STREAMS_VERSION, "streams groups")];
-    kinds.into_iter().filter(|(feature, _)| image.feature_level(feature) > 0).map(|(_, kind)| kind).collect()
+impl MetadataImage {
+    #[must_use]
+    pub fn has_share_groups(&self) -> bool {
+        self.feature_level(SHARE_VERSION) > 0
+    }
+
+    #[must_use]
+    pub fn has_streams_groups(&self) -> bool {
+        self.feature_level(STREAMS_VERSION) > 0
+    }
+
+    /// Whether share groups may write to dead-letter topics.
+    ///
+    /// Kafka asks for level 2. A new cluster of ours has the levels of Kafka 4.3, so that brokers of that release can
+    /// join it. There, level 1 is enough while every broker could run level 2 (decision 0030).
+    #[must_use]
+    pub fn has_dead_letter_queues(&self) -> bool {
+        let is_enough =
+            |it: &SupportedFeature| it.name == SHARE_VERSION && it.max_supported_version >= SHARE_VERSION_LEVEL_MAX;
+        match self.feature_level(SHARE_VERSION) {
+            1 if self.feature_level(METADATA_VERSION) <= METADATA_VERSION_LEVEL => {
+                self.brokers.values().all(|broker| broker.features.iter().any(is_enough))
+            }
+            level => level >= SHARE_VERSION_LEVEL_MAX,
+        }
+    }
 }

@@ -31,8 +31,8 @@ pub(crate) use broker::{METADATA_VERSION_LEVEL_MAX, METADATA_VERSION_WITH_ADDRES
 pub use control::{ControlRecord, ControlRecordError, KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 pub use delta::{MetadataDelta, TopicChange, Touched};
 pub use features::{
-    ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, METADATA_VERSIONS, SHARE_VERSION, STREAMS_VERSION,
-    TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL, cluster_features, unserved_groups,
+    ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, METADATA_VERSIONS, SHARE_VERSION,
+    SHARE_VERSION_LEVEL_MAX, STREAMS_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL, cluster_features,
 };
 pub use image::{
     BrokerEpoch, BrokerRegistration, ConfigOverrides, ConfigResource, ConfigResourceKind, Endpoint, MetadataImage,

@@ -9,21 +9,10 @@ pub(crate) mod snapshots;
 
 use corelane_core::base::PartitionIndex;
 use corelane_core::config::validate_topic_config;
-use corelane_core::metadata::{MetadataDelta, MetadataImage, unserved_groups};
+use corelane_core::metadata::{MetadataDelta, MetadataImage};
 
 /// The metadata log's partition.
 pub(crate) const METADATA_PARTITION: PartitionIndex = PartitionIndex(0);
-
-/// Warns at startup of group types that the cluster has enabled and this broker does not serve.
-pub(crate) fn warn_of_unserved_groups(image: &MetadataImage) {
-    let kinds = unserved_groups(image);
-    if !kinds.is_empty() {
-        tracing::warn!(
-            "the cluster has {} turned on, but this broker does not serve them; their stored state is kept",
-            kinds.join(" and ")
-        );
-    }
-}
 
 /// Warns of topic settings that Kafka's controllers have stored and this broker would have refused.
 pub(crate) fn warn_of_ignored_settings(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) {

@@ -212,9 +212,6 @@ async fn lead<S: ShardSys>(
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard)));
     let listening = listening.chain(controller_listeners).collect();
     start_tasks(connections, listeners);
-    if config.is_broker {
-        crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
-    }
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
     ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions, is_active_controller });

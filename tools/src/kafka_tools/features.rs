@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use clap::{Args, Parser, Subcommand};
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
-use corelane_core::controller::served_levels;
 use corelane_core::metadata::{
     ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_LEVEL, SHARE_VERSION,
     STREAMS_VERSION, TRANSACTION_VERSION,
@@ -18,14 +17,14 @@ use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
 
-/// The features that Kafka's releases turn on: name, level, and the first `metadata.version` that has it.
-const OF_RELEASES: [(&str, i16, i16); 6] = [
-    (KRAFT_VERSION, 1, 21),
-    (TRANSACTION_VERSION, 2, 24),
-    (GROUP_VERSION, 1, 22),
-    (ELR_VERSION, 1, 26),
-    (SHARE_VERSION, 1, 28),
-    (STREAMS_VERSION, 1, 29),
+/// The features that Kafka's releases turn on: each level with the first `metadata.version` that has it.
+const OF_RELEASES: [(&str, &[(i16, i16)]); 6] = [
+    (KRAFT_VERSION, &[(1, 21)]),
+    (TRANSACTION_VERSION, &[(2, 24)]),
+    (GROUP_VERSION, &[(1, 22)]),
+    (ELR_VERSION, &[(1, 26)]),
+    (SHARE_VERSION, &[(1, 28), (2, 31)]),
+    (STREAMS_VERSION, &[(1, 29)]),
 ];
 /// The `metadata.version` that eligible leader replicas need. No other feature has a dependency.
 const ELR_METADATA_VERSION: i16 = 23;
@@ -158,12 +157,14 @@ impl Wanted {
 }
 
 fn levels_with<'a>(metadata_version: i16) -> impl Iterator<Item = (&'a str, i16)> {
-    OF_RELEASES.into_iter().map(move |(name, level, since)| (name, if metadata_version >= since { level } else { 0 }))
+    OF_RELEASES.into_iter().map(move |(name, levels)| {
+        (name, levels.iter().rfind(|(_, since)| metadata_version >= *since).map_or(0, |(level, _)| *level))
+    })
 }
 
-/// A release has features that only Kafka serves. A controller that refuses one would refuse the whole upgrade.
+/// Controllers of earlier releases lack share and streams groups, and would refuse the whole upgrade for them.
 fn is_available(admin: &mut Admin, name: &str, level: i16) -> bool {
-    if served_levels(name).is_some() {
+    if ![SHARE_VERSION, STREAMS_VERSION].contains(&name) {
         return true;
     }
     let Err(Failure::Because { broker: Some((_, why)), .. }) = update_features(admin, &[(name, level)], UPGRADE, true)

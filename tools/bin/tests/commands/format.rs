@@ -85,7 +85,10 @@ fn a_standalone_controller_is_the_voter_of_its_metadata_directory() {
     assert_eq!((voter.endpoints[0].host.as_str(), voter.endpoints[0].port), ("127.0.0.1", 19_093));
     assert_ne!(node.meta("data").directory_id, node.meta("meta").directory_id);
     assert!(node.first_snapshot("data").is_none());
-    assert_eq!(node.levels(), format!("{ELR}=1 group.version=1 metadata.version=30 transaction.version=2"));
+    assert_eq!(
+        node.levels(),
+        format!("{ELR}=1 group.version=1 metadata.version=30 share.version=1 streams.version=1 transaction.version=2")
+    );
     assert_eq!(node.snapshot("meta/bootstrap.checkpoint").unwrap().image.scram_credentials().count(), 1);
 }
 
@@ -118,7 +121,7 @@ fn static_and_joining_controllers_and_brokers_get_no_voters() {
 fn levels_are_chosen_by_release_and_by_feature() {
     let node = Node::new(&[CONTROLLER, STATIC]);
     node.format(&format!("-r 4.4 -f {ELR}=0 -f share.version=0 -f transaction.version=1 -f kraft.version=0")).unwrap();
-    assert_eq!(node.levels(), "group.version=1 metadata.version=33 transaction.version=1");
+    assert_eq!(node.levels(), "group.version=1 metadata.version=33 streams.version=1 transaction.version=1");
     // A broker finalizes nothing, so it takes the options of Kafka's controllers.
     Node::new(&[BROKER, DYNAMIC]).format("-r 3.9 -f share.version=1").unwrap();
 }
@@ -129,7 +132,10 @@ fn a_single_node_keeps_its_levels_and_its_voter() {
         let node = Node::new(&[COMBINED, STATIC]);
         let said = node.kafka_storage(options).unwrap();
         assert!(said.starts_with("Formatting metadata directory data with metadata.version 4.3-IV0."), "{said}");
-        assert_eq!(node.levels(), "group.version=1 metadata.version=30 transaction.version=2");
+        assert_eq!(
+            node.levels(),
+            "group.version=1 metadata.version=30 share.version=1 streams.version=1 transaction.version=2"
+        );
         assert_eq!(node.first_snapshot("data").unwrap().voters.len(), 1);
     }
 }
@@ -148,8 +154,8 @@ fn a_refusal_says_why_and_writes_nothing() {
         (CONTROLLER, STATIC, "-f metadata.version=34", "No MetadataVersion"),
         (CONTROLLER, STATIC, "-r 4.3 -f metadata.version=30", "to avoid ambiguity"),
         (CONTROLLER, STATIC, "-r 9.9", "Unknown metadata.version"),
-        (CONTROLLER, STATIC, "-f share.version=1", "does not serve share groups"),
-        (COMBINED, STATIC, "-f streams.version=1", "does not serve streams groups"),
+        (CONTROLLER, STATIC, "-f share.version=3", "No feature:share.version"),
+        (COMBINED, STATIC, "-f streams.version=2", "No feature:streams.version"),
         (CONTROLLER, STATIC, "-f group.version=2", "No feature:group.version"),
         (CONTROLLER, STATIC, "-f sharp.version=1", "Unsupported feature"),
         (CONTROLLER, STATIC, "-f group.version", "equals sign not found"),

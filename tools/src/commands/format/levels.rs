@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use corelane_core::config::BrokerConfig;
-use corelane_core::controller::served_levels;
 use corelane_core::metadata::{
     ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_LEVEL,
     MetadataRecord, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL, cluster_features,
@@ -19,10 +18,14 @@ const VERSIONS: &[&str] = &[
 ];
 const FIRST_VERSION: i16 = 7;
 
-/// The features that are on by default: name, level, and the first `metadata.version` that has it.
-const DEFAULTS: [(&str, i16, i16); 3] = [
+/// The features that are on by default: name, level, and the first `metadata.version` that has it. A later row
+/// replaces an earlier one.
+const DEFAULTS: [(&str, i16, i16); 6] = [
     (ELR_VERSION, 1, 26),
     (GROUP_VERSION, GROUP_VERSION_LEVEL, 22),
+    (SHARE_VERSION, 1, 28),
+    (SHARE_VERSION, 2, 31),
+    (STREAMS_VERSION, 1, 29),
     (TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL, 24),
 ];
 
@@ -92,16 +95,7 @@ impl Levels {
                 "Leave the version out, or use --release-version 4.3. Older Kafka brokers need Kafka's controller.",
             ));
         }
-        let Some((name, level)) = self.features.iter().find(|(name, _)| served_levels(name).is_none()) else {
-            return Ok(());
-        };
-        let groups = match name.as_str() {
-            SHARE_VERSION => "share groups",
-            STREAMS_VERSION => "streams groups",
-            _ => "this feature",
-        };
-        Err(Failure::new(format!("--feature {name}={level}: this version of Corelane does not serve {groups}"))
-            .remedy("Leave the option out, and the feature stays off."))
+        Ok(())
     }
 
     /// Kafka's name of the `metadata.version`.
@@ -167,6 +161,8 @@ fn check_kraft_version(level: i16, is_dynamic: bool) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use corelane_core::controller::served_levels;
+
     use super::*;
 
     #[test]
