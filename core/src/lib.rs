@@ -18,6 +18,7 @@ pub mod quota;
 pub mod record;
 pub mod replication;
 pub mod security;
+pub mod share;
 pub mod telemetry;
 pub mod typed_request;
 pub use corelane_ring as ring;

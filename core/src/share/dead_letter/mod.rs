@@ -1,0 +1,20 @@
+//! Dead letters (KIP-1191): a record in another topic for each record that a share group has given up.
+
+use crate::base::Offset;
+
+/// Why a share group has given a record up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    Rejected,
+    DeliveryLimit,
+}
+
+/// Consecutive offsets that go to the dead-letter topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeadRange {
+    pub first: Offset,
+    /// Inclusive.
+    pub last: Offset,
+    pub delivery_count: i16,
+    pub cause: Cause,
+}

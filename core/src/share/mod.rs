@@ -1,0 +1,4 @@
+//! Share groups (KIP-932) outside their group coordinator: the delivery of records, and its durable state.
+
+pub mod dead_letter;
+pub mod state;
