@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use corelane_protocol::{ApiKey, ErrorCode, KafkaString};
 
-use crate::vector_files::{SINCE_4_4, read};
+use crate::vector_files::{SINCE_4_4, follows_4_4, read};
 use corelane_protocol::samples::{Field, codecs, fields};
 
 /// The lines of a file of facts that begin with `kind`, in words.
@@ -15,13 +15,25 @@ fn facts(file: &str, kind: &str) -> Option<Vec<Vec<String>>> {
     Some(lines.filter(|words| words[0] == kind).collect())
 }
 
+/// The facts of `kind` about messages or APIs, each from the release that is its reference.
+fn reference_facts(kind: &str) -> Option<Vec<Vec<String>>> {
+    let is_newest = |words: &Vec<String>| {
+        let api = words[1].parse().ok().and_then(ApiKey::from_i16);
+        follows_4_4(api.map_or(words[1].as_str(), |api| api.name()))
+    };
+    let mut all = facts("facts-4.3.1.txt", kind)?;
+    all.retain(|words| !is_newest(words));
+    all.extend(facts("facts-4.4.0.txt", kind)?.into_iter().filter(is_newest));
+    Some(all)
+}
+
 fn number(word: &str) -> i16 {
     word.parse().expect("a number")
 }
 
 #[test]
 fn api_keys_and_their_headers_are_kafkas() {
-    let (Some(apis), Some(headers)) = (facts("facts-4.3.1.txt", "api"), facts("facts-4.3.1.txt", "header")) else {
+    let (Some(apis), Some(headers)) = (reference_facts("api"), reference_facts("header")) else {
         return;
     };
     for words in &apis {
@@ -81,7 +93,7 @@ fn our_fields() -> BTreeMap<FieldPath, Field> {
 
 #[test]
 fn fields_are_there_null_dropped_or_refused_in_the_versions_that_kafka_says() {
-    let (Some(new), Some(old)) = (facts("facts-4.3.1.txt", "field"), facts("facts-3.9.2.txt", "field")) else {
+    let (Some(new), Some(old)) = (reference_facts("field"), facts("facts-3.9.2.txt", "field")) else {
         return;
     };
     let ours = our_fields();
@@ -124,7 +136,7 @@ fn fields_are_there_null_dropped_or_refused_in_the_versions_that_kafka_says() {
 
 #[test]
 fn defaults_are_kafkas() {
-    let (Some(new), Some(old)) = (facts("facts-4.3.1.txt", "default"), facts("facts-3.9.2.txt", "default")) else {
+    let (Some(new), Some(old)) = (reference_facts("default"), facts("facts-3.9.2.txt", "default")) else {
         return;
     };
     let mut ours = our_fields();

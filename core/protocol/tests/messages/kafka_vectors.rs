@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::vector_files::{SINCE_4_4, Vector, parse, read};
+use crate::vector_files::{SINCE_4_4, Vector, follows_4_4, parse, read};
 use corelane_protocol::samples::{Codec, codecs};
 
 /// Kafka's messages that we omit: the name, the newest omitted version, and the reason.
@@ -32,16 +32,19 @@ const EARLY_ACCESS: &str = "was early access in Kafka 4.0 and is gone from 4.1";
 
 #[test]
 fn bytes_of_kafkas_own_classes_survive_a_round_trip() {
-    let (Some(new), Some(old)) = (read("kafka-4.3.1.bin"), read("kafka-3.9.2.bin")) else {
+    let [Some(newest), Some(new), Some(old)] = ["kafka-4.4.0.bin", "kafka-4.3.1.bin", "kafka-3.9.2.bin"].map(read)
+    else {
         return;
     };
+    let mut new = parse(new);
+    new.extend(parse(newest).into_iter().filter(|vector| follows_4_4(&vector.name)));
     let codecs: BTreeMap<_, _> = codecs().into_iter().map(|codec| (codec.name, codec)).collect();
     let mut unjudged: BTreeSet<_> = codecs.values().flat_map(all_versions).collect();
     unjudged.retain(|(name, _)| !SINCE_4_4.contains(&name.as_str()));
     let mut not_ours = BTreeSet::new();
     // Where both releases know a version the newer one is right: some were early access in the older.
     let mut seen = BTreeSet::new();
-    for vectors in [parse(new), parse(old)] {
+    for vectors in [new, parse(old)] {
         let before = seen.clone();
         for vector in vectors {
             let message = (vector.name.clone(), vector.version);

@@ -48,3 +48,9 @@ pub(crate) fn parse(content: Vec<u8>) -> Vec<Vector> {
 
 /// Messages that Kafka 4.3.1 has no class for. tests/cluster/test_newest_kafka.py has Kafka 4.4.0 write them.
 pub(crate) const SINCE_4_4: &[&str] = &["UnregisterControllerRecord"];
+
+/// Whether Kafka 4.4.0, and not 4.3.1, is the reference for this message or API.
+pub(crate) fn follows_4_4(name: &str) -> bool {
+    // Key 93 needs a Java plug-in on the broker, so we have no schema for it.
+    name.starts_with("StreamsGroup") && !name.starts_with("StreamsGroupTopologyDescriptionUpdate")
+}
