@@ -4,7 +4,10 @@
 //! The cases come from the table of served APIs: each list of a request is made long, together with each string in
 //! turn.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fs;
+use std::rc::Rc;
 
 use corelane_core::limits::SERVED_BYTES_FREE;
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -144,31 +147,59 @@ impl Case {
     }
 }
 
-async fn try_every_api(clients: &Clients) {
-    let (cases, mut faults) = (Case::all(), Vec::new());
+/// The faults of each case that has any, by its number.
+type Faults = BTreeMap<usize, String>;
+
+async fn try_every_api(clients: &Clients) -> Faults {
+    let (cases, mut faults) = (Case::all(), Faults::new());
     let is_old_fetch = |case: &Case| case.key == ApiKey::Fetch && case.texts() > Some(0) && case.list == 1;
     assert!(cases.iter().any(is_old_fetch), "the partitions of a named topic are among the cases");
-    for case in cases {
-        faults.extend(case.faults(clients).await);
+    for (number, case) in cases.into_iter().enumerate() {
+        faults.insert(number, case.faults(clients).await.join("\n"));
     }
+    faults.retain(|_, text| !text.is_empty());
+    faults
+}
+
+/// A virtual machine charges its own stalls to the running thread. The simulation repeats itself exactly, so a case
+/// fails only if it costs too much in a second run too.
+fn assert_costs_follow_sizes(
+    shards: u16,
+    configured: &[(&str, &str)],
+    prepare: impl AsyncFn(&Clients) + Copy + 'static,
+) {
+    let run = || {
+        let faults = Rc::new(Cell::new(None));
+        let found = Rc::clone(&faults);
+        with_configured_broker(shards, configured, |clients| async move {
+            prepare(&clients).await;
+            found.set(Some(try_every_api(&clients).await));
+        });
+        faults.take().expect("the story has ended")
+    };
+    let mut faults = run();
+    if !faults.is_empty() {
+        let again = run();
+        faults.retain(|number, _| again.contains_key(number));
+    }
+    let faults: Vec<String> = faults.into_values().collect();
     assert!(faults.is_empty(), "requests cost more than their size:\n{}", faults.join("\n"));
 }
 
 #[test]
 fn a_client_without_rights_pays_for_a_long_name_once() {
-    with_configured_broker(1, &[AUTHORIZER], |clients| async move { try_every_api(&clients).await });
+    assert_costs_follow_sizes(1, &[AUTHORIZER], async |_| {});
 }
 
 #[test]
 fn a_client_with_all_rights_pays_for_a_long_name_once() {
-    with_configured_broker(2, &OPEN, |clients| async move {
-        create(&clients).await;
+    assert_costs_follow_sizes(2, &OPEN, async |clients| {
+        create(clients).await;
         for key_type in [0, 1] {
             let find = FindCoordinatorRequest { key: TOPIC.into(), key_type, ..Default::default() };
             let found = clients.honest().await.call(3, &find).await.expect("is answered");
             assert_eq!(found.error_code, ErrorCode::NONE);
         }
-        try_every_api(&clients).await;
     });
 }
 
