@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::voters::verdict;
 use super::{fetch_api_versions, refused};
-use crate::commands::format::levels::version_name;
+use crate::commands::format::levels::{check_known, parse, version_name};
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS};
 use crate::support::failure::Failure;
 use crate::support::output::{line, print_json};
@@ -64,6 +64,28 @@ pub(crate) fn features_of(admin: &mut Admin, node: Destination, json: bool) -> R
             row.feature, row.epoch
         ))
     })
+}
+
+/// Raises features to the levels in `wanted`, each given as `name=level`.
+pub(super) fn raise_levels(admin: &mut Admin, wanted: &[String], json: bool) -> Result<(), Failure> {
+    let levels: Vec<(&str, i16)> = wanted.iter().map(|text| parse(text)).collect::<Result<_, _>>()?;
+    for (name, level) in &levels {
+        check_known(name, *level)?;
+        let current = finalized_level(admin, name)?;
+        if *level < current {
+            return Err(Failure::new(format!("{name} is already at level {current}")).remedy(format!(
+                "Leave it out, or lower it with: kafka-features.sh --bootstrap-server HOST:PORT downgrade \
+                 --feature {name}={level}"
+            )));
+        }
+    }
+    update_features(admin, &levels, UPGRADE, false)?;
+    if json {
+        return print_json(
+            levels.iter().map(|(name, level)| serde_json::json!({ "feature": name, "finalized_level": level })),
+        );
+    }
+    levels.iter().try_for_each(|(name, level)| line(format!("{name} is at level {level}.")))
 }
 
 pub(super) fn finalized_level(admin: &mut Admin, name: &str) -> Result<i16, Failure> {

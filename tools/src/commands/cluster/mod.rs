@@ -27,7 +27,7 @@ use corelane_core::protocol::{ApiKey, KafkaString};
 use serde::Serialize;
 
 use self::elect::elect;
-use self::features::features;
+use self::features::{features, raise_levels};
 use self::grow::GrowArguments;
 use self::local::Local;
 use self::moves::{MoveArguments, MovesArguments, move_replicas, moves};
@@ -105,8 +105,14 @@ enum Action {
     },
     /// Print which versions of each API every broker serves.
     ApiVersions(Common),
-    /// Print the features of the cluster and their levels.
-    Features(Common),
+    /// Print the features of the cluster and their levels, or raise levels.
+    Features {
+        #[command(flatten)]
+        common: Common,
+        /// Raise a feature to this level, for example share.version=1. Upgrade every node first.
+        #[arg(long, value_name = "FEATURE=LEVEL", value_delimiter = ',')]
+        set: Vec<String>,
+    },
     /// Print the leader and the followers of the metadata log, or change its voters.
     Quorum(Box<QuorumArguments>),
     /// Print the size of partitions in the log directories.
@@ -144,7 +150,8 @@ impl Cluster {
                 common.run(|admin, json| check_drained(admin, *id).and_then(|()| unregister(admin, *id, json)))
             }
             Action::ApiVersions(common) => common.run(api_versions),
-            Action::Features(common) => common.run(features),
+            Action::Features { common, set } if set.is_empty() => common.run(features),
+            Action::Features { common, set } => common.run(|admin, json| raise_levels(admin, set, json)),
             Action::Quorum(arguments) => arguments.run(),
             Action::LogDirs { common, topic_list, broker_list } => {
                 common.run(|admin, json| log_dirs(admin, topic_list, broker_list, json))
