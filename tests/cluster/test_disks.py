@@ -5,6 +5,7 @@ import time
 import pytest
 
 from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
+from crash.load import CODECS
 from crash.test_kill import Load
 from harness.batch import small
 from harness.errors import KAFKA_STORAGE_ERROR
@@ -48,6 +49,12 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
     load = Load(cluster, tmp_path, {TOPIC: PARTITIONS}, RECORDS_PER_SECOND)
     try:
         load.acknowledged_after(0)
+        # Kafka leads next. It would accept a producer's second batch after it has refused the first one.
+        pairs = len(CODECS) * PARTITIONS
+        until(
+            "every producer has written to every partition",
+            lambda: len({(it.producer, it.partition) for it in read_acknowledged(load.path)}) == pairs,
+        )
         disk.fill()
         for index in struck:
             cluster.await_leader(TOPIC, 1, 2, index=index)

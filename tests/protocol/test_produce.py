@@ -277,6 +277,16 @@ def test_an_unknown_producer_may_start_anywhere(session, made):
     assert producer.produce(42).error == 0
 
 
+def test_no_batch_overtakes_a_first_batch_that_was_refused(session, broker, topic):
+    """Kafka stores the second batch, and librdkafka then reports the first one as delivered too."""
+    producer = Sequenced(session, topic)
+    assert producer.produce(0, 8).error == UNKNOWN_TOPIC_OR_PARTITION
+    create_topic(broker, topic)
+    assert producer.produce(8).error == (0 if broker.is_reference else OUT_OF_ORDER_SEQUENCE_NUMBER)
+    if not broker.is_reference:
+        assert [producer.produce(0, 8).base_offset, producer.produce(8).base_offset] == [0, 8]
+
+
 def test_epochs(session, made):
     producer = Sequenced(session, made)
     assert producer.produce(0, 3, epoch=1).error == 0

@@ -1,4 +1,4 @@
-//! The timers of [fast failover](crate::failover).
+//! The timers of [fast failover](crate::failover), and the limits that producers meet when a leader changes.
 
 /// Time between two pings or heartbeats of a node whose silence counts as evidence.
 pub const LIVENESS_INTERVAL_MS: u64 = 100;
@@ -51,3 +51,10 @@ pub const CUT_OFF_MS_MAX: u64 = 15_000;
 
 const _: () = assert!(LIVENESS_INTERVAL_MS * 4 <= SILENCE_MS_MIN / 2, "a healthy node never seems half silent");
 const _: () = assert!(PROBE_MS_MIN + EARLY_ELECTION_STEP_MS < FAILOVER_HOLD_MS_MAX);
+
+/// Time for which a connection remembers that a producer's first batch was refused. It covers the batches that were
+/// sent behind it. The memory must end, because the first batch may have been stored elsewhere and deleted since.
+pub const FIRST_BATCH_MEMORY_MS: u64 = 10_000;
+
+/// The first batches that a connection remembers. Further ones are treated as in Kafka, which remembers none.
+pub const FIRST_BATCHES_MAX: usize = 2_048;

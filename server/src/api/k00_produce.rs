@@ -1,10 +1,11 @@
 //! Produce: checks each batch, has its owner append it, and responds when all are acknowledged.
 
 use std::cell::OnceCell;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::{Offset, PartitionIndex, Timestamp};
+use corelane_core::base::{Offset, PartitionIndex, ProducerId, Timestamp};
 use corelane_core::coordinator::TransactionVerification;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -24,6 +25,7 @@ use super::metadata_fields::{Broker, leading_brokers, wants_leader};
 use crate::catalog::{Catalog, Topic};
 use crate::counters::traffic::TopicTraffic;
 use crate::request::Request;
+use crate::request::first_batches::ProducerPartition;
 use crate::request::response::Response;
 use crate::security::Access;
 use crate::services::Services;
@@ -71,9 +73,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     // owners. This keeps the order of requests.
     let results = appends.call_all(|owner, items| services.append_on(owner, Append(items, deadline))).await;
     for (position, result) in results {
-        if let Err(error) = &result {
-            position.count_refused(error.code);
-        }
+        position.note_result(request, result.as_ref().map_or_else(|error| error.code, |_| ErrorCode::NONE));
         let topic = response.responses.get_mut(position.topic).expect("placed by this request");
         *topic.partition_responses.get_mut(position.partition).expect("placed by this request") =
             partition_response(position.index, result.map_err(|error| known_to(version, error)));
@@ -136,11 +136,16 @@ struct ResultPosition {
     /// The size of the records, which is added to `traffic` if they are rejected.
     bytes: usize,
     traffic: Option<Rc<TopicTraffic>>,
+    /// Set if this is the first batch of its producer in the partition.
+    first_of: Option<ProducerPartition>,
 }
 
 impl ResultPosition {
-    fn count_refused(&self, code: ErrorCode) {
-        if let Some(traffic) = &self.traffic {
+    fn note_result(&self, request: &Request, code: ErrorCode) {
+        if let Some(key) = self.first_of.filter(|_| !code.is_retriable()) {
+            request.peer.first_batches.borrow_mut().close(key);
+        }
+        if let Some(traffic) = self.traffic.as_ref().filter(|_| !code.is_none()) {
             traffic.refused(code, self.bytes);
         }
     }
@@ -175,22 +180,29 @@ fn check_batches<S: ShardSys>(
             traffic.add(|it| &it.produce_requests, partition_data.len() as u64);
         }
         let mut partition_responses = Vec::with_capacity(partition_data.len());
+        let name_hash = OnceCell::new();
         for PartitionProduceData { index, records, .. } in partition_data {
             let records = records.unwrap_or_default();
             let (bytes, traffic) = (records.len(), traffic.clone());
-            let position =
-                ResultPosition { topic: responses.len(), partition: partition_responses.len(), index, bytes, traffic };
             let records = ProducedRecords::new(records, request.version);
+            let (first_of, follows_first) = produce.note_sequence(&records, |producer| {
+                let name_hash = *name_hash.get_or_init(|| BuildHasherDefault::<DefaultHasher>::new().hash_one(&*name));
+                ProducerPartition { producer, topic_id, name_hash, index: PartitionIndex(index) }
+            });
+            let partition = partition_responses.len();
+            let position = ResultPosition { topic: responses.len(), partition, index, bytes, traffic, first_of };
             lacks_transactional_id |= produce.lacks_transactional_id(&records);
             partition_responses.push(match produce.check(topic, index, records) {
                 // Kafka 3.9 accepts no records at all from old clients. Later versions of the request need a batch.
                 Ok(None) => PartitionProduceResponse { index, base_offset: Offset(-1), ..Default::default() },
-                Ok(Some(item)) => match appends.add(view.route(item.partition), position, item) {
-                    Ok(()) => PartitionProduceResponse::default(),
-                    Err(code) => partition_response(index, Err(AppendError::new(code, ""))),
-                },
+                Ok(Some(item)) => {
+                    match appends.add(view.route(item.partition), position, AppendItem { follows_first, ..item }) {
+                        Ok(()) => PartitionProduceResponse::default(),
+                        Err(code) => partition_response(index, Err(AppendError::new(code, ""))),
+                    }
+                }
                 Err(error) => {
-                    position.count_refused(error.code);
+                    position.note_result(request, error.code);
                     partition_response(index, Err(error))
                 }
             });
@@ -242,7 +254,22 @@ impl<S: ShardSys> Produce<'_, S> {
         let verification = self.verification(&batch);
         let acks = if self.acks == -1 { Acks::All } else { Acks::Leader };
         let prompts = self.takes_prompt(&batch);
-        Ok(Some(AppendItem { partition, batch, verification, acks, prompts }))
+        Ok(Some(AppendItem { partition, batch, verification, acks, prompts, follows_first: false }))
+    }
+
+    /// Returns the batch's key if it is a [first batch](crate::request::first_batches), and whether it follows one.
+    fn note_sequence(
+        &self,
+        records: &ProducedRecords,
+        key: impl FnOnce(ProducerId) -> ProducerPartition,
+    ) -> (Option<ProducerPartition>, bool) {
+        let Some(header) = records.batch_header().filter(|header| header.has_producer()) else { return (None, false) };
+        let (mut open, is_first) = (self.request.peer.first_batches.borrow_mut(), header.base_sequence().0 == 0);
+        if !is_first && open.is_empty() {
+            return (None, false);
+        }
+        let key = key(header.producer_id());
+        (is_first.then_some(key), open.note(key, is_first, self.services.shard.sys.now()))
     }
 
     /// Whether this batch gets the connection's [prompt](crate::failover::clients). Only an idempotent producer is sure

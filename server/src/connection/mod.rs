@@ -45,8 +45,18 @@ enum End<S: ShardSys> {
 pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Handover<S::Socket>) {
     let this = Rc::clone(connections);
     connections.shard.sys.spawn("connection", async move {
-        let Handover { socket, origin, principal, software, login, received, received_at, informed_at, session } =
-            handover;
+        let Handover {
+            socket,
+            origin,
+            principal,
+            software,
+            login,
+            received,
+            received_at,
+            informed_at,
+            first_batches,
+            session,
+        } = handover;
         let mut moves = None;
         match Transport::adopt(&this.shard.sys, socket) {
             Ok(transport) => {
@@ -62,6 +72,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
                             let peer = Rc::new(Peer::new(origin, principal, login));
                             peer.set_software(software);
                             peer.informed_at.set(informed_at);
+                            peer.first_batches.replace(first_batches);
                             log_in(&this, &transport, &responses, peer, received).await
                         }
                         Err(end) => Err(end),

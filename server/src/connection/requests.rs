@@ -118,6 +118,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                     received,
                     received_at,
                     informed_at,
+                    first_batches: peer.first_batches.take(),
                     session,
                 };
                 return End::Moves(to, Box::new(handover));

@@ -246,7 +246,14 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         for batch in batches(moved).map_err(io::Error::other)? {
             let batch = Incoming::Valid(ValidBatch::internal(batch));
             let append = Append(
-                vec![AppendItem { partition, batch, verification: None, acks: Acks::All, prompts: false }],
+                vec![AppendItem {
+                    partition,
+                    batch,
+                    verification: None,
+                    acks: Acks::All,
+                    prompts: false,
+                    follows_first: false,
+                }],
                 None,
             );
             let results = self.shard.call(self.shard.owner_of(partition), append).await;

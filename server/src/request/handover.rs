@@ -8,6 +8,7 @@ use corelane_core::fetch_session::ReleasedSession;
 use corelane_core::security::Principal;
 use corelane_core::telemetry::ClientSoftware;
 
+use super::first_batches::FirstBatches;
 use super::peer::{LoginSession, Origin};
 use crate::storage::PartitionKey;
 use crate::transport::Released;
@@ -30,6 +31,7 @@ pub struct Handover<Socket> {
     pub(crate) received_at: Monotonic,
     /// The client needs no prompt for a broker that was lost before this time.
     pub(crate) informed_at: Monotonic,
+    pub(crate) first_batches: FirstBatches,
     /// The fetch session that it used last.
     pub(crate) session: Option<ReleasedSession<SessionKey>>,
 }
@@ -49,6 +51,7 @@ impl<Socket> Handover<Socket> {
             received,
             received_at: now,
             informed_at: now,
+            first_batches: FirstBatches::default(),
             session: None,
         }
     }

@@ -14,6 +14,8 @@ use corelane_core::security::Principal;
 use corelane_core::security::sasl::Mechanism;
 use corelane_core::telemetry::ClientSoftware;
 
+use super::first_batches::FirstBatches;
+
 /// The listener and the client address of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin {
@@ -46,6 +48,7 @@ pub(crate) struct Peer {
     pub(crate) muted_until: Cell<Option<Monotonic>>,
     /// The client needs no [prompt](crate::failover::clients) for a broker that was lost before this time.
     pub(crate) informed_at: Cell<Monotonic>,
+    pub(crate) first_batches: RefCell<FirstBatches>,
 }
 
 impl Peer {
@@ -63,6 +66,7 @@ impl Peer {
             subscription: Cell::new(None),
             muted_until: Cell::new(None),
             informed_at: Cell::default(),
+            first_batches: RefCell::default(),
         }
     }
 

@@ -274,6 +274,11 @@ impl ProducerStates {
         self.entries.is_empty()
     }
 
+    #[must_use]
+    pub fn knows(&self, producer: ProducerId) -> bool {
+        self.entries.contains_key(&producer)
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.entries.iter().map(|(id, entry)| (*id, entry))
     }

@@ -47,6 +47,8 @@ pub struct AppendItem {
     pub acks: Acks,
     /// Refuse the batch if that cannot reorder records, so that its producer asks for metadata.
     pub prompts: bool,
+    /// The producer's first batch may have been refused. Refuse this one too, unless the partition knows the producer.
+    pub follows_first: bool,
 }
 
 /// The replicas that must have a batch before it is acknowledged.
@@ -142,7 +144,7 @@ impl<S: Sys> PartitionLog<S> {
     /// A batch for the queue, and the slot that receives its result.
     pub(in crate::storage) fn queued(&self, batch: Incoming, acks: Acks) -> (QueuedBatch, Rc<Slot<AppendResult>>) {
         let result = Rc::new(Slot::default());
-        (QueuedBatch { batch, since: self.sys.now(), acks, result: Rc::clone(&result) }, result)
+        (QueuedBatch { batch, since: self.sys.now(), acks, follows_first: false, result: Rc::clone(&result) }, result)
     }
 
     /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers

@@ -21,6 +21,8 @@ pub(in crate::storage) struct QueuedBatch {
     /// When it was queued.
     pub(in crate::storage) since: Monotonic,
     pub(in crate::storage) acks: Acks,
+    /// See [`AppendItem`](super::AppendItem).
+    pub(in crate::storage) follows_first: bool,
     /// Receives the result of the append.
     pub(in crate::storage) result: Rc<Slot<AppendResult>>,
 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::limits::{APPEND_GROUP_BATCHES_MAX, APPEND_GROUP_BYTES_MAX};
 use corelane_core::partition::{Admission, Admitted, Leadership};
+use corelane_core::protocol::ErrorCode;
 
 use super::direct_io::DirectWriteError;
 use super::pending::PendingAppend;
@@ -84,13 +85,13 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Opens and checks the payload of a batch on a helper thread. `None` if the batch was refused.
     async fn open_payload(&self, queued: QueuedBatch) -> Option<QueuedBatch> {
-        let QueuedBatch { batch, since, acks, result } = queued;
+        let QueuedBatch { batch, since, acks, follows_first, result } = queued;
         let Incoming::Unopened(records, rules, validate) = batch else {
-            return Some(QueuedBatch { batch, since, acks, result });
+            return Some(QueuedBatch { batch, since, acks, follows_first, result });
         };
         let wall = self.sys.wall();
         match self.sys.spawn_blocking(move || validate(&records, &rules, wall)).await {
-            Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, result }),
+            Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, follows_first, result }),
             Err(rejection) => {
                 result.fill(Err(rejection));
                 None
@@ -112,6 +113,11 @@ impl<S: Sys> PartitionLog<S> {
             let is_led = matches!(machine.leadership(), Leadership::Ours(_));
             if is_led == matches!(queued.batch, Incoming::Replicated(..)) {
                 queued.refuse(self.led_elsewhere());
+                return true;
+            }
+            if queued.follows_first && queued.header().is_some_and(|it| !machine.producers().knows(it.producer_id())) {
+                let message = "the producer's first batch in this partition was refused, and must be sent again first";
+                queued.refuse(AppendError::new(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, message));
                 return true;
             }
             let admission = match &queued.batch {
