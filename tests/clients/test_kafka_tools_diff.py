@@ -22,7 +22,7 @@ SETTINGS = {
 # What does not hold yet: the scenario and what it waits for. A scenario that holds must leave this list.
 NOT_YET = {
     "kafka-broker-api-versions": "names every API, also those that are not built",
-    "kafka-features": "share.version and streams.version are not finalized",
+    "kafka-features": "the supported levels differ",
 }
 
 # Further scenarios of a tool, and the tools that only produce and consume.

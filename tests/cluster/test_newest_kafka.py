@@ -51,14 +51,13 @@ def test_a_new_setting_without_effect_is_named(newest):
     assert "max.decompressed.message.bytes has no effect" in newest.brokers[1].log_path.read_text()
 
 
-def test_share_groups_are_claimed_but_not_offered(newest):
+def test_share_groups_are_offered(newest):
     for broker in newest.brokers.values():
         with Session(broker.address) as session:
             versions = session.call("ApiVersions", 4, client_software_name="test", client_software_version="1")
         levels = {feature.name: feature.last_level for feature in versions.finalized_features}
         assert (levels["metadata.version"], levels["share.version"]) == (33, 2)
-        assert not SHARE_APIS & {api.key for api in versions.apis}
-        assert "share groups and streams groups turned on, but this broker does not" in broker.log_path.read_text()
+        assert {api.key for api in versions.apis} >= SHARE_APIS
 
 
 @pytest.mark.parametrize(("host", "permission", "may_write"), [

@@ -44,7 +44,7 @@ class AdminDraws(Draws):
             "transaction.version": [0, 1, 2, 3],
             "metadata.version": [6, 29, 30, 31, 99],
             "kraft.version": [0, 1],
-            "share.version": [1],
+            "share.version": [0, 1],
             "unheard.version": [0, 1],
         }
         updates = []
@@ -53,8 +53,7 @@ class AdminDraws(Draws):
             fitting = SAFE_DOWNGRADE if level < self.model.features.get(name, 0) else UPGRADE
             kind = fitting if self.chance(0.8) else self.one(UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE)
             updates.append({"feature": name, "level": level, "upgrade_type": kind, "allow_downgrade": kind != UPGRADE})
-        # Only Kafka would turn share groups on, and the two logs would part.
-        validate_only = self.chance(0.1) or any(update["feature"] == "share.version" for update in updates)
+        validate_only = self.chance(0.1)
         version = self.one(1, 2) if validate_only else self.one(0, 1, 2)
         return Request("UpdateFeatures", version, {"updates": updates, "validate_only": validate_only})
 

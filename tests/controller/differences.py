@@ -20,7 +20,7 @@ from controller.draws import Request
 from controller.model import NO_LEADER, Model
 from harness.errors import INVALID_REQUEST
 
-UNKNOWN_SERVER_ERROR, DUPLICATE_RESOURCE, INVALID_UPDATE_VERSION = -1, 92, 95
+UNKNOWN_SERVER_ERROR, DUPLICATE_RESOURCE = -1, 92
 # The highest `min.insync.replicas` that is drawn.
 MIN_ISR_MAX = 3
 
@@ -70,13 +70,6 @@ def wording(step: Step) -> None:
     """The texts of errors are our own. Programs go by the codes."""
     for structure in structures([step.ours.answer, step.theirs.answer]):
         vars(structure).pop("error_message", None)
-
-
-def share_groups(step: Step) -> None:
-    """Our controller finalizes no feature that our brokers do not serve."""
-    if any(update["feature"] == "share.version" for update in step.request.fields.get("updates", [])):
-        assert step.ours.answer.error == INVALID_UPDATE_VERSION, step.ours
-        step.ours.answer = step.theirs.answer
 
 
 def settings_of_deleted_topics(step: Step) -> None:
@@ -178,7 +171,6 @@ def differing_partitions(step: Step) -> set[tuple[UUID, int]]:
 DIFFERENCES: list[Callable[[Step], bool | None]] = [
     removed_candidate,
     wording,
-    share_groups,
     settings_of_deleted_topics,
     malformed_deletion,
     repeated_entity_type,

@@ -128,7 +128,7 @@ def test_a_separate_controller_and_an_upgrade(home, folder, option):
         {EVENTS}
     """)
     assert done.stdout.endswith("first\n")
-    assert "share.version is left out" in done.stderr
+    assert "is left out" not in done.stderr
 
 
 def test_broker_and_commands_say_that_the_offsets_topic_lacks_brokers(home):
