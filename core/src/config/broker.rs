@@ -545,8 +545,14 @@ impl Reader {
                 self.notice(protocols, message);
             }
         }
+        for kind in super::group_table::TIMED_KINDS {
+            self.check_group_timing(kind);
+        }
+    }
+
+    fn check_group_timing(&mut self, kind: &str) {
         for what in ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"] {
-            let name = |bound: &str| format!("group.consumer.{bound}{what}");
+            let name = |bound: &str| format!("group.{kind}.{bound}{what}");
             let (least, most) = (self.number(&name("min.")), self.number(&name("max.")));
             let value = self.number(&name(""));
             if most < least {
@@ -556,7 +562,8 @@ impl Reader {
                 self.fail(&name(""), format!("must be from {least} ({min}) to {most} ({max})"));
             }
         }
-        let (session, heartbeat) = ("group.consumer.session.timeout.ms", "group.consumer.heartbeat.interval.ms");
+        let (session, heartbeat) =
+            (&format!("group.{kind}.session.timeout.ms"), &format!("group.{kind}.heartbeat.interval.ms"));
         if self.number(heartbeat) >= self.number(session) {
             let message = format!("must be less than {session}, which is {}", self.number(session));
             self.fail(heartbeat, message);

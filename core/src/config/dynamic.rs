@@ -128,19 +128,32 @@ pub fn why_idle(table: &'static [Definition], name: &str, node: &BrokerConfig) -
 
 /// Checks a value against its bounds, which are static settings.
 fn check_bounds(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidBrokerConfig> {
-    const INTERVAL: &str = "group.consumer.assignment.interval.ms";
+    const INTERVALS: [[&str; 3]; 3] = [
+        [
+            "group.consumer.assignment.interval.ms",
+            "group.consumer.min.assignment.interval.ms",
+            "group.consumer.max.assignment.interval.ms",
+        ],
+        [
+            "group.share.assignment.interval.ms",
+            "group.share.min.assignment.interval.ms",
+            "group.share.max.assignment.interval.ms",
+        ],
+        [
+            "group.streams.assignment.interval.ms",
+            "group.streams.min.assignment.interval.ms",
+            "group.streams.max.assignment.interval.ms",
+        ],
+    ];
     if name == connections::OF_HOSTS {
         return Ok(connections::hosts(value).map(drop)?);
     }
-    if name != INTERVAL {
-        return Ok(());
-    }
-    let (min, max) = ("group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms");
+    let Some([name, min, max]) = INTERVALS.into_iter().find(|[interval, ..]| *interval == name) else { return Ok(()) };
     let bound = |name: &str| -> i64 { broker.value(name).and_then(|text| text.parse().ok()).unwrap_or_default() };
     let Ok(value) = value.parse::<i64>() else { return Ok(()) };
     for (limit, is_beyond, comparison) in [(min, value < bound(min), "greater"), (max, value > bound(max), "less")] {
         if is_beyond {
-            return Err(InvalidBrokerConfig::OutOfBounds { name: INTERVAL, comparison, limit, allowed: bound(limit) });
+            return Err(InvalidBrokerConfig::OutOfBounds { name, comparison, limit, allowed: bound(limit) });
         }
     }
     Ok(())

@@ -18,9 +18,12 @@ pub enum InvalidGroupConfig {
     Value(#[from] InvalidUpdate),
     #[error("{name} must be {comparison} than or equal to {limit}, which is {allowed}")]
     OutOfBounds { name: &'static str, comparison: &'static str, limit: String, allowed: i64 },
-    #[error("consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms")]
-    SessionTooShort,
+    #[error("{0}.session.timeout.ms must be greater than {0}.heartbeat.interval.ms")]
+    SessionTooShort(&'static str),
 }
+
+/// The kinds of groups whose timeouts and intervals the broker sets.
+pub(super) const TIMED_KINDS: [&str; 3] = ["consumer", "share", "streams"];
 
 /// Every group configuration, sorted by name.
 pub static GROUP: &[Definition] = &[
@@ -72,9 +75,10 @@ pub fn validate_group_configs(broker: &BrokerConfig, all: &GroupOverrides) -> Re
         let value = all.get(name).map(String::as_str).or_else(|| broker.value(&format!("group.{name}")))?;
         value.trim().parse().ok()
     };
-    let (session, heartbeat) = ("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms");
-    if in_force(session) <= in_force(heartbeat) {
-        return Err(InvalidGroupConfig::SessionTooShort);
+    for kind in TIMED_KINDS {
+        if in_force(&format!("{kind}.session.timeout.ms")) <= in_force(&format!("{kind}.heartbeat.interval.ms")) {
+            return Err(InvalidGroupConfig::SessionTooShort(kind));
+        }
     }
     Ok(())
 }

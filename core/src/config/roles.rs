@@ -86,6 +86,8 @@ const OF_BROKERS: &[&str] = &[
 /// Whether a node that is only a controller has no use for this broker setting.
 pub(super) fn is_of_brokers(name: &str) -> bool {
     // A controller checks the settings of groups against these.
-    let is_of_group_configs = name.starts_with("group.consumer.") && name.ends_with(".ms");
+    let is_of_group_configs =
+        super::group_table::TIMED_KINDS.iter().any(|kind| name.starts_with(&format!("group.{kind}.")))
+            && name.ends_with(".ms");
     !is_of_group_configs && OF_BROKERS.iter().any(|beginning| name.starts_with(beginning))
 }

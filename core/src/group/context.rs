@@ -143,6 +143,24 @@ impl<'a> GroupContext<'a> {
         self.steps.push(Step::AnswerWhenWritten(Waiting { request_id, answer, request, version }));
     }
 
+    /// Appends the records of a group that have changed.
+    pub(super) fn write_records(
+        &mut self,
+        keys: BTreeSet<RecordKey>,
+        encode: impl Fn(&RecordKey) -> Result<LogRecord, EncodeError>,
+    ) {
+        let parts = keys.into_iter().map(|key| {
+            let record = encode(&key);
+            (key, record)
+        });
+        // Tombstones go first, in reverse order, so that dependent records are deleted before their parents.
+        let is_gone = |record: &Result<LogRecord, EncodeError>| matches!(record, Ok(record) if record.value.is_none());
+        let (mut gone, there): (Vec<_>, Vec<_>) = parts.partition(|(_, record)| is_gone(record));
+        gone.reverse();
+        gone.extend(there);
+        self.append_parts(gone);
+    }
+
     /// Appends records of a group in as many batches as needed. The group can recover from any subset that a crash
     /// leaves.
     pub(super) fn append_parts(&mut self, parts: Vec<(RecordKey, Result<LogRecord, EncodeError>)>) {

@@ -178,7 +178,13 @@ fn consumer_part(id: i16, keys: &mut Reader, value: Option<Bytes>) -> Result<Dec
     Ok(DecodedRecord::Consumer(group, part))
 }
 
-fn read_key<K: Record>(reader: &mut Reader) -> Result<K, LogRecordError> {
+/// Encodes a record in version 0, or its tombstone.
+pub(super) fn encode_record<K: Record, V: Record>(key: &K, value: Option<&V>) -> Result<LogRecord, EncodeError> {
+    let value = value.map(|value| record_bytes(value, 0, 0)).transpose()?;
+    Ok(LogRecord { key: record_bytes(key, K::ID, 0)?, value })
+}
+
+pub(super) fn read_key<K: Record>(reader: &mut Reader) -> Result<K, LogRecordError> {
     // The number before a key is its type; keys themselves have one version.
     K::decode(reader, 0).map_err(LogRecordError::Key)
 }
@@ -187,7 +193,7 @@ fn group_id(reader: &mut Reader) -> Result<KafkaString, LogRecordError> {
     reader.field("group_id").string(false).map_err(LogRecordError::Key)
 }
 
-fn read_value<V: Record>(value: Bytes) -> Result<V, LogRecordError> {
+pub(super) fn read_value<V: Record>(value: Bytes) -> Result<V, LogRecordError> {
     let malformed = |error| LogRecordError::Value(V::ID, error);
     let mut reader = Reader::new(value);
     let version = reader.field("version").i16().map_err(malformed)?;

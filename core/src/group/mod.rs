@@ -34,10 +34,12 @@ mod load;
 mod log_record;
 mod message;
 mod offsets;
+mod partitions;
 mod progress;
 mod record_key;
 mod removal;
 mod settings;
+mod timing;
 mod topic_history;
 mod unserved;
 mod versions;
@@ -54,7 +56,8 @@ pub use message::{
     Answer, DeleteGroup, DescribeConsumerGroup, DescribeGroup, Effect, ListGroups, OffsetFetch, Request, RequestContext,
 };
 pub use progress::GroupProgress;
-pub use settings::{ConsumerSettings, ConsumerTiming, GroupSettings, MigrationPolicy};
+pub use settings::{ConsumerSettings, GroupSettings, MigrationPolicy};
+pub use timing::{Timing, TimingSettings};
 pub use versions::{offset_fetch_groups, offset_fetch_response};
 
 /// The internal topic that holds the state of group coordinators.

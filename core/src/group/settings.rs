@@ -1,9 +1,9 @@
 //! The broker settings for groups and their offsets.
 
 use super::consumer::Assignor;
+use super::timing::TimingSettings;
 use crate::config::BrokerConfig;
 use crate::limits::{GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
-use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use crate::security::acl::AclRules;
 
 /// The settings of a coordinator. The defaults are Kafka's.
@@ -36,12 +36,7 @@ pub struct GroupSettings {
 /// The settings for groups of the consumer protocol (KIP-848). The defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerSettings {
-    /// The values for a group without overrides.
-    pub timing: ConsumerTiming,
-    /// The lower bounds of a group's overrides.
-    pub timing_min: ConsumerTiming,
-    /// The upper bounds of a group's overrides.
-    pub timing_max: ConsumerTiming,
+    pub timing: TimingSettings,
     /// Members of one group (`group.consumer.max.size`).
     pub group_size_max: usize,
     /// The assignors that members may ask for; the first one is the default (`group.consumer.assignors`).
@@ -68,43 +63,7 @@ impl MigrationPolicy {
     }
 }
 
-/// The timeouts and intervals of a group of the consumer protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConsumerTiming {
-    /// A member is removed after this long without a heartbeat (`consumer.session.timeout.ms`).
-    pub session_timeout_ms: u64,
-    /// Time between two heartbeats (`consumer.heartbeat.interval.ms`).
-    pub heartbeat_interval_ms: i32,
-    /// Least time between two assignments (`consumer.assignment.interval.ms`).
-    pub assignment_interval_ms: i64,
-}
-
 impl ConsumerSettings {
-    /// Returns the timing of a group, with its overrides clamped to the broker's bounds.
-    #[must_use]
-    pub fn of_group(&self, metadata: &MetadataImage, group_id: &str) -> ConsumerTiming {
-        let resource = ConfigResource { kind: ConfigResourceKind::GROUP, name: group_id.to_owned() };
-        let Some(set) = metadata.config(&resource) else { return self.timing };
-        fn pick<T: std::str::FromStr + Ord>(set: Option<&String>, (or, min, max): (T, T, T)) -> T {
-            set.and_then(|text| text.trim().parse().ok()).map_or(or, |value: T| value.max(min).min(max))
-        }
-        let Self { timing, timing_min: min, timing_max: max, .. } = self;
-        ConsumerTiming {
-            session_timeout_ms: pick(
-                set.get("consumer.session.timeout.ms"),
-                (timing.session_timeout_ms, min.session_timeout_ms, max.session_timeout_ms),
-            ),
-            heartbeat_interval_ms: pick(
-                set.get("consumer.heartbeat.interval.ms"),
-                (timing.heartbeat_interval_ms, min.heartbeat_interval_ms, max.heartbeat_interval_ms),
-            ),
-            assignment_interval_ms: pick(
-                set.get("consumer.assignment.interval.ms"),
-                (timing.assignment_interval_ms, min.assignment_interval_ms, max.assignment_interval_ms),
-            ),
-        }
-    }
-
     pub(super) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or_default()
     }
@@ -112,15 +71,8 @@ impl ConsumerSettings {
 
 impl Default for ConsumerSettings {
     fn default() -> Self {
-        let timing = |session_timeout_ms, heartbeat_interval_ms, assignment_interval_ms| ConsumerTiming {
-            session_timeout_ms,
-            heartbeat_interval_ms,
-            assignment_interval_ms,
-        };
         Self {
-            timing: timing(45_000, 5_000, 1_000),
-            timing_min: timing(45_000, 5_000, 0),
-            timing_max: timing(60_000, 15_000, 15_000),
+            timing: TimingSettings::new("consumer"),
             group_size_max: usize::MAX,
             assignors: vec![Assignor::Uniform, Assignor::Range],
             migration: MigrationPolicy { upgrades: true, downgrades: true },
@@ -136,11 +88,6 @@ impl GroupSettings {
         let int = |name: &str| i32::try_from(long(name)).unwrap_or(i32::MAX);
         let not_negative = |name: &str| u64::try_from(long(name)).unwrap_or_default();
         let size = |name: &str| usize::try_from(long(name)).unwrap_or_default();
-        let timing = |bound: &str| ConsumerTiming {
-            session_timeout_ms: not_negative(&format!("group.consumer.{bound}session.timeout.ms")),
-            heartbeat_interval_ms: int(&format!("group.consumer.{bound}heartbeat.interval.ms")),
-            assignment_interval_ms: long(&format!("group.consumer.{bound}assignment.interval.ms")),
-        };
         let assignors = broker.value("group.consumer.assignors").unwrap_or_default();
         let assignors = assignors.split(',').filter_map(|name| Assignor::of_name(name.trim())).collect();
         Self {
@@ -152,9 +99,7 @@ impl GroupSettings {
             offsets_retention_ms: long("offsets.retention.minutes").saturating_mul(60_000),
             retention_check_interval_ms: not_negative("offsets.retention.check.interval.ms"),
             consumer: ConsumerSettings {
-                timing: timing(""),
-                timing_min: timing("min."),
-                timing_max: timing("max."),
+                timing: TimingSettings::of(broker, "consumer"),
                 group_size_max: size("group.consumer.max.size"),
                 assignors,
                 migration: MigrationPolicy::of_name(

@@ -1,11 +1,13 @@
 //! Recent changes of topics, so that a group need not check all topics after each metadata change.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::base::Offset;
+use super::context::GroupContext;
+use crate::base::{Offset, TopicId};
 use crate::limits::GROUP_TOPIC_CHANGES_MAX;
-use crate::metadata::{MetadataDelta, TopicChange};
+use crate::metadata::{MetadataDelta, MetadataImage, Topic, TopicChange};
+use crate::protocol::KafkaString;
 
 /// The latest changes of topics, oldest first. A group that last checked before the oldest one must check all topics.
 #[derive(Debug, Default)]
@@ -45,6 +47,48 @@ impl TopicHistory {
         let known = self.deltas.partition_point(|(position, _)| *position <= seen);
         (seen >= self.begins).then(|| self.deltas.range(known..).flat_map(|(_, delta)| &delta.topics))
     }
+}
+
+impl GroupContext<'_> {
+    /// Whether a topic that a group `reads` may have been created, deleted or resized since the metadata offset `seen`.
+    /// Advances `seen`.
+    pub(super) fn topics_changed(&self, seen: &mut Option<Offset>, reads: impl Fn(&str) -> bool) -> bool {
+        let position = self.metadata.position.end_offset;
+        if *seen == Some(position) {
+            return false;
+        }
+        let changes = seen.replace(position).and_then(|seen| self.history.since(seen));
+        changes.is_none_or(|changes| changed_topics(changes, self.metadata).into_iter().any(reads))
+    }
+}
+
+/// Returns the names of the topics that these changes created, deleted or resized.
+pub(super) fn changed_topics<'a>(changes: impl Iterator<Item = &'a TopicChange>, now: &MetadataImage) -> Vec<&'a str> {
+    let mut changed: BTreeMap<&str, Option<&Arc<Topic>>> = BTreeMap::new();
+    for change in changes {
+        // The first change of a topic holds its original state.
+        changed.entry(&change.name).or_insert(change.before.as_ref());
+    }
+    let facts = |topic: &Arc<Topic>| (topic.id, topic.partition_count());
+    changed.retain(|name, before| before.map(facts) != now.topic(name).map(facts));
+    changed.into_keys().collect()
+}
+
+/// Returns the partition count of each named topic that exists.
+pub(super) fn partition_counts<'a>(
+    metadata: &MetadataImage,
+    names: impl Iterator<Item = &'a KafkaString>,
+) -> BTreeMap<TopicId, i32> {
+    let topics = names.collect::<BTreeSet<_>>().into_iter().filter_map(|name| metadata.topic(name));
+    topics.map(|topic| (topic.id, i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))).collect()
+}
+
+/// An FNV-1a hash of topic ids and partition counts.
+pub(super) fn topic_hash(counts: &BTreeMap<TopicId, i32>) -> i64 {
+    let bytes = counts.iter().flat_map(|(topic, count)| topic.0.into_iter().chain(count.to_be_bytes()));
+    let hash = bytes
+        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
+    hash.cast_signed()
 }
 
 #[cfg(test)]

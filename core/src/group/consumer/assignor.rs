@@ -10,10 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::{PartitionIndex, TopicId};
+pub(super) use crate::group::partitions::Partitions;
 use crate::protocol::KafkaString;
-
-/// Partitions by topic.
-pub(in crate::group) type Partitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
 /// The target assignment of each member, by member id.
 pub(in crate::group) type Assignments = BTreeMap<KafkaString, Partitions>;

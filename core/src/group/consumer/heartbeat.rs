@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use super::assignor::{Assignor, Partitions};
 use super::member::{Member, MemberMetadata};
 use super::pattern_search::{Pending, Scope};
-use super::records::partitions;
 use super::visibility::Viewer;
 use super::{ConsumerGroup, LEAVE_EPOCH, RecordKey, STATIC_LEAVE_EPOCH};
 use crate::coordinator::{RequestId, is_too_long};
 use crate::group::context::GroupContext;
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
+use crate::group::partitions::partitions;
 use crate::group::settings::GroupSettings;
 use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX, GROUP_PATTERNS_MAX};
 use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -178,14 +178,11 @@ impl ConsumerGroup {
         let member = self.members.get(&id);
         let assigned = member.map(|member| &member.holding.assigned);
         let sends_assignment = request.member_epoch == 0 || is_full_request || is_changed;
-        // A member that waits for the next assignment should send its next heartbeat when that is due.
-        let interval_ms = context.settings.consumer.of_group(context.metadata, &self.id).heartbeat_interval_ms;
-        let interval_ms =
-            wait_ms.map_or(interval_ms, |wait_ms| interval_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX)));
+        let timing = context.settings.consumer.timing.of_group(context.metadata, &self.id);
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(id.clone()),
             member_epoch: member.map_or(0, Member::epoch),
-            heartbeat_interval_ms: interval_ms.max(1),
+            heartbeat_interval_ms: timing.next_heartbeat_ms(wait_ms),
             assignment: assigned.filter(|_| sends_assignment).map(assignment),
             ..Default::default()
         })

@@ -7,13 +7,12 @@ use super::classic_member::ClassicSide;
 use super::reconciliation::{Holding, MemberState};
 use crate::base::{Monotonic, PartitionIndex, TopicId};
 use crate::coordinator::Now;
+use crate::group::partitions::partitions_bytes;
 use crate::protocol::KafkaString;
 
-/// Estimated memory of a member, a string, a topic and a partition, in bytes.
+/// Estimated memory of a member and of a string, in bytes.
 const MEMBER_BYTES: usize = 1_024;
 const TEXT_BYTES: usize = 48;
-const TOPIC_BYTES: usize = 128;
-const PARTITION_BYTES: usize = 8;
 
 /// The subscription and settings that a member reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,15 +87,12 @@ impl Member {
             &self.metadata;
         let texts = [&self.id, client_id, client_host];
         let optional = [instance_id, rack_id, pattern].into_iter().flatten();
-        let partitions = |partitions: &Partitions| -> usize {
-            partitions.values().map(|indexes| TOPIC_BYTES + indexes.len() * PARTITION_BYTES).sum()
-        };
         MEMBER_BYTES
             + texts.into_iter().chain(optional).chain(names).map(|text| TEXT_BYTES + text.len()).sum::<usize>()
             + classic.as_ref().map_or(0, ClassicSide::bytes)
-            + partitions(&self.target)
-            + partitions(&self.holding.assigned)
-            + partitions(&self.holding.revoking)
+            + partitions_bytes(&self.target)
+            + partitions_bytes(&self.holding.assigned)
+            + partitions_bytes(&self.holding.revoking)
     }
 
     /// Returns its assigned partitions and those that it has yet to revoke.

@@ -42,9 +42,8 @@ use self::subscription::Pattern;
 use super::context::GroupContext;
 use super::record_key::RecordKey;
 use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
-use crate::coordinator::{LogRecord, Now};
+use crate::coordinator::Now;
 use crate::metadata::MetadataImage;
-use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 
 /// Epoch of a member that leaves for good.
@@ -207,11 +206,11 @@ impl ConsumerGroup {
         if self.epoch <= self.target_epoch {
             return None;
         }
-        let interval_ms = context.settings.consumer.of_group(context.metadata, &self.id).assignment_interval_ms;
-        let passed_ms = context.now.wall.0.saturating_sub(self.assigned_at.0);
-        // A clock that was set back does not delay the assignment.
-        if self.target_epoch > 0 && (0..interval_ms).contains(&passed_ms) {
-            return Some(interval_ms - passed_ms);
+        let timing = context.settings.consumer.timing.of_group(context.metadata, &self.id);
+        if self.target_epoch > 0
+            && let Some(wait_ms) = timing.assignment_wait_ms(self.assigned_at, context.now.wall)
+        {
+            return Some(wait_ms);
         }
         // Only a classic member can get here before the search. Assigning now would take from the other members the
         // topics that the pattern's record omits.
@@ -294,7 +293,7 @@ impl ConsumerGroup {
     /// Restarts a member's session timeout.
     pub(super) fn touch(&mut self, context: &GroupContext<'_>, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
-            let of_group = || context.settings.consumer.of_group(context.metadata, &self.id).session_timeout_ms;
+            let of_group = || context.settings.consumer.timing.of_group(context.metadata, &self.id).session_timeout_ms;
             let session_ms = Self::classic_session_ms(member).unwrap_or_else(of_group);
             let deadline = context.now.monotonic.plus_ms(session_ms);
             member.session_deadline = Some(deadline);
@@ -304,20 +303,7 @@ impl ConsumerGroup {
 
     /// Appends the records that have changed.
     pub(super) fn write(&mut self, context: &mut GroupContext<'_>) {
-        if self.unwritten.is_empty() {
-            return;
-        }
-        let keys = std::mem::take(&mut self.unwritten);
-        let parts = keys.into_iter().map(|key| {
-            let record = self.record(&key);
-            (key, record)
-        });
-        // Tombstones go first, in reverse order, so that dependent records are deleted before their parents.
-        let is_gone = |record: &Result<LogRecord, EncodeError>| matches!(record, Ok(record) if record.value.is_none());
-        let (mut gone, there): (Vec<_>, Vec<_>) = parts.partition(|(_, record)| is_gone(record));
-        gone.reverse();
-        gone.extend(there);
-        context.append_parts(gone);
+        context.write_records(std::mem::take(&mut self.unwritten), |key| self.record(key));
     }
 
     /// Drops the patterns without a subscriber, and adds the subscribed ones that have no record.

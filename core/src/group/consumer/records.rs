@@ -9,11 +9,14 @@ use super::member::Member;
 use super::reconciliation::{Holding, MemberState};
 use super::subscription::Pattern;
 use crate::base::{PartitionIndex, Timestamp, Uuid};
-use crate::coordinator::{LogRecord, record_bytes};
+use crate::coordinator::LogRecord;
 use crate::group::classic::Protocol;
+use crate::group::log_record::encode_record;
 use crate::group::message::{detached, detached_text};
+use crate::group::partitions::partitions;
 use crate::group::record_key::RecordKey;
 use crate::limits::OFFSETS_BATCH_BYTES_MAX;
+use crate::protocol::KafkaString;
 use crate::protocol::records::{
     ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey,
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue,
@@ -24,7 +27,6 @@ use crate::protocol::records::{
     consumer_group_target_assignment_member_value,
 };
 use crate::protocol::wire::EncodeError;
-use crate::protocol::{KafkaString, Record};
 
 /// The record of a pattern lists its topics only if they take less than this together.
 const PATTERN_RECORD_BYTES_MAX: usize = OFFSETS_BATCH_BYTES_MAX / 4;
@@ -63,11 +65,6 @@ impl Part {
     }
 }
 
-fn record<K: Record, V: Record>(key: &K, value: Option<&V>) -> Result<LogRecord, EncodeError> {
-    let value = value.map(|value| record_bytes(value, 0, 0)).transpose()?;
-    Ok(LogRecord { key: record_bytes(key, K::ID, 0)?, value })
-}
-
 impl ConsumerGroup {
     /// Encodes one record of the group; a tombstone if the member or pattern no longer exists.
     pub(super) fn record(&self, key: &RecordKey) -> Result<LogRecord, EncodeError> {
@@ -75,26 +72,32 @@ impl ConsumerGroup {
         match key {
             RecordKey::Group => {
                 let value = ConsumerGroupMetadataValue { epoch: self.epoch, metadata_hash: self.metadata_hash };
-                record(&ConsumerGroupMetadataKey { group_id }, Some(&value))
+                encode_record(&ConsumerGroupMetadataKey { group_id }, Some(&value))
             }
             RecordKey::TargetMetadata => {
                 let value = ConsumerGroupTargetAssignmentMetadataValue {
                     assignment_epoch: self.target_epoch,
                     assignment_timestamp: self.assigned_at.0,
                 };
-                record(&ConsumerGroupTargetAssignmentMetadataKey { group_id }, Some(&value))
+                encode_record(&ConsumerGroupTargetAssignmentMetadataKey { group_id }, Some(&value))
             }
             RecordKey::Member(id) => {
                 let value = self.members.get(id).map(Member::metadata_value);
-                record(&ConsumerGroupMemberMetadataKey { group_id, member_id: id.clone() }, value.as_ref())
+                encode_record(&ConsumerGroupMemberMetadataKey { group_id, member_id: id.clone() }, value.as_ref())
             }
             RecordKey::Target(id) => {
                 let value = self.members.get(id).map(Member::target_value);
-                record(&ConsumerGroupTargetAssignmentMemberKey { group_id, member_id: id.clone() }, value.as_ref())
+                encode_record(
+                    &ConsumerGroupTargetAssignmentMemberKey { group_id, member_id: id.clone() },
+                    value.as_ref(),
+                )
             }
             RecordKey::Current(id) => {
                 let value = self.members.get(id).map(Member::current_value);
-                record(&ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id: id.clone() }, value.as_ref())
+                encode_record(
+                    &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id: id.clone() },
+                    value.as_ref(),
+                )
             }
             RecordKey::Pattern(text) => {
                 // A very long list of topics is left out entirely. The search after a load finds them again.
@@ -109,7 +112,7 @@ impl ConsumerGroup {
                     timestamp: pattern.at.0,
                 });
                 let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression: text.clone() };
-                record(&key, value.as_ref())
+                encode_record(&key, value.as_ref())
             }
         }
     }
@@ -118,11 +121,14 @@ impl ConsumerGroup {
     pub(super) fn own_tombstones(&self) -> [Result<LogRecord, EncodeError>; 2] {
         let group_id = &self.id;
         [
-            record::<_, ConsumerGroupTargetAssignmentMetadataValue>(
+            encode_record::<_, ConsumerGroupTargetAssignmentMetadataValue>(
                 &ConsumerGroupTargetAssignmentMetadataKey { group_id: group_id.clone() },
                 None,
             ),
-            record::<_, ConsumerGroupMetadataValue>(&ConsumerGroupMetadataKey { group_id: group_id.clone() }, None),
+            encode_record::<_, ConsumerGroupMetadataValue>(
+                &ConsumerGroupMetadataKey { group_id: group_id.clone() },
+                None,
+            ),
         ]
     }
 
@@ -307,13 +313,4 @@ impl Member {
         }
         self.since.remove(&(topic, index));
     }
-}
-
-/// Collects partitions from the lists that records and requests use.
-pub(super) fn partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> Partitions {
-    let mut all = Partitions::new();
-    for (topic, indexes) in topics.filter(|(_, indexes)| !indexes.is_empty()) {
-        all.entry(topic).or_default().extend(indexes.iter().map(|index| PartitionIndex(*index)));
-    }
-    all
 }

@@ -8,7 +8,8 @@ use super::visibility::{Viewer, Visibility};
 use super::{ConsumerGroup, Member, RecordKey};
 use crate::base::{Timestamp, TopicId};
 use crate::group::context::GroupContext;
-use crate::metadata::{MetadataImage, Topic, TopicChange};
+use crate::group::topic_history::{changed_topics, partition_counts, topic_hash};
+use crate::metadata::MetadataImage;
 use crate::protocol::KafkaString;
 
 /// Estimated memory of a pattern and of a matching topic, without their strings, in bytes.
@@ -145,13 +146,13 @@ impl ConsumerGroup {
     /// Returns whether the subscribed topics have changed since the group epoch was bumped. Checks each metadata offset
     /// once.
     pub(super) fn has_other_topics(&mut self, context: &GroupContext<'_>) -> bool {
-        let position = context.metadata.position.end_offset;
-        if self.seen == Some(position) || self.awaits_search() {
+        if self.awaits_search() {
             return false;
         }
-        let changes = self.seen.replace(position).and_then(|seen| context.history.since(seen));
-        let reads_one = |changes| changed_topics(changes, context.metadata).into_iter().any(|name| self.reads(name));
-        changes.is_none_or(reads_one) && self.hash(context.metadata) != self.metadata_hash
+        let mut seen = self.seen;
+        let has_changes = context.topics_changed(&mut seen, |name| self.reads(name));
+        self.seen = seen;
+        has_changes && self.hash(context.metadata) != self.metadata_hash
     }
 
     /// Returns the existing topics that a member subscribes to.
@@ -168,29 +169,10 @@ impl ConsumerGroup {
     /// Returns the partition count of each subscribed topic.
     pub(super) fn counts(&self, metadata: &MetadataImage) -> BTreeMap<TopicId, i32> {
         let names = self.members.values().flat_map(|member| &member.metadata.names);
-        let names: BTreeSet<&KafkaString> = names.chain(self.patterns.values().flat_map(|it| &it.topics)).collect();
-        let topics = names.into_iter().filter_map(|name| metadata.topic(name));
-        topics.map(|topic| (topic.id, i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))).collect()
+        partition_counts(metadata, names.chain(self.patterns.values().flat_map(|it| &it.topics)))
     }
 
-    /// An FNV-1a hash of the ids and partition counts of the subscribed topics.
     pub(super) fn hash(&self, metadata: &MetadataImage) -> i64 {
-        let counts = self.counts(metadata);
-        let bytes = counts.iter().flat_map(|(topic, count)| topic.0.into_iter().chain(count.to_be_bytes()));
-        let hash = bytes
-            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
-        hash.cast_signed()
+        topic_hash(&self.counts(metadata))
     }
-}
-
-/// Returns the names of the topics that these changes created, deleted or resized.
-fn changed_topics<'a>(changes: impl Iterator<Item = &'a TopicChange>, now: &MetadataImage) -> Vec<&'a str> {
-    let mut changed: BTreeMap<&str, Option<&Arc<Topic>>> = BTreeMap::new();
-    for change in changes {
-        // The first change of a topic holds its original state.
-        changed.entry(&change.name).or_insert(change.before.as_ref());
-    }
-    let facts = |topic: &Arc<Topic>| (topic.id, topic.partition_count());
-    changed.retain(|name, before| before.map(facts) != now.topic(name).map(facts));
-    changed.into_keys().collect()
 }
