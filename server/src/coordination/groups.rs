@@ -19,7 +19,7 @@ use corelane_core::record::Batch;
 
 use super::{Coordination, Coordinator, Machine, Stage, Step};
 use crate::catalog::Topic;
-use crate::shard::{Shard, ShardSys};
+use crate::shard::ShardSys;
 use crate::task_sync::{Either, Slot, first_of};
 
 impl<S: ShardSys> Machine<S> for GroupCoordinator {
@@ -33,8 +33,8 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
     type Effect = Effect;
     type Other = Infallible;
 
-    fn settings(shard: &Shard<S>, topic: &Topic) -> (GroupSettings, Arc<MetadataImage>) {
-        let catalog = shard.catalog();
+    fn settings(coordination: &Coordination<S>, topic: &Topic) -> (GroupSettings, Arc<MetadataImage>) {
+        let catalog = coordination.shard.catalog();
         (GroupSettings::of(&catalog.broker, topic.settings.append.max_message_bytes), Arc::clone(&catalog.image))
     }
 
@@ -56,14 +56,7 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
         self.set_metadata(metadata);
     }
 
-    fn handle(
-        &mut self,
-        now: Now,
-        id: RequestId,
-        context: &RequestContext,
-        request: Request,
-        _: &mut dyn FnMut() -> Option<ProducerId>,
-    ) -> Vec<Effect> {
+    fn handle(&mut self, now: Now, id: RequestId, context: &RequestContext, request: Request) -> Vec<Effect> {
         Self::handle(self, now, id, context, request)
     }
 
@@ -83,7 +76,7 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
         Self::next_deadline(self)
     }
 
-    fn on_time(&mut self, now: Now, _: &mut dyn FnMut() -> Option<ProducerId>) -> Vec<Effect> {
+    fn on_time(&mut self, now: Now) -> Vec<Effect> {
         Self::on_time(self, now)
     }
 

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::{fmt, io};
 
-use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, ProducerId};
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
 use corelane_core::coordinator::{Append, AppendId, Now, RequestId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::group::GroupCoordinator;
@@ -41,10 +41,10 @@ use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, WriteTxnMarkersRequest};
 use corelane_core::record::{Batch, ValidBatch};
-use corelane_core::transaction::TransactionCoordinator;
 use corelane_core::typed_request::TypedRequest;
 
 use self::producer_ids::ProducerIds;
+use self::transactions::Transactions;
 use crate::catalog::Topic;
 use crate::inter_node::peers::Peers;
 use crate::pattern_jobs::PatternJobs;
@@ -60,7 +60,7 @@ pub(crate) struct Coordination<S: ShardSys> {
     shard: Rc<Shard<S>>,
     leading: Rc<Leading<S>>,
     pub(crate) groups: Coordinators<S, GroupCoordinator>,
-    pub(crate) transactions: Coordinators<S, TransactionCoordinator>,
+    pub(crate) transactions: Coordinators<S, Transactions<S>>,
     pub(crate) patterns: PatternJobs,
     pub(crate) producer_ids: Rc<ProducerIds<S>>,
     /// Connections to other brokers for WriteTxnMarkers.
@@ -95,7 +95,7 @@ pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
     type Other: 'static;
 
     /// Returns the current settings. `topic` is the internal topic.
-    fn settings(shard: &Shard<S>, topic: &Topic) -> Self::Settings;
+    fn settings(coordination: &Coordination<S>, topic: &Topic) -> Self::Settings;
 
     /// Returns an empty loader. `epoch` is the partition's leader epoch.
     fn loader(settings: Self::Settings, epoch: LeaderEpoch) -> Self::Loader;
@@ -112,14 +112,8 @@ pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
     fn set_settings(&mut self, settings: Self::Settings);
 
     /// Handles a request. Its answer is among the effects of this or of a later call.
-    fn handle(
-        &mut self,
-        now: Now,
-        id: RequestId,
-        context: &Self::Context,
-        request: Self::Request,
-        ids: &mut dyn FnMut() -> Option<ProducerId>,
-    ) -> Vec<Self::Effect>;
+    fn handle(&mut self, now: Now, id: RequestId, context: &Self::Context, request: Self::Request)
+    -> Vec<Self::Effect>;
 
     /// Whether the answer to a request waits for other clients, and not for an append alone.
     fn waits_for_clients(request: &Self::Request) -> bool;
@@ -134,7 +128,7 @@ pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
     fn next_deadline(&self) -> Option<Monotonic>;
 
     /// Handles expired timers.
-    fn on_time(&mut self, now: Now, ids: &mut dyn FnMut() -> Option<ProducerId>) -> Vec<Self::Effect>;
+    fn on_time(&mut self, now: Now) -> Vec<Self::Effect>;
 
     /// Ends all open requests.
     fn resign(self, now: Now) -> Vec<Self::Effect>;
@@ -194,7 +188,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             armed: Cell::new(None),
             rearm: Signal::default(),
         });
-        shard.sys.spawn(M::KIND, Rc::clone(&this).run(M::settings(shard, topic)));
+        shard.sys.spawn(M::KIND, Rc::clone(&this).run(M::settings(coordination, topic)));
         this
     }
 
@@ -293,14 +287,9 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     }
 
     fn current_settings(&self) -> Option<M::Settings> {
-        let shard = &self.coordination.upgrade()?.shard;
-        let catalog = shard.catalog();
-        Some(M::settings(shard, catalog.topic_by_id(self.log.key.topic)?))
-    }
-
-    /// An unused producer id, if one is available without waiting.
-    fn fresh_id(&self) -> Option<ProducerId> {
-        self.coordination.upgrade()?.producer_ids.take()
+        let coordination = self.coordination.upgrade()?;
+        let catalog = coordination.shard.catalog();
+        Some(M::settings(&coordination, catalog.topic_by_id(self.log.key.topic)?))
     }
 
     /// Handles a request, and resolves with its response. Some requests take minutes.
@@ -324,7 +313,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             self.next_request.set(id.0 + 1);
             let slot = Rc::new(Slot::default());
             self.open.borrow_mut().insert(id, Rc::clone(&slot));
-            (slot, machine.handle(self.now(), id, context, request, &mut || self.fresh_id()))
+            (slot, machine.handle(self.now(), id, context, request))
         };
         self.perform(effects);
         let Some(unanswered) = unanswered else { return slot.take().await };
@@ -434,7 +423,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     async fn keep_time(self: Rc<Self>) {
         while let Some(deadline) = self.deadline() {
             if deadline <= self.sys.now() {
-                self.advance(|machine, now| machine.on_time(now, &mut || self.fresh_id()));
+                self.advance(|machine, now| machine.on_time(now));
                 self.sys.yield_now().await;
                 continue;
             }

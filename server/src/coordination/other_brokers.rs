@@ -22,9 +22,9 @@ use corelane_core::protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use corelane_core::protocol::{ErrorCode, KafkaString};
-use corelane_core::transaction::{MarkerRequest, TRANSACTION_TOPIC_NAME, TopicPartition, TransactionCoordinator};
+use corelane_core::transaction::{MarkerRequest, TRANSACTION_TOPIC_NAME, TopicPartition};
 
-use super::transactions::marked;
+use super::transactions::{Transactions, marked};
 use super::{Coordination, Coordinator};
 use crate::inter_node::peer_queue::Replicas;
 use crate::inter_node::peers::{Answer, Merge, PeerError, Peers, Route};
@@ -49,7 +49,7 @@ async fn call_broker<S: ShardSys, R: Merge>(
     peers.call(&shard.sys, route, replicas, request).await
 }
 
-impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
+impl<S: ShardSys> Coordinator<S, Transactions<S>> {
     /// Sends markers to the broker that leads their partitions, and reports each result to the machine.
     pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };

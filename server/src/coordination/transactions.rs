@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, ProducerId, ShardId};
+use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, ShardId};
 use corelane_core::coordinator::{AppendId, Now, RequestId, TransactionVerification};
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::limits::LATE_MARKER_KEPT_MS;
@@ -16,19 +16,26 @@ use corelane_core::transaction::{
     TransactionCoordinator, TransactionLoadReport, TransactionLoader, TransactionSettings, TransactionVersion,
 };
 
+use super::producer_ids::ProducerIds;
 use super::{Coordination, Coordinator, Machine, Step};
 use crate::catalog::Topic;
 use crate::inter_node::peer_queue::Replicas;
+use crate::shard::ShardSys;
 use crate::shard::calls::{Transaction, TransactionCall, WriteMarkers};
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::MarkerItem;
 use crate::task_sync::{Either, all_of, first_of};
 
-impl<S: ShardSys> Machine<S> for TransactionCoordinator {
+/// A transaction coordinator, and the source of the producer ids that it hands out.
+pub(crate) struct Transactions<S: ShardSys> {
+    coordinator: TransactionCoordinator,
+    ids: Rc<ProducerIds<S>>,
+}
+
+impl<S: ShardSys> Machine<S> for Transactions<S> {
     const KIND: &'static str = "transactions";
-    type Settings = TransactionSettings;
-    type Loader = TransactionLoader;
+    type Settings = (TransactionSettings, Rc<ProducerIds<S>>);
+    type Loader = (TransactionLoader, Rc<ProducerIds<S>>);
     type Report = TransactionLoadReport;
     type Context = ();
     type Request = Request;
@@ -36,37 +43,32 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
     type Effect = Effect;
     type Other = MarkerRequest;
 
-    fn settings(shard: &Shard<S>, topic: &Topic) -> TransactionSettings {
-        let catalog = shard.catalog();
+    fn settings(coordination: &Coordination<S>, topic: &Topic) -> Self::Settings {
+        let catalog = coordination.shard.catalog();
         let version = TransactionVersion::of_level(catalog.image.feature_level(TRANSACTION_VERSION));
-        TransactionSettings::of(&catalog.broker, version, topic.settings.append.max_message_bytes)
+        let settings = TransactionSettings::of(&catalog.broker, version, topic.settings.append.max_message_bytes);
+        (settings, Rc::clone(&coordination.producer_ids))
     }
 
-    fn loader(settings: TransactionSettings, epoch: LeaderEpoch) -> TransactionLoader {
-        TransactionLoader::new(settings, epoch.0)
+    fn loader((settings, ids): Self::Settings, epoch: LeaderEpoch) -> Self::Loader {
+        (TransactionLoader::new(settings, epoch.0), ids)
     }
 
-    fn load(loader: &mut TransactionLoader, batch: &Batch) -> io::Result<()> {
+    fn load((loader, _): &mut Self::Loader, batch: &Batch) -> io::Result<()> {
         loader.batch(batch).map_err(io::Error::other)
     }
 
-    fn finish(loader: TransactionLoader, now: Now) -> (Self, TransactionLoadReport, Vec<Effect>) {
-        loader.finish(now)
+    fn finish((loader, ids): Self::Loader, now: Now) -> (Self, TransactionLoadReport, Vec<Effect>) {
+        let (coordinator, report, effects) = loader.finish(now);
+        (Self { coordinator, ids }, report, effects)
     }
 
-    fn set_settings(&mut self, settings: TransactionSettings) {
-        Self::set_settings(self, settings);
+    fn set_settings(&mut self, (settings, _): Self::Settings) {
+        self.coordinator.set_settings(settings);
     }
 
-    fn handle(
-        &mut self,
-        now: Now,
-        id: RequestId,
-        (): &(),
-        request: Request,
-        ids: &mut dyn FnMut() -> Option<ProducerId>,
-    ) -> Vec<Effect> {
-        Self::handle(self, now, id, &request, ids)
+    fn handle(&mut self, now: Now, id: RequestId, (): &(), request: Request) -> Vec<Effect> {
+        self.coordinator.handle(now, id, &request, &mut || self.ids.take())
     }
 
     fn waits_for_clients(_: &Request) -> bool {
@@ -78,19 +80,19 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
     }
 
     fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {
-        Self::on_append(self, now, id, result)
+        self.coordinator.on_append(now, id, result)
     }
 
     fn next_deadline(&self) -> Option<Monotonic> {
-        Self::next_deadline(self)
+        self.coordinator.next_deadline()
     }
 
-    fn on_time(&mut self, now: Now, ids: &mut dyn FnMut() -> Option<ProducerId>) -> Vec<Effect> {
-        Self::on_time(self, now, ids)
+    fn on_time(&mut self, now: Now) -> Vec<Effect> {
+        self.coordinator.on_time(now, &mut || self.ids.take())
     }
 
     fn resign(self, _: Now) -> Vec<Effect> {
-        Self::resign(self)
+        self.coordinator.resign()
     }
 
     fn step(effect: Effect) -> Step<Answer, MarkerRequest> {
@@ -107,7 +109,7 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
     }
 }
 
-impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
+impl<S: ShardSys> Coordinator<S, Transactions<S>> {
     /// Sends markers to the owners of the partitions, and reports each result to the machine.
     async fn mark(self: Rc<Self>, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };
@@ -167,7 +169,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
         all: impl Iterator<Item = (TopicPartition, MarkerResult)>,
     ) {
         for (partition, marked) in all {
-            self.advance(|machine, now| machine.on_marked(now, transactional_id, &partition, marked));
+            self.advance(|machine, now| machine.coordinator.on_marked(now, transactional_id, &partition, marked));
         }
     }
 }
