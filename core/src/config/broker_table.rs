@@ -474,19 +474,23 @@ pub static BROKER: &[Definition] = &[
         .internal()
         .idle(SINGLE_NODE)
         .idle_in_cluster(UNBUILT),
-    int("share.coordinator.append.linger.ms").default("-1").at_least(-1).idle(GROUPS),
-    int("share.coordinator.cached.buffer.max.bytes").default("1048588").at_least(524_288).cluster_wide().idle(GROUPS),
-    int("share.coordinator.cold.partition.snapshot.interval.ms").default("300000").at_least(1).internal().idle(GROUPS),
-    int("share.coordinator.load.buffer.size").default("5242880").at_least(1).idle(GROUPS),
-    int("share.coordinator.snapshot.update.records.per.snapshot").default("500").between(0, 500).idle(GROUPS),
-    int("share.coordinator.state.topic.compression.codec").default("0").idle(GROUPS),
-    short("share.coordinator.state.topic.min.isr").default("2").at_least(1).idle(GROUPS),
-    int("share.coordinator.state.topic.num.partitions").default("50").at_least(1).idle(GROUPS),
-    int("share.coordinator.state.topic.prune.interval.ms").default("300000").at_least(1).internal().idle(GROUPS),
-    short("share.coordinator.state.topic.replication.factor").default("3").at_least(1).idle(GROUPS),
-    int("share.coordinator.state.topic.segment.bytes").default("104857600").at_least(1).idle(GROUPS),
+    int("share.coordinator.append.linger.ms").default("-1").at_least(-1).idle(APPENDS),
+    int("share.coordinator.cached.buffer.max.bytes").default("1048588").at_least(524_288).cluster_wide().idle(APPENDS),
+    int("share.coordinator.cold.partition.snapshot.interval.ms").default("300000").at_least(1).internal().acts(),
+    int("share.coordinator.load.buffer.size").default("5242880").at_least(1).idle(OFFSETS),
+    int("share.coordinator.snapshot.update.records.per.snapshot").default("500").between(0, 500).acts(),
+    int("share.coordinator.state.topic.compression.codec").default("0").idle(OFFSETS),
+    short("share.coordinator.state.topic.min.isr").default("2").at_least(1).idle(SINGLE_NODE).acts_in_cluster(),
+    int("share.coordinator.state.topic.num.partitions").default("50").at_least(1).acts(),
+    int("share.coordinator.state.topic.prune.interval.ms").default("300000").at_least(1).internal().acts(),
+    short("share.coordinator.state.topic.replication.factor")
+        .default("3")
+        .at_least(1)
+        .idle(SINGLE_NODE)
+        .acts_in_cluster(),
+    int("share.coordinator.state.topic.segment.bytes").default("104857600").at_least(1).acts(),
     int("share.coordinator.threads").default("1").at_least(1).idle(THREADS),
-    int("share.coordinator.write.timeout.ms").default("5000").at_least(1).idle(GROUPS),
+    int("share.coordinator.write.timeout.ms").default("5000").at_least(1).idle(FIXED),
     int("share.fetch.purgatory.purge.interval.requests").default("1000").idle(GROUPS),
     long("socket.connection.setup.timeout.max.ms").default("30000").idle(SINGLE_NODE).idle_in_cluster(FIXED),
     long("socket.connection.setup.timeout.ms").default("10000").idle(SINGLE_NODE).idle_in_cluster(FIXED),

@@ -1,4 +1,4 @@
-//! Types shared by the group and transaction coordinators, and the mapping of ids to coordinator partitions.
+//! Types shared by all kinds of coordinators, and the mapping of ids to coordinator partitions.
 
 pub mod relocation;
 
@@ -18,7 +18,15 @@ use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, RecordError};
 /// absolute value and counts as 0.
 #[must_use]
 pub fn coordinator_partition(id: &str, partitions: i32) -> PartitionIndex {
-    let hash = id.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
+    partition_of_hash(extend_hash(0, id), partitions)
+}
+
+/// Continues Java's `hashCode` of a string with more text.
+pub(crate) fn extend_hash(hash: i32, text: &str) -> i32 {
+    text.encode_utf16().fold(hash, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+}
+
+pub(crate) fn partition_of_hash(hash: i32, partitions: i32) -> PartitionIndex {
     PartitionIndex(hash.checked_abs().unwrap_or(0).checked_rem(partitions).unwrap_or(0))
 }
 

@@ -4,8 +4,10 @@
 //! defect. Names end in their unit and `_MAX`.
 
 mod failover;
+mod share_state;
 
 pub use failover::*;
+pub use share_state::*;
 
 /// Partitions that one CreateTopics request may ask for in all, as in Kafka.
 pub const CREATE_TOPICS_PARTITIONS_MAX: usize = 10_000;

@@ -1,5 +1,5 @@
-//! FindCoordinator: names the coordinator of a group or a transactional id. The first request
-//! creates `__consumer_offsets` or `__transaction_state`.
+//! FindCoordinator: names the coordinator of a group, a transactional id or a share partition. The first request
+//! creates the internal topic.
 
 use corelane_core::base::NodeId;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
@@ -7,6 +7,7 @@ use corelane_core::protocol::messages::find_coordinator_response::Coordinator;
 use corelane_core::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
+use corelane_core::share::state::{SHARE_STATE_TOPIC_NAME, canonical_key};
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::{HandlerResult, coordinator};
@@ -21,6 +22,8 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 /// First version that may ask for several coordinators.
 const VERSION_WITH_KEYS: i16 = 4;
+/// First version that may ask for a share coordinator.
+const VERSION_WITH_SHARE: i16 = 6;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: FindCoordinatorRequest = request.decode()?;
@@ -70,15 +73,22 @@ async fn locate<S: ShardSys>(
     let allowed = match key_type {
         GROUP => access.group(Operation::DESCRIBE, key),
         TRANSACTION => access.transactional_id(Operation::DESCRIBE, key),
+        SHARE if request.version < VERSION_WITH_SHARE => {
+            return Err((ErrorCode::INVALID_REQUEST, "share coordinators need version 6".to_owned()));
+        }
         SHARE => access.cluster(Operation::CLUSTER_ACTION),
         _ => Ok(()),
     };
     allowed.map_err(|code| (code, words(code).to_owned()))?;
-    let topic = match key_type {
-        GROUP => OFFSETS_TOPIC_NAME,
-        TRANSACTION => TRANSACTION_TOPIC_NAME,
-        // Clients do not retry after this error, and a retry would not help.
-        SHARE => return Err((ErrorCode::INVALID_REQUEST, "this broker has no share groups yet".to_owned())),
+    let share_key;
+    let (topic, key) = match key_type {
+        GROUP => (OFFSETS_TOPIC_NAME, key),
+        TRANSACTION => (TRANSACTION_TOPIC_NAME, key),
+        SHARE => {
+            let invalid = || (ErrorCode::INVALID_REQUEST, "a share key is group:topicId:partition".to_owned());
+            share_key = canonical_key(key).ok_or_else(invalid)?;
+            (SHARE_STATE_TOPIC_NAME, &*share_key)
+        }
         other => return Err((ErrorCode::INVALID_REQUEST, format!("{other} is no kind of coordinator"))),
     };
     let unavailable = |why: String| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);

@@ -83,6 +83,7 @@ mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
 mod metadata_fields;
 mod renewal;
+mod share_state;
 mod telemetry;
 mod transactions;
 
@@ -95,7 +96,9 @@ use corelane_core::limits::REPEATS_ANSWERED_MAX;
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
-    BrokerRegistrationRequest, ControllerRegistrationRequest,
+    BrokerRegistrationRequest, ControllerRegistrationRequest, DeleteShareGroupStateRequest,
+    InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
+    WriteShareGroupStateRequest,
 };
 
 use self::controller_listener::{k58_envelope, members, quorum};
@@ -192,6 +195,11 @@ apis! {
     PushTelemetry => k72_push_telemetry::serve, 0..=0;
     ListConfigResources => k74_list_config_resources::serve, 0..=1;
     DescribeTopicPartitions => k75_describe_topic_partitions::serve, 0..=0;
+    InitializeShareGroupState => share_state::serve::<S, InitializeShareGroupStateRequest>, 0..=0;
+    ReadShareGroupState => share_state::serve::<S, ReadShareGroupStateRequest>, 0..=0;
+    WriteShareGroupState => share_state::serve::<S, WriteShareGroupStateRequest>, 0..=1;
+    DeleteShareGroupState => share_state::serve::<S, DeleteShareGroupStateRequest>, 0..=0;
+    ReadShareGroupStateSummary => share_state::serve::<S, ReadShareGroupStateSummaryRequest>, 0..=1;
 }
 
 // A Fetch names the metadata log by its topic id, which versions before 13 lack.

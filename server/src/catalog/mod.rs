@@ -20,6 +20,7 @@ use corelane_core::metadata::{
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
+use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 
 use self::ranks::PartitionRanks;
 use crate::inter_node::access::ClusterAccess;
@@ -167,6 +168,12 @@ impl Catalog {
     /// Inserts or updates a topic from the image.
     fn put(&mut self, topic: &Arc<TopicImage>, before: &Self) {
         let settings = match (self.image.topic_config(&topic.name), self.topics.get(&topic.id)) {
+            (overrides, _) if *topic.name == *SHARE_STATE_TOPIC_NAME => {
+                // Only its coordinator knows which records are needed. A broker's `log.retention.bytes` must not apply.
+                let mut settings = TopicSettings::new(overrides.cloned().unwrap_or_default(), &self.broker);
+                settings.log.retention.deletes = false;
+                Arc::new(settings)
+            }
             (None, _) => Arc::clone(&self.defaults),
             (Some(overrides), Some(known)) if Arc::ptr_eq(overrides, &known.settings.overrides) => {
                 Arc::clone(&known.settings)

@@ -11,7 +11,7 @@ use corelane_core::base::Monotonic;
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{CreatedTopic, TopicAnswer};
 use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, FORWARDED_MS_MAX, TOPIC_CREATIONS_MAX};
-use corelane_core::metadata::check_topic_name;
+use corelane_core::metadata::{MetadataImage, check_topic_name};
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
@@ -74,9 +74,9 @@ impl<S: ShardSys> Cluster<S> {
         shard: &Shard<S>,
         names: Vec<String>,
     ) -> Rc<Slot<Vec<TopicAnswer<CreatedTopic>>>> {
-        let brokers = self.quorum.committed().brokers.len();
+        let image = self.quorum.committed();
         let request = CreateTopicsRequest {
-            topics: names.iter().map(|name| creatable(&shard.settings.config, name, brokers)).collect(),
+            topics: names.iter().map(|name| creatable(&shard.settings.config, name, &image)).collect(),
             timeout_ms: i32::try_from(FORWARDED_MS_MAX).unwrap_or(i32::MAX),
             validate_only: false,
         };
@@ -98,18 +98,19 @@ impl<S: ShardSys> Cluster<S> {
     }
 }
 
-fn creatable(config: &BrokerConfig, name: &str, brokers: usize) -> CreatableTopic {
+fn creatable(config: &BrokerConfig, name: &str, image: &MetadataImage) -> CreatableTopic {
     // As in Kafka, the controller's defaults apply where this broker's settings name none (KIP-1211).
     let num_partitions = config.set("num.partitions").map_or(-1, |_| config.num_partitions);
     let replication_factor = config.set("default.replication.factor").map_or(-1, |_| config.default_replication_factor);
     let defaults = (num_partitions, replication_factor, Vec::new());
-    let (num_partitions, replication_factor, configs) = internal_topics::of_cluster(config, name).unwrap_or(defaults);
+    let (num_partitions, replication_factor, configs) =
+        internal_topics::of_cluster(config, image, name).unwrap_or(defaults);
     let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
         name: KafkaString::copied(name),
         value: Some(KafkaString::copied(value)),
     });
     let name = KafkaString::copied(name);
-    let replication_factor = config.capped_replication_factor(replication_factor, brokers);
+    let replication_factor = config.capped_replication_factor(replication_factor, image.brokers.len());
     CreatableTopic { name, num_partitions, replication_factor, configs: configs.collect(), ..Default::default() }
 }
 

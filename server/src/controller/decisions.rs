@@ -278,7 +278,7 @@ fn with_defaults<'a>(
     replication_factor: i16,
 ) -> NewTopic<'a> {
     let topic = NewTopic { name, partition_count: -1, replication_factor, ..NewTopic::default() };
-    match internal_topics::of_cluster(config, name).filter(|_| config.takes_members()) {
+    match internal_topics::of_cluster(config, image, name).filter(|_| config.takes_members()) {
         Some((partition_count, replication_factor, configs)) => {
             let configs = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
             let replication_factor = config.capped_replication_factor(replication_factor, image.brokers.len());

@@ -1,7 +1,7 @@
-//! The coordinators of one shard: one for each partition of `__consumer_offsets` and of `__transaction_state` that it
-//! owns.
+//! The coordinators of one shard: one for each partition of `__consumer_offsets`, `__transaction_state` and
+//! `__share_group_state` that it owns.
 //!
-//! The state machines are in `corelane_core::group` and `corelane_core::transaction`. This module loads their logs,
+//! The state machines are in core's `group`, `transaction` and `share::state`. This module loads their logs,
 //! queues their appends and runs their timers. A response is sent when the machine emits it. The machine emits a
 //! response that confirms a change only after the append is acknowledged.
 //!
@@ -22,6 +22,8 @@ mod groups;
 mod other_brokers;
 pub(crate) mod producer_ids;
 pub(crate) mod relocation;
+pub(crate) mod share_client;
+mod share_state;
 mod transactions;
 
 use std::cell::{Cell, RefCell};
@@ -41,9 +43,11 @@ use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, WriteTxnMarkersRequest};
 use corelane_core::record::{Batch, ValidBatch};
+use corelane_core::share::state::ShareCoordinator;
 use corelane_core::typed_request::TypedRequest;
 
 use self::producer_ids::ProducerIds;
+use self::share_client::ShareStateClient;
 use self::transactions::Transactions;
 use crate::catalog::Topic;
 use crate::inter_node::peers::Peers;
@@ -61,6 +65,8 @@ pub(crate) struct Coordination<S: ShardSys> {
     leading: Rc<Leading<S>>,
     pub(crate) groups: Coordinators<S, GroupCoordinator>,
     pub(crate) transactions: Coordinators<S, Transactions<S>>,
+    pub(crate) shares: Coordinators<S, ShareCoordinator>,
+    pub(crate) share_state: Rc<ShareStateClient<S>>,
     pub(crate) patterns: PatternJobs,
     pub(crate) producer_ids: Rc<ProducerIds<S>>,
     /// Connections to other brokers for WriteTxnMarkers.
@@ -71,15 +77,27 @@ pub(crate) struct Coordination<S: ShardSys> {
 
 impl<S: ShardSys> Coordination<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>) -> Rc<Self> {
-        let (groups, transactions, patterns, marker_peers, verification_peers) = Default::default();
+        let share_state = ShareStateClient::new(shard);
+        let (groups, transactions, shares, patterns, marker_peers, verification_peers) = Default::default();
         let (producer_ids, shard, leading) = (ProducerIds::new(shard), Rc::clone(shard), Rc::clone(leading));
-        Rc::new(Self { shard, leading, groups, transactions, patterns, producer_ids, marker_peers, verification_peers })
+        Rc::new(Self {
+            shard,
+            leading,
+            groups,
+            transactions,
+            shares,
+            share_state,
+            patterns,
+            producer_ids,
+            marker_peers,
+            verification_peers,
+        })
     }
 }
 
-/// The state machine of one partition of an internal topic: a group or a transaction coordinator.
+/// The state machine of one partition of an internal topic: a group, transaction or share coordinator.
 pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
-    /// "groups" or "transactions", for log messages and task names.
+    /// A plural such as "groups", for log messages and task names.
     const KIND: &'static str;
     type Settings: 'static;
     /// The state while the log is being read.

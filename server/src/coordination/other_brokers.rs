@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use corelane_core::base::{BrokerEpoch, NodeId, ProducerId};
+use corelane_core::base::{NodeId, ProducerId};
 use corelane_core::coordinator::TransactionVerification;
 use corelane_core::limits::VERIFICATION_RETRY_MS;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
@@ -27,35 +27,16 @@ use corelane_core::transaction::{MarkerRequest, TRANSACTION_TOPIC_NAME, TopicPar
 use super::transactions::{Transactions, marked};
 use super::{Coordination, Coordinator};
 use crate::inter_node::peer_queue::Replicas;
-use crate::inter_node::peers::{Answer, Merge, PeerError, Peers, Route};
-use crate::shard::{Shard, ShardSys};
+use crate::inter_node::peers::Merge;
+use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
-
-/// Sends a request to a broker at its address in the current metadata.
-async fn call_broker<S: ShardSys, R: Merge>(
-    shard: &Shard<S>,
-    peers: &Peers<S, R>,
-    to: NodeId,
-    replicas: Replicas,
-    request: R,
-) -> Answer<R> {
-    let route = Route {
-        from: shard.settings.config.node_id,
-        to,
-        broker_epoch: shard.catalog().image.broker(to).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch),
-        address: shard.inter_broker_address(to).map_err(PeerError::NoAddress)?,
-        access: shard.catalog().access.brokers.clone(),
-    };
-    peers.call(&shard.sys, route, replicas, request).await
-}
 
 impl<S: ShardSys> Coordinator<S, Transactions<S>> {
     /// Sends markers to the broker that leads their partitions, and reports each result to the machine.
     pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let answered =
-            call_broker(&coordination.shard, &coordination.marker_peers, leader, replicas, markers_request(&mark))
-                .await;
+            coordination.shard.call_broker(&coordination.marker_peers, leader, replicas, markers_request(&mark)).await;
         let response = answered.unwrap_or_else(|error| {
             tracing::debug!(%leader, %error, "markers were not written; trying again");
             Rc::default()
@@ -116,24 +97,11 @@ fn marker_results(response: &WriteTxnMarkersResponse, producer: ProducerId) -> B
 }
 
 impl<S: ShardSys> Coordination<S> {
-    /// The broker that leads a partition, if it is not this one, and the replicas that a write there waits for.
-    pub(super) fn other_leader(&self, key: PartitionKey) -> Option<(NodeId, Replicas)> {
-        let catalog = self.shard.catalog();
-        if catalog.is_only_broker() {
-            return None;
-        }
-        let partition = catalog.topic_by_id(key.topic)?.image.partition(key.index)?;
-        let leader = partition.leader.filter(|leader| *leader != self.shard.settings.config.node_id)?;
-        let mut replicas = partition.isr.to_vec();
-        replicas.sort_unstable();
-        Some((leader, replicas))
-    }
-
-    /// As [`other_leader`](Self::other_leader), for the partition that coordinates a transactional id.
+    /// As [`other_leader`](crate::shard::Shard::other_leader), for the partition that coordinates a transactional id.
     pub(super) fn other_transaction_coordinator(&self, transactional_id: &str) -> Option<(NodeId, Replicas)> {
         let (index, _) = self.transaction_coordinator(transactional_id)?;
         let topic = self.shard.catalog().topic_by_name(TRANSACTION_TOPIC_NAME)?.image.id;
-        self.other_leader(PartitionKey { topic, index })
+        self.shard.other_leader(PartitionKey { topic, index })
     }
 
     /// Asks the coordinator on another broker to verify or add a partition.
@@ -148,14 +116,15 @@ impl<S: ShardSys> Coordination<S> {
         let wait_ms_max = if verification.adds { self.shard.catalog().broker.add_partition_timeout_ms() } else { 0 };
         let give_up = self.shard.sys.now().plus_ms(wait_ms_max);
         loop {
-            let answered = call_broker(
-                &self.shard,
-                &self.verification_peers,
-                coordinator,
-                replicas.clone(),
-                verification_request(verification, partition),
-            )
-            .await;
+            let answered = self
+                .shard
+                .call_broker(
+                    &self.verification_peers,
+                    coordinator,
+                    replicas.clone(),
+                    verification_request(verification, partition),
+                )
+                .await;
             let code = answered.as_ref().map_or_else(
                 |error| {
                     tracing::debug!(%coordinator, %error, "the coordinator of a transaction does not answer");

@@ -127,7 +127,7 @@ impl<S: ShardSys> Coordinator<S, Transactions<S>> {
                 gone.push(partition);
                 continue;
             };
-            if let Some(leader) = coordination.other_leader(key) {
+            if let Some(leader) = shard.other_leader(key) {
                 elsewhere.entry(leader).or_default().insert(partition);
                 continue;
             }

@@ -4,3 +4,4 @@ pub(crate) mod access;
 pub(crate) mod channel;
 pub(crate) mod peer_queue;
 pub(crate) mod peers;
+pub(crate) mod retries;

@@ -5,7 +5,8 @@
 //! within [`PEER_TIMEOUT_MS`], or not answered within as much again. It fails at once when the controllers fence its
 //! broker, because an unresponsive broker closes no connection.
 //!
-//! Each queued request has a transaction or a producer's batch waiting for it, which bounds the queues.
+//! Each queued request has a transaction, a producer's batch or a share partition waiting for it, which bounds the
+//! queues.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -9,6 +9,7 @@ use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, create_partitions};
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, Topic};
+use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 /// Every internal topic has this setting, unless it was created like an ordinary topic.
@@ -36,6 +37,15 @@ fn internal<'a>(config: &'a BrokerConfig, name: &str) -> Option<(i32, Vec<(&'a s
                 ("unclean.leader.election.enable", "false"),
             ],
         ),
+        SHARE_STATE_TOPIC_NAME => (
+            value("share.coordinator.state.topic.num.partitions"),
+            vec![
+                (CLEANUP_POLICY, "delete"),
+                ("compression.type", "producer"),
+                ("retention.ms", "-1"),
+                ("segment.bytes", value("share.coordinator.state.topic.segment.bytes")),
+            ],
+        ),
         _ => return None,
     };
     Some((partitions.parse().unwrap_or(1), configs))
@@ -45,8 +55,13 @@ fn internal<'a>(config: &'a BrokerConfig, name: &str) -> Option<(i32, Vec<(&'a s
 type Shape<'a> = (i32, i16, Vec<(&'a str, &'a str)>);
 
 /// The shape of an internal topic where the node takes members; `None` for other topics.
-pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, name: &str) -> Option<Shape<'a>> {
+pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, image: &MetadataImage, name: &str) -> Option<Shape<'a>> {
     let (partitions, mut configs) = internal(config, name)?;
+    if name == SHARE_STATE_TOPIC_NAME {
+        let (replicas, in_sync) = share_state_replicas(config, image)?;
+        configs.extend(in_sync.map(|in_sync| ("min.insync.replicas", in_sync)));
+        return Some((partitions, replicas, configs));
+    }
     let replicas = match name {
         OFFSETS_TOPIC_NAME => "offsets.topic.replication.factor",
         _ => "transaction.state.log.replication.factor",
@@ -56,6 +71,21 @@ pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, name: &str) -> Option<Sha
         configs.iter_mut().filter(|(name, _)| *name == "min.insync.replicas").for_each(|config| config.1 = in_sync);
     }
     Some((partitions, config.value(replicas)?.parse().ok()?, configs))
+}
+
+/// The replicas and the minimum ISR of `__share_group_state`. The settings of most small clusters are older than share
+/// groups, and Kafka's defaults would not work there. So the topic follows `__consumer_offsets` unless they name it.
+fn share_state_replicas<'a>(config: &'a BrokerConfig, image: &MetadataImage) -> Option<(i16, Option<&'a str>)> {
+    const IN_SYNC: &str = "share.coordinator.state.topic.min.isr";
+    let offsets = image.topic(OFFSETS_TOPIC_NAME);
+    // A partition that is being reassigned has more replicas than the others.
+    let of_offsets = offsets.and_then(|topic| topic.partitions().map(|(_, it)| it.replicas.len()).min());
+    let replicas = match (config.set("share.coordinator.state.topic.replication.factor"), of_offsets) {
+        (Some(set), _) => set.trim().parse().ok()?,
+        (None, Some(replicas)) => i16::try_from(replicas).ok()?,
+        (None, None) => config.value("offsets.topic.replication.factor")?.parse().ok()?,
+    };
+    Some((replicas, if replicas < 3 { config.set(IN_SYNC) } else { config.value(IN_SYNC) }))
 }
 
 /// Fills in the partition count and settings that a request for an internal topic omits, on a node without members.

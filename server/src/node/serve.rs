@@ -12,7 +12,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::{
     AlterPartition, AwaitLogs, Call, Charge, CheckNodes, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group,
     Join, List, ListGroups, ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys,
-    Reply, Segments, ServingCall, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
+    Reply, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -62,6 +62,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         ListGroups(ListGroups(context, request)) => services.coordination.list_groups(&context, request).await,
         Transaction(Transaction(call)) => services.coordination.serve_transaction(*call).await,
         ListTransactions(ListTransactions(filter)) => services.coordination.list_transactions(filter).await,
+        ShareState(ShareState(index, request)) => services.coordination.serve_share_state(index, *request).await,
 
         CreateTopics(change) => services.control().change(change, from).await,
         AutoCreateTopics(change) => services.control().change(change, from).await,

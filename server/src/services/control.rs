@@ -97,7 +97,8 @@ impl<S: ShardSys> ControlServices<S> {
                 topic,
                 why = error.message,
                 "groups or transactions wait for their topic; with too few brokers, start more, or lower \
-                 offsets.topic.replication.factor and transaction.state.log.replication.factor"
+                 offsets.topic.replication.factor and transaction.state.log.replication.factor, or for share groups \
+                 share.coordinator.state.topic.replication.factor"
             );
         }
         created

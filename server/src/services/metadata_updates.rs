@@ -62,6 +62,7 @@ impl<S: ShardSys> Services<S> {
         }
         self.coordination.marker_peers.metadata_changed(&metadata);
         self.coordination.verification_peers.metadata_changed(&metadata);
+        self.coordination.share_state.metadata_changed(&metadata);
         if !self.shard.decides_alone()
             && catalog.is_registered()
             && metadata.broker(self.shard.settings.config.node_id).is_some_and(|it| !it.fenced)
@@ -80,6 +81,7 @@ impl<S: ShardSys> Services<S> {
         for coordinator in self.coordination.groups.all() {
             coordinator.metadata_changed(&metadata, delta);
         }
+        self.coordination.update_share_coordinators(&metadata, delta);
         if may_have_settings {
             self.coordination.transactions.refresh();
             self.coordination.groups.refresh();

@@ -123,6 +123,7 @@ impl<S: ShardSys> Services<S> {
         self.fetches.subscriptions.wake_all();
         self.coordination.groups.resign();
         self.coordination.transactions.resign();
+        self.coordination.shares.resign();
         if let Some(control) = &self.control {
             control.quorum.stop_waiting();
         }

@@ -17,6 +17,7 @@ use std::rc::Rc;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::metadata::MetadataDelta;
 use corelane_core::partition::Leadership;
+use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::Services;
@@ -196,6 +197,7 @@ impl<S: ShardSys> Services<S> {
             _ if self.shard.stopping.get() => {}
             OFFSETS_TOPIC_NAME => coordination.groups.start(coordination, Rc::clone(log), topic),
             TRANSACTION_TOPIC_NAME => coordination.transactions.start(coordination, Rc::clone(log), topic),
+            SHARE_STATE_TOPIC_NAME => coordination.shares.start(coordination, Rc::clone(log), topic),
             _ => {}
         }
     }
@@ -204,6 +206,7 @@ impl<S: ShardSys> Services<S> {
         match log.topic.as_str() {
             OFFSETS_TOPIC_NAME => self.coordination.groups.remove(log.key.index),
             TRANSACTION_TOPIC_NAME => self.coordination.transactions.remove(log.key.index),
+            SHARE_STATE_TOPIC_NAME => self.coordination.shares.remove(log.key.index),
             _ => {}
         }
     }

@@ -38,6 +38,7 @@ use corelane_core::quota::{ClientLimit, Granted, Permits};
 use corelane_core::security::Principal;
 use corelane_core::security::acl::{Acl, AclFilter};
 use corelane_core::security::oauth::KeySet;
+use corelane_core::share::state as share_state;
 use corelane_core::transaction::{self, ListFilter};
 use corelane_core::typed_request::TypedRequest;
 
@@ -172,6 +173,8 @@ calls! { <File>
     Transaction(Box<TransactionCall>) -> Box<transaction::Answer>;
     /// Lists the transactions of every coordinator. Fails if one of them is still loading.
     ListTransactions(ListFilter) -> Result<Vec<TransactionState>, ErrorCode>;
+    /// Sends a request to the coordinator of a partition of `__share_group_state`.
+    ShareState(PartitionIndex, Box<share_state::Request>) -> share_state::Answer;
 
     /// Creates topics. This call and the other metadata changes go to the control thread.
     CreateTopics(CreateTopicsRequest) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;

@@ -2,6 +2,7 @@
 //!
 //! Each [service](crate::services) holds a [`Shard`], and the shard knows none of them.
 
+mod brokers;
 pub mod calls;
 pub mod errors;
 pub(crate) mod listener_view;

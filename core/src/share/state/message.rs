@@ -1,6 +1,8 @@
 //! The requests of a share coordinator, and their answers.
 
 use crate::base::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use crate::coordinator::{Append, RequestId};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 /// A partition for which a share group has state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,11 +14,6 @@ pub struct StatePartition {
 /// The group epoch at which a share partition was initialized. A reset of its offset raises it, which fences writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StateEpoch(pub i32);
-
-impl StateEpoch {
-    /// The sender asks for no check.
-    pub const NONE: Self = Self(-1);
-}
 
 /// The stored state of an offset. The coordinator only compares these numbers, so it keeps unknown ones too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,3 +74,85 @@ pub struct Summary {
     pub start: Offset,
     pub delivery_complete_count: i32,
 }
+
+/// Names a share partition. The group comes last, so that most comparisons end before its id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StateKey {
+    pub partition: StatePartition,
+    /// The coordinator keeps it, so it must not be a range of a request's frame.
+    pub group: KafkaString,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Initialize(Initialize),
+    /// Also fences the leaders of earlier epochs.
+    Read(LeaderEpoch),
+    Write(Write),
+    Delete,
+    Summarize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub key: StateKey,
+    pub operation: Operation,
+}
+
+/// The result of an operation that has succeeded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Done,
+    State(StoredState),
+    Summary(Summary),
+}
+
+pub type Answer = Result<Outcome, ApiError>;
+
+/// An error with the usual message of its code.
+#[must_use]
+pub fn refusal(code: ErrorCode) -> ApiError {
+    ApiError::new(code, code.message())
+}
+
+/// Permits a move of the log's start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Prune {
+    pub start: Offset,
+    /// The records up to here replace those below `start`, so they must reach the device first.
+    pub replaced_by: Offset,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Append(Append),
+    Answer(RequestId, Answer),
+    Prune(Prune),
+}
+
+/// Converts the state batches of a message or a record. The schema gives each of them a type of its own.
+macro_rules! state_batches {
+    (from $batches:expr) => {
+        $batches
+            .iter()
+            .map(|batch| $crate::share::state::StateBatch {
+                first: $crate::base::Offset(batch.first_offset),
+                last: $crate::base::Offset(batch.last_offset),
+                state: $crate::share::state::DeliveryState(batch.delivery_state),
+                delivery_count: batch.delivery_count,
+            })
+            .collect::<Vec<_>>()
+    };
+    (for $module:ident, $batches:expr) => {
+        $batches
+            .iter()
+            .map(|batch| $module::StateBatch {
+                first_offset: batch.first.0,
+                last_offset: batch.last.0,
+                delivery_state: batch.state.0,
+                delivery_count: batch.delivery_count,
+            })
+            .collect()
+    };
+}
+pub(super) use state_batches;

@@ -99,6 +99,19 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
+    /// Syncs the records below `end`. Returns false if the log stops serving or is truncated first.
+    pub(crate) async fn sync_below(self: &Rc<Self>, end: Offset) -> bool {
+        while matches!(self.state.get(), State::Serving | State::Paused) && self.machine.borrow().written() >= end {
+            if self.machine.borrow().durable() >= end {
+                return true;
+            }
+            let synced = self.sync_task.synced.next();
+            self.request_sync();
+            synced.await;
+        }
+        false
+    }
+
     /// Waits until this follower may fetch from its log's end, which acknowledges all of the log. The records must be
     /// in the page cache, or on the device if the topic is strict. False if the log is fenced or closed, or a
     /// truncation has failed.

@@ -1,0 +1,126 @@
+//! The state of one share partition, and the table of all that a coordinator has.
+
+use std::collections::BTreeMap;
+
+use super::merge::{merge, normalize};
+use super::message::{StateBatch, StateEpoch, StateKey, state_batches};
+use crate::base::{LeaderEpoch, Offset, Timestamp};
+use crate::protocol::records::{ShareSnapshotValue, ShareUpdateValue, share_snapshot_value};
+
+/// A start offset that is not chosen yet, or that an update leaves as it is.
+pub(super) const NO_START: Offset = Offset(-1);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Entry {
+    pub(super) snapshot_epoch: i32,
+    pub(super) state_epoch: StateEpoch,
+    pub(super) leader_epoch: LeaderEpoch,
+    /// The highest leader epoch so far. An initialization resets only `leader_epoch`.
+    pub(super) fencing_epoch: LeaderEpoch,
+    pub(super) start: Offset,
+    pub(super) delivery_complete_count: i32,
+    pub(super) batches: Vec<StateBatch>,
+    /// The time of the last snapshot that was not a cold one.
+    pub(super) created: Timestamp,
+    /// The first record that a load needs. `None` until the snapshot is appended.
+    pub(super) snapshot_offset: Option<Offset>,
+    /// Update records since the snapshot.
+    pub(super) updates: u64,
+    /// A failed append may have left a record in the log. An update would build on it, but a snapshot replaces it.
+    pub(super) needs_snapshot: bool,
+}
+
+impl Entry {
+    pub(super) fn of_snapshot(before: Option<&Self>, snapshot: &ShareSnapshotValue) -> Self {
+        let (start, leader_epoch) = (Offset(snapshot.start_offset), LeaderEpoch(snapshot.leader_epoch));
+        Self {
+            snapshot_epoch: snapshot.snapshot_epoch,
+            state_epoch: StateEpoch(snapshot.state_epoch),
+            leader_epoch,
+            fencing_epoch: before.map_or(leader_epoch, |before| before.fencing_epoch.max(leader_epoch)),
+            start,
+            delivery_complete_count: snapshot.delivery_complete_count,
+            batches: normalize(&state_batches!(from snapshot.state_batches), start),
+            created: Timestamp(snapshot.create_timestamp),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn updated(&self, update: &ShareUpdateValue) -> Self {
+        let start = Some(Offset(update.start_offset)).filter(|it| *it != NO_START).unwrap_or(self.start);
+        let leader_epoch = if update.leader_epoch < 0 { self.leader_epoch } else { LeaderEpoch(update.leader_epoch) };
+        Self {
+            leader_epoch,
+            fencing_epoch: self.fencing_epoch.max(leader_epoch),
+            start,
+            delivery_complete_count: update.delivery_complete_count,
+            batches: merge(&self.batches, &normalize(&state_batches!(from update.state_batches), start), start),
+            updates: self.updates + 1,
+            ..*self
+        }
+    }
+
+    pub(super) fn next_snapshot(&self, created: Timestamp, written: Timestamp) -> ShareSnapshotValue {
+        ShareSnapshotValue {
+            snapshot_epoch: self.snapshot_epoch.wrapping_add(1),
+            state_epoch: self.state_epoch.0,
+            leader_epoch: self.leader_epoch.0,
+            start_offset: self.start.0,
+            delivery_complete_count: self.delivery_complete_count,
+            create_timestamp: created.0,
+            write_timestamp: written.0,
+            state_batches: state_batches!(for share_snapshot_value, self.batches),
+        }
+    }
+}
+
+/// The state that the acknowledged records of the log give.
+#[derive(Debug, Default)]
+pub(super) struct Entries {
+    by_key: BTreeMap<StateKey, Entry>,
+    bytes: usize,
+    /// The offset after the last record.
+    pub(super) end: Offset,
+    /// The offset after the last record that is not a cold snapshot.
+    pub(super) changes_end: Offset,
+}
+
+impl Entries {
+    pub(super) fn get(&self, key: &StateKey) -> Option<&Entry> {
+        self.by_key.get(key)
+    }
+
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&StateKey, &Entry)> {
+        self.by_key.iter()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Stores or removes an entry. A new snapshot of it lies at `offset` or later.
+    pub(super) fn set(&mut self, key: StateKey, entry: Option<Entry>, offset: Offset) {
+        let fixed_bytes = size_of::<(StateKey, Entry)>() + key.group.len();
+        let bytes = |entry: &Entry| fixed_bytes + size_of_val(entry.batches.as_slice());
+        let before = match entry {
+            Some(mut entry) => {
+                entry.snapshot_offset.get_or_insert(offset);
+                self.bytes += bytes(&entry);
+                self.by_key.insert(key, entry)
+            }
+            None => self.by_key.remove(&key),
+        };
+        self.bytes -= before.as_ref().map_or(0, bytes);
+    }
+
+    pub(super) fn demand_snapshot(&mut self, key: &StateKey) {
+        if let Some(entry) = self.by_key.get_mut(key) {
+            entry.needs_snapshot = true;
+        }
+    }
+
+    /// The offset from which a load gives the same state.
+    pub(super) fn first_needed(&self) -> Offset {
+        self.by_key.values().filter_map(|entry| entry.snapshot_offset).min().unwrap_or(self.end)
+    }
+}

@@ -1,0 +1,75 @@
+//! The records of `__share_group_state`, in Kafka's schemas.
+
+use bytes::Bytes;
+
+use super::message::{StateKey, StatePartition};
+use crate::base::PartitionIndex;
+use crate::coordinator::{LogRecord, record_bytes};
+use crate::protocol::records::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue};
+use crate::protocol::wire::{DecodeError, EncodeError, Reader};
+use crate::protocol::{KafkaString, Message, Record};
+
+/// The value of a record.
+#[derive(Clone, Debug, PartialEq)]
+pub enum StateRecord {
+    Snapshot(ShareSnapshotValue),
+    Update(ShareUpdateValue),
+    Tombstone,
+}
+
+/// Why a record of `__share_group_state` cannot be decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ShareRecordError {
+    #[error("the record has no key")]
+    NoKey,
+    #[error("malformed key: {0}")]
+    Key(#[source] DecodeError),
+    /// The value is malformed, or has a version that this broker does not know.
+    #[error("malformed value: {0}")]
+    Value(#[source] DecodeError),
+}
+
+impl StateRecord {
+    /// Kafka recognizes a cold snapshot by its two timestamps.
+    pub(super) fn is_cold(&self) -> bool {
+        matches!(self, Self::Snapshot(it) if it.create_timestamp != it.write_timestamp)
+    }
+
+    pub(super) fn encode(&self, key: &StateKey) -> Result<LogRecord, EncodeError> {
+        let (kind, value) = match self {
+            Self::Snapshot(snapshot) => (ShareSnapshotKey::ID, Some(record_bytes(snapshot, 0, 0)?)),
+            Self::Update(update) => (ShareUpdateKey::ID, Some(record_bytes(update, 0, 0)?)),
+            Self::Tombstone => (ShareSnapshotKey::ID, None),
+        };
+        // Both types of keys have the same fields.
+        let StatePartition { topic, index } = key.partition;
+        let key = ShareSnapshotKey { group_id: key.group.clone(), topic_id: topic, partition: index.0 };
+        Ok(LogRecord { key: record_bytes(&key, kind, 0)?, value })
+    }
+}
+
+/// Returns `None` for a type that no known release writes. Kafka's loader skips such records too.
+///
+/// # Errors
+/// The key or the value is malformed.
+pub fn decode_state_record(
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+) -> Result<Option<(StateKey, StateRecord)>, ShareRecordError> {
+    let mut reader = Reader::new(key.ok_or(ShareRecordError::NoKey)?);
+    let record = match (reader.field("type").i16().map_err(ShareRecordError::Key)?, value) {
+        (ShareSnapshotKey::ID, None) => StateRecord::Tombstone,
+        (ShareSnapshotKey::ID, Some(value)) => StateRecord::Snapshot(decode_value(value)?),
+        (ShareUpdateKey::ID, value) => StateRecord::Update(decode_value(value.unwrap_or_default())?),
+        _ => return Ok(None),
+    };
+    let key = ShareSnapshotKey::decode(&mut reader, 0).map_err(ShareRecordError::Key)?;
+    let partition = StatePartition { topic: key.topic_id, index: PartitionIndex(key.partition) };
+    Ok(Some((StateKey { partition, group: KafkaString::copied(&key.group_id) }, record)))
+}
+
+fn decode_value<V: Message>(value: Bytes) -> Result<V, ShareRecordError> {
+    let mut reader = Reader::new(value);
+    let version = reader.field("version").i16().map_err(ShareRecordError::Value)?;
+    V::decode(&mut reader, version).map_err(ShareRecordError::Value)
+}

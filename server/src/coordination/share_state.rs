@@ -1,0 +1,122 @@
+//! Runs share coordinators, and moves the starts of their logs.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
+use corelane_core::coordinator::{AppendId, Now, RequestId};
+use corelane_core::metadata::{MetadataDelta, MetadataImage};
+use corelane_core::protocol::ErrorCode;
+use corelane_core::record::Batch;
+use corelane_core::share::state::{
+    Answer, Effect, Prune, Request, ShareCoordinator, ShareLoadReport, ShareLoader, ShareStateSettings, refusal,
+};
+
+use super::{Coordination, Coordinator, Machine, Stage, Step};
+use crate::catalog::Topic;
+use crate::shard::ShardSys;
+
+impl<S: ShardSys> Machine<S> for ShareCoordinator {
+    const KIND: &'static str = "share partitions";
+    type Settings = (ShareStateSettings, Arc<MetadataImage>);
+    type Loader = (ShareLoader, Self::Settings);
+    type Report = ShareLoadReport;
+    type Context = ();
+    type Request = Request;
+    type Answer = Answer;
+    type Effect = Effect;
+    type Other = Prune;
+
+    fn settings(coordination: &Coordination<S>, _: &Topic) -> Self::Settings {
+        let catalog = coordination.shard.catalog();
+        (ShareStateSettings::of(&catalog.broker), Arc::clone(&catalog.image))
+    }
+
+    fn loader(settings: Self::Settings, _: LeaderEpoch) -> Self::Loader {
+        (ShareLoader::default(), settings)
+    }
+
+    fn load((loader, _): &mut Self::Loader, batch: &Batch) -> io::Result<()> {
+        loader.batch(batch).map_err(io::Error::other)
+    }
+
+    fn finish((loader, (settings, metadata)): Self::Loader, now: Now) -> (Self, ShareLoadReport, Vec<Effect>) {
+        let (machine, report) = loader.finish(settings, metadata, now);
+        (machine, report, Vec::new())
+    }
+
+    /// None of the broker's settings for share coordinators is dynamic.
+    fn set_settings(&mut self, (_, metadata): Self::Settings) {
+        self.set_metadata(metadata);
+    }
+
+    fn handle(&mut self, now: Now, id: RequestId, (): &(), request: Request) -> Vec<Effect> {
+        Self::handle(self, now, id, request)
+    }
+
+    fn waits_for_clients(_: &Request) -> bool {
+        false
+    }
+
+    fn refuse((): &(), _: &Request, code: ErrorCode) -> Answer {
+        Err(refusal(code))
+    }
+
+    fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {
+        Self::on_append(self, now, id, result)
+    }
+
+    fn next_deadline(&self) -> Option<Monotonic> {
+        Some(Self::next_deadline(self))
+    }
+
+    fn on_time(&mut self, now: Now) -> Vec<Effect> {
+        Self::on_time(self, now)
+    }
+
+    fn resign(self, _: Now) -> Vec<Effect> {
+        Self::resign(self)
+    }
+
+    fn step(effect: Effect) -> Step<Answer, Prune> {
+        match effect {
+            Effect::Append(append) => Step::Append(append),
+            Effect::Answer(id, answer) => Step::Answer(id, answer),
+            Effect::Prune(prune) => Step::Other(prune),
+        }
+    }
+
+    fn perform(coordinator: &Rc<Coordinator<S, Self>>, prune: Prune) {
+        if prune.start <= coordinator.log.machine.borrow().log_start() {
+            return;
+        }
+        let this = Rc::clone(coordinator);
+        coordinator.sys.spawn("prune share state", async move {
+            // Order: otherwise a power loss could take a snapshot whose predecessor is deleted already.
+            let is_synced = this.log.sync_below(prune.replaced_by).await;
+            if is_synced && matches!(*this.stage.borrow(), Stage::Serving(_)) {
+                this.log.raise_log_start(prune.start);
+            }
+        });
+    }
+}
+
+impl<S: ShardSys> Coordination<S> {
+    pub(crate) async fn serve_share_state(&self, partition: PartitionIndex, request: Request) -> Answer {
+        match self.shares.get(partition) {
+            Some(coordinator) => coordinator.call(&(), request).await,
+            None => Err(refusal(ErrorCode::NOT_COORDINATOR)),
+        }
+    }
+
+    pub(crate) fn update_share_coordinators(&self, metadata: &Arc<MetadataImage>, delta: &MetadataDelta) {
+        let has_deletions = delta.topics.iter().any(|change| change.after.is_none());
+        for coordinator in self.shares.all() {
+            coordinator.advance(|machine, now| {
+                machine.set_metadata(Arc::clone(metadata));
+                if has_deletions { machine.on_topics_deleted(now) } else { Vec::new() }
+            });
+        }
+    }
+}
