@@ -9,6 +9,7 @@ mod connection;
 mod controller;
 mod coordination;
 pub mod counters;
+mod dead_letters;
 mod error_hints;
 mod failover;
 mod inter_node;

@@ -223,6 +223,11 @@ impl Definition {
         self
     }
 
+    /// Whether clients may set it. A setting of Kafka 4.4 exists for them only if it acts.
+    pub(super) const fn is_offered(&self) -> bool {
+        !self.since_4_4 || matches!(self.effect, Effect::Acts)
+    }
+
     pub(super) const fn acts(mut self) -> Self {
         self.effect = Effect::Acts;
         self

@@ -55,18 +55,25 @@ pub struct ConfigRow {
     pub synonyms: Vec<ConfigSynonym>,
 }
 
-fn shown(table: &'static [Definition], wanted: Option<&[&str]>) -> impl Iterator<Item = &'static Definition> {
+/// A setting of Kafka 4.4 that acts is shown only where it is set or asked for, so that lists are those of Kafka 4.3.
+fn shown(
+    table: &'static [Definition],
+    wanted: Option<&[&str]>,
+    is_set: impl Fn(&str) -> bool,
+) -> impl Iterator<Item = &'static Definition> {
     let wanted: Option<Vec<String>> = wanted.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
+    let is_asked = wanted.is_some();
     table
         .iter()
-        .filter(|definition| !definition.internal && !definition.since_4_4)
+        .filter(|definition| !definition.internal && definition.is_offered())
+        .filter(move |definition| !definition.since_4_4 || is_asked || is_set(definition.name))
         .filter(move |definition| wanted.as_ref().is_none_or(|names| names.iter().any(|name| name == definition.name)))
 }
 
 /// Rows of a topic: all of them, or those of `wanted` that exist.
 #[must_use]
 pub fn describe_topic(broker: &BrokerConfig, overrides: &TopicOverrides, wanted: Option<&[&str]>) -> Vec<ConfigRow> {
-    shown(TOPIC, wanted)
+    shown(TOPIC, wanted, |name| overrides.contains_key(name))
         .map(|definition| {
             let name = definition.name;
             let own = overrides.get(name).map(|value| {
@@ -93,7 +100,7 @@ pub fn describe_topic(broker: &BrokerConfig, overrides: &TopicOverrides, wanted:
 pub fn describe_broker(broker: &BrokerConfig, wanted: Option<&[&str]>) -> Vec<ConfigRow> {
     let others = broker.names_set().filter(|name| find(BROKER, name).is_none());
     let others = others.filter(|name| wanted.is_none_or(|wanted| wanted.contains(name)));
-    let known = shown(BROKER, wanted).map(|definition| definition.name);
+    let known = shown(BROKER, wanted, |name| broker.set(name).is_some()).map(|definition| definition.name);
     known.chain(others).map(|name| describe_setting(broker, name)).collect()
 }
 
@@ -181,7 +188,7 @@ fn describe_overrides(
             synonyms,
         }
     };
-    shown(table, wanted).map(row).collect()
+    shown(table, wanted, |name| overrides.contains_key(name)).map(row).collect()
 }
 
 /// A broker setting and its fallbacks: the `inherits` list of a topic configuration, from that name on.

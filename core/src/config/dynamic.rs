@@ -39,7 +39,7 @@ pub enum InvalidBrokerConfig {
 const OF_CONNECTIONS: &[&str] = &[connections::COUNT, connections::RATE];
 
 fn known(name: &str) -> Option<&'static Definition> {
-    find(BROKER, name).filter(|definition| !definition.since_4_4).or_else(|| find(THROTTLES, name))
+    find(BROKER, name).filter(|definition| definition.is_offered()).or_else(|| find(THROTTLES, name))
 }
 
 /// The effective value of a setting from the metadata. `None` if it cannot change at run time or is invalid.

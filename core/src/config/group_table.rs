@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::broker::BrokerConfig;
 use super::broker_table::GROUPS;
 use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, string};
+use crate::share::dead_letter::{RESERVED_PREFIX, TOPIC_SETTING};
 
 /// The overrides of one group, by name.
 pub type GroupOverrides = BTreeMap<String, String>;
@@ -14,6 +15,8 @@ pub type GroupOverrides = BTreeMap<String, String>;
 pub enum InvalidGroupConfig {
     #[error("Unknown group config name: {0}")]
     UnknownName(String),
+    #[error("{TOPIC_SETTING}: DLQ topic name must not start with '{RESERVED_PREFIX}'")]
+    ReservedDeadLetterTopic,
     #[error(transparent)]
     Value(#[from] InvalidUpdate),
     #[error("{name} must be {comparison} than or equal to {limit}, which is {allowed}")]
@@ -31,8 +34,8 @@ pub static GROUP: &[Definition] = &[
     boolean("consumer.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),
     int("consumer.heartbeat.interval.ms").default("5000").at_least(1).acts(),
     int("consumer.session.timeout.ms").default("45000").at_least(1).acts(),
-    boolean("errors.deadletterqueue.copy.record.enable").default("false").since_4_4().idle(GROUPS),
-    string("errors.deadletterqueue.topic.name").default("").since_4_4().idle(GROUPS),
+    boolean("errors.deadletterqueue.copy.record.enable").default("false").since_4_4().acts(),
+    string("errors.deadletterqueue.topic.name").default("").since_4_4().acts(),
     int("share.assignment.interval.ms").default("1000").at_least(0).idle(GROUPS),
     boolean("share.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),
     string("share.auto.offset.reset").default("latest").offset_reset().idle(GROUPS),
@@ -84,9 +87,12 @@ pub fn validate_group_configs(broker: &BrokerConfig, all: &GroupOverrides) -> Re
 }
 
 fn validate_group_config(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidGroupConfig> {
-    let known = find(GROUP, name).filter(|definition| !definition.since_4_4);
+    let known = find(GROUP, name).filter(|definition| definition.is_offered());
     let definition = known.ok_or_else(|| InvalidGroupConfig::UnknownName(name.to_owned()))?;
     let value = definition.check_new(value)?;
+    if name == TOPIC_SETTING && value.trim().starts_with(RESERVED_PREFIX) {
+        return Err(InvalidGroupConfig::ReservedDeadLetterTopic);
+    }
     // `consumer.x` is bounded by `group.consumer.min.x` and `group.consumer.max.x`.
     let Some((protocol, rest)) = name.split_once('.') else { return Ok(()) };
     let number = |text: &str| text.trim().parse::<i64>().ok();

@@ -15,7 +15,7 @@ pub static TOPIC: &[Definition] = &[
         .acts(),
     int("compression.zstd.level").default("3").between(-131_072, 22).inherits(&["compression.zstd.level"]).acts(),
     long("delete.retention.ms").default("86400000").at_least(0).inherits(&["log.cleaner.delete.retention.ms"]).acts(),
-    boolean("errors.deadletterqueue.group.enable").default("false").since_4_4(),
+    boolean("errors.deadletterqueue.group.enable").default("false").since_4_4().acts(),
     long("file.delete.delay.ms").default("60000").at_least(0).inherits(&["log.segment.delete.delay.ms"]).acts(),
     long("flush.messages").default("9223372036854775807").at_least(1).inherits(&["log.flush.interval.messages"]).acts(),
     long("flush.ms")

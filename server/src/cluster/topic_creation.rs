@@ -37,18 +37,38 @@ impl TopicCreations {
 }
 
 impl<S: ShardSys> Cluster<S> {
-    /// Requests topics, and waits briefly until the shards know them. Returns the results that arrive in time,
-    /// except for topics that another call has requested.
+    /// Requests topics with the broker's defaults, as [`create_own_topics`](Self::create_own_topics) does.
     pub(crate) async fn create_topics(
         self: &Rc<Self>,
         shard: &Shard<S>,
         names: &[String],
     ) -> Vec<TopicAnswer<CreatedTopic>> {
+        self.create(shard, names, |name| creatable(&shard.settings.config, name, &self.quorum.committed())).await
+    }
+
+    /// Requests topics, and waits briefly until the shards know them. Returns the results that arrive in time,
+    /// except for topics that another call has requested.
+    pub(crate) async fn create_own_topics(
+        self: &Rc<Self>,
+        shard: &Shard<S>,
+        topics: &[CreatableTopic],
+    ) -> Vec<TopicAnswer<CreatedTopic>> {
+        let by_name: BTreeMap<&str, &CreatableTopic> = topics.iter().map(|topic| (&*topic.name, topic)).collect();
+        let names: Vec<String> = by_name.keys().map(|name| (*name).to_owned()).collect();
+        self.create(shard, &names, |name| by_name[name].clone()).await
+    }
+
+    async fn create(
+        self: &Rc<Self>,
+        shard: &Shard<S>,
+        names: &[String],
+        shape: impl Fn(&str) -> CreatableTopic,
+    ) -> Vec<TopicAnswer<CreatedTopic>> {
         let deadline = shard.sys.now().plus_ms(CONTROLLER_WAIT_MS_MAX);
         let new = self.creations.begin(names, deadline);
         let deadline_of = |name| Some((name, *self.creations.0.borrow().get(name)?));
         let mut awaited: BTreeMap<&String, Monotonic> = names.iter().filter_map(deadline_of).collect();
-        let answered = (!new.is_empty()).then(|| self.request_topics(shard, new));
+        let answered = (!new.is_empty()).then(|| self.request_topics(shard, new, shape));
         if !self.quorum.leader.is_known() {
             return Vec::new();
         }
@@ -73,10 +93,10 @@ impl<S: ShardSys> Cluster<S> {
         self: &Rc<Self>,
         shard: &Shard<S>,
         names: Vec<String>,
+        shape: impl Fn(&str) -> CreatableTopic,
     ) -> Rc<Slot<Vec<TopicAnswer<CreatedTopic>>>> {
-        let image = self.quorum.committed();
         let request = CreateTopicsRequest {
-            topics: names.iter().map(|name| creatable(&shard.settings.config, name, &image)).collect(),
+            topics: names.iter().map(|name| shape(name)).collect(),
             timeout_ms: i32::try_from(FORWARDED_MS_MAX).unwrap_or(i32::MAX),
             validate_only: false,
         };

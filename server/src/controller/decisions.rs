@@ -18,8 +18,8 @@ use crate::cluster::membership::Cluster;
 use crate::metadata::internal_topics;
 use crate::shard::calls::{
     AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken, CreateAcls,
-    CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, IncrementalAlterConfigs,
-    UpdateFeatures,
+    CreateInternalTopic, CreateOwnTopics, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics,
+    IncrementalAlterConfigs, UpdateFeatures,
 };
 use crate::shard::errors::ChangeError;
 use crate::shard::errors::Changed;
@@ -95,6 +95,20 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
 
     async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
         Ok(cluster.create_topics(shard, &self.0).await)
+    }
+}
+
+impl<S: ShardSys> Change<S> for CreateOwnTopics {
+    type Outcome = Vec<TopicAnswer<CreatedTopic>>;
+
+    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+        let mut request = CreateTopics(Default::default());
+        request.0.topics.extend(self.0.iter().filter(|topic| image.topic(&topic.name).is_none()).cloned());
+        request.decide(shard, image)
+    }
+
+    async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
+        Ok(cluster.create_own_topics(shard, &self.0).await)
     }
 }
 

@@ -4,12 +4,21 @@ pub(crate) mod latency;
 pub mod requests;
 pub mod traffic;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use self::latency::Stages;
 use self::requests::Requests;
 use self::traffic::ShardTraffic;
+
+/// Records that share groups with a dead-letter topic have given up.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DeadLetterCounts {
+    pub written: u64,
+    /// Those of `written` that lack the key and value which their group asks for.
+    pub incomplete: u64,
+    pub lost: u64,
+}
 
 /// The counters of one shard.
 #[derive(Default)]
@@ -19,6 +28,7 @@ pub(crate) struct Counters {
     /// Requests and their durations, by API.
     pub(crate) requests: Rc<Requests>,
     pub(crate) traffic: ShardTraffic,
+    pub(crate) dead_letters: RefCell<DeadLetterCounts>,
     /// Bytes that were copied in memory: of large frames that outgrew their buffer, and of small records in responses.
     pub(crate) copied_bytes: Cell<u64>,
 }

@@ -8,6 +8,7 @@ use corelane_core::quorum::RoleName;
 use hdrhistogram::Histogram;
 
 use crate::catalog::Catalog;
+use crate::counters::DeadLetterCounts;
 use crate::counters::requests::{RequestCount, RequestTimes};
 use crate::counters::traffic::TrafficCounts;
 use crate::storage::PartitionKey;
@@ -36,6 +37,7 @@ pub struct ShardReport {
     pub fetch_sessions: usize,
     /// Fetches that wait for more records.
     pub waiting_fetches: usize,
+    pub dead_letters: DeadLetterCounts,
     /// The ISR changes that its leaders have made.
     pub isr_changes: IsrChanges,
     /// The partitions whose logs it has.

@@ -106,6 +106,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         connections: connections.by_listener(),
         fetch_sessions: services.fetches.sessions.borrow().len(),
         waiting_fetches: services.fetches.subscriptions.in_use(),
+        dead_letters: *shard.counters.dead_letters.borrow(),
         isr_changes: services.leading.isr_changes.get(),
         partitions,
         unopened: shard.partitions.unopened().into_iter().collect(),

@@ -66,6 +66,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
 
         CreateTopics(change) => services.control().change(change, from).await,
         AutoCreateTopics(change) => services.control().change(change, from).await,
+        CreateOwnTopics(change) => services.control().change(change, from).await,
         CreateInternalTopic(change) => services.control().create_internal_topic(change, from).await,
         DeleteTopics(change) => services.control().change(change, from).await,
         CreatePartitions(change) => services.control().change(change, from).await,

@@ -63,6 +63,7 @@ impl<S: ShardSys> Services<S> {
         self.coordination.marker_peers.metadata_changed(&metadata);
         self.coordination.verification_peers.metadata_changed(&metadata);
         self.coordination.share_state.metadata_changed(&metadata);
+        self.dead_letters.metadata_changed(&metadata);
         if !self.shard.decides_alone()
             && catalog.is_registered()
             && metadata.broker(self.shard.settings.config.node_id).is_some_and(|it| !it.fenced)

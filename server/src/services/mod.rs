@@ -21,6 +21,7 @@ use corelane_core::base::ShardId;
 use self::control::ControlServices;
 use self::node::NodeServices;
 use crate::coordination::Coordination;
+use crate::dead_letters::DeadLetters;
 use crate::failover::clients::ClientFailover;
 use crate::metrics::Metrics;
 use crate::metrics::queries::MetricsInbox;
@@ -42,6 +43,7 @@ pub(crate) struct Services<S: ShardSys> {
     pub(crate) following: Following<S>,
     pub(crate) fetches: Rc<Fetches<S>>,
     pub(crate) coordination: Rc<Coordination<S>>,
+    pub(crate) dead_letters: Rc<DeadLetters<S>>,
     pub(crate) failover: ClientFailover<S>,
     pub(crate) quotas: Rc<Quotas<S>>,
     pub(crate) security: Rc<Security<S>>,
@@ -63,6 +65,7 @@ impl<S: ShardSys> Services<S> {
             following: Following::new(&shard),
             fetches: Fetches::new(&shard, &leading),
             coordination: Coordination::new(&shard, &leading),
+            dead_letters: DeadLetters::new(&shard),
             failover: ClientFailover::new(&shard),
             quotas: Quotas::new(&shard),
             metrics: Metrics::new(&shard.settings.config, queries),

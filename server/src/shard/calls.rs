@@ -26,6 +26,7 @@ use corelane_core::failover::Suspicion;
 use corelane_core::group::{self, RequestContext};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
+use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionRequest, AlterPartitionResponse,
@@ -180,6 +181,8 @@ calls! { <File>
     CreateTopics(CreateTopicsRequest) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
     /// Creates topics with default settings because a client named them.
     AutoCreateTopics(Vec<String>) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
+    /// Creates topics that the broker itself needs. A topic that exists or is pending may get no result.
+    CreateOwnTopics(Vec<CreatableTopic>) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
     /// Creates an internal topic unless it exists.
     CreateInternalTopic(&'static str) -> Changed<()>;
     /// Removes topics, each by name or by id. The number is the request's `timeout_ms`.

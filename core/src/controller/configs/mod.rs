@@ -24,9 +24,9 @@ use crate::metadata::{
 use crate::protocol::{ApiError, ErrorCode};
 use crate::telemetry::Subscription;
 
-/// Topic settings that only tune features which our controller keeps off: share groups and tiered storage. No broker
-/// acts on them, so a cluster may store them for its Kafka brokers.
-const WITHOUT_EFFECT: &[&str] = &["errors.deadletterqueue.group.enable", "remote.copy.lag.bytes", "remote.copy.lag.ms"];
+/// Topic settings that only tune tiered storage, which our controller keeps off. No broker acts on them, so a cluster
+/// may store them for its Kafka brokers.
+const WITHOUT_EFFECT: &[&str] = &["remote.copy.lag.bytes", "remote.copy.lag.ms"];
 
 /// An operation on one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,11 @@
 //! Dead letters (KIP-1191): a record in another topic for each record that a share group has given up.
 
+mod letters;
+mod target;
+
+pub use letters::{LetterBatch, Letters};
+pub use target::{Failure, RESERVED_PREFIX, TOPIC_SETTING, Target};
+
 use crate::base::Offset;
 
 /// Why a share group has given a record up.

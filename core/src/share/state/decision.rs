@@ -67,6 +67,10 @@ impl Facts<'_> {
         not_negative("state epoch", state_epoch.0)?;
         self.check_state_epoch(state_epoch)?;
         self.check_exists()?;
+        // A repeated request that arrives late must not erase acknowledgements. Kafka lets it.
+        if let Some(entry) = self.entry.filter(|entry| entry.state_epoch == state_epoch && start == NO_START) {
+            return Ok((Outcome::Done, Some(Change::snapshot(self.entry, entry.next_snapshot(self.now, self.now)))));
+        }
         if self.entry.is_none() && self.state_bytes >= SHARE_STATE_BYTES_MAX {
             return Err(full());
         }

@@ -58,6 +58,10 @@ fn write_of_broker(page: &mut Page, shards: &[ShardReport], broker_state: u8) {
     page.single(&n::BROKER_STATE, broker_state);
     let sum = |count: fn(&ShardReport) -> usize| shards.iter().map(count).sum::<usize>();
     page.single(&n::FETCH_SESSIONS, sum(|shard| shard.fetch_sessions));
+    let dead_letters = || shards.iter().map(|shard| shard.dead_letters);
+    page.single(&n::DEAD_LETTERS_WRITTEN, dead_letters().map(|it| it.written).sum::<u64>());
+    page.single(&n::DEAD_LETTERS_INCOMPLETE, dead_letters().map(|it| it.incomplete).sum::<u64>());
+    page.single(&n::DEAD_LETTERS_LOST, dead_letters().map(|it| it.lost).sum::<u64>());
     let mut waiting = page.metric(&n::WAITING);
     waiting.add(&[("delayedOperation", &"Fetch")], sum(|shard| shard.waiting_fetches));
     let pending = |shard: &ShardReport| shard.partitions.iter().map(|partition| partition.pending_appends).sum();

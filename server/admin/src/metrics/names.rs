@@ -218,6 +218,11 @@ metrics! {
         EXPIRED_SESSIONS: Counter "expired_broker_sessions_total", "Times that the session of a broker ran out.";
         SHARD_STALLS: Counter "shard_stalls_total", "Times that a shard looked at nothing new for 10 ms or longer.";
         STAGE_SECONDS: Histogram "request_stage_seconds", "Time that requests, or their records, spent in a stage.";
+        DEAD_LETTERS_WRITTEN: Counter "dead_letters_written_total", "Records written to dead-letter topics.";
+        DEAD_LETTERS_INCOMPLETE: Counter "dead_letters_incomplete_total",
+            "Dead letters written without the key and value that their group asks for.";
+        DEAD_LETTERS_LOST: Counter "dead_letters_lost_total",
+            "Records that could not be written to their dead-letter topic.";
         SYNC_SECONDS: Histogram "sync_seconds", "Time that a sync of a log took.";
         UNSYNCED_BYTES: Gauge "unsynced_bytes", "Bytes of a topic that are not on the device.";
         UNSYNCED_AGE: Gauge "unsynced_age_seconds", "Age of the oldest record of a topic that is not on the device.";

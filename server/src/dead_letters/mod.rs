@@ -1,0 +1,170 @@
+//! Writes dead letters (KIP-1191), on the shard that leads their source partition.
+//!
+//! A batch is sent again for [`DEAD_LETTER_RETRY_MS_MAX`] while its error may pass. After that the records are given
+//! up, as in Kafka, because they would hold up their share partition. They are counted and logged. An attempt that has
+//! timed out may still succeed, so a dead letter may appear twice.
+//!
+//! Bounds: a shard makes [`DEAD_LETTER_BATCHES_MAX`] attempts at a time. Between attempts it holds only offsets.
+
+mod produce;
+mod report;
+
+use std::cell::Cell;
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelane_core::base::{LeaderEpoch, Offset};
+use corelane_core::fetch_session::Wanted;
+use corelane_core::limits::{DEAD_LETTER_BATCH_BYTES, DEAD_LETTER_BATCHES_MAX, DEAD_LETTER_RETRY_MS_MAX};
+use corelane_core::metadata::MetadataImage;
+use corelane_core::protocol::messages::ProduceRequest;
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
+use corelane_core::share::dead_letter::{DeadRange, Failure, LetterBatch, Letters, Target};
+
+use self::report::Report;
+use crate::inter_node::peers::Peers;
+use crate::inter_node::retries::Retries;
+use crate::shard::calls::CreateOwnTopics;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
+use crate::storage::read::{self, ReadItem};
+use crate::task_sync::{LockMutex, Mutex};
+
+/// A guess that keeps the read for a few records small. A read returns at least one whole batch.
+const USUAL_RECORD_BYTES: u64 = 16 * 1024;
+
+/// The broker stops, or no longer leads the source. The next leader writes the dead letters.
+#[derive(Debug)]
+pub(crate) struct Interrupted;
+
+pub(crate) struct DeadLetters<S: ShardSys> {
+    shard: Rc<Shard<S>>,
+    peers: Peers<S, ProduceRequest>,
+    permits: [Mutex; DEAD_LETTER_BATCHES_MAX],
+    next_permit: Cell<usize>,
+    report: Report<S>,
+}
+
+#[allow(dead_code, reason = "TEMPORARY until its callers are pushed")]
+impl<S: ShardSys> DeadLetters<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
+        let (peers, permits, next_permit) = Default::default();
+        Rc::new(Self { shard: Rc::clone(shard), peers, permits, next_permit, report: Report::new(shard) })
+    }
+
+    /// Whether records that a group gives up must be passed to [`write`](Self::write).
+    pub(crate) fn is_enabled(&self, group: &str) -> bool {
+        Target::of(&self.shard.catalog().image, group).is_some()
+    }
+
+    /// Returns once each record has its dead letter, or is counted as lost.
+    pub(crate) async fn write(
+        &self,
+        group: &KafkaString,
+        source: PartitionKey,
+        ranges: Vec<DeadRange>,
+    ) -> Result<(), Interrupted> {
+        let sys = &self.shard.sys;
+        let topic = KafkaString::copied(&self.shard.catalog().topic_by_id(source.topic).ok_or(Interrupted)?.image.name);
+        let mut letters = Letters::new(group.clone(), topic, source.index, ranges);
+        let mut retries = None;
+        while let Some(span) = letters.span() {
+            let permit = self.permit().await;
+            self.check_leads(source)?;
+            let begun = Retries::within(sys, DEAD_LETTER_RETRY_MS_MAX);
+            let attempt = self.attempt(source, &letters, span).await;
+            drop(permit);
+            match attempt {
+                Ok(rest) => (letters, retries) = (rest, None),
+                Err(failure) if failure.is_retriable() && retries.get_or_insert(begun).pause(sys).await => {}
+                Err(failure) => return self.check_leads(source).map(|()| self.report.lost(&letters, &failure)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails the requests to brokers that are fenced.
+    pub(crate) fn metadata_changed(&self, image: &MetadataImage) {
+        self.peers.metadata_changed(image);
+    }
+
+    fn permit(&self) -> LockMutex {
+        let next = self.next_permit.replace((self.next_permit.get() + 1) % self.permits.len());
+        self.permits.iter().find(|permit| !permit.is_locked()).unwrap_or(&self.permits[next]).lock()
+    }
+
+    fn check_leads(&self, source: PartitionKey) -> Result<(), Interrupted> {
+        let leads = self.shard.partitions.served(source).is_ok_and(|log| log.check_leads().is_ok());
+        if leads && !self.shard.stopping.get() { Ok(()) } else { Err(Interrupted) }
+    }
+
+    /// Writes one batch, and returns the remaining letters.
+    async fn attempt(
+        &self,
+        source: PartitionKey,
+        letters: &Letters,
+        span: RangeInclusive<Offset>,
+    ) -> Result<Letters, Failure> {
+        let (sys, catalog) = (&self.shard.sys, self.shard.catalog());
+        let target = Target::of(&catalog.image, &letters.group).ok_or(Failure::Unnamed)?;
+        target.check(&catalog.image, &catalog.broker)?;
+        let Some(topic) = catalog.topic_by_name(target.topic) else {
+            return Err(Failure::NotCreated(self.create(target).await));
+        };
+        let rules = &topic.settings.append;
+        let bytes_max = usize::try_from(rules.max_message_bytes.min(rules.segment_bytes)).unwrap_or(usize::MAX);
+        let (letters, now) = (letters.clone(), sys.wall());
+        let LetterBatch { batch, too_large, unreadable, rest, .. } = if target.copies {
+            let stored = self.read(source, span).await.map_err(Failure::Refused)?;
+            sys.spawn_blocking(move || letters.next_batch(Some(stored), bytes_max, now)).await
+        } else {
+            letters.next_batch(None, bytes_max, now)
+        };
+        let count = batch.record_count().unsigned_abs().into();
+        self.produce(topic, source.index, batch).await.map_err(Failure::Refused)?;
+        self.report.written(&rest, count, &too_large, &unreadable);
+        Ok(rest)
+    }
+
+    /// Asks for the topic. The error is retriable unless the controller has refused, so the next attempt finds it.
+    async fn create(&self, target: Target<'_>) -> ApiError {
+        match self.shard.call(self.shard.sys.control(), CreateOwnTopics(vec![target.creatable()])).await {
+            Ok(answers) => answers
+                .into_iter()
+                .find_map(|(_, outcome)| outcome.err())
+                .unwrap_or_else(|| ApiError::new(ErrorCode::REQUEST_TIMED_OUT, "no controller has answered")),
+            Err(error) => ApiError::new(error.code(), error.to_string()),
+        }
+    }
+
+    /// Reads the stored batches from the start of `span` on. Returns none if the log cannot give them any more.
+    async fn read(&self, source: PartitionKey, span: RangeInclusive<Offset>) -> Result<Bytes, ApiError> {
+        let not_yet = |code| ApiError::new(code, "the source partition is not readable");
+        let log = self.shard.partitions.served(source).map_err(not_yet)?;
+        let offset = (*span.start()).max(log.machine.borrow().log_start());
+        // The high watermark of a new leader may lag behind records that were delivered.
+        if (log.machine.borrow().high_watermark()..log.machine.borrow().log_end()).contains(&offset) {
+            return Err(not_yet(ErrorCode::OFFSET_NOT_AVAILABLE));
+        }
+        let bytes = ((*span.end() - *span.start()).unsigned_abs() + 1).saturating_mul(USUAL_RECORD_BYTES);
+        let wanted = Wanted {
+            offset,
+            bytes_max: i32::try_from(bytes.min(DEAD_LETTER_BATCH_BYTES as u64)).unwrap_or(i32::MAX),
+            current_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            log_start: Offset(-1),
+        };
+        let item = ReadItem {
+            partition: source,
+            wanted,
+            committed_only: false,
+            from_any_replica: true,
+            follower: None,
+            is_held_back: false,
+        };
+        let Some(range) = read::find(Ok(log), &item).await.range else { return Ok(Bytes::new()) };
+        let len = usize::try_from(range.whole_bytes).unwrap_or_default();
+        Ok(self.shard.sys.read_at(&range.file, range.position, len).await.unwrap_or_default())
+    }
+}
