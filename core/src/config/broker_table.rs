@@ -7,7 +7,7 @@ const THREADS: &str = "one thread per core replaces Kafka's thread pools and que
 const SOCKETS: &str = "the kernel sizes socket buffers, and the accept backlog is fixed";
 pub(super) const GROUPS: &str = "share and streams groups are not supported yet";
 const PATTERNS: &str = "patterns are evaluated whenever the metadata changes";
-const OFFLOAD: &str = "the coordinator of a group also computes its assignments";
+pub(super) const OFFLOAD: &str = "the coordinator of a group also computes its assignments";
 const APPENDS: &str = "group records are written to the log at once";
 const COMMITS: &str = "an offset commit does not wait for other brokers";
 const OFFSETS: &str = "coordinators store their records uncompressed and load them in pieces of a fixed size";
@@ -189,38 +189,38 @@ pub static BROKER: &[Definition] = &[
     int("group.max.session.timeout.ms").default("1800000").acts(),
     int("group.max.size").default("2147483647").at_least(1).acts(),
     int("group.min.session.timeout.ms").default("6000").acts(),
-    int("group.share.assignment.interval.ms").default("1000").at_least(0).cluster_wide().idle(GROUPS),
-    boolean("group.share.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),
-    list("group.share.assignors").default("simple").idle(GROUPS),
+    int("group.share.assignment.interval.ms").default("1000").at_least(0).cluster_wide().acts(),
+    boolean("group.share.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
+    list("group.share.assignors").default("simple").idle("simple is the only assignor of share groups"),
     int("group.share.delivery.count.limit").default("5").between(2, 10).idle(GROUPS),
     string("group.share.dlq.manager.class.name")
         .default("org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager")
         .internal()
         .since_4_4()
         .idle(GROUPS),
-    int("group.share.heartbeat.interval.ms").default("5000").at_least(1).idle(GROUPS),
-    int("group.share.initialize.retry.interval.ms").default("30000").at_least(1).internal().idle(GROUPS),
-    int("group.share.max.assignment.interval.ms").default("15000").at_least(0).idle(GROUPS),
+    int("group.share.heartbeat.interval.ms").default("5000").at_least(1).acts(),
+    int("group.share.initialize.retry.interval.ms").default("30000").at_least(1).internal().acts(),
+    int("group.share.max.assignment.interval.ms").default("15000").at_least(0).acts(),
     int("group.share.max.delivery.count.limit").default("10").between(5, 25).idle(GROUPS),
-    int("group.share.max.heartbeat.interval.ms").default("15000").at_least(1).idle(GROUPS),
+    int("group.share.max.heartbeat.interval.ms").default("15000").at_least(1).acts(),
     int("group.share.max.partition.max.record.locks").default("4000").between(2000, 10_000).idle(GROUPS),
     int("group.share.max.record.lock.duration.ms").default("60000").between(30_000, 3_600_000).idle(GROUPS),
-    int("group.share.max.session.timeout.ms").default("60000").at_least(1).idle(GROUPS),
+    int("group.share.max.session.timeout.ms").default("60000").at_least(1).acts(),
     int("group.share.max.share.sessions").default("2000").at_least(1).idle(GROUPS),
-    int("group.share.max.size").default("200").between(1, 1000).idle(GROUPS),
-    int("group.share.min.assignment.interval.ms").default("0").at_least(0).idle(GROUPS),
+    int("group.share.max.size").default("200").between(1, 1000).acts(),
+    int("group.share.min.assignment.interval.ms").default("0").at_least(0).acts(),
     int("group.share.min.delivery.count.limit").default("2").between(2, 5).idle(GROUPS),
-    int("group.share.min.heartbeat.interval.ms").default("5000").at_least(1).idle(GROUPS),
+    int("group.share.min.heartbeat.interval.ms").default("5000").at_least(1).acts(),
     int("group.share.min.partition.max.record.locks").default("100").between(100, 2000).idle(GROUPS),
     int("group.share.min.record.lock.duration.ms").default("15000").between(1000, 30_000).idle(GROUPS),
-    int("group.share.min.session.timeout.ms").default("45000").at_least(1).idle(GROUPS),
+    int("group.share.min.session.timeout.ms").default("45000").at_least(1).acts(),
     int("group.share.partition.max.record.locks").default("2000").between(100, 10_000).idle(GROUPS),
     string("group.share.persister.class.name")
         .default("org.apache.kafka.server.share.persister.DefaultStatePersister")
         .internal()
         .idle(GROUPS),
     int("group.share.record.lock.duration.ms").default("30000").between(1000, 3_600_000).idle(GROUPS),
-    int("group.share.session.timeout.ms").default("45000").at_least(1).idle(GROUPS),
+    int("group.share.session.timeout.ms").default("45000").at_least(1).acts(),
     long("group.streams.acceptable.recovery.lag").default("10000").at_least(0).internal().since_4_4().idle(GROUPS),
     int("group.streams.assignment.interval.ms").default("1000").at_least(0).cluster_wide().idle(GROUPS),
     boolean("group.streams.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::broker::BrokerConfig;
-use super::broker_table::GROUPS;
+use super::broker_table::{GROUPS, OFFLOAD};
 use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, string};
 use crate::share::dead_letter::{RESERVED_PREFIX, TOPIC_SETTING};
 
@@ -31,16 +31,16 @@ pub(super) const TIMED_KINDS: [&str; 3] = ["consumer", "share", "streams"];
 /// Every group configuration, sorted by name.
 pub static GROUP: &[Definition] = &[
     int("consumer.assignment.interval.ms").default("1000").at_least(0).acts(),
-    boolean("consumer.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),
+    boolean("consumer.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
     int("consumer.heartbeat.interval.ms").default("5000").at_least(1).acts(),
     int("consumer.session.timeout.ms").default("45000").at_least(1).acts(),
     boolean("errors.deadletterqueue.copy.record.enable").default("false").since_4_4().acts(),
     string("errors.deadletterqueue.topic.name").default("").since_4_4().acts(),
-    int("share.assignment.interval.ms").default("1000").at_least(0).idle(GROUPS),
-    boolean("share.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),
+    int("share.assignment.interval.ms").default("1000").at_least(0).acts(),
+    boolean("share.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
     string("share.auto.offset.reset").default("latest").offset_reset().idle(GROUPS),
     int("share.delivery.count.limit").default("5").at_least(2).idle(GROUPS),
-    int("share.heartbeat.interval.ms").default("5000").at_least(1).idle(GROUPS),
+    int("share.heartbeat.interval.ms").default("5000").at_least(1).acts(),
     string("share.isolation.level")
         .default("read_uncommitted")
         .one_of(&["read_committed", "read_uncommitted"])
@@ -48,7 +48,7 @@ pub static GROUP: &[Definition] = &[
     int("share.partition.max.record.locks").default("2000").at_least(100).idle(GROUPS),
     int("share.record.lock.duration.ms").default("30000").at_least(1000).idle(GROUPS),
     boolean("share.renew.acknowledge.enable").default("true").idle(GROUPS),
-    int("share.session.timeout.ms").default("45000").at_least(1).idle(GROUPS),
+    int("share.session.timeout.ms").default("45000").at_least(1).acts(),
     long("streams.acceptable.recovery.lag").default("10000").at_least(0).internal().since_4_4().idle(GROUPS),
     int("streams.assignment.interval.ms").default("1000").at_least(0).idle(GROUPS),
     string("streams.assignor.name").since_4_4().idle(GROUPS),

@@ -9,6 +9,7 @@ use super::log_record::CommittedOffset;
 use super::message::{Answer, Request};
 use super::record_key::RecordKey;
 use super::settings::GroupSettings;
+use super::share::StateJob;
 use super::topic_history::TopicHistory;
 use crate::base::{PartitionIndex, ProducerEpoch, ProducerId};
 use crate::coordinator::{LogRecord, Now, RequestId};
@@ -31,6 +32,7 @@ pub(super) struct GroupContext<'a> {
 pub(super) enum Step {
     Answer(RequestId, Answer),
     Append(Draft),
+    ShareState(StateJob),
     /// Send an answer once all in-flight appends of the group are in the log.
     AnswerWhenWritten(Waiting),
 }

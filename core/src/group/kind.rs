@@ -54,6 +54,12 @@ pub(super) trait GroupKind: Any + Debug {
     /// Runs the timers that are due.
     fn on_time(&mut self, context: &mut GroupContext<'_>);
 
+    /// Topics have left the metadata. The coordinator itself deletes their committed offsets.
+    fn on_topics_deleted(&mut self, _context: &mut GroupContext<'_>) {}
+
+    /// The group's last in-flight append has its result.
+    fn on_settled(&mut self, _context: &mut GroupContext<'_>) {}
+
     /// Fails the requests that the group itself holds, because the coordinator moves.
     fn resign(&mut self, _context: &mut GroupContext<'_>) {}
 
@@ -120,6 +126,11 @@ pub(super) trait GroupKind: Any + Debug {
     /// Checks that DeleteGroups may delete the group.
     fn check_deletion(&self) -> Result<(), ErrorCode> {
         if self.is_empty() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
+    }
+
+    /// Takes over a DeleteGroups request, if the group must first delete state that it has elsewhere.
+    fn defer_deletion(&mut self, _context: &mut GroupContext<'_>, _id: RequestId) -> bool {
+        false
     }
 
     /// The tombstones of an empty group's own records, in the order in which they are written.

@@ -92,6 +92,7 @@ impl GroupLoader {
         match decode_log_record(key, value).map_err(|error| LoadError::Record(offset, error))? {
             DecodedRecord::Offset(key, committed) => self.coordinator.replay_offset(offset, producer, &key, committed),
             DecodedRecord::Group(id, value) => self.coordinator.replay_group(&id, value.as_ref()),
+            DecodedRecord::Share(id, part) => self.coordinator.replay_share(&id, part),
             DecodedRecord::Consumer(id, part) => self.coordinator.replay_consumer(&id, part),
             DecodedRecord::Other { kind, group, part, exists } => {
                 self.coordinator.replay_other(kind, &group, part, exists);

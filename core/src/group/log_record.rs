@@ -49,8 +49,6 @@ pub struct CommittedOffset {
 /// Kinds of groups that this broker does not coordinate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OtherKind {
-    /// KIP-932.
-    Share,
     /// KIP-1071.
     Streams,
 }
@@ -74,6 +72,8 @@ pub enum DecodedRecord {
     Group(KafkaString, Option<GroupMetadataValue>),
     /// A record of a group of the consumer protocol (KIP-848).
     Consumer(KafkaString, Part),
+    /// A record of a share group (KIP-932).
+    Share(KafkaString, super::share::Part),
     /// A record of a share or streams group.
     Other {
         kind: OtherKind,
@@ -126,13 +126,7 @@ pub fn decode_log_record(key: Option<Bytes>, value: Option<Bytes>) -> Result<Dec
             Ok(DecodedRecord::Group(group, value.map(read_value::<GroupMetadataValue>).transpose()?))
         }
         3..=8 | 16 => consumer_part(id, keys, value),
-        schema::ShareGroupMetadataKey::ID => {
-            other(OtherKind::Share, read_key::<schema::ShareGroupMetadataKey>(keys)?.group_id, OtherPart::Group)
-        }
-        schema::ShareGroupMemberMetadataKey::ID => {
-            let schema::ShareGroupMemberMetadataKey { group_id, member_id } = read_key(keys)?;
-            other(OtherKind::Share, group_id, OtherPart::Member(member_id))
-        }
+        10..=15 => super::share::decode(id, keys, value),
         schema::StreamsGroupMetadataKey::ID => {
             other(OtherKind::Streams, read_key::<schema::StreamsGroupMetadataKey>(keys)?.group_id, OtherPart::Group)
         }
@@ -141,7 +135,6 @@ pub fn decode_log_record(key: Option<Bytes>, value: Option<Bytes>) -> Result<Dec
             other(OtherKind::Streams, group_id, OtherPart::Member(member_id))
         }
         // The keys of all other records of a group begin with its id.
-        12..=15 => other(OtherKind::Share, group_id(keys)?, OtherPart::Detail),
         20..=23 => other(OtherKind::Streams, group_id(keys)?, OtherPart::Detail),
         unknown => Ok(DecodedRecord::Unknown(unknown)),
     }
@@ -378,7 +371,6 @@ mod tests {
         assert_eq!(gone(&[0, 7, 0, 1, b'g', 0, 1, b'm']), consumer(Part::Target("m".into(), None)));
         assert_eq!(gone(&[0, 8, 0, 1, b'g', 0, 1, b'm']), consumer(Part::Current("m".into(), None)));
         assert_eq!(gone(&[0, 16, 0, 1, b'g', 0, 1, b'p']), consumer(Part::Pattern("p".into(), None)));
-        assert_eq!(decode(&[0, 11, 0, 1, b'g']), Ok(other(OtherKind::Share, OtherPart::Group)));
         assert_eq!(decode(&[0, 19, 0, 1, b'g', 0, 1, b'm']), Ok(other(OtherKind::Streams, member)));
         assert_eq!(decode(&[0, 23, 0, 1, b'g']), Ok(other(OtherKind::Streams, OtherPart::Detail)));
         assert_eq!(decode(&[0, 99, 1]), Ok(DecodedRecord::Unknown(99)));

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::share::{ChangeOffsets, Failures, StateJob};
 use crate::coordinator::{Append, RequestId};
-use crate::protocol::KafkaString;
 use crate::protocol::messages::consumer_group_describe_response;
 use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
 use crate::protocol::messages::describe_groups_response::DescribedGroup;
@@ -18,7 +18,12 @@ use crate::protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest,
     SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use crate::protocol::messages::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, share_group_describe_response,
+};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 use crate::security::Principal;
+use crate::share::state::StatePartition;
 
 /// The sender and the API version of a request.
 #[derive(Clone, Debug)]
@@ -85,6 +90,14 @@ pub enum Request {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     /// Key 69, one group of it.
     DescribeConsumerGroup(KafkaString),
+    /// Key 76.
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
+    /// Key 77, one group of it.
+    DescribeShareGroup(KafkaString),
+    /// Key 90, for a group whose topics are not named.
+    ListStatePartitions(KafkaString),
+    /// Keys 91 and 92.
+    ChangeShareOffsets(ChangeOffsets),
 }
 
 /// The answer to the [`Request`] of the same name.
@@ -117,6 +130,14 @@ pub enum Answer {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     /// Key 69, one group of it, without authorized operations.
     DescribeConsumerGroup(consumer_group_describe_response::DescribedGroup),
+    /// Key 76.
+    ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+    /// Key 77, one group of it.
+    DescribeShareGroup(share_group_describe_response::DescribedGroup),
+    /// Key 90, for a group whose topics are not named.
+    ListStatePartitions(Result<Vec<StatePartition>, ErrorCode>),
+    /// Keys 91 and 92.
+    ChangeShareOffsets(Result<Failures, ApiError>),
 }
 
 /// One group of a DescribeGroups request.
@@ -176,6 +197,8 @@ pub enum Effect {
     Append(Append),
     /// Send this answer.
     Answer(RequestId, Answer),
+    /// Send this to the share coordinators. Later effects do not wait for it.
+    ShareState(StateJob),
 }
 
 /// Copies bytes, so that they do not keep their request frame alive.

@@ -18,6 +18,7 @@
 //! | [`on_end_marker`](GroupCoordinator::on_end_marker) | the end of a transaction was written to the partition |
 //! | [`metadata_changed`](GroupCoordinator::metadata_changed) | there is another state of the metadata |
 //! | [`on_topics_deleted`](GroupCoordinator::on_topics_deleted) | topics are gone |
+//! | [`on_share_state`](GroupCoordinator::on_share_state) | the share coordinators have answered a job |
 //! | [`resign`](GroupCoordinator::resign) | the partition is led elsewhere, or its log is fenced |
 
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
@@ -39,6 +40,7 @@ mod progress;
 mod record_key;
 mod removal;
 mod settings;
+mod share;
 mod timing;
 mod topic_history;
 mod unserved;
@@ -57,6 +59,10 @@ pub use message::{
 };
 pub use progress::GroupProgress;
 pub use settings::{ConsumerSettings, GroupSettings, MigrationPolicy};
+pub use share::{
+    ChangeOffsets, DescribeShareGroup, Failures, ListStatePartitions, OffsetsChange, Part as ShareGroupPart,
+    ShareGroupSettings, StateChange, StateJob,
+};
 pub use timing::{Timing, TimingSettings};
 pub use versions::{offset_fetch_groups, offset_fetch_response};
 

@@ -23,3 +23,8 @@ pub(super) fn partitions<'a>(topics: impl Iterator<Item = (TopicId, &'a [i32])>)
 pub(super) fn partitions_bytes(partitions: &Partitions) -> usize {
     partitions.values().map(|indexes| TOPIC_BYTES + indexes.len() * PARTITION_BYTES).sum()
 }
+
+/// The partitions of one topic as records and responses list them.
+pub(super) fn indexes(partitions: &BTreeSet<PartitionIndex>) -> Vec<i32> {
+    partitions.iter().map(|index| index.0).collect()
+}

@@ -1,8 +1,11 @@
 //! Snapshots of groups and their committed offsets, for monitoring.
 
+use std::collections::BTreeMap;
+
 use super::coordinator::GroupCoordinator;
 use crate::base::{Offset, PartitionIndex};
 use crate::protocol::KafkaString;
+use crate::share::state::StatePartition;
 
 /// The state and committed offsets of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +16,11 @@ pub struct GroupProgress {
     pub members: usize,
     /// The committed offsets: topic, partition, and the offset of the next record to read.
     pub committed: Vec<(KafkaString, PartitionIndex, Offset)>,
+    /// The partitions of a share group. The caller asks the share coordinators for their start offsets, and puts these
+    /// into `committed`.
+    pub share_partitions: Vec<StatePartition>,
+    /// The number of records from each start offset on that are already acknowledged or archived.
+    pub completed: BTreeMap<StatePartition, i32>,
 }
 
 impl GroupCoordinator {
@@ -27,6 +35,13 @@ impl GroupCoordinator {
         let committed = group.offsets.committed().flat_map(|(topic, partitions)| {
             partitions.iter().map(|(index, stored)| (topic.clone(), *index, stored.committed.offset))
         });
-        Some(GroupProgress { group: id.clone(), state, members, committed: committed.collect() })
+        Some(GroupProgress {
+            group: id.clone(),
+            state,
+            members,
+            committed: committed.collect(),
+            share_partitions: self.state_partitions(id),
+            completed: BTreeMap::new(),
+        })
     }
 }

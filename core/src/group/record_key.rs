@@ -18,4 +18,6 @@ pub(super) enum RecordKey {
     TargetMetadata,
     /// A member's current assignment.
     Current(KafkaString),
+    /// The partitions for which a share group has state.
+    SharePartitions,
 }

@@ -96,11 +96,13 @@ impl GroupCoordinator {
             let answer = Request::DeleteGroup(group_id).refuse(origin.version, code);
             return self.answer(id, answer);
         }
-        self.begin_deletion(now, &group_id, Some(id));
+        if self.with_kind(now, &group_id, |group, context| group.defer_deletion(context, id)) == Some(false) {
+            self.begin_deletion(now, &group_id, Some(id));
+        }
     }
 
     /// Appends tombstones for all of a group's offsets, including in-flight ones, and last for the group itself.
-    fn begin_deletion(&mut self, now: Now, group_id: &KafkaString, request_id: Option<RequestId>) {
+    pub(super) fn begin_deletion(&mut self, now: Now, group_id: &KafkaString, request_id: Option<RequestId>) {
         let Some(group) = self.groups.get(group_id) else { return };
         let offsets = &group.offsets;
         let all = offsets
@@ -272,6 +274,7 @@ impl GroupCoordinator {
             if !gone.is_empty() {
                 self.append_tombstones(now, &id, gone, OnAppend::Removed, false);
             }
+            self.with_kind(now, &id, |group, context| group.on_topics_deleted(context));
         }
         self.take_effects()
     }

@@ -1,6 +1,7 @@
 //! The broker settings for groups and their offsets.
 
 use super::consumer::Assignor;
+use super::share::ShareGroupSettings;
 use super::timing::TimingSettings;
 use crate::config::BrokerConfig;
 use crate::limits::{GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
@@ -29,6 +30,7 @@ pub struct GroupSettings {
     /// The memory limit for this coordinator's groups and offsets. Requests that would exceed it are refused.
     pub state_bytes_max: usize,
     pub consumer: ConsumerSettings,
+    pub share: ShareGroupSettings,
     /// The authorizer's rules that apply besides the ACLs; `None` without an authorizer.
     pub authorizer: Option<AclRules>,
 }
@@ -106,6 +108,7 @@ impl GroupSettings {
                     broker.value("group.consumer.migration.policy").unwrap_or_default(),
                 ),
             },
+            share: ShareGroupSettings::of(broker),
             batch_bytes_max: usize::try_from(batch_bytes_max).unwrap_or(usize::MAX).min(GROUP_STATE_BYTES_MAX),
             authorizer: broker.authorizer.clone(),
             ..Self::default()
@@ -126,6 +129,7 @@ impl Default for GroupSettings {
             batch_bytes_max: OFFSETS_BATCH_BYTES_MAX,
             state_bytes_max: GROUP_STATE_BYTES_MAX,
             consumer: ConsumerSettings::default(),
+            share: ShareGroupSettings::default(),
             authorizer: None,
         }
     }

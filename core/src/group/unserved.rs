@@ -41,7 +41,6 @@ impl GroupKind for UnservedGroup {
 
     fn type_name(&self) -> &'static str {
         match self.kind {
-            OtherKind::Share => "share",
             OtherKind::Streams => "streams",
         }
     }

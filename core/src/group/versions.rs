@@ -20,7 +20,9 @@ use crate::protocol::messages::{
     ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchRequest,
     OffsetFetchResponse, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use crate::protocol::messages::{ShareGroupHeartbeatResponse, share_group_describe_response};
 use crate::protocol::{ErrorCode, KafkaString};
+use crate::share::state::refusal;
 
 /// From this version on, a SyncGroup request names the protocol that the member expects (KIP-559).
 const SYNC_WITH_PROTOCOL_FROM: i16 = 5;
@@ -70,6 +72,18 @@ impl Request {
             Self::DeleteGroup(group_id) => {
                 Answer::DeleteGroup(DeletableGroupResult { group_id: group_id.clone(), error_code: code })
             }
+            Self::ShareGroupHeartbeat(_) => {
+                Answer::ShareGroupHeartbeat(ShareGroupHeartbeatResponse { error_code: code, ..Default::default() })
+            }
+            Self::DescribeShareGroup(group_id) => {
+                Answer::DescribeShareGroup(share_group_describe_response::DescribedGroup {
+                    error_code: code,
+                    group_id: group_id.clone(),
+                    ..Default::default()
+                })
+            }
+            Self::ListStatePartitions(_) => Answer::ListStatePartitions(Err(code)),
+            Self::ChangeShareOffsets(_) => Answer::ChangeShareOffsets(Err(refusal(code))),
             Self::ConsumerGroupHeartbeat(_) => Answer::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
                 error_code: code,
                 ..Default::default()

@@ -4,9 +4,11 @@
 //! defect. Names end in their unit and `_MAX`.
 
 mod failover;
+mod share_group;
 mod share_state;
 
 pub use failover::*;
+pub use share_group::*;
 pub use share_state::*;
 
 /// Partitions that one CreateTopics request may ask for in all, as in Kafka.

@@ -1,17 +1,18 @@
 //! Requests on groups go to the coordinator of their group.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::group::{Answer, OFFSETS_TOPIC_NAME, PatternMatches, Request as GroupRequest, RequestContext};
 use corelane_core::metadata::{GROUP_VERSION, GROUP_VERSION_LEVEL};
-use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 use corelane_core::typed_request::TypedRequest;
 
 use crate::catalog::Catalog;
 use crate::request::Request;
+use crate::security::Access;
 use crate::services::Services;
 use crate::shard::calls::{CreateInternalTopic, Group, GroupCall};
 use crate::shard::errors::{ChangeError, Changed};
@@ -30,6 +31,22 @@ pub(super) fn has_consumer_protocol(catalog: &Catalog) -> bool {
     let protocols = catalog.broker.value("group.coordinator.rebalance.protocols").unwrap_or_default();
     catalog.image.feature_level(GROUP_VERSION) >= GROUP_VERSION_LEVEL
         && protocols.split(',').any(|protocol| protocol.trim() == CONSUMER_PROTOCOL)
+}
+
+/// Checks that the cluster has share groups.
+pub(super) fn check_share_groups(catalog: &Catalog) -> Result<(), ApiError> {
+    let message = "Share groups are off. Turn them on with: corelane cluster features --set share.version=1";
+    if catalog.image.has_share_groups() { Ok(()) } else { Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, message)) }
+}
+
+/// Checks that the client may see all topics in the description of a group.
+pub(super) fn check_described_topics<'a>(
+    access: &Access<'_>,
+    topics: impl Iterator<Item = &'a str>,
+) -> Result<(), ApiError> {
+    let message = "The group has described topic(s) that the client is not authorized to describe.";
+    let mut distinct = topics.collect::<BTreeSet<_>>().into_iter();
+    distinct.try_for_each(|topic| access.topic(Operation::DESCRIBE, topic)).map_err(|code| ApiError::new(code, message))
 }
 
 /// Collects the facts about the client that a coordinator needs.

@@ -1,8 +1,6 @@
 //! ConsumerGroupDescribe: describes groups of the consumer protocol, with the current and target assignment of each
 //! member.
 
-use std::collections::BTreeSet;
-
 use corelane_core::group::DescribeConsumerGroup;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::consumer_group_describe_response::DescribedGroup;
@@ -11,7 +9,6 @@ use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::{HandlerResult, answered, coordinator};
 use crate::request::Request;
-use crate::security::Access;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::task_sync::each_of;
@@ -34,11 +31,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         }
         let described =
             coordinator::call(&services.shard, request, &group_id, DescribeConsumerGroup(group_id.clone())).await;
-        if shows_all(access, &described) {
-            return described;
+        let assignments = described.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+        let topics = assignments.flat_map(|assignment| &assignment.topic_partitions).map(|topic| &*topic.topic_name);
+        match coordinator::check_described_topics(access, topics) {
+            Ok(()) => described,
+            Err(error) => DescribedGroup { error_message: Some(error.message.into()), ..refused(error.code) },
         }
-        let why = "The group has described topic(s) that the client is not authorized to describe.";
-        DescribedGroup { error_message: Some(why.into()), ..refused(ErrorCode::TOPIC_AUTHORIZATION_FAILED) }
     });
     let mut groups = each_of(described).await;
     if body.include_authorized_operations {
@@ -48,12 +46,4 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         }
     }
     request.respond(&ConsumerGroupDescribeResponse { groups, ..Default::default() })
-}
-
-/// Whether the client may see all topics that members of the group are assigned.
-fn shows_all(access: &Access<'_>, group: &DescribedGroup) -> bool {
-    let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
-    let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
-    let topics: BTreeSet<&str> = topics.map(|topic| &*topic.topic_name).collect();
-    !access.has_authorizer() || topics.into_iter().all(|topic| access.topic(Operation::DESCRIBE, topic).is_ok())
 }

@@ -81,6 +81,11 @@ mod k71_get_telemetry_subscriptions;
 mod k72_push_telemetry;
 mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
+mod k76_share_group_heartbeat;
+mod k77_share_group_describe;
+mod k90_describe_share_group_offsets;
+mod k91_alter_share_group_offsets;
+mod k92_delete_share_group_offsets;
 mod metadata_fields;
 mod renewal;
 mod share_state;
@@ -195,11 +200,16 @@ apis! {
     PushTelemetry => k72_push_telemetry::serve, 0..=0;
     ListConfigResources => k74_list_config_resources::serve, 0..=1;
     DescribeTopicPartitions => k75_describe_topic_partitions::serve, 0..=0;
+    ShareGroupHeartbeat => k76_share_group_heartbeat::serve, 1..=1;
+    ShareGroupDescribe => k77_share_group_describe::serve, 1..=1;
     InitializeShareGroupState => share_state::serve::<S, InitializeShareGroupStateRequest>, 0..=0;
     ReadShareGroupState => share_state::serve::<S, ReadShareGroupStateRequest>, 0..=0;
     WriteShareGroupState => share_state::serve::<S, WriteShareGroupStateRequest>, 0..=1;
     DeleteShareGroupState => share_state::serve::<S, DeleteShareGroupStateRequest>, 0..=0;
     ReadShareGroupStateSummary => share_state::serve::<S, ReadShareGroupStateSummaryRequest>, 0..=1;
+    DescribeShareGroupOffsets => k90_describe_share_group_offsets::serve, 0..=1;
+    AlterShareGroupOffsets => k91_alter_share_group_offsets::serve, 0..=0;
+    DeleteShareGroupOffsets => k92_delete_share_group_offsets::serve, 0..=0;
 }
 
 // A Fetch names the metadata log by its topic id, which versions before 13 lack.

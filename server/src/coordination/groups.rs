@@ -1,6 +1,5 @@
 //! Coordinators of groups.
 
-use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,7 +8,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ProducerEpoch, Produce
 use corelane_core::coordinator::{AppendId, Now, RequestId, TransactionVerification};
 use corelane_core::group::{
     Answer, Effect, GroupCoordinator, GroupLoader, GroupProgress, GroupSettings, LoadReport, PatternMatches,
-    PatternSearch, Request, RequestContext,
+    PatternSearch, Request, RequestContext, StateJob,
 };
 use corelane_core::limits::PATTERN_WAIT_MS_MAX;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
@@ -31,7 +30,7 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
     type Request = Request;
     type Answer = Answer;
     type Effect = Effect;
-    type Other = Infallible;
+    type Other = StateJob;
 
     fn settings(coordination: &Coordination<S>, topic: &Topic) -> (GroupSettings, Arc<MetadataImage>) {
         let catalog = coordination.shard.catalog();
@@ -84,15 +83,16 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
         Self::resign(self, now)
     }
 
-    fn step(effect: Effect) -> Step<Answer, Infallible> {
+    fn step(effect: Effect) -> Step<Answer, StateJob> {
         match effect {
             Effect::Append(append) => Step::Append(append),
             Effect::Answer(id, answer) => Step::Answer(id, answer),
+            Effect::ShareState(job) => Step::Other(job),
         }
     }
 
-    fn perform(_: &Rc<Coordinator<S, Self>>, other: Infallible) {
-        match other {}
+    fn perform(coordinator: &Rc<Coordinator<S, Self>>, job: StateJob) {
+        coordinator.sys.spawn("share state job", Rc::clone(coordinator).change_share_state(job));
     }
 }
 

@@ -19,10 +19,12 @@
 
 mod calls;
 mod groups;
+mod high_watermarks;
 mod other_brokers;
 pub(crate) mod producer_ids;
 pub(crate) mod relocation;
 pub(crate) mod share_client;
+mod share_groups;
 mod share_state;
 mod transactions;
 
@@ -41,7 +43,7 @@ use corelane_core::limits::{
 };
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, WriteTxnMarkersRequest};
+use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, ListOffsetsRequest, WriteTxnMarkersRequest};
 use corelane_core::record::{Batch, ValidBatch};
 use corelane_core::share::state::ShareCoordinator;
 use corelane_core::typed_request::TypedRequest;
@@ -73,12 +75,15 @@ pub(crate) struct Coordination<S: ShardSys> {
     pub(crate) marker_peers: Peers<S, WriteTxnMarkersRequest>,
     /// Connections on which other brokers verify that partitions take part in transactions.
     pub(crate) verification_peers: Peers<S, AddPartitionsToTxnRequest>,
+    /// Connections on which other brokers report their high watermarks.
+    pub(crate) offset_peers: Peers<S, ListOffsetsRequest>,
 }
 
 impl<S: ShardSys> Coordination<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>) -> Rc<Self> {
         let share_state = ShareStateClient::new(shard);
-        let (groups, transactions, shares, patterns, marker_peers, verification_peers) = Default::default();
+        let (groups, transactions, shares, patterns, marker_peers, verification_peers, offset_peers) =
+            Default::default();
         let (producer_ids, shard, leading) = (ProducerIds::new(shard), Rc::clone(shard), Rc::clone(leading));
         Rc::new(Self {
             shard,
@@ -91,6 +96,7 @@ impl<S: ShardSys> Coordination<S> {
             producer_ids,
             marker_peers,
             verification_peers,
+            offset_peers,
         })
     }
 }

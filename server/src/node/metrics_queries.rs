@@ -88,6 +88,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
             pauses.pause_if_due().await;
         }
     }
+    services.coordination.add_share_progress(&mut groups).await;
     let mut directories = Vec::new();
     if shard.sys.shard() == FIRST_SHARD {
         for path in shard.settings.directories() {

@@ -61,6 +61,7 @@ impl<S: ShardSys> Services<S> {
             node.connection_quotas.limits_changed(&catalog);
         }
         self.coordination.marker_peers.metadata_changed(&metadata);
+        self.coordination.offset_peers.metadata_changed(&metadata);
         self.coordination.verification_peers.metadata_changed(&metadata);
         self.coordination.share_state.metadata_changed(&metadata);
         self.dead_letters.metadata_changed(&metadata);

@@ -114,6 +114,7 @@ impl ConsumerGroup {
                 let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression: text.clone() };
                 encode_record(&key, value.as_ref())
             }
+            other => unreachable!("a consumer group has no record {other:?}"),
         }
     }
 

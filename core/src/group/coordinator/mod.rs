@@ -163,6 +163,12 @@ impl GroupCoordinator {
             Request::DeleteGroup(group_id) => self.delete(now, id, origin, group_id),
             Request::ConsumerGroupHeartbeat(request) => self.consumer_heartbeat(now, id, origin, &request),
             Request::DescribeConsumerGroup(group_id) => self.describe_consumer(now, id, group_id),
+            Request::ShareGroupHeartbeat(request) => self.share_heartbeat(now, id, origin, &request),
+            Request::DescribeShareGroup(group_id) => self.describe_share(id, group_id),
+            Request::ListStatePartitions(group_id) => {
+                self.answer(id, Answer::ListStatePartitions(Ok(self.state_partitions(&group_id))))
+            }
+            Request::ChangeShareOffsets(request) => self.change_share_offsets(now, id, request),
         }
         std::mem::take(&mut self.effects)
     }
@@ -235,7 +241,7 @@ impl GroupCoordinator {
         }
         let answers = context.steps.into_iter().filter_map(|step| match step {
             Step::Answer(id, answer) => Some(Effect::Answer(id, answer)),
-            Step::AnswerWhenWritten(_) | Step::Append(_) => None,
+            Step::AnswerWhenWritten(_) | Step::Append(_) | Step::ShareState(_) => None,
         });
         self.effects.into_iter().chain(answers).collect()
     }
@@ -347,6 +353,7 @@ impl GroupCoordinator {
             match step {
                 Step::Answer(request_id, answer) => self.answer(request_id, answer),
                 Step::Append(draft) => self.begin_append(now, id, draft),
+                Step::ShareState(job) => self.effects.push(Effect::ShareState(job)),
                 Step::AnswerWhenWritten(waiting) => self.answer_when_written(id, waiting),
             }
         }
@@ -506,7 +513,10 @@ impl GroupCoordinator {
             let answer = self.fetched(&fetch, true);
             self.answer(request_id, Answer::OffsetFetch(answer));
         }
-        self.forget_if_nothing(&id);
+        if self.groups.get(&id).is_some_and(|group| group.in_flight == 0) {
+            // This also drops the group if nothing is left of it.
+            self.with_kind(now, &id, |group, context| group.on_settled(context));
+        }
     }
 
     /// Sends an answer once all in-flight appends of the group are in the log.

@@ -52,7 +52,10 @@ impl Durable {
                         None => self.current.remove(&key),
                     };
                 }
-                DecodedRecord::Consumer(..) | DecodedRecord::Other { .. } | DecodedRecord::Unknown(_) => {}
+                DecodedRecord::Consumer(..)
+                | DecodedRecord::Share(..)
+                | DecodedRecord::Other { .. }
+                | DecodedRecord::Unknown(_) => {}
             }
         }
     }

@@ -69,6 +69,8 @@ struct Broker {
     rounds: Rounds,
     open: BTreeMap<u64, (i16, Request)>,
     answers: BTreeMap<u64, Answer>,
+    /// Jobs that the share coordinators have not answered.
+    jobs: Vec<StateJob>,
     last_request_id: u64,
     /// The result of the last search, and one that the next heartbeat brings in place of its own.
     last_matches: PatternMatches,
@@ -98,6 +100,7 @@ impl Broker {
             rounds: Rounds::default(),
             open: BTreeMap::new(),
             answers: BTreeMap::new(),
+            jobs: Vec::new(),
             last_request_id: 0,
             last_matches: PatternMatches::default(),
             searched: None,
@@ -120,6 +123,7 @@ impl Broker {
                     assert!(append.batch().unwrap().bytes().len() <= self.settings.batch_bytes_max);
                     self.log.push(append);
                 }
+                Effect::ShareState(job) => self.jobs.push(job),
                 Effect::Answer(id, answer) => {
                     let (version, request) = self.open.remove(&id.0).expect("one answer for each request");
                     self.durable.check(&request, &answer);
@@ -392,6 +396,11 @@ fn encode(answer: &Answer, version: i16) {
         Answer::DeleteGroup(result) => {
             DeleteGroupsResponse { results: vec![result], ..Default::default() }.encode(&mut writer, version)
         }
+        Answer::ShareGroupHeartbeat(response) => response.encode(&mut writer, version),
+        Answer::DescribeShareGroup(group) => {
+            ShareGroupDescribeResponse { groups: vec![group], ..Default::default() }.encode(&mut writer, version)
+        }
+        Answer::ListStatePartitions(_) | Answer::ChangeShareOffsets(_) => Ok(()),
         Answer::ConsumerGroupHeartbeat(response) => response.encode(&mut writer, version),
         Answer::DescribeConsumerGroup(group) => {
             ConsumerGroupDescribeResponse { groups: vec![group], ..Default::default() }.encode(&mut writer, version)

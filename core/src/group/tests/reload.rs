@@ -155,46 +155,6 @@ fn a_group_that_is_gone_but_has_offsets_keeps_them() {
 }
 
 #[test]
-fn groups_of_other_protocols_are_left_alone() {
-    let LogRecord { key, value } = commit(5);
-    let group = record(11, 0, &schema::ShareGroupMetadataKey { group_id: "g".into() });
-    let member = record(10, 0, &schema::ShareGroupMemberMetadataKey { group_id: "g".into(), member_id: "m".into() });
-    let epoch = record(0, 0, &schema::ShareGroupMetadataValue::default());
-    let value = value.as_deref();
-    let first: [(&[u8], Option<&[u8]>); 3] = [(&group, Some(&epoch)), (&member, Some(b"?")), (&key, value)];
-    let batches = [batch(BatchOptions::default(), &first)];
-    let (mut broker, report) = load(loader(), &batches);
-    assert_eq!((report.groups, report.other_groups), (1, 1));
-    assert_eq!(broker.fetch("t"), 5);
-    let listed = broker.list().remove(0);
-    assert_eq!((listed.group_type.as_str(), listed.group_state.as_str()), ("share", "Unknown"));
-    let id = broker.join(NEW, "", None, RANGE);
-    assert_eq!(broker.joined(id).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-    let id = broker.commit(9, -1, "", "t", 6);
-    assert_eq!(broker.committed(id), ErrorCode::UNKNOWN_MEMBER_ID);
-    let id = broker.delete();
-    assert_eq!(broker.deleted(id), ErrorCode::NON_EMPTY_GROUP);
-    assert_eq!(broker.heartbeat(1, "m"), ErrorCode::UNKNOWN_MEMBER_ID);
-    broker.pass(30 * DAY_MS);
-    assert_eq!(broker.fetch("t"), 5);
-
-    // Without members an operator may set its offsets.
-    let empty = [batches[0].clone(), batch(BatchOptions::default(), &[(&member, None)])];
-    let (mut broker, _) = load(loader(), &empty);
-    assert_eq!(broker.list()[0].group_state.as_str(), "Empty");
-    let id = broker.commit(9, -1, "", "t", 6);
-    assert_eq!(broker.committed(id), ErrorCode::NONE);
-    let id = broker.delete();
-    assert_eq!(broker.deleted(id), ErrorCode::GROUP_DELETION_FAILED);
-
-    // When the group is gone, only its offsets are left.
-    let gone = [empty[0].clone(), empty[1].clone(), batch(BatchOptions::default(), &[(&group, None)])];
-    let (mut broker, report) = load(loader(), &gone);
-    assert_eq!((report.other_groups, broker.fetch("t")), (0, 5));
-    assert_eq!(broker.list()[0].group_type.as_str(), "classic");
-}
-
-#[test]
 fn what_nobody_knows_is_passed_over_and_damage_is_not() {
     let LogRecord { key, value } = commit(5);
     let unknown: (&[u8], Option<&[u8]>) = (&[0, 99, 1], Some(b"?"));

@@ -1,4 +1,4 @@
-//! Consumer groups and their lag.
+//! Groups and their lag. The start offsets of a share group count as its committed offsets.
 //!
 //! Only its coordinator reports a group. Otherwise a sum over the brokers would multiply its lag. A broker knows the
 //! end offsets of its own replicas only, so it reports no lag for other partitions.
@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use corelane_core::base::{Offset, PartitionIndex};
 use corelane_core::group::GroupProgress;
 use corelane_core::limits::{METRICS_GROUP_NAME_BYTES_MAX, METRICS_GROUP_PARTITIONS_MAX};
+use corelane_core::share::state::StatePartition;
 
 use super::names::{self as n, Metric};
 use super::page::Page;
@@ -105,10 +106,12 @@ fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> V
     let locations = locate_partitions(&reports.shards);
     let of_group = |group: &&'a GroupProgress| {
         let positions = group.committed.iter().filter_map(|(topic, index, offset)| {
-            first.catalog.image.topic(topic)?.partition(*index)?;
+            let known = first.catalog.image.topic(topic).filter(|known| known.partition(*index).is_some())?;
+            let completed =
+                group.completed.get(&StatePartition { topic: known.id, index: *index }).copied().unwrap_or(0);
             let end = index_of(&locations, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
             // The commit may be newer than the report of the partition's shard.
-            let lag = end.map(|end| end.0.saturating_sub(offset.0).max(0));
+            let lag = end.map(|end| end.0.saturating_sub(offset.0).saturating_sub(completed.into()).max(0));
             Some(Position { group: &group.group, topic, index: *index, committed: Some(*offset), lag })
         });
         positions.collect()

@@ -1,0 +1,144 @@
+//! DescribeShareGroupOffsets: the start offsets of share groups and, from version 1, their lag (KIP-1226).
+//!
+//! A missing group, topic or partition has the start offset −1 and no error. Kafka reports an unavailable share
+//! coordinator in the same way; here the partition gets that error.
+
+use std::collections::BTreeMap;
+
+use corelane_core::base::{Offset, PartitionIndex, TopicId, Uuid};
+use corelane_core::group::ListStatePartitions;
+use corelane_core::protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup as RequestGroup, DescribeShareGroupOffsetsRequestTopic as RequestTopic,
+};
+use corelane_core::protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as ResponseGroup,
+    DescribeShareGroupOffsetsResponsePartition as ResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
+};
+use corelane_core::protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
+use corelane_core::security::acl::Operation;
+use corelane_core::share::state::{StatePartition, Summary};
+
+use super::{HandlerResult, coordinator, without_repeats};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
+use crate::storage::PartitionKey;
+use crate::task_sync::each_of;
+
+const VERSION_WITH_LAG: i16 = 1;
+
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: DescribeShareGroupOffsetsRequest = request.decode()?;
+    let mut is_answered = without_repeats();
+    let named = body.groups.into_iter().filter(|group| group.topics.is_some() || is_answered(group.group_id.clone()));
+    let mut groups = each_of(named.map(|group| list_partitions(services, request, group))).await;
+    // Each group queries many partitions at once, so the groups take turns.
+    let mut summaries = Vec::with_capacity(groups.len());
+    for group in &groups {
+        summaries.push(read_summaries(services, group).await);
+    }
+    let lagging =
+        summaries.iter().flatten().filter(|(_, it)| request.version >= VERSION_WITH_LAG && it.is_ok_and(has_lag));
+    let ends = services.coordination.high_watermarks(lagging.map(|(key, _)| *key).collect()).await;
+    for (group, summaries) in groups.iter_mut().zip(&summaries) {
+        for topic in &mut group.topics {
+            for partition in &mut topic.partitions {
+                let key = key_of(topic.topic_id, partition);
+                if let Some(summary) = summaries.get(&key) {
+                    fill(partition, *summary, ends.get(&key).copied());
+                }
+            }
+        }
+    }
+    request.respond(&DescribeShareGroupOffsetsResponse { groups, ..Default::default() })
+}
+
+/// Builds the response of one group, without offsets.
+async fn list_partitions<S: ShardSys>(services: &Services<S>, request: &Request, group: RequestGroup) -> ResponseGroup {
+    let (access, catalog) = (services.security.access(request), services.shard.catalog());
+    let response = ResponseGroup { group_id: group.group_id, ..Default::default() };
+    let group_id = &response.group_id;
+    if let Err(ApiError { code, message }) = coordinator::check_share_groups(&catalog) {
+        return ResponseGroup { error_code: code, error_message: Some(message.into()), ..response };
+    }
+    if let Err(error_code) = access.group(Operation::DESCRIBE, group_id) {
+        return ResponseGroup { error_code, ..response };
+    }
+    if let Some(named) = group.topics {
+        let topics = named.into_iter().map(|topic| match access.topic(Operation::DESCRIBE, &topic.topic_name) {
+            Ok(()) => blank(catalog.image.topic_id(&topic.topic_name).unwrap_or(Uuid::ZERO), topic, ErrorCode::NONE),
+            Err(code) => blank(Uuid::ZERO, topic, code),
+        });
+        return ResponseGroup { topics: topics.collect(), ..response };
+    }
+    let all = match coordinator::call(&services.shard, request, group_id, ListStatePartitions(group_id.clone())).await {
+        Ok(all) => all,
+        Err(error_code) => return ResponseGroup { error_code, error_message: message(error_code), ..response },
+    };
+    let topics = all.chunk_by(|one, next| one.topic == next.topic).filter_map(|partitions| {
+        let topic = catalog.image.topic_by_id(partitions.first()?.topic)?;
+        access.topic(Operation::DESCRIBE, &topic.name).ok()?;
+        let partitions = partitions.iter().map(|partition| partition.index.0).collect();
+        Some(blank(
+            topic.id,
+            RequestTopic { topic_name: KafkaString::copied(&topic.name), partitions },
+            ErrorCode::NONE,
+        ))
+    });
+    ResponseGroup { topics: topics.collect(), ..response }
+}
+
+fn blank(topic_id: TopicId, topic: RequestTopic, error_code: ErrorCode) -> ResponseTopic {
+    let blank =
+        ResponsePartition { start_offset: -1, error_code, error_message: message(error_code), ..Default::default() };
+    let partitions =
+        topic.partitions.into_iter().map(|partition_index| ResponsePartition { partition_index, ..blank.clone() });
+    ResponseTopic { topic_name: topic.topic_name, topic_id, partitions: partitions.collect() }
+}
+
+fn message(code: ErrorCode) -> Option<KafkaString> {
+    (!code.is_none()).then(|| KafkaString::from_static(code.message()))
+}
+
+fn key_of(topic: TopicId, partition: &ResponsePartition) -> PartitionKey {
+    PartitionKey { topic, index: PartitionIndex(partition.partition_index) }
+}
+
+/// Asks the share coordinators about each existing partition of a response, once.
+async fn read_summaries<S: ShardSys>(
+    services: &Services<S>,
+    group: &ResponseGroup,
+) -> BTreeMap<PartitionKey, Result<Summary, ErrorCode>> {
+    let catalog = services.shard.catalog();
+    let keys = group.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| key_of(topic.topic_id, it)));
+    let mut keys: Vec<PartitionKey> = keys.filter(|key| catalog.has_partition(*key)).collect();
+    if keys.is_empty() {
+        return BTreeMap::new();
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    let partitions = keys.iter().map(|&PartitionKey { topic, index }| StatePartition { topic, index }).collect();
+    let summaries = services.coordination.share_state.summaries(&group.group_id, partitions).await;
+    keys.into_iter().zip(summaries).map(|(key, summary)| (key, summary.map_err(|error| error.code))).collect()
+}
+
+fn has_lag(summary: Summary) -> bool {
+    summary.start.0 >= 0 && summary.delivery_complete_count >= 0
+}
+
+fn fill(
+    partition: &mut ResponsePartition,
+    summary: Result<Summary, ErrorCode>,
+    end: Option<Result<Offset, ErrorCode>>,
+) {
+    match (summary, end.filter(|_| summary.is_ok_and(has_lag)).transpose()) {
+        (Err(code), _) | (_, Err(code)) => (partition.error_code, partition.error_message) = (code, message(code)),
+        (Ok(Summary { start, leader_epoch, delivery_complete_count, .. }), Ok(end)) => {
+            (partition.start_offset, partition.leader_epoch) = (start.0, leader_epoch.0);
+            let done = start.0.saturating_add(delivery_complete_count.into());
+            partition.lag = end.map_or(-1, |end| end.0.saturating_sub(done));
+        }
+    }
+}

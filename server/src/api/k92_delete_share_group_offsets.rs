@@ -1,0 +1,57 @@
+//! DeleteShareGroupOffsets: deletes the state that a share group without members has for whole topics.
+
+use std::collections::BTreeMap;
+
+use corelane_core::base::Uuid;
+use corelane_core::group::{ChangeOffsets, OffsetsChange};
+use corelane_core::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as ResponseTopic;
+use corelane_core::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
+use corelane_core::security::acl::Operation;
+use corelane_core::share::state::refusal;
+
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
+
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    request.respond(&match delete(services, request, request.decode()?).await {
+        Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },
+        Err(ApiError { code, message }) => DeleteShareGroupOffsetsResponse {
+            error_code: code,
+            error_message: Some(message.into()),
+            ..Default::default()
+        },
+    })
+}
+
+async fn delete<S: ShardSys>(
+    services: &Services<S>,
+    request: &Request,
+    body: DeleteShareGroupOffsetsRequest,
+) -> Result<Vec<ResponseTopic>, ApiError> {
+    let (access, catalog) = (services.security.access(request), services.shard.catalog());
+    coordinator::check_share_groups(&catalog)?;
+    access.group(Operation::DELETE, &body.group_id).map_err(refusal)?;
+    let resolve = |name: &str| {
+        access.topic(Operation::READ, name)?;
+        catalog.image.topic_id(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    };
+    let ids: Vec<_> = body.topics.iter().map(|topic| resolve(&topic.topic_name)).collect();
+    let change = OffsetsChange::Delete(ids.iter().flatten().copied().collect());
+    let deletion = ChangeOffsets { group_id: body.group_id.clone(), change };
+    let failures = coordinator::call(&services.shard, request, &body.group_id, deletion).await?.into_iter();
+    let failures: BTreeMap<_, (ErrorCode, KafkaString)> =
+        failures.map(|(partition, error)| (partition.topic, (error.code, error.message.into()))).collect();
+    let responses = body.topics.into_iter().zip(ids).map(|(topic, id)| {
+        let topic_name = topic.topic_name;
+        let (error_code, message) = match id.map(|id| (id, failures.get(&id))) {
+            Ok((topic_id, None)) => return ResponseTopic { topic_name, topic_id, ..Default::default() },
+            Ok((_, Some(failure))) => failure.clone(),
+            Err(code) => (code, code.message().into()),
+        };
+        ResponseTopic { topic_name, topic_id: Uuid::ZERO, error_code, error_message: Some(message) }
+    });
+    Ok(responses.collect())
+}
