@@ -87,6 +87,8 @@ public final class Driver {
                 return transact(asked);
             case "fence":
                 return fence(asked);
+            case "share":
+                return ShareSteps.perform(asked.get("share"), settings(asked));
             case "member":
                 new Member(asked, settings(asked)).run();
                 return JSON.createObjectNode();

@@ -34,6 +34,8 @@ func perform(ctx context.Context, asked lines.Request) (lines.Answer, error) {
 		return produce(ctx, asked)
 	case "consume":
 		return consume(ctx, asked)
+	case "share":
+		return share(ctx, asked)
 	case "transact":
 		return lines.Answer{}, transact(ctx, asked)
 	}

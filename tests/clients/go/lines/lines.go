@@ -76,6 +76,9 @@ type Request struct {
 	SessionMs  int    `json:"session_ms"`
 	Reset      string `json:"reset"`
 	RecordsMax int    `json:"records_max"`
+
+	// A step of a share consumer.
+	Share json.RawMessage `json:"share"`
 }
 
 type Answer map[string]any
