@@ -1,0 +1,71 @@
+"""Does a share group get every unfinished record, and no confirmed one, whichever broker is killed or falls silent?
+
+Each broker leads partitions of the queue and of the share state. With three groups, each also coordinates one.
+"""
+
+from functools import partial
+
+import pytest
+
+from crash.queue_work import PARTITIONS, TOPIC, QueueWork
+from harness.cluster import KINDS, Cluster
+from harness.newest_kafka import QUICK_GROUPS, NewestBroker, NewestCluster
+from harness.share_consumers import SHARE_CLIENTS
+from harness.voting_cluster import BROKERS, VotingCluster
+from harness.waiting import until
+
+SETTINGS = QUICK_GROUPS | {"offsets.topic.num.partitions": 3}
+
+
+@pytest.fixture
+def queue_cluster(layout, cluster_toolbox, tmp_path, monkeypatch):
+    monkeypatch.setitem(KINDS, "newest", NewestBroker)
+    beside = ["newest", "corelane", "corelane"]
+    cluster = {
+        "own": lambda: VotingCluster(tmp_path, "corelane", cluster_toolbox),
+        "beside-kafka": lambda: NewestCluster(tmp_path, beside, cluster_toolbox),
+        "with-a-kafka-broker": lambda: Cluster(tmp_path, beside, cluster_toolbox, controller="corelane"),
+    }[layout]()
+    for broker in cluster.brokers.values():
+        broker.settings |= SETTINGS
+    try:
+        cluster.start()
+        replicas = ([BROKERS[(index + turn) % 3] for turn in range(3)] for index in range(PARTITIONS))
+        cluster.create_topic(TOPIC, *replicas, min_insync_replicas=2)
+        yield cluster
+    finally:
+        cluster.end()
+
+
+def restore_leaders(cluster):
+    places = [
+        (topic, index)
+        for topic in (TOPIC, "__consumer_offsets", "__share_group_state")
+        for index in range(cluster.partitions(topic))
+    ]
+    for topic, index in places:
+        cluster.await_isr(topic, *BROKERS, index=index)
+
+    def are_preferred():
+        cluster.change("ElectLeaders", 2, election_type=0, topics=None)
+        return all(each.leader_id == each.replicas[0] for each in (cluster.partition(*place) for place in places))
+
+    until("the preferred replicas lead", are_preferred)
+
+
+@pytest.mark.default_cases(layout=["own"], fault=["kill"])
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+@pytest.mark.parametrize("layout", ["own", "beside-kafka", "with-a-kafka-broker"])
+def test_the_loss_of_each_broker(queue_cluster, fault, full):
+    def lose(number):
+        getattr(queue_cluster, fault)(number)
+        queue_cluster.await_leader(TOPIC, *(set(BROKERS) - {number}), index=number - 1)
+        work.await_progress()
+        queue_cluster.repair()
+        restore_leaders(queue_cluster)
+
+    groups, clients = (3, list(reversed(SHARE_CLIENTS))) if full else (1, ["franz-go", "librdkafka"])
+    with QueueWork(queue_cluster.address, groups, clients) as work:
+        for number in BROKERS if full else BROKERS[:1]:
+            work.go_through(partial(lose, number))
+        work.finish()
