@@ -531,6 +531,10 @@ impl Reader {
 
     /// Checks that the consumer protocol's settings are consistent, and that the classic protocol is enabled.
     fn check_groups(&mut self) {
+        let (sessions, members) = ("group.share.max.share.sessions", "group.share.max.size");
+        if self.number(sessions) < self.number(members) {
+            self.fail(sessions, format!("must be at least {members}, which is {}", self.number(members)));
+        }
         let protocols = "group.coordinator.rebalance.protocols";
         if !self.text(protocols).split(',').any(|protocol| protocol.trim().eq_ignore_ascii_case("classic")) {
             self.fail(protocols, "the classic protocol cannot be disabled; add classic to the list".to_owned());
@@ -546,12 +550,14 @@ impl Reader {
             }
         }
         for kind in super::group_table::TIMED_KINDS {
-            self.check_group_timing(kind);
+            self.check_group_bounds(kind);
         }
     }
 
-    fn check_group_timing(&mut self, kind: &str) {
-        for what in ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"] {
+    fn check_group_bounds(&mut self, kind: &str) {
+        let timing = ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"];
+        let delivery = ["record.lock.duration.ms", "delivery.count.limit", "partition.max.record.locks"];
+        for what in timing.iter().chain(delivery.iter().filter(|_| kind == "share")) {
             let name = |bound: &str| format!("group.{kind}.{bound}{what}");
             let (least, most) = (self.number(&name("min.")), self.number(&name("max.")));
             let value = self.number(&name(""));

@@ -353,10 +353,7 @@ impl Definition {
             }
             Allowed::NonEmpty => !value.is_empty(),
             Allowed::ThrottledReplicas => value == "*" || elements(value).all(is_partition_and_broker),
-            Allowed::OffsetReset => {
-                matches!(value, "earliest" | "latest")
-                    || value.strip_prefix("by_duration:P").is_some_and(|d| !d.is_empty())
-            }
+            Allowed::OffsetReset => super::OffsetReset::parse(value).is_some(),
         };
         if holds { Ok(()) } else { Err(self.out_of_range(value)) }
     }

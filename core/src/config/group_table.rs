@@ -38,16 +38,13 @@ pub static GROUP: &[Definition] = &[
     string("errors.deadletterqueue.topic.name").default("").since_4_4().acts(),
     int("share.assignment.interval.ms").default("1000").at_least(0).acts(),
     boolean("share.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
-    string("share.auto.offset.reset").default("latest").offset_reset().idle(GROUPS),
-    int("share.delivery.count.limit").default("5").at_least(2).idle(GROUPS),
+    string("share.auto.offset.reset").default("latest").offset_reset().acts(),
+    int("share.delivery.count.limit").default("5").at_least(2).acts(),
     int("share.heartbeat.interval.ms").default("5000").at_least(1).acts(),
-    string("share.isolation.level")
-        .default("read_uncommitted")
-        .one_of(&["read_committed", "read_uncommitted"])
-        .idle(GROUPS),
-    int("share.partition.max.record.locks").default("2000").at_least(100).idle(GROUPS),
-    int("share.record.lock.duration.ms").default("30000").at_least(1000).idle(GROUPS),
-    boolean("share.renew.acknowledge.enable").default("true").idle(GROUPS),
+    string("share.isolation.level").default("read_uncommitted").one_of(&["read_committed", "read_uncommitted"]).acts(),
+    int("share.partition.max.record.locks").default("2000").at_least(100).acts(),
+    int("share.record.lock.duration.ms").default("30000").at_least(1000).acts(),
+    boolean("share.renew.acknowledge.enable").default("true").acts(),
     int("share.session.timeout.ms").default("45000").at_least(1).acts(),
     long("streams.acceptable.recovery.lag").default("10000").at_least(0).internal().since_4_4().idle(GROUPS),
     int("streams.assignment.interval.ms").default("1000").at_least(0).idle(GROUPS),

@@ -4,10 +4,12 @@
 //! defect. Names end in their unit and `_MAX`.
 
 mod failover;
+mod share_fetch;
 mod share_group;
 mod share_state;
 
 pub use failover::*;
+pub use share_fetch::*;
 pub use share_group::*;
 pub use share_state::*;
 

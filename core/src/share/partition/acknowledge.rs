@@ -1,0 +1,158 @@
+//! Checks and applies the acknowledgements of a member.
+
+use std::ops::Range;
+
+use super::SharePartition;
+use super::window::{Outcome, State, Storage, length, overlap};
+use crate::base::{Monotonic, Offset};
+use crate::protocol::{ApiError, ErrorCode};
+use crate::share::dead_letter::Cause;
+
+/// The types of acknowledgements, with their numbers on the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AcknowledgeType {
+    /// The offset has no record for the application.
+    Gap = 0,
+    Accept = 1,
+    Release = 2,
+    Reject = 3,
+    Renew = 4,
+}
+
+impl AcknowledgeType {
+    pub const ALL: [Self; 5] = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
+
+    fn of(number: i8) -> Option<Self> {
+        Self::ALL.get(usize::try_from(number).ok()?).copied()
+    }
+}
+
+/// Acknowledgements as a request has them.
+#[derive(Clone, Debug)]
+pub struct AcknowledgementBatch {
+    pub first: Offset,
+    pub last: Offset,
+    /// One type for all offsets, or one for each.
+    pub types: Vec<i8>,
+}
+
+impl AcknowledgementBatch {
+    /// The ranges of offsets with the same type.
+    fn runs(&self) -> impl Iterator<Item = (Range<Offset>, AcknowledgeType)> {
+        let mut end = self.first;
+        self.types.chunk_by(i8::eq).filter_map(move |same| {
+            let start = end;
+            end = if self.types.len() == 1 { self.last.plus(1) } else { start.plus(i64::try_from(same.len()).ok()?) };
+            Some((start..end, AcknowledgeType::of(*same.first()?)?))
+        })
+    }
+}
+
+/// Checks the form of the batches of one partition. `may_renew` is the request's `is_renew_ack`.
+///
+/// # Errors
+/// INVALID_REQUEST.
+pub fn validate(batches: &[AcknowledgementBatch], may_renew: bool) -> Result<(), ErrorCode> {
+    let is_allowed =
+        |number: &i8| AcknowledgeType::of(*number).is_some_and(|it| may_renew || it != AcknowledgeType::Renew);
+    let mut previous = Offset(-1);
+    for AcknowledgementBatch { first, last, types } in batches {
+        let has_types =
+            types.len() == 1 || usize::try_from(length(&(*first..*last)).saturating_add(1)) == Ok(types.len());
+        if first > last || *first < previous || !has_types || !types.iter().all(is_allowed) {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        previous = *last;
+    }
+    Ok(())
+}
+
+/// Acknowledgements that a share partition has taken.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Acknowledged {
+    /// Their result is that of the next write that begins. Otherwise they have succeeded.
+    pub awaits_write: bool,
+    /// The number of offsets for each of [`AcknowledgeType::ALL`].
+    pub counts: [u64; 5],
+}
+
+const BEING_STORED: &str = "The record state is invalid. The acknowledgement of delivery could not be completed.";
+
+fn invalid_state(message: &str) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_RECORD_STATE, message)
+}
+
+impl SharePartition {
+    /// Applies all [valid](validate) batches, or none. Offsets below the start are ignored.
+    ///
+    /// # Errors
+    /// The member does not hold one of the offsets, or may not renew.
+    pub fn acknowledge(
+        &mut self,
+        member: &str,
+        batches: &[AcknowledgementBatch],
+        now: Monotonic,
+    ) -> Result<Acknowledged, ApiError> {
+        let window = self.window.start()..self.window.end();
+        let (mut acknowledged, mut parts) = (Acknowledged::default(), Vec::<(Range<Offset>, _)>::new());
+        for batch in batches.iter().filter(|batch| batch.last >= window.start) {
+            self.check_held(member, batch)?;
+            if parts.last().is_some_and(|(previous, _)| previous.end > batch.first) {
+                return Err(invalid_state(BEING_STORED));
+            }
+            let runs = batch.runs().map(|(offsets, kind)| (overlap(&offsets, &window), kind));
+            parts.extend(runs.filter(|(offsets, _)| !offsets.is_empty()));
+        }
+        for (offsets, kind) in &parts {
+            if *kind == AcknowledgeType::Renew && !self.settings.may_renew {
+                return Err(invalid_state("Renewing acquisition locks is not enabled for the group."));
+            }
+            acknowledged.awaits_write |= *kind != AcknowledgeType::Renew;
+            if let Some(count) = acknowledged.counts.get_mut(*kind as usize) {
+                *count += length(offsets).unsigned_abs();
+            }
+        }
+        // Success promises that the record does not come again, so a start that has passed it must be stored too.
+        if self.stored.start < window.start && batches.first().is_some_and(|batch| batch.first < window.start) {
+            (acknowledged.awaits_write, self.stored.is_write_awaited) = (true, true);
+        }
+        self.settle(parts, now);
+        Ok(acknowledged)
+    }
+
+    fn check_held(&self, member: &str, batch: &AcknowledgementBatch) -> Result<(), ApiError> {
+        if self.window.runs().is_empty() {
+            return Err(invalid_state("Batch record not found. The request batch offsets are not found in the cache."));
+        }
+        if batch.last >= self.window.end() {
+            let which = if batch.first >= self.window.end() { "first" } else { "last" };
+            let message = format!("Batch record not found. The {which} offset in request is past acquired records.");
+            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
+        }
+        self.window.within(batch.first..batch.last.plus(1)).try_for_each(|(_, delivery)| match &delivery.state {
+            State::Acquired(lock) if lock.holder.member == member => Ok(()),
+            State::Acquired(_) => Err(invalid_state("Member is not the owner of batch record")),
+            State::Settling(..) => Err(invalid_state(BEING_STORED)),
+            State::Unlocked(_) => {
+                Err(invalid_state("The batch cannot be acknowledged. The batch is not in the acquired state."))
+            }
+        })
+    }
+
+    fn settle(&mut self, parts: Vec<(Range<Offset>, AcknowledgeType)>, now: Monotonic) {
+        self.window.change(parts, |delivery, kind| {
+            let State::Acquired(lock) = &mut delivery.state else { return };
+            let outcome = match kind {
+                AcknowledgeType::Gap => Outcome::Archived,
+                AcknowledgeType::Accept => Outcome::Acknowledged,
+                AcknowledgeType::Release => self.settings.released(delivery.count),
+                AcknowledgeType::Reject => self.settings.given_up(Cause::Rejected),
+                AcknowledgeType::Renew => {
+                    lock.expires_at = now.plus_ms(self.settings.lock_ms);
+                    return;
+                }
+            };
+            (delivery.state, delivery.storage) = (State::Settling(lock.clone(), outcome), Storage::Due);
+        });
+    }
+}

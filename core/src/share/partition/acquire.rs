@@ -1,0 +1,176 @@
+//! Chooses the offsets of a fetch, and locks them.
+
+use std::ops::Range;
+
+use super::window::{Delivery, Lock, Outcome, State, length};
+use super::{Holder, SharePartition};
+use crate::base::{Monotonic, Offset};
+use crate::limits::{SHARE_RANGES_MAX, SHARE_WINDOW_OFFSETS_MAX};
+
+/// The limits of a ShareFetch.
+#[derive(Clone, Copy, Debug)]
+pub struct AcquireLimits {
+    pub records_max: i64,
+    /// A new range begins with the next record batch once a range has this length.
+    pub range_length: i64,
+    /// The mode `record_limit` (KIP-1206). Otherwise a fetch exceeds `records_max` to finish a record batch.
+    pub is_strict: bool,
+}
+
+/// A record batch of the log, or a gap between two.
+#[derive(Clone, Debug)]
+pub struct LogBatch {
+    pub offsets: Range<Offset>,
+    /// False for a gap, and for an aborted batch that the group must not see.
+    pub is_deliverable: bool,
+}
+
+/// Offsets that a fetch has acquired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AcquiredRange {
+    pub offsets: Range<Offset>,
+    pub delivery_count: i16,
+}
+
+impl AcquiredRange {
+    #[must_use]
+    pub fn length(&self) -> i64 {
+        length(&self.offsets)
+    }
+}
+
+/// The ranges of one fetch while they are chosen.
+struct Selection {
+    limits: AcquireLimits,
+    delivery_count_max: i16,
+    ranges: Vec<AcquiredRange>,
+    taken: i64,
+    /// A limit that also holds within a record batch.
+    taken_max: i64,
+}
+
+impl Selection {
+    /// The most records that may go out with one that has often failed; `None` for other records. Smaller and smaller
+    /// responses keep a poison record from using up the attempts of its neighbours.
+    fn suspects_max(&self, delivery: &Delivery) -> Option<i64> {
+        let threshold = (self.delivery_count_max.saturating_add(1) / 2).max(2);
+        let halvings = u32::try_from(delivery.count - threshold).ok()? + 1;
+        let is_last_attempt = delivery.count >= self.delivery_count_max - 1;
+        Some(if is_last_attempt { 1 } else { delivery.first_length.checked_shr(halvings).unwrap_or(0).max(1) })
+    }
+
+    fn add(&mut self, offsets: Range<Offset>, delivery: &Delivery, begins_batch: bool) {
+        let (suspects_max, delivery_count) = (self.suspects_max(delivery), delivery.count.saturating_add(1));
+        match self.ranges.first().map(|first| first.delivery_count) {
+            None => self.taken_max = self.taken_max.min(suspects_max.unwrap_or(i64::MAX)),
+            Some(first) if first == delivery_count => {}
+            // Suspects share a response only with those of the same count.
+            Some(first) => {
+                let highest = Delivery { count: first.max(delivery_count) - 1, ..Delivery::NEW };
+                if self.suspects_max(&highest).is_some() {
+                    self.taken_max = self.taken;
+                }
+            }
+        }
+        let offsets = offsets.start..offsets.end.min(offsets.start.plus(self.taken_max - self.taken));
+        self.taken += length(&offsets);
+        let length_max = if begins_batch && !self.limits.is_strict { self.limits.range_length } else { i64::MAX };
+        let continues = |last: &AcquiredRange| {
+            last.offsets.end == offsets.start && last.delivery_count == delivery_count && last.length() < length_max
+        };
+        match self.ranges.last_mut() {
+            _ if offsets.is_empty() => {}
+            Some(last) if continues(last) => last.offsets.end = offsets.end,
+            _ => self.ranges.push(AcquiredRange { offsets, delivery_count }),
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.taken >= self.taken_max.min(self.limits.records_max)
+    }
+}
+
+impl SharePartition {
+    /// The offset from which the limits on the window count.
+    fn base(&self) -> Offset {
+        self.window.start().max(self.log_start)
+    }
+
+    /// The number of offsets by which the window may grow.
+    fn room(&self) -> i64 {
+        let room = length(&(self.window.end()..self.base().plus(self.settings.window_offsets)));
+        if self.window.runs().len() < SHARE_RANGES_MAX { room.max(0) } else { 0 }
+    }
+
+    /// The offsets whose batches a fetch of so many records needs. `None` if the window is full.
+    #[must_use]
+    pub fn wanted(&self, records: i64) -> Option<Range<Offset>> {
+        let available = self.window.runs().iter().filter(|run| run.delivery.is_available());
+        let new = self.window.end()..self.window.end().plus(self.room());
+        let (mut wanted, mut left) = (None::<Range<Offset>>, records);
+        for offsets in available.map(|run| &run.offsets).chain([&new]) {
+            let taken = length(offsets).min(left);
+            if taken <= 0 {
+                break;
+            }
+            wanted = Some(wanted.map_or(offsets.start, |wanted| wanted.start)..offsets.start.plus(taken));
+            left -= taken;
+        }
+        wanted
+    }
+
+    /// Acquires available offsets of `batches`, which follow each other without a hole.
+    pub fn acquire(
+        &mut self,
+        holder: &Holder,
+        batches: impl IntoIterator<Item = LogBatch>,
+        limits: AcquireLimits,
+        now: Monotonic,
+    ) -> Vec<AcquiredRange> {
+        let taken_max = if limits.is_strict { limits.records_max } else { i64::MAX };
+        let delivery_count_max = self.settings.delivery_count_max;
+        let mut selection = Selection { limits, delivery_count_max, ranges: Vec::new(), taken: 0, taken_max };
+        let mut skipped = Vec::new();
+        for LogBatch { offsets, is_deliverable } in batches {
+            if selection.is_full() {
+                break;
+            }
+            if self.room() > 0 {
+                let end_max = if is_deliverable { self.base().plus(SHARE_WINDOW_OFFSETS_MAX) } else { offsets.end };
+                self.window.extend(offsets.end.min(end_max), Delivery::NEW);
+            }
+            for (part, delivery) in self.window.within(offsets.clone()).filter(|(_, it)| it.is_available()) {
+                if is_deliverable {
+                    let begins_batch = part.start == offsets.start;
+                    selection.add(part, delivery, begins_batch);
+                } else {
+                    skipped.push((part, ()));
+                }
+            }
+        }
+        if !skipped.is_empty() {
+            self.window.change(skipped, |delivery, ()| delivery.unlock(Outcome::Archived));
+        }
+        self.lock(&selection.ranges, &Lock { holder: holder.clone(), expires_at: now.plus_ms(self.settings.lock_ms) });
+        selection.ranges
+    }
+
+    fn lock(&mut self, ranges: &[AcquiredRange], lock: &Lock) {
+        self.window.change(ranges.iter().map(|range| (range.offsets.clone(), range)), |delivery, range| {
+            if delivery.count == 0 {
+                delivery.first_length = range.length();
+            }
+            (delivery.state, delivery.count) = (State::Acquired(lock.clone()), range.delivery_count);
+        });
+    }
+
+    /// Undoes an acquisition whose records were not sent. It does not count as a delivery.
+    pub fn give_back(&mut self, holder: &Holder, ranges: &[AcquiredRange]) {
+        let parts = ranges.iter().map(|range| (range.offsets.clone(), range.delivery_count));
+        self.window.change(parts, |delivery, count| {
+            if delivery.count == *count && matches!(&delivery.state, State::Acquired(lock) if lock.holder == *holder) {
+                (delivery.state, delivery.count) = (State::Unlocked(Outcome::Available), count - 1);
+            }
+        });
+    }
+}
