@@ -27,6 +27,7 @@ mod security;
 mod services;
 pub mod settings;
 pub mod shard;
+mod share;
 mod shared_set;
 mod storage;
 mod subscription;

@@ -86,7 +86,7 @@ struct ReadOptions {
 }
 
 /// From this size on, sending from the file costs less than copying the records into the response.
-const FILE_BYTES_MIN: u64 = 64 * 1024;
+pub(super) const FILE_BYTES_MIN: u64 = 64 * 1024;
 
 /// The stand-in for the whole batches of a range, if they are sent from their file, and their size.
 fn from_file<File>(range: &Range<File>, limit: usize, is_first: bool, options: ReadOptions) -> Option<(Bytes, u32)> {

@@ -1,6 +1,6 @@
 //! Encodes the response to a Fetch.
 
-use corelane_core::base::{LeaderEpoch, NodeId};
+use corelane_core::base::{FilePosition, LeaderEpoch, NodeId};
 use corelane_core::fetch_session::Outcome;
 use corelane_core::log::aborted::AbortedTransaction as Aborted;
 use corelane_core::protocol::messages::FetchResponse;
@@ -8,7 +8,7 @@ use corelane_core::protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use corelane_core::protocol::wire::{SPLICE_BYTES_MIN, WrittenPiece};
-use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::protocol::{ErrorCode, KafkaString, Message};
 
 use super::HandlerResult;
 use super::k01_records::ReadPartition;
@@ -67,7 +67,16 @@ pub(super) fn respond<S: ShardSys>(
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
     let response = FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
-    let frame = request.encode(request.version, &response)?.into_frame_pieces().map_err(ServeError::Encode)?;
+    Ok(Response::Frame(frame_with_files(request, &response, files)?, Some(reservation)))
+}
+
+/// Encodes a response. `files` has the piece of a file for each of its stand-ins, in their order.
+pub(super) fn frame_with_files<File>(
+    request: &Request,
+    response: &impl Message,
+    files: Vec<(File, FilePosition, u32)>,
+) -> Result<Vec<Piece<File>>, ServeError> {
+    let frame = request.encode(request.version, response)?.into_frame_pieces().map_err(ServeError::Encode)?;
     let mut files = files.into_iter();
     let pieces = frame.into_iter().map(|piece| match piece {
         WrittenPiece::Bytes(bytes) => Piece::Bytes(bytes),
@@ -77,7 +86,7 @@ pub(super) fn respond<S: ShardSys>(
             Piece::File { file, position, len }
         }
     });
-    Ok(Response::Frame(pieces.collect(), Some(reservation)))
+    Ok(pieces.collect())
 }
 
 /// The current leader of a partition, if its error may come from stale metadata in the client.

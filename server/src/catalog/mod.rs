@@ -20,6 +20,7 @@ use corelane_core::metadata::{
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
+use corelane_core::share::session::SessionDirectory;
 use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 
 use self::ranks::PartitionRanks;
@@ -89,6 +90,7 @@ pub struct StartFacts {
     /// The throttled replication traffic of all shards together.
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) cleaning_permits: Arc<CleaningPermits>,
+    pub(crate) share_sessions: Arc<SessionDirectory>,
 }
 
 impl StartFacts {

@@ -56,6 +56,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
             informed_at,
             first_batches,
             session,
+            mut share_sessions,
         } = handover;
         let mut moves = None;
         match Transport::adopt(&this.shard.sys, socket) {
@@ -79,9 +80,11 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
                     };
                     match greeted {
                         Ok((peer, received)) => {
+                            peer.share_sessions.replace(share_sessions);
                             let requests =
                                 RequestReader::new(&this, &transport, &responses, &peer, received, received_at);
                             moves = serve(requests).await;
+                            share_sessions = peer.share_sessions.take();
                         }
                         Err(end) => finish(&responses, end).await,
                     }
@@ -90,6 +93,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
             }
             Err(error) => tracing::warn!(%error, "connection could not be taken over"),
         }
+        this.services.shares.close_sessions(share_sessions).await;
         match moves {
             Some((to, handover)) if this.shard.sys.shard() == FIRST_SHARD => {
                 this.connection_moves(FIRST_SHARD, to, handover);

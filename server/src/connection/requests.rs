@@ -120,6 +120,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                     informed_at,
                     first_batches: peer.first_batches.take(),
                     session,
+                    share_sessions: peer.share_sessions.take(),
                 };
                 return End::Moves(to, Box::new(handover));
             }
@@ -278,10 +279,13 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             return Err(End::Broker("its OffsetCommit may have waited through a pause of this node".to_owned()));
         }
         // A client with a quota gets no pipelining: nothing more is read until its throttle time is known.
-        let overlaps =
-            matches!(request.key, ApiKey::Produce | ApiKey::Fetch) && !connections.services.quotas.is_limited(&request);
-        if !overlaps || !responses.has_capacity() || !shard.outbox.has_capacity() {
-            self.wait_until_admitted(overlaps).await;
+        let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
+            && !connections.services.quotas.is_limited(&request);
+        // A ShareFetch waits for earlier requests. The socket is read during its long poll, so that nothing is
+        // acquired for a client that is gone.
+        let follows_at_once = overlaps && request.key != ApiKey::ShareFetch;
+        if !follows_at_once || !responses.has_capacity() || !shard.outbox.has_capacity() {
+            self.wait_until_admitted(follows_at_once).await;
         }
         if responses.is_closed() {
             return Ok(());

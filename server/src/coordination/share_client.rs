@@ -4,6 +4,7 @@
 //! wait for the same broker are [merged](crate::inter_node::peers). A request is repeated for
 //! [`SHARE_STATE_CALL_MS_MAX`] while its coordinator is not available. A change that has failed may still be stored.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, NodeId};
@@ -22,7 +23,7 @@ use corelane_core::share::state::{
 use crate::inter_node::peer_queue::Replicas;
 use crate::inter_node::peers::{Merge, Peers};
 use crate::inter_node::retries::Retries;
-use crate::shard::calls::{CreateInternalTopic, ShareState};
+use crate::shard::calls::{CheckSharePartitions, CreateInternalTopic, ShareState};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::task_sync::{Either, each_of, first_of};
@@ -36,7 +37,6 @@ pub(crate) struct ShareStateClient<S: ShardSys> {
     summaries: Peers<S, ReadShareGroupStateSummaryRequest>,
 }
 
-#[allow(dead_code, reason = "TEMPORARY until its callers are pushed")]
 impl<S: ShardSys> ShareStateClient<S> {
     pub(super) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
         let (initializations, reads, writes, deletions, summaries) = Default::default();
@@ -72,7 +72,7 @@ impl<S: ShardSys> ShareStateClient<S> {
         partitions: Vec<(StatePartition, Initialize)>,
     ) -> Vec<Result<(), ApiError>> {
         let operations = partitions.into_iter().map(|(partition, it)| (partition, Operation::Initialize(it)));
-        self.call_each(group, operations.collect()).await.into_iter().map(|answer| answer.map(drop)).collect()
+        self.replace_each(group, operations.collect()).await
     }
 
     pub(crate) async fn delete(
@@ -81,7 +81,24 @@ impl<S: ShardSys> ShareStateClient<S> {
         partitions: Vec<StatePartition>,
     ) -> Vec<Result<(), ApiError>> {
         let operations = partitions.into_iter().map(|partition| (partition, Operation::Delete));
-        self.call_each(group, operations.collect()).await.into_iter().map(|answer| answer.map(drop)).collect()
+        self.replace_each(group, operations.collect()).await
+    }
+
+    /// Initializes or deletes states. The share partitions that this broker has in memory then check theirs.
+    async fn replace_each(
+        &self,
+        group: &KafkaString,
+        operations: Vec<(StatePartition, Operation)>,
+    ) -> Vec<Result<(), ApiError>> {
+        let mut by_owner = BTreeMap::<_, Vec<_>>::new();
+        for &(StatePartition { topic, index }, _) in &operations {
+            let key = PartitionKey { topic, index };
+            by_owner.entry(self.shard.owner_of(key)).or_default().push(key);
+        }
+        let answers = self.call_each(group, operations).await;
+        let check = |(owner, keys)| self.shard.call(owner, CheckSharePartitions(group.clone(), keys));
+        each_of(by_owner.into_iter().map(check)).await;
+        answers.into_iter().map(|answer| answer.map(drop)).collect()
     }
 
     pub(crate) async fn summaries(

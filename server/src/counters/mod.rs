@@ -2,6 +2,7 @@
 
 pub(crate) mod latency;
 pub mod requests;
+pub mod share;
 pub mod traffic;
 
 use std::cell::{Cell, RefCell};

@@ -46,16 +46,10 @@ pub(crate) struct DeadLetters<S: ShardSys> {
     report: Report<S>,
 }
 
-#[allow(dead_code, reason = "TEMPORARY until its callers are pushed")]
 impl<S: ShardSys> DeadLetters<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
         let (peers, permits, next_permit) = Default::default();
         Rc::new(Self { shard: Rc::clone(shard), peers, permits, next_permit, report: Report::new(shard) })
-    }
-
-    /// Whether records that a group gives up must be passed to [`write`](Self::write).
-    pub(crate) fn is_enabled(&self, group: &str) -> bool {
-        Target::of(&self.shard.catalog().image, group).is_some()
     }
 
     /// Returns once each record has its dead letter, or is counted as lost.

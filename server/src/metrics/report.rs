@@ -10,6 +10,7 @@ use hdrhistogram::Histogram;
 use crate::catalog::Catalog;
 use crate::counters::DeadLetterCounts;
 use crate::counters::requests::{RequestCount, RequestTimes};
+use crate::counters::share::ShareReport;
 use crate::counters::traffic::TrafficCounts;
 use crate::storage::PartitionKey;
 use crate::sys::{Activity, DiskSpace};
@@ -37,6 +38,7 @@ pub struct ShardReport {
     pub fetch_sessions: usize,
     /// Fetches that wait for more records.
     pub waiting_fetches: usize,
+    pub share: ShareReport,
     pub dead_letters: DeadLetterCounts,
     /// The ISR changes that its leaders have made.
     pub isr_changes: IsrChanges,

@@ -35,6 +35,7 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Subscribe(subscribe) => services.fetches.subscribe(from, subscribe),
             Mail::Notice(notice) => services.fetches.subscriptions.noticed(from, notice),
             Mail::Unsubscribe(id) => services.fetches.unsubscribe(from, id),
+            Mail::ShareWake(session) => services.shares.wake(session),
             Mail::FastFailover(is_on) => services.failover.is_on.set(is_on),
             Mail::Suspicion(suspicion) => services.failover.note(suspicion),
             Mail::Exit => exit.fill(()),

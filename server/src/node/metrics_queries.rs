@@ -105,6 +105,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         traffic,
         topics,
         connections: connections.by_listener(),
+        share: services.shares.report(),
         fetch_sessions: services.fetches.sessions.borrow().len(),
         waiting_fetches: services.fetches.subscriptions.in_use(),
         dead_letters: *shard.counters.dead_letters.borrow(),

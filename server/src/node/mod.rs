@@ -171,6 +171,7 @@ async fn lead<S: ShardSys>(
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
         throttles: Arc::default(),
         cleaning_permits: Arc::default(),
+        share_sessions: Arc::default(),
         refused_logs: Arc::default(),
         late_openings: Arc::default(),
         names_in_deletion: Arc::default(),
@@ -315,6 +316,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
         if shard.settings.config.takes_members() {
             check_directories(services, &logs);
         }
+        services.shares.run_housekeeping();
         connections.close_idle_and_slow();
         connections.check_load();
         shard.report_file_shortage();

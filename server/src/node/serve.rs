@@ -10,9 +10,10 @@ use crate::cluster;
 use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
-    AlterPartition, AwaitLogs, Call, Charge, CheckNodes, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group,
-    Join, List, ListGroups, ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys,
-    Reply, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
+    AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
+    CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
+    ListTransactions, LowerCheckpoints, MeasureShared, Permit, Producers, Publish, Read, RenewTokenKeys, Reply,
+    Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -56,6 +57,12 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         },
         Producers(Producers(keys)) => keys.into_iter().map(|key| producers(shard.partitions.get(key))).collect(),
         AwaitLogs(AwaitLogs(keys)) => shard.partitions.count_failed_openings(&keys).await,
+
+        ChangeShareFeed(ChangeShareFeed(session, changes)) => services.shares.change_feed(session, *changes).await,
+        AcquireShared(AcquireShared(session, allowance)) => services.shares.acquire(session, allowance).await,
+        MeasureShared(MeasureShared(session, bytes_min)) => services.shares.measure(session, bytes_min).await,
+        CloseShareFeed(CloseShareFeed(session, end)) => services.shares.close_feed(session, end),
+        CheckSharePartitions(CheckSharePartitions(group, keys)) => services.shares.check_state(&group, &keys),
 
         WriteMarkers(WriteMarkers(items, deadline)) => services.coordination.write_markers(items, deadline).await,
         Group(Group(call)) => services.coordination.serve_group(*call).await,

@@ -54,7 +54,7 @@ impl<S: ShardSys> Quotas<S> {
                 return response;
             };
             // A fetch was charged before its records were released. Markers come from brokers.
-            if !matches!(key, ApiKey::Fetch | ApiKey::WriteTxnMarkers) {
+            if !matches!(key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::WriteTxnMarkers) {
                 self.charge(&meter, QuotaKind::RequestTime, meter.percent(self.shard.sys.now())).await;
             }
             // The controllers may have throttled a forwarded request.
@@ -70,12 +70,12 @@ impl<S: ShardSys> Quotas<S> {
         })
     }
 
-    /// Whether a byte rate quota applies to this Produce or Fetch request.
+    /// Whether a byte rate quota applies to this request.
     pub(crate) fn is_limited(&self, request: &Request) -> bool {
         let kind = match request.key {
             _ if !self.are_set() || self.shard.is_control() => return false,
             ApiKey::Produce => QuotaKind::Produce,
-            ApiKey::Fetch => QuotaKind::Fetch,
+            ApiKey::Fetch | ApiKey::ShareFetch => QuotaKind::Fetch,
             _ => return false,
         };
         let (principal, nobody) = (request.peer.principal(), KafkaString::EMPTY);

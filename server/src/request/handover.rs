@@ -6,6 +6,7 @@ use bytes::BytesMut;
 use corelane_core::base::Monotonic;
 use corelane_core::fetch_session::ReleasedSession;
 use corelane_core::security::Principal;
+use corelane_core::share::session::Sessions;
 use corelane_core::telemetry::ClientSoftware;
 
 use super::first_batches::FirstBatches;
@@ -32,6 +33,8 @@ pub struct Handover<Socket> {
     /// The client needs no prompt for a broker that was lost before this time.
     pub(crate) informed_at: Monotonic,
     pub(crate) first_batches: FirstBatches,
+    /// The share sessions that it has opened. They end with the connection.
+    pub(crate) share_sessions: Sessions,
     /// The fetch session that it used last.
     pub(crate) session: Option<ReleasedSession<SessionKey>>,
 }
@@ -52,6 +55,7 @@ impl<Socket> Handover<Socket> {
             received_at: now,
             informed_at: now,
             first_batches: FirstBatches::default(),
+            share_sessions: Sessions::new(),
             session: None,
         }
     }

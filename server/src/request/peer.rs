@@ -12,6 +12,7 @@ use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{LOGIN_RENEWAL_MS_MIN, MOVE_AFTER_REQUESTS};
 use corelane_core::security::Principal;
 use corelane_core::security::sasl::Mechanism;
+use corelane_core::share::session::Sessions;
 use corelane_core::telemetry::ClientSoftware;
 
 use super::first_batches::FirstBatches;
@@ -40,6 +41,8 @@ pub(crate) struct Peer {
     next: Cell<u64>,
     /// The shards that own the partitions of its requests.
     pub(crate) affinity: ShardAffinity,
+    /// The share sessions that it has opened. They end with the connection.
+    pub(crate) share_sessions: RefCell<Sessions>,
     /// The fetch session that it used last; 0 is none.
     pub(crate) fetch_session: Cell<i32>,
     /// The subscription that its last fetch has left.
@@ -62,6 +65,7 @@ impl Peer {
             waiting: RefCell::default(),
             next: Cell::new(0),
             affinity: ShardAffinity::default(),
+            share_sessions: RefCell::default(),
             fetch_session: Cell::new(0),
             subscription: Cell::new(None),
             muted_until: Cell::new(None),

@@ -29,6 +29,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::FIRST_SHARD;
+use crate::storage::read::watches::WatchId;
 use crate::storage::recovery::open::{self, OpenOptions};
 use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
@@ -210,10 +211,13 @@ impl<S: ShardSys> Services<S> {
                 .map_err(|error| (directory_index, error))?;
         }
         of_shard.add_log();
-        let weak = Rc::downgrade(&self.fetches);
-        let notify = Rc::new(move |watch| {
-            if let Some(fetches) = weak.upgrade() {
-                fetches.log_changed(watch);
+        let (fetches, shares) = (Rc::downgrade(&self.fetches), Rc::downgrade(&self.shares));
+        let notify = Rc::new(move |watch| match watch {
+            WatchId::Subscription { shard, subscription, row } => {
+                fetches.upgrade().inspect(|fetches| fetches.log_changed(shard, subscription, row));
+            }
+            WatchId::SharePartition { group, partition } => {
+                shares.upgrade().inspect(|shares| shares.log_changed(group, partition));
             }
         });
         let weak = Rc::downgrade(&self.coordination);

@@ -57,6 +57,9 @@ impl<S: ShardSys> Services<S> {
         if may_have_settings || !delta.topics.is_empty() {
             self.following.settings_changed();
         }
+        if may_have_settings || !delta.configs.is_empty() {
+            self.shares.metadata_changed(&before.image);
+        }
         if let Some(node) = &self.node {
             node.connection_quotas.limits_changed(&catalog);
         }

@@ -32,6 +32,7 @@ use crate::security::key_renewal::KeyRenewal;
 use crate::shard::calls::Append;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
+use crate::share::Shares;
 use crate::storage::append::AppendResult;
 use crate::subscription::state::Fetches;
 use crate::task_sync::{Mutex, Signal};
@@ -42,6 +43,7 @@ pub(crate) struct Services<S: ShardSys> {
     pub(crate) leading: Rc<Leading<S>>,
     pub(crate) following: Following<S>,
     pub(crate) fetches: Rc<Fetches<S>>,
+    pub(crate) shares: Rc<Shares<S>>,
     pub(crate) coordination: Rc<Coordination<S>>,
     pub(crate) dead_letters: Rc<DeadLetters<S>>,
     pub(crate) failover: ClientFailover<S>,
@@ -61,11 +63,13 @@ pub(crate) struct Services<S: ShardSys> {
 impl<S: ShardSys> Services<S> {
     pub(crate) fn new(shard: Rc<Shard<S>>, queries: Option<Arc<MetricsInbox>>) -> Rc<Self> {
         let (leading, security) = (Leading::new(&shard), Security::new(&shard));
+        let (coordination, dead_letters) = (Coordination::new(&shard, &leading), DeadLetters::new(&shard));
         Rc::new(Self {
             following: Following::new(&shard),
             fetches: Fetches::new(&shard, &leading),
-            coordination: Coordination::new(&shard, &leading),
-            dead_letters: DeadLetters::new(&shard),
+            shares: Shares::new(&shard, &leading, &coordination.share_state, &dead_letters),
+            coordination,
+            dead_letters,
             failover: ClientFailover::new(&shard),
             quotas: Quotas::new(&shard),
             metrics: Metrics::new(&shard.settings.config, queries),
@@ -124,6 +128,7 @@ impl<S: ShardSys> Services<S> {
     pub(crate) fn stop(&self) {
         self.shard.stopping.set(true);
         self.fetches.subscriptions.wake_all();
+        self.shares.wake_all();
         self.coordination.groups.resign();
         self.coordination.transactions.resign();
         self.coordination.shares.resign();

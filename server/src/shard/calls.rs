@@ -39,6 +39,7 @@ use corelane_core::quota::{ClientLimit, Granted, Permits};
 use corelane_core::security::Principal;
 use corelane_core::security::acl::{Acl, AclFilter};
 use corelane_core::security::oauth::KeySet;
+use corelane_core::share::session::{Session, SessionId};
 use corelane_core::share::state as share_state;
 use corelane_core::transaction::{self, ListFilter};
 use corelane_core::typed_request::TypedRequest;
@@ -46,6 +47,7 @@ use corelane_core::typed_request::TypedRequest;
 use super::ShardSys;
 use super::errors::{Changed, CheckpointError, CloseError};
 use super::notices::{Notice, Subscribe};
+use super::share_calls::{Acquisitions, Allowance, ChangeErrors, SessionChanges, SessionEnd};
 use crate::catalog::{Catalog, StartFacts};
 use crate::error_hints::StartError;
 use crate::outbox::Outbox;
@@ -89,6 +91,8 @@ pub enum Mail<File, Socket> {
     Notice(Notice<File>),
     /// A subscription has ended.
     Unsubscribe(SubscriptionId),
+    /// Wakes the ShareFetch that waits in a session.
+    ShareWake(SessionId),
     /// Whether the active controller takes part in fast failover.
     FastFailover(bool),
     /// The control thread has a new opinion of another node.
@@ -165,6 +169,17 @@ calls! { <File>
     Producers(Vec<PartitionKey>) -> Vec<Option<Vec<ActiveProducer>>>;
     /// Waits for those of these logs that are being opened. Returns the number of logs that are not open then.
     AwaitLogs(Vec<PartitionKey>) -> usize;
+
+    /// Changes the partitions of a share session, and stores its acknowledgements.
+    ChangeShareFeed(Arc<Session>, Box<SessionChanges>) -> ChangeErrors;
+    /// Acquires records for a share session. It does not wait for any.
+    AcquireShared(SessionId, Allowance) -> Acquisitions<File>;
+    /// Counts the bytes that a share session could acquire, until there are so many.
+    MeasureShared(SessionId, u64) -> u64;
+    /// Forgets a share session.
+    CloseShareFeed(SessionId, SessionEnd) -> ();
+    /// Has these share partitions of a group compare their state with the stored one before they deliver again.
+    CheckSharePartitions(KafkaString, Vec<PartitionKey>) -> ();
 
     /// Sends a request to the coordinator of a group. The reply may take minutes.
     Group(Box<GroupCall>) -> Box<group::Answer>;

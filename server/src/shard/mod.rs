@@ -8,6 +8,7 @@ pub mod errors;
 pub(crate) mod listener_view;
 pub(crate) mod notices;
 pub(crate) mod partitions;
+pub mod share_calls;
 pub(crate) mod topology;
 
 use std::cell::{Cell, RefCell};

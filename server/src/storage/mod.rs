@@ -23,6 +23,7 @@
 //! | | `writeback` | starts the writeback of appended pages in even steps |
 //! | [`read`] | | serves Fetch, ListOffsets and OffsetForLeaderEpoch |
 //! | | `search`, `times` | find batches by offset, and records by time |
+//! | | `batches` | lists the bounds of batches for share partitions |
 //! | | `index_search` | searches the index files of ended segments |
 //! | | `segment_times` | answers ListOffsets version 0 |
 //! | | `watches` | notifies readers when a log changes |

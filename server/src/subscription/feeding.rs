@@ -35,7 +35,7 @@ impl Reader {
 
 impl Feed {
     fn watch_id(&self, row: u32) -> WatchId {
-        WatchId { shard: self.key.0, subscription: self.key.1.0, row }
+        WatchId::Subscription { shard: self.key.0, subscription: self.key.1.0, row }
     }
 }
 
@@ -94,17 +94,17 @@ impl<S: ShardSys> Fetches<S> {
 
     /// Announces that a watched log has changed. This happens before any producer gets its response, and reads nothing
     /// yet.
-    pub(crate) fn log_changed(&self, watch: WatchId) {
-        let Some(feed) = self.feeds.get((watch.shard, SubscriptionId(watch.subscription))) else { return };
+    pub(crate) fn log_changed(&self, shard: ShardId, subscription: u64, row: u32) {
+        let Some(feed) = self.feeds.get((shard, SubscriptionId(subscription))) else { return };
         {
             let mut entries = feed.entries.borrow_mut();
-            let Some(entry) = entries.get_mut(&watch.row) else { return };
+            let Some(entry) = entries.get_mut(&row) else { return };
             let EntryState::Watched(lasts) = entry.state else { return };
             self.count_idle_fetches(&feed, entry);
             entry.state = EntryState::Changed(lasts);
         }
-        feed.due.borrow_mut().push(watch.row);
-        if watch.shard == self.shard.sys.shard() {
+        feed.due.borrow_mut().push(row);
+        if shard == self.shard.sys.shard() {
             if let Some(subscription) = self.subscriptions.get(feed.key.1).filter(|it| it.is_in_use.get()) {
                 self.feeds.has_woken_readers.set(true);
                 subscription.news.raise();

@@ -64,6 +64,8 @@ fn write_of_broker(page: &mut Page, shards: &[ShardReport], broker_state: u8) {
     page.single(&n::DEAD_LETTERS_LOST, dead_letters().map(|it| it.lost).sum::<u64>());
     let mut waiting = page.metric(&n::WAITING);
     waiting.add(&[("delayedOperation", &"Fetch")], sum(|shard| shard.waiting_fetches));
+    waiting.add(&[("delayedOperation", &"ShareFetch")], sum(|shard| shard.share.waiting_fetches));
     let pending = |shard: &ShardReport| shard.partitions.iter().map(|partition| partition.pending_appends).sum();
     waiting.add(&[("delayedOperation", &"Produce")], sum(pending));
+    super::share_fetch::write(page, shards);
 }

@@ -12,6 +12,7 @@ mod recent;
 mod requests;
 mod scrape;
 mod shards;
+mod share_fetch;
 mod traffic;
 
 use std::sync::Arc;

@@ -163,6 +163,20 @@ metrics! {
     ["kafka_server_fetchsessioncache_"] {
         FETCH_SESSIONS: Gauge "numincrementalfetchsessions", "Fetch sessions.";
     }
+    ["kafka_server_sharesessioncache_"] {
+        SHARE_SESSIONS: Gauge "sharesessionscount", "Share sessions.";
+        SHARE_SESSION_PARTITIONS: Gauge "sharepartitionscount", "Partitions in all share sessions.";
+    }
+    ["kafka_server_sharegroupmetrics_"] {
+        SHARE_ACKNOWLEDGEMENTS: Counter "recordacknowledgements_total" | "recordacknowledgementspersec",
+            "Records whose acknowledgement by a share consumer was confirmed.";
+    }
+    ["corelane_share_"] {
+        SHARE_PARTITIONS: Gauge "partitions", "Share partitions in memory.";
+        SHARE_LOCK_TIMEOUTS: Counter "lock_timeouts_total", "Records whose acquisition lock ran out.";
+        SHARE_STATE_WRITES: Counter "state_writes_total", "Writes of share partitions to their coordinators.";
+        SHARE_FAILED_STATE_WRITES: Counter "failed_state_writes_total", "Those of these writes that failed.";
+    }
     ["kafka_coordinator_group_groupmetadatamanager_"] {
         GROUPS: Gauge "numgroups", "Groups coordinated here.";
         GROUP_OFFSETS: Gauge "numoffsets", "Offsets that they have committed.";

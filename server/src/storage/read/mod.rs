@@ -4,6 +4,7 @@
 //! segment is in memory, the others are read from their files. Data in the page cache is read at once, other data off
 //! the shard.
 
+pub(crate) mod batches;
 pub(crate) mod index_search;
 mod search;
 pub(crate) mod segment_times;
@@ -197,7 +198,7 @@ fn check_epoch<S: Sys>(log: &PartitionLog<S>, known: LeaderEpoch) -> Result<(), 
 pub(crate) type LogOrError<S> = Result<Rc<PartitionLog<S>>, ErrorCode>;
 
 /// Refuses a log that serves no reads.
-pub(super) fn readable<S: Sys>(log: LogOrError<S>) -> LogOrError<S> {
+pub(crate) fn readable<S: Sys>(log: LogOrError<S>) -> LogOrError<S> {
     let log = log?;
     if let Leadership::Theirs(_) = log.machine.borrow().leadership() {
         return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);

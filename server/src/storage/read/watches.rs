@@ -10,15 +10,14 @@ use std::rc::Rc;
 use corelane_core::base::{Offset, ShardId};
 use corelane_core::partition::Leadership;
 
-use crate::storage::{PartitionLog, State};
+use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 
 /// Names one partition of one reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WatchId {
-    pub(crate) shard: ShardId,
-    pub(crate) subscription: u64,
-    pub(crate) row: u32,
+pub(crate) enum WatchId {
+    Subscription { shard: ShardId, subscription: u64, row: u32 },
+    SharePartition { group: u64, partition: PartitionKey },
 }
 
 /// The offset up to which a reader may read.

@@ -1,0 +1,150 @@
+//! Reads the acquired records of a ShareFetch or leaves them in their files, and encodes the response.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use bytes::Bytes;
+use corelane_core::base::NodeId;
+use corelane_core::protocol::messages::ShareFetchResponse;
+use corelane_core::protocol::messages::share_fetch_response::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
+};
+use corelane_core::protocol::wire::stand_in;
+use corelane_core::protocol::{ApiError, ErrorCode};
+use corelane_core::share::partition::AcquiredRange;
+
+use super::HandlerResult;
+use super::k01_records::FILE_BYTES_MIN;
+use super::k01_response::frame_with_files;
+use super::metadata_fields::{Broker, leading_brokers};
+use super::share_requests::{error_fields, leader_hint};
+use crate::request::Request;
+use crate::request::memory_budget::ResponseMemory;
+use crate::request::response::Response;
+use crate::services::Services;
+use crate::shard::share_calls::Acquired;
+use crate::shard::{Shard, ShardSys};
+use crate::share::error_of;
+use crate::storage::PartitionKey;
+
+/// A partition of a response.
+pub(super) struct Row<File> {
+    pub(super) error: Option<ApiError>,
+    pub(super) acknowledge_error: Option<ApiError>,
+    pub(super) acquired: Option<Acquired<File>>,
+    /// The records, or a stand-in for those that are sent from their file.
+    records: Bytes,
+    is_from_file: bool,
+}
+
+/// The partitions that a response mentions.
+pub(super) struct Rows<File>(BTreeMap<PartitionKey, Row<File>>);
+
+impl<File> Default for Rows<File> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<File> Rows<File> {
+    pub(super) fn mention(&mut self, partition: PartitionKey) -> &mut Row<File> {
+        let empty =
+            Row { error: None, acknowledge_error: None, acquired: None, records: Bytes::new(), is_from_file: false };
+        self.0.entry(partition).or_insert(empty)
+    }
+
+    pub(super) fn errors(&self) -> impl Iterator<Item = (PartitionKey, ErrorCode)> {
+        self.0.iter().filter_map(|(partition, row)| Some((*partition, row.error.as_ref()?.code)))
+    }
+
+    pub(super) fn record_bytes(&self) -> usize {
+        let acquired = self.0.values().flat_map(|row| &row.acquired);
+        usize::try_from(acquired.map(|acquired| acquired.bytes).sum::<u64>()).unwrap_or(usize::MAX)
+    }
+
+    /// The bytes of each partition that has records.
+    pub(super) fn sent(&self) -> impl Iterator<Item = (PartitionKey, usize)> {
+        self.0.iter().map(|(partition, row)| (*partition, row.records.len())).filter(|(_, bytes)| *bytes > 0)
+    }
+
+    /// Takes out the acquired ranges whose records were not read.
+    pub(super) fn take_unsent(&mut self) -> impl Iterator<Item = (PartitionKey, Vec<AcquiredRange>)> {
+        let unread = self.0.iter_mut().filter(|(_, row)| row.records.is_empty());
+        unread.filter_map(|(partition, row)| Some((*partition, row.acquired.take()?.ranges)))
+    }
+}
+
+/// Copies small ranges into the response while the shard's budget lasts, as Fetch does.
+pub(super) async fn read_records<S: ShardSys>(services: &Services<S>, rows: &mut Rows<S::File>) -> ResponseMemory {
+    let (mut memory, mut copied) = (services.fetches.response_budget.reserve_up_to(rows.record_bytes()), 0);
+    for row in rows.0.values_mut().filter(|row| row.error.is_none()) {
+        let Some(acquired) = &row.acquired else { continue };
+        let bytes = usize::try_from(acquired.bytes).unwrap_or(usize::MAX);
+        let prefers_file = acquired.bytes >= FILE_BYTES_MIN || copied + bytes > memory.bytes();
+        if let Some(stand_in) = stand_in(bytes).filter(|_| prefers_file) {
+            (row.records, row.is_from_file) = (stand_in, true);
+            continue;
+        }
+        match services.shard.sys.read_at(&acquired.file, acquired.position, bytes).await {
+            Ok(records) if records.len() == bytes => (row.records, copied) = (records, copied + bytes),
+            failed => {
+                let error = failed.err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into());
+                tracing::error!(%error, "records could not be read");
+                row.error = Some(error_of(ErrorCode::KAFKA_STORAGE_ERROR));
+            }
+        }
+    }
+    memory.settle(copied);
+    memory
+}
+
+pub(super) fn respond<S: ShardSys>(
+    shard: &Shard<S>,
+    request: &Request,
+    rows: Rows<S::File>,
+    acquisition_lock_timeout_ms: i32,
+    memory: Option<ResponseMemory>,
+) -> HandlerResult<S> {
+    let (mut responses, mut files, mut leaders) = (Vec::<ShareFetchableTopicResponse>::new(), Vec::new(), Vec::new());
+    for (key, row) in rows.0 {
+        if let Some(acquired) = row.acquired.as_ref().filter(|_| row.is_from_file) {
+            let bytes = u32::try_from(acquired.bytes).expect("a stand-in is smaller");
+            files.push((acquired.file.clone(), acquired.position, bytes));
+        }
+        let mut errors = row.error.iter().chain(&row.acknowledge_error);
+        let leader = errors.find_map(|error| leader_hint(shard, request, key, error.code));
+        leaders.extend(leader.map(|(id, _)| NodeId(id)));
+        let partition = partition_data(key, row, leader.unwrap_or_default());
+        match responses.last_mut().filter(|topic| topic.topic_id == key.topic) {
+            Some(topic) => topic.partitions.push(partition),
+            None => responses.push(ShareFetchableTopicResponse { topic_id: key.topic, partitions: vec![partition] }),
+        }
+    }
+    let node_endpoints = leading_brokers(shard, request, leaders.into_iter())
+        .into_iter()
+        .map(|Broker { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack })
+        .collect();
+    let response = ShareFetchResponse { acquisition_lock_timeout_ms, responses, node_endpoints, ..Default::default() };
+    Ok(Response::Frame(frame_with_files(request, &response, files)?, memory))
+}
+
+fn partition_data<File>(key: PartitionKey, row: Row<File>, (leader_id, leader_epoch): (i32, i32)) -> PartitionData {
+    let (error_code, error_message) = error_fields(row.error);
+    let (acknowledge_error_code, acknowledge_error_message) = error_fields(row.acknowledge_error);
+    let ranges = row.acquired.into_iter().flat_map(|acquired| acquired.ranges);
+    let acquired_records = ranges.map(|AcquiredRange { offsets, delivery_count }| AcquiredRecords {
+        first_offset: offsets.start.0,
+        last_offset: offsets.end.0 - 1,
+        delivery_count,
+    });
+    PartitionData {
+        partition_index: key.index.0,
+        error_code,
+        error_message,
+        acknowledge_error_code,
+        acknowledge_error_message,
+        current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
+        records: row.records,
+        acquired_records: acquired_records.collect(),
+    }
+}

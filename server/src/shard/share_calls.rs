@@ -1,0 +1,65 @@
+//! The arguments and replies of the calls from a share session to the owners of its partitions.
+
+use corelane_core::base::FilePosition;
+use corelane_core::protocol::ApiError;
+use corelane_core::share::partition::{AcknowledgementBatch, AcquireLimits, AcquiredRange};
+
+use crate::storage::PartitionKey;
+
+/// The changes of one request that concern one owner.
+#[derive(Default)]
+pub struct SessionChanges {
+    pub(crate) acknowledgements: Vec<(PartitionKey, Vec<AcknowledgementBatch>)>,
+    /// Acquired records that were not sent.
+    pub(crate) unsent: Vec<(PartitionKey, Vec<AcquiredRange>)>,
+    pub(crate) added: Vec<PartitionKey>,
+    pub(crate) removed: Vec<PartitionKey>,
+}
+
+/// The partitions that an owner could not serve.
+#[derive(Default)]
+pub struct ChangeErrors {
+    pub(crate) acknowledgements: Vec<(PartitionKey, ApiError)>,
+    pub(crate) added: Vec<(PartitionKey, ApiError)>,
+}
+
+/// The room that is left in a ShareFetch response.
+#[derive(Clone, Copy)]
+pub struct Allowance {
+    pub(crate) limits: AcquireLimits,
+    pub(crate) bytes_max: u64,
+    /// The response has no records yet, so it takes one batch of any size.
+    pub(crate) is_first_batch_whole: bool,
+}
+
+impl Allowance {
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.limits.records_max <= 0 || self.bytes_max == 0
+    }
+
+    pub(crate) fn spend<File>(&mut self, acquired: &Acquired<File>) {
+        self.limits.records_max -= acquired.ranges.iter().map(AcquiredRange::length).sum::<i64>();
+        self.bytes_max = self.bytes_max.saturating_sub(acquired.bytes);
+        self.is_first_batch_whole = false;
+    }
+}
+
+/// The acquired offsets of one partition, and the whole batches that have them.
+pub struct Acquired<File> {
+    pub(crate) ranges: Vec<AcquiredRange>,
+    pub(crate) file: File,
+    pub(crate) position: FilePosition,
+    pub(crate) bytes: u64,
+}
+
+/// The partitions that have records or an error.
+pub type Acquisitions<File> = Vec<(PartitionKey, Result<Acquired<File>, ApiError>)>;
+
+/// Why a share session has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SessionEnd {
+    /// The member's records are released.
+    Closed,
+    /// The member has opened another session, and keeps its records.
+    Replaced,
+}

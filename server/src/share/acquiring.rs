@@ -1,0 +1,147 @@
+//! Acquires records for a session from the ready partitions of its feed.
+
+use std::ops::Bound;
+use std::rc::Rc;
+
+use corelane_core::base::{LeaderEpoch, Offset};
+use corelane_core::fetch_session::Wanted;
+use corelane_core::limits::TASK_BUDGET_US;
+use corelane_core::protocol::{ApiError, ErrorCode};
+use corelane_core::share::session::SessionId;
+
+use super::state::{Entry, Feed};
+use super::{Shares, error_of};
+use crate::shard::ShardSys;
+use crate::shard::share_calls::{Acquired, Acquisitions, Allowance};
+use crate::storage::PartitionKey;
+use crate::storage::read::batches::BatchQuery;
+use crate::storage::read::{self, ReadItem};
+
+/// Walks once over the ready partitions of a feed, which may change meanwhile. It begins behind `last`, and ends there.
+struct Rotation {
+    last: Option<PartitionKey>,
+    after: Option<PartitionKey>,
+    has_wrapped: bool,
+}
+
+impl Rotation {
+    fn new(feed: &Feed) -> Self {
+        let last = feed.partitions.borrow().served;
+        Self { last, after: last, has_wrapped: false }
+    }
+
+    fn next(&mut self, feed: &Feed) -> Option<PartitionKey> {
+        let ready = &feed.partitions.borrow().ready;
+        self.after =
+            ready.range((self.after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)).next().copied();
+        if self.after.is_none() && !self.has_wrapped {
+            (self.after, self.has_wrapped) = (ready.first().copied(), true);
+        }
+        self.after.filter(|_| !self.has_wrapped || self.after <= self.last)
+    }
+}
+
+impl<S: ShardSys> Shares<S> {
+    pub(crate) async fn acquire(self: &Rc<Self>, id: SessionId, mut allowance: Allowance) -> Acquisitions<S::File> {
+        let Some(feed) = self.feeds.borrow().get(&id).cloned() else { return Vec::new() };
+        feed.is_measuring.set(false);
+        let (mut results, mut rotation, mut yielded_at) = (Vec::new(), Rotation::new(&feed), self.shard.sys.now());
+        while let Some(partition) = rotation.next(&feed).filter(|_| !allowance.is_used_up()) {
+            let Some(entry) = self.entry(feed.key(partition)) else { continue };
+            let result = self.acquire_from(&feed, &entry, allowance).await.transpose();
+            if let Some(Ok(acquired)) = &result {
+                allowance.spend(acquired);
+                feed.partitions.borrow_mut().served = Some(partition);
+            }
+            if matches!(result, Some(Err(_))) || !entry.has_records() {
+                feed.partitions.borrow_mut().ready.remove(&partition);
+                entry.subscribers.borrow_mut().parked.insert(id);
+            } else if result.is_none() && !allowance.is_first_batch_whole {
+                // Its next batch does not fit. It comes first in the next request.
+                break;
+            }
+            results.extend(result.map(|result| (partition, result)));
+            if self.shard.sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
+                self.shard.sys.yield_now().await;
+                yielded_at = self.shard.sys.now();
+            }
+        }
+        feed.session.readiness.set_mark(self.shard.sys.shard(), !feed.partitions.borrow().ready.is_empty());
+        self.pass_turn(&feed);
+        results
+    }
+
+    /// Lets the partitions that have woken a session wake the next one.
+    fn pass_turn(&self, feed: &Feed) {
+        let woken_by = std::mem::take(&mut feed.partitions.borrow_mut().woken_by);
+        woken_by.iter().filter_map(|partition| self.entry(feed.key(*partition))).for_each(|it| self.wake_next(&it));
+    }
+
+    async fn acquire_from(
+        self: &Rc<Self>,
+        feed: &Feed,
+        entry: &Rc<Entry<S>>,
+        Allowance { limits, bytes_max, is_first_batch_whole }: Allowance,
+    ) -> Result<Option<Acquired<S::File>>, ApiError> {
+        let nothing = || entry.error().map_or(Ok(None), Err);
+        let Some(active) = entry.active() else { return nothing() };
+        let _guard = active.reading.lock().await;
+        let Some(offsets) = active.next_offset().and_then(|_| active.machine.borrow().wanted(limits.records_max))
+        else {
+            return nothing();
+        };
+        let committed_only = entry.group.settings.get().committed_only;
+        let list =
+            active.log.list_batches(&BatchQuery { offsets, committed_only, bytes_max, is_first_batch_whole }).await;
+        // Nobody would release records of a session that has ended during the read.
+        if !entry.is_current(&active) || feed.session.is_closed() {
+            return nothing();
+        }
+        let list = list.map_err(|error| {
+            tracing::error!(partition = %active.log.name, %error, "log could not be searched");
+            active.log.traffic.fetched(ErrorCode::KAFKA_STORAGE_ERROR);
+            error_of(ErrorCode::KAFKA_STORAGE_ERROR)
+        })?;
+        active.log.traffic.fetched(ErrorCode::NONE);
+        let (holder, now) = (feed.session.holder(), self.shard.sys.now());
+        let ranges = active.machine.borrow_mut().acquire(&holder, list.batches(), limits, now);
+        self.changed(entry);
+        let offsets = ranges.first().zip(ranges.last()).map(|(first, last)| first.offsets.start..last.offsets.end);
+        let located = offsets.and_then(|offsets| list.locate(offsets));
+        Ok(located.map(|(file, position, bytes)| Acquired { ranges, file, position, bytes }))
+    }
+
+    /// Counts the bytes that a session could acquire, until there are `bytes_min`. It clears the session's mark until
+    /// one of the counted partitions changes. The caller must set it again when it stops waiting.
+    pub(crate) async fn measure(&self, id: SessionId, bytes_min: u64) -> u64 {
+        let Some(feed) = self.feeds.borrow().get(&id).cloned() else { return 0 };
+        feed.is_measuring.set(true);
+        feed.session.readiness.set_mark(self.shard.sys.shard(), false);
+        self.pass_turn(&feed);
+        let (mut bytes, mut rotation) = (0u64, Rotation::new(&feed));
+        while let Some(partition) = rotation.next(&feed).filter(|_| bytes < bytes_min) {
+            let Some(entry) = self.entry(feed.key(partition)) else { continue };
+            entry.subscribers.borrow_mut().parked.insert(id);
+            bytes = bytes.saturating_add(available_bytes(&entry).await);
+        }
+        bytes
+    }
+}
+
+/// As in Fetch, an error or a later segment counts as enough.
+async fn available_bytes<S: ShardSys>(entry: &Entry<S>) -> u64 {
+    let Some((offset, active)) = entry.active().and_then(|active| Some((active.next_offset()?, active))) else {
+        return entry.error().map_or(0, |_| u64::MAX);
+    };
+    let (current_epoch, last_fetched_epoch) = (active.leader_epoch, LeaderEpoch::NONE);
+    let item = ReadItem {
+        partition: entry.partition,
+        wanted: Wanted { offset, bytes_max: 0, current_epoch, last_fetched_epoch, log_start: Offset(-1) },
+        committed_only: entry.group.settings.get().committed_only,
+        from_any_replica: false,
+        follower: None,
+        is_held_back: false,
+    };
+    let found = read::find(Ok(Rc::clone(&active.log)), &item).await;
+    found.range.filter(|_| !found.goes_on).map_or(u64::MAX, |range| range.bytes)
+}

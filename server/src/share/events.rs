@@ -1,0 +1,197 @@
+//! Keeps share partitions in step with their logs, the metadata and the time, and wakes the requests that wait.
+
+use std::ops::Bound;
+use std::rc::{Rc, Weak};
+
+use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, Uuid};
+use corelane_core::metadata::MetadataImage;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::share::session::Session;
+
+use super::state::{Entry, Group};
+use super::{Shares, error_of};
+use crate::shard::ShardSys;
+use crate::shard::calls::Mail;
+use crate::shard::share_calls::SessionEnd;
+use crate::storage::read::readable;
+use crate::storage::read::watches::Interest;
+use crate::storage::{PartitionKey, PartitionLog};
+
+impl<S: ShardSys> Shares<S> {
+    /// The log of a partition that this broker leads, and the epoch in which it does.
+    pub(super) fn led_log(&self, partition: PartitionKey) -> Result<(Rc<PartitionLog<S>>, LeaderEpoch), ErrorCode> {
+        let log = readable(self.shard.partitions.served(partition))?;
+        let epoch = log.machine.borrow().leader_epoch();
+        Ok((log, epoch))
+    }
+
+    /// Must follow every change of an entry. It wakes requests, starts the work that is due, and drops an unused entry.
+    pub(super) fn changed(self: &Rc<Self>, entry: &Rc<Entry<S>>) {
+        self.announce(entry);
+        self.start_tasks(entry);
+        let mut is_needed = entry.has_subscribers() || entry.has_task.get();
+        if let Some(active) = entry.active() {
+            let expiry = active.machine.borrow().next_expiry();
+            is_needed |= expiry.is_some() || active.writes_dead_letters.get();
+            self.set_timer(entry, expiry.unwrap_or(Monotonic(u64::MAX)).min(active.check_at.get()));
+        }
+        if !is_needed && self.entry(entry.key()).is_some_and(|known| Rc::ptr_eq(&known, entry)) {
+            entry.fail(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+            self.entries.borrow_mut().remove(&entry.key());
+            if let Some(at) = entry.timer_at.take() {
+                self.timers.borrow_mut().remove(&(at, entry.key()));
+            }
+        }
+    }
+
+    /// Marks the parked feeds of an entry that has records or an error.
+    fn announce(&self, entry: &Entry<S>) {
+        if let Some(active) = entry.active() {
+            active.machine.borrow_mut().follow_log_start(active.log.machine.borrow().log_start());
+        }
+        let (has_records, has_failed) = (entry.has_records(), entry.error().is_some());
+        let mut subscribers = entry.subscribers.borrow_mut();
+        let had_records = std::mem::replace(&mut subscribers.had_records, has_records);
+        if !has_records && !has_failed {
+            return;
+        }
+        for feed in std::mem::take(&mut subscribers.parked).iter().filter_map(|id| subscribers.all.get(id)) {
+            feed.partitions.borrow_mut().ready.insert(entry.partition);
+            feed.session.readiness.set_mark(self.shard.sys.shard(), true);
+            if feed.is_measuring.get() {
+                self.claim_and_wake(&feed.session);
+            }
+        }
+        if has_failed {
+            for feed in subscribers.all.values() {
+                self.claim_and_wake(&feed.session);
+            }
+        } else if !had_records {
+            drop(subscribers);
+            self.wake_next(entry);
+        }
+    }
+
+    /// Wakes one waiting session, if the entry has records.
+    pub(super) fn wake_next(&self, entry: &Entry<S>) {
+        if !entry.has_records() {
+            return;
+        }
+        let subscribers = &mut *entry.subscribers.borrow_mut();
+        let after = subscribers.woken.map_or(Bound::Unbounded, Bound::Excluded);
+        let in_turn =
+            subscribers.all.range((after, Bound::Unbounded)).chain(&subscribers.all).take(subscribers.all.len());
+        for (id, feed) in in_turn {
+            // A feed that is parked now waits for more bytes, or could not read the log.
+            if !subscribers.parked.contains(id) && self.claim_and_wake(&feed.session) {
+                feed.partitions.borrow_mut().woken_by.insert(entry.partition);
+                subscribers.woken = Some(*id);
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the session had a waiting request.
+    pub(super) fn claim_and_wake(&self, session: &Session) -> bool {
+        let own = self.shard.sys.shard();
+        match session.readiness.claim(own) {
+            None => return false,
+            Some(shard) if shard == own => self.wake(session.id),
+            Some(shard) => self.shard.outbox.post(shard, Mail::ShareWake(session.id)),
+        }
+        true
+    }
+
+    /// The watch of a share partition has fired. The log is in the middle of its work, so no task starts here.
+    pub(crate) fn log_changed(&self, group: u64, partition: PartitionKey) {
+        let Some(entry) = self.entry((group, partition)) else { return };
+        self.watch_log(&entry);
+        self.announce(&entry);
+        if entry.active().is_none_or(|active| active.machine.borrow().has_changes()) {
+            self.set_timer(&entry, Monotonic(0));
+        }
+    }
+
+    /// Watches the log of a loaded entry. In a new leader epoch the entry fails: another broker may have led meanwhile.
+    pub(super) fn watch_log(&self, entry: &Entry<S>) {
+        let Some(active) = entry.active() else { return };
+        match self.led_log(entry.partition) {
+            Ok((log, epoch)) if Rc::ptr_eq(&log, &active.log) && epoch == active.leader_epoch => {
+                log.watch(entry.watch_id(), Interest::HighWatermark);
+            }
+            other => entry.fail(error_of(other.err().unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER))),
+        }
+    }
+
+    /// A timer is never postponed, so most acquisitions leave it as it is.
+    fn set_timer(&self, entry: &Entry<S>, at: Monotonic) {
+        if entry.timer_at.get().is_none_or(|set| at < set) {
+            let mut timers = self.timers.borrow_mut();
+            if let Some(set) = entry.timer_at.replace(Some(at)) {
+                timers.remove(&(set, entry.key()));
+            }
+            timers.insert((at, entry.key()));
+        }
+    }
+
+    /// Ends the locks that have run out. Called several times a second.
+    pub(crate) fn run_housekeeping(self: &Rc<Self>) {
+        let now = self.shard.sys.now();
+        let due: Vec<_> = self.timers.borrow().iter().take_while(|(at, _)| *at <= now).copied().collect();
+        for timer in due {
+            self.timers.borrow_mut().remove(&timer);
+            let Some(entry) = self.entry(timer.1) else { continue };
+            entry.timer_at.set(None);
+            if let Some(active) = entry.active() {
+                self.counts.borrow_mut().lock_timeouts += active.machine.borrow_mut().expire(now);
+            }
+            self.changed(&entry);
+        }
+        self.groups.borrow_mut().retain(|_, group| group.strong_count() > 0);
+    }
+
+    /// Applies the settings of the shard's new catalog.
+    pub(crate) fn metadata_changed(self: &Rc<Self>, before: &MetadataImage) {
+        if before.has_share_groups() && !self.shard.catalog().image.has_share_groups() {
+            return self.drop_all();
+        }
+        let groups: Vec<_> = self.groups.borrow().values().filter_map(Weak::upgrade).collect();
+        for group in groups {
+            let settings = self.settings_of(&group.id);
+            if group.settings.replace(settings) != settings {
+                for entry in self.entries_of(&group) {
+                    entry.active().inspect(|active| active.machine.borrow_mut().settings = settings);
+                    self.changed(&entry);
+                }
+            }
+        }
+    }
+
+    fn entries_of(&self, group: &Group) -> Vec<Rc<Entry<S>>> {
+        let lowest = PartitionKey { topic: Uuid::ZERO, index: PartitionIndex(0) };
+        let keys = (group.number, lowest)..(group.number + 1, lowest);
+        self.entries.borrow().range(keys).map(|(_, entry)| Rc::clone(entry)).collect()
+    }
+
+    /// This node has initialized or deleted the state of these share partitions, so their entries may be outdated.
+    pub(crate) fn check_state(self: &Rc<Self>, group: &str, partitions: &[PartitionKey]) {
+        let Some(group) = self.groups.borrow().get(group).and_then(Weak::upgrade) else { return };
+        for entry in partitions.iter().filter_map(|partition| self.entry((group.number, *partition))) {
+            entry.active().inspect(|active| active.doubts.update(|doubts| doubts + 1));
+            self.changed(&entry);
+        }
+    }
+
+    /// Drops all sessions and share partitions, because `share.version` is 0.
+    fn drop_all(self: &Rc<Self>) {
+        self.shard.catalog().start.share_sessions.close_all();
+        self.wake_all();
+        let entries: Vec<_> = self.entries.borrow().values().cloned().collect();
+        for entry in entries {
+            entry.fail(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+            self.changed(&entry);
+        }
+        let sessions: Vec<_> = self.feeds.borrow().keys().copied().collect();
+        sessions.into_iter().for_each(|id| self.close_feed(id, SessionEnd::Closed));
+    }
+}

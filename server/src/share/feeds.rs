@@ -1,0 +1,167 @@
+//! The owner's side of a share session: its partitions, its acknowledgements and its end.
+
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use corelane_core::limits::SHARE_PARTITIONS_MAX;
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
+use corelane_core::share::partition::{Acknowledged, AcknowledgementBatch};
+use corelane_core::share::session::{Session, SessionId};
+use corelane_core::share::settings::DeliverySettings;
+
+use super::state::{Entry, Feed, Group, Phase, WriteSlot};
+use super::{Shares, error_of};
+use crate::shard::ShardSys;
+use crate::shard::share_calls::{ChangeErrors, SessionChanges, SessionEnd};
+use crate::storage::PartitionKey;
+
+impl<S: ShardSys> Shares<S> {
+    /// Applies the changes of a request at the first poll. Returns when its acknowledgements are stored.
+    pub(crate) async fn change_feed(self: &Rc<Self>, session: Arc<Session>, changes: SessionChanges) -> ChangeErrors {
+        let SessionChanges { acknowledgements, unsent, added, removed } = changes;
+        let Some(feed) = self.open_feed(session) else {
+            let refused = |partition| (partition, error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+            let acknowledgements = acknowledgements.iter().map(|(partition, _)| refused(*partition)).collect();
+            return ChangeErrors { acknowledgements, added: added.into_iter().map(refused).collect() };
+        };
+        let acknowledge = |(partition, batches): (_, Vec<_>)| (partition, self.acknowledge(&feed, partition, &batches));
+        let begun: Vec<_> = acknowledgements.into_iter().map(acknowledge).collect();
+        for (partition, ranges) in unsent {
+            let Some(entry) = self.entry(feed.key(partition)) else { continue };
+            entry.active().inspect(|active| active.machine.borrow_mut().give_back(&feed.session.holder(), &ranges));
+            self.changed(&entry);
+        }
+        removed.into_iter().for_each(|partition| self.unsubscribe(&feed, partition));
+        let added =
+            added.into_iter().filter_map(|partition| Some((partition, self.subscribe(&feed, partition).err()?)));
+        let mut errors = ChangeErrors { added: added.collect(), acknowledgements: Vec::new() };
+        for (partition, begun) in begun {
+            errors.acknowledgements.extend(self.confirm(begun).await.err().map(|error| (partition, error)));
+        }
+        errors
+    }
+
+    /// The feed of a session. A closed session gets no new one, because its end may have come first.
+    fn open_feed(&self, session: Arc<Session>) -> Option<Rc<Feed>> {
+        let mut feeds = self.feeds.borrow_mut();
+        if let Some(feed) = feeds.get(&session.id) {
+            return Some(Rc::clone(feed));
+        }
+        if session.is_closed() || !self.shard.catalog().image.has_share_groups() {
+            return None;
+        }
+        let group = self.group(&session.key.group);
+        let feed = Rc::new(Feed { session, group, partitions: RefCell::default(), is_measuring: Cell::new(false) });
+        feeds.insert(feed.session.id, Rc::clone(&feed));
+        Some(feed)
+    }
+
+    fn group(&self, id: &KafkaString) -> Rc<Group> {
+        let mut groups = self.groups.borrow_mut();
+        groups.get(id).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let number = self.next_group.replace(self.next_group.get() + 1);
+            let group = Rc::new(Group { id: id.clone(), number, settings: Cell::new(self.settings_of(id)) });
+            groups.insert(id.clone(), Rc::downgrade(&group));
+            group
+        })
+    }
+
+    pub(super) fn settings_of(&self, group: &str) -> DeliverySettings {
+        let catalog = self.shard.catalog();
+        DeliverySettings::of(&catalog.broker, &catalog.image, group)
+    }
+
+    fn acknowledge(
+        self: &Rc<Self>,
+        feed: &Feed,
+        partition: PartitionKey,
+        batches: &[AcknowledgementBatch],
+    ) -> Result<(Acknowledged, WriteSlot), ApiError> {
+        let Some((active, entry)) = self.entry(feed.key(partition)).and_then(|entry| Some((entry.active()?, entry)))
+        else {
+            // As in Kafka. The locks were lost in a restart, or with another leader.
+            return Err(error_of(self.led_log(partition).err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
+        };
+        let (member, slot) = (&feed.session.key.member, WriteSlot::default());
+        let acknowledged = active.machine.borrow_mut().acknowledge(member, batches, self.shard.sys.now())?;
+        if acknowledged.awaits_write {
+            active.awaiting.borrow_mut().push(Rc::clone(&slot));
+        } else {
+            slot.fill(Ok(()));
+        }
+        self.changed(&entry);
+        Ok((acknowledged, slot))
+    }
+
+    async fn confirm(&self, begun: Result<(Acknowledged, WriteSlot), ApiError>) -> Result<(), ApiError> {
+        let (acknowledged, written) = begun?;
+        written.take().await?;
+        for (total, count) in self.counts.borrow_mut().acknowledged.iter_mut().zip(acknowledged.counts) {
+            *total += count;
+        }
+        Ok(())
+    }
+
+    fn subscribe(self: &Rc<Self>, feed: &Rc<Feed>, partition: PartitionKey) -> Result<(), ApiError> {
+        self.led_log(partition).map_err(error_of)?;
+        let entry = match self.entry(feed.key(partition)) {
+            Some(entry) => entry,
+            None => self.add_entry(&feed.group, partition)?,
+        };
+        if feed.partitions.borrow_mut().subscribed.insert(partition) {
+            entry.subscribers.borrow_mut().all.insert(feed.session.id, Rc::clone(feed));
+            // The group may have been empty and reset, while a lock or a stale session kept this entry.
+            entry.active().inspect(|active| active.doubts.update(|doubts| doubts + 1));
+        }
+        if entry.error().is_some() {
+            entry.phase.replace(Phase::Loading);
+        }
+        entry.subscribers.borrow_mut().parked.insert(feed.session.id);
+        self.changed(&entry);
+        Ok(())
+    }
+
+    fn add_entry(&self, group: &Rc<Group>, partition: PartitionKey) -> Result<Rc<Entry<S>>, ApiError> {
+        let mut entries = self.entries.borrow_mut();
+        if entries.len() >= SHARE_PARTITIONS_MAX {
+            let message =
+                format!("A shard serves at most {SHARE_PARTITIONS_MAX} share partitions; add cores or brokers.");
+            return Err(ApiError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message));
+        }
+        let entry = Rc::new(Entry::new(group, partition));
+        entries.insert(entry.key(), Rc::clone(&entry));
+        Ok(entry)
+    }
+
+    /// The member keeps its locks, and may still acknowledge them.
+    fn unsubscribe(self: &Rc<Self>, feed: &Feed, partition: PartitionKey) {
+        let was_woken = {
+            let mut partitions = feed.partitions.borrow_mut();
+            partitions.subscribed.remove(&partition);
+            partitions.ready.remove(&partition);
+            partitions.woken_by.remove(&partition)
+        };
+        let Some(entry) = self.entry(feed.key(partition)) else { return };
+        entry.subscribers.borrow_mut().all.remove(&feed.session.id);
+        entry.subscribers.borrow_mut().parked.remove(&feed.session.id);
+        if was_woken {
+            self.wake_next(&entry);
+        }
+        self.changed(&entry);
+    }
+
+    pub(crate) fn close_feed(self: &Rc<Self>, id: SessionId, end: SessionEnd) {
+        let Some(feed) = self.feeds.borrow_mut().remove(&id) else { return };
+        self.claim_and_wake(&feed.session);
+        let subscribed = std::mem::take(&mut feed.partitions.borrow_mut().subscribed);
+        for partition in subscribed {
+            let active = self.entry(feed.key(partition)).and_then(|entry| entry.active());
+            // A stop of the broker uses up no delivery attempt.
+            if let Some(active) = active.filter(|_| end == SessionEnd::Closed && !self.shard.stopping.get()) {
+                active.machine.borrow_mut().release(&feed.session.holder());
+            }
+            self.unsubscribe(&feed, partition);
+        }
+    }
+}

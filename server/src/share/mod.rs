@@ -1,0 +1,123 @@
+//! The data path of share groups (KIP-932). A share partition lives on the shard that owns its log.
+//!
+//! # Where the state is
+//!
+//! "Stored" means that the share coordinator's append to `__share_group_state` is acknowledged. The record is then in
+//! the page cache of every in-sync replica, and survives `kill -9`. It reaches the disk as the records of any topic do:
+//! before the acknowledgement with `flush.messages=1`, else later.
+//!
+//! | step | memory | stored | the client knows | after a kill |
+//! | --- | --- | --- | --- | --- |
+//! | load | nothing | the leader epoch | nothing | the same load |
+//! | first load | the start by `share.auto.offset.reset` | that start | nothing | the same start |
+//! | acquire | lock, count + 1 | nothing new | nothing | delivered with the same count |
+//! | response | the same | nothing new | records, counts | the same |
+//! | acknowledge | lock and outcome | maybe the outcome | nothing | either state |
+//! | its write succeeds | outcome | outcome, count, start | success | never delivered again, unless released |
+//! | its write fails | lock | maybe the outcome | an error | either state |
+//! | renew | a later expiry | nothing new | success | delivered again |
+//! | lock or session ends | available or given up | by the next write | nothing | at worst one more delivery |
+//! | dead letter | Archiving, then Archived | each in turn | success after the first | maybe a second dead letter |
+//!
+//! # Who is woken
+//!
+//! Each owner keeps a [`Feed`] for a session, with the partitions that may have records for it. The session's
+//! [`Readiness`](corelane_core::share::session::Readiness) marks the owners that have any. A request calls only those,
+//! so idle partitions and shards cost it nothing.
+//!
+//! A partition that gets records marks all its feeds, but wakes only one waiting request. Once that request has taken
+//! its part, the partition wakes the next if records are left.
+//!
+//! | file | runs on the shard of | job |
+//! | --- | --- | --- |
+//! | `sessions` | the connection | opens, finds and closes sessions, and sends their changes to the owners |
+//! | `long_poll` | the connection | collects records from the owners, and waits for them |
+//! | `feeds` | the owner | applies the changes and acknowledgements of a session |
+//! | `acquiring` | the owner | reads batch headers, and locks offsets |
+//! | `events` | the owner | follows logs, metadata and time, and wakes requests |
+//! | `persistence` | the owner | calls the share coordinator and the dead-letter writer |
+
+mod acquiring;
+mod events;
+mod feeds;
+pub(crate) mod long_poll;
+mod persistence;
+pub(crate) mod sessions;
+mod state;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
+
+use corelane_core::base::Monotonic;
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
+use corelane_core::share::session::SessionId;
+
+use self::state::{Entry, EntryKey, Feed, Group};
+use crate::coordination::share_client::ShareStateClient;
+use crate::counters::share::{ShareCounts, ShareReport};
+use crate::dead_letters::DeadLetters;
+use crate::replication::roles::Leading;
+use crate::shard::topology::FIRST_SHARD;
+use crate::shard::{Shard, ShardSys};
+use crate::task_sync::Signal;
+
+/// The share partitions of one shard, and the ShareFetch requests that wait on it.
+pub(crate) struct Shares<S: ShardSys> {
+    shard: Rc<Shard<S>>,
+    leading: Rc<Leading<S>>,
+    coordinator: Rc<ShareStateClient<S>>,
+    dead_letters: Rc<DeadLetters<S>>,
+    groups: RefCell<BTreeMap<KafkaString, Weak<Group>>>,
+    next_group: Cell<u64>,
+    entries: RefCell<BTreeMap<EntryKey, Rc<Entry<S>>>>,
+    feeds: RefCell<BTreeMap<SessionId, Rc<Feed>>>,
+    /// At most one for each entry.
+    timers: RefCell<BTreeSet<(Monotonic, EntryKey)>>,
+    waiting: RefCell<BTreeMap<SessionId, Rc<Signal>>>,
+    counts: RefCell<ShareCounts>,
+}
+
+impl<S: ShardSys> Shares<S> {
+    pub(crate) fn new(
+        shard: &Rc<Shard<S>>,
+        leading: &Rc<Leading<S>>,
+        coordinator: &Rc<ShareStateClient<S>>,
+        dead_letters: &Rc<DeadLetters<S>>,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            leading: Rc::clone(leading),
+            coordinator: Rc::clone(coordinator),
+            dead_letters: Rc::clone(dead_letters),
+            groups: RefCell::default(),
+            next_group: Cell::new(0),
+            entries: RefCell::default(),
+            feeds: RefCell::default(),
+            timers: RefCell::default(),
+            waiting: RefCell::default(),
+            counts: RefCell::default(),
+        })
+    }
+
+    pub(crate) fn report(&self) -> ShareReport {
+        let catalog = self.shard.catalog();
+        let directory = (self.shard.sys.shard() == FIRST_SHARD).then_some(&catalog.start.share_sessions);
+        ShareReport {
+            counts: *self.counts.borrow(),
+            partitions: self.entries.borrow().len(),
+            waiting_fetches: self.waiting.borrow().len(),
+            sessions: directory.map_or(0, |directory| directory.session_count()),
+            session_partitions: directory.map_or(0, |directory| directory.partition_count()),
+        }
+    }
+
+    fn entry(&self, key: EntryKey) -> Option<Rc<Entry<S>>> {
+        self.entries.borrow().get(&key).cloned()
+    }
+}
+
+/// An error with the standard message of its code.
+pub(crate) fn error_of(code: ErrorCode) -> ApiError {
+    ApiError::new(code, code.message())
+}

@@ -1,0 +1,82 @@
+//! The connection's side of a share session.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use corelane_core::base::ShardId;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::share::session::{Session, SessionKey, Sessions};
+use corelane_core::share::settings::sessions_max;
+
+use super::Shares;
+use crate::request::peer::Peer;
+use crate::shard::ShardSys;
+use crate::shard::calls::{ChangeShareFeed, CloseShareFeed};
+use crate::shard::share_calls::{ChangeErrors, SessionChanges, SessionEnd};
+use crate::task_sync::all_of;
+
+/// The changes of one request, by owner.
+pub(crate) type OwnerChanges = BTreeMap<ShardId, SessionChanges>;
+
+impl<S: ShardSys> Shares<S> {
+    /// Opens a session that lasts at most as long as the connection of `peer`.
+    pub(crate) async fn open_session(&self, peer: &Peer, key: &SessionKey) -> Result<Arc<Session>, ErrorCode> {
+        let catalog = self.shard.catalog();
+        let (session, replaced) =
+            catalog.start.share_sessions.open(key, sessions_max(&catalog.broker), self.shard.sys.shards())?;
+        peer.share_sessions.borrow_mut().retain(|_, session| !session.is_closed());
+        peer.share_sessions.borrow_mut().insert(session.key.clone(), Arc::clone(&session));
+        if let Some(replaced) = replaced {
+            self.close_feeds(&replaced, SessionEnd::Replaced).await;
+        }
+        Ok(session)
+    }
+
+    /// Finds the session of a request, and accepts the request's epoch.
+    pub(crate) fn continue_session(
+        &self,
+        peer: &Peer,
+        key: &SessionKey,
+        epoch: i32,
+    ) -> Result<Arc<Session>, ErrorCode> {
+        let own = peer.share_sessions.borrow().get(key).filter(|session| !session.is_closed()).cloned();
+        let session = own.or_else(|| self.shard.catalog().start.share_sessions.find(key));
+        let session = session.ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
+        session.advance(epoch).map(|()| session)
+    }
+
+    /// Closes a session and releases its records, unless a later session has replaced it.
+    pub(crate) async fn close_session(&self, session: &Session) {
+        if self.shard.catalog().start.share_sessions.close(session) {
+            self.close_feeds(session, SessionEnd::Closed).await;
+        }
+    }
+
+    /// Closes the sessions of a connection that has ended.
+    pub(crate) async fn close_sessions(&self, sessions: Sessions) {
+        for session in sessions.into_values() {
+            Box::pin(self.close_session(&session)).await;
+        }
+    }
+
+    async fn close_feeds(&self, session: &Session, end: SessionEnd) {
+        let owners = std::mem::take(&mut session.state().partitions.owners);
+        all_of(owners.into_iter().map(|owner| self.shard.call(owner, CloseShareFeed(session.id, end))).collect()).await;
+    }
+
+    /// Sends changes to their owners, and waits until the acknowledgements among them are stored.
+    pub(crate) async fn send_changes(&self, session: &Arc<Session>, changes: OwnerChanges) -> Vec<ChangeErrors> {
+        session.state().partitions.owners.extend(changes.keys());
+        let call = |(owner, changes)| self.shard.call(owner, ChangeShareFeed(Arc::clone(session), Box::new(changes)));
+        all_of(changes.into_iter().map(call).collect()).await
+    }
+
+    /// The lock duration of a session's group.
+    pub(crate) fn lock_ms(&self, session: &Session) -> i32 {
+        let (position, mut state) = (self.shard.catalog().image.position.end_offset, session.state());
+        let known = state.lock_ms.filter(|(_, known_at)| *known_at == position);
+        let lock_ms = known.map_or_else(|| self.settings_of(&session.key.group).lock_ms, |(lock_ms, _)| lock_ms);
+        state.lock_ms = Some((lock_ms, position));
+        i32::try_from(lock_ms).unwrap_or(i32::MAX)
+    }
+}

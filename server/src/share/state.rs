@@ -1,0 +1,176 @@
+//! The memory that an owner keeps for share groups.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
+use corelane_core::protocol::{ApiError, KafkaString};
+use corelane_core::share::partition::SharePartition;
+use corelane_core::share::session::{Session, SessionId};
+use corelane_core::share::settings::DeliverySettings;
+
+use crate::storage::read::watches::WatchId;
+use crate::storage::{PartitionKey, PartitionLog};
+use crate::sys::Sys;
+use crate::task_sync::{Mutex, Slot};
+
+/// A group that has feeds or share partitions on this shard.
+pub(super) struct Group {
+    pub(super) id: KafkaString,
+    /// Stands for the id in keys, because the id may be long.
+    pub(super) number: u64,
+    pub(super) settings: Cell<DeliverySettings>,
+}
+
+/// The number of a group, and a partition.
+pub(super) type EntryKey = (u64, PartitionKey);
+
+/// The part of a session that this shard serves.
+pub(super) struct Feed {
+    pub(super) session: Arc<Session>,
+    pub(super) group: Rc<Group>,
+    pub(super) partitions: RefCell<FeedPartitions>,
+    /// Its request waits for `min_bytes`, so it must learn of all new records.
+    pub(super) is_measuring: Cell<bool>,
+}
+
+#[derive(Default)]
+pub(super) struct FeedPartitions {
+    pub(super) subscribed: BTreeSet<PartitionKey>,
+    /// They may have records or an error. The feed is parked in all others.
+    pub(super) ready: BTreeSet<PartitionKey>,
+    /// The last one that gave records. The next request begins behind it.
+    pub(super) served: Option<PartitionKey>,
+    /// They have woken this session, and wake the next one after its call.
+    pub(super) woken_by: BTreeSet<PartitionKey>,
+}
+
+impl Feed {
+    pub(super) fn key(&self, partition: PartitionKey) -> EntryKey {
+        (self.group.number, partition)
+    }
+}
+
+/// A share partition with its sessions. It stays until it has no session, no lock and nothing to write.
+pub(super) struct Entry<S: Sys> {
+    pub(super) group: Rc<Group>,
+    pub(super) partition: PartitionKey,
+    pub(super) phase: RefCell<Phase<S>>,
+    pub(super) subscribers: RefCell<Subscribers>,
+    /// Its calls to the coordinator come from one task, one after the other.
+    pub(super) has_task: Cell<bool>,
+    /// No call to the coordinator begins before this time.
+    pub(super) retry_at: Cell<Monotonic>,
+    pub(super) timer_at: Cell<Option<Monotonic>>,
+}
+
+#[derive(Default)]
+pub(super) struct Subscribers {
+    pub(super) all: BTreeMap<SessionId, Rc<Feed>>,
+    /// They have found nothing, and do not look again until they are marked.
+    pub(super) parked: BTreeSet<SessionId>,
+    /// The last one that was woken. Waiting sessions take turns.
+    pub(super) woken: Option<SessionId>,
+    /// Whether there were records after the last change.
+    pub(super) had_records: bool,
+}
+
+pub(super) enum Phase<S: Sys> {
+    Loading,
+    Active(Rc<Active<S>>),
+    /// Fetches get the error. The next request that has got it starts another load.
+    Failed(ApiError),
+}
+
+/// Gets the result of a write.
+pub(super) type WriteSlot = Rc<Slot<Result<(), ApiError>>>;
+
+/// A loaded share partition. A task that outlasts the phase changes only this, which nobody reads any more.
+pub(super) struct Active<S: Sys> {
+    pub(super) log: Rc<PartitionLog<S>>,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) machine: RefCell<SharePartition>,
+    /// The acknowledgements that the next write stores.
+    pub(super) awaiting: RefCell<Vec<WriteSlot>>,
+    /// Two fetches that wait for the disk would list the same batches.
+    pub(super) reading: Mutex,
+    /// The reasons to expect a reset that no check has covered yet. Nothing is delivered while there are any.
+    pub(super) doubts: Cell<u64>,
+    /// The time of the next routine check for a reset.
+    pub(super) check_at: Cell<Monotonic>,
+    pub(super) writes_dead_letters: Cell<bool>,
+}
+
+impl<S: Sys> Active<S> {
+    /// The first offset that a fetch can acquire now.
+    pub(super) fn next_offset(&self) -> Option<Offset> {
+        let machine = self.machine.borrow();
+        let offset = machine.wanted(1)?.start;
+        (self.doubts.get() == 0 && offset < self.log.visible_end(machine.settings.committed_only)).then_some(offset)
+    }
+}
+
+impl<S: Sys> Entry<S> {
+    pub(super) fn new(group: &Rc<Group>, partition: PartitionKey) -> Self {
+        Self {
+            group: Rc::clone(group),
+            partition,
+            phase: RefCell::new(Phase::Loading),
+            subscribers: RefCell::default(),
+            has_task: Cell::new(false),
+            retry_at: Cell::default(),
+            timer_at: Cell::new(None),
+        }
+    }
+
+    pub(super) fn key(&self) -> EntryKey {
+        (self.group.number, self.partition)
+    }
+
+    pub(super) fn watch_id(&self) -> WatchId {
+        WatchId::SharePartition { group: self.group.number, partition: self.partition }
+    }
+
+    pub(super) fn active(&self) -> Option<Rc<Active<S>>> {
+        match &*self.phase.borrow() {
+            Phase::Active(active) => Some(Rc::clone(active)),
+            Phase::Loading | Phase::Failed(_) => None,
+        }
+    }
+
+    pub(super) fn is_current(&self, active: &Rc<Active<S>>) -> bool {
+        self.active().is_some_and(|current| Rc::ptr_eq(&current, active))
+    }
+
+    pub(super) fn error(&self) -> Option<ApiError> {
+        match &*self.phase.borrow() {
+            Phase::Failed(error) => Some(error.clone()),
+            Phase::Loading | Phase::Active(_) => None,
+        }
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        self.active().is_some_and(|active| active.next_offset().is_some())
+    }
+
+    pub(super) fn has_subscribers(&self) -> bool {
+        !self.subscribers.borrow().all.is_empty()
+    }
+
+    /// Drops the loaded state with its locks. Acknowledgements that wait get the error.
+    pub(super) fn fail(&self, error: ApiError) {
+        if let Some(active) = self.active() {
+            active.log.unwatch(self.watch_id());
+            active.awaiting.take().iter().for_each(|slot| slot.fill(Err(error.clone())));
+        }
+        self.phase.replace(Phase::Failed(error));
+    }
+
+    /// As [`fail`](Self::fail), but fetches wait for a new load.
+    pub(super) fn reload(&self, error: ApiError) {
+        self.fail(error);
+        self.phase.replace(Phase::Loading);
+    }
+}
