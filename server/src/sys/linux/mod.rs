@@ -20,6 +20,7 @@ pub(super) mod slow_tasks;
 pub(super) mod socket;
 pub(super) mod stall_guard;
 pub(super) mod threads;
+pub mod tls_transport;
 mod vectors;
 pub(super) mod workers;
 

@@ -2,17 +2,16 @@
 //!
 //! ureq's own connector makes a root of each entry of a trust store, also of one that is no authority.
 
-use std::fmt;
-use std::io::{self, Read, Write};
+use std::io;
 use std::sync::Arc;
 
 use corelane_tls::{ServerVerifier, TlsError};
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport, TransportAdapter,
-};
+use rustls::{ClientConfig, ClientConnection};
+use ureq::unversioned::transport::{ConnectionDetails, Connector, Transport};
+
+use crate::sys::linux::tls_transport::{self, TlsTransport};
 
 /// Begins TLS on each connection.
 #[derive(Debug)]
@@ -33,7 +32,7 @@ impl HttpsConnector {
 }
 
 impl<Socket: Transport> Connector<Socket> for HttpsConnector {
-    type Out = Encrypted<Socket>;
+    type Out = TlsTransport<Socket>;
 
     fn connect(
         &self,
@@ -41,61 +40,12 @@ impl<Socket: Transport> Connector<Socket> for HttpsConnector {
         socket: Option<Socket>,
     ) -> Result<Option<Self::Out>, ureq::Error> {
         let Some(socket) = socket else { return Ok(None) };
-        // A URI puts an IPv6 address in brackets.
-        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let name = ServerName::try_from(tls_transport::host(details).to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::clone(&self.0), name).map_err(io::Error::other)?;
-        // The handshake happens with the first write, within its timeout.
-        let stream = StreamOwned::new(session, TransportAdapter::new(socket, Arc::clone(&details.current_time)));
-        let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
-        Ok(Some(Encrypted { stream, buffers }))
+        Ok(Some(TlsTransport::new(session, socket, details, Box::new(explain))))
     }
 }
 
-/// A connection with TLS.
-pub(super) struct Encrypted<Socket: Transport> {
-    stream: StreamOwned<ClientConnection, TransportAdapter<Socket>>,
-    /// Plain bytes.
-    buffers: LazyBuffers,
-}
-
-impl<Socket: Transport> Transport for Encrypted<Socket> {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
-        self.stream.sock.set_timeout(timeout);
-        self.stream.write_all(&self.buffers.output()[..amount]).map_err(explained)?;
-        Ok(self.stream.flush()?)
-    }
-
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
-        self.stream.sock.set_timeout(timeout);
-        let received = self.stream.read(self.buffers.input_append_buf())?;
-        self.buffers.input_appended(received);
-        Ok(received > 0)
-    }
-
-    fn is_open(&mut self) -> bool {
-        self.stream.sock.get_mut().is_open()
-    }
-
-    fn is_tls(&self) -> bool {
-        true
-    }
-}
-
-/// Gives an error of the handshake its remedy.
-fn explained(error: io::Error) -> io::Error {
-    let explain = |cause: rustls::Error| {
-        io::Error::other(TlsError::from(cause).to_string().replace(" ssl.", " the login module's option ssl."))
-    };
-    error.downcast().map_or_else(|other| other, explain)
-}
-
-impl<Socket: Transport> fmt::Debug for Encrypted<Socket> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Encrypted").finish_non_exhaustive()
-    }
+fn explain(error: rustls::Error) -> String {
+    TlsError::from(error).to_string().replace(" ssl.", " the login module's option ssl.")
 }
