@@ -5,7 +5,7 @@
 
 use super::cluster::{Client, SendOptions};
 use super::connection::Answer;
-use super::error::check;
+use super::error::refusal;
 use super::metadata::Address;
 use super::request::{RequestError, RequestId, Target};
 use corelane_core::base::{Monotonic, NodeId};
@@ -223,9 +223,7 @@ pub(crate) fn learn_coordinator(
 ) -> Result<NodeId, RequestError> {
     let decode = |answer: Answer| answer.decode::<FindCoordinatorRequest>().map_err(RequestError::Malformed);
     let FindCoordinatorResponse { error_code, error_message, node_id, host, port, .. } = result.and_then(decode)?;
-    let refused =
-        |code| RequestError::Refused { code, message: error_message.map_or_else(String::new, |m| m.to_string()) };
-    check(error_code).map_err(refused)?;
+    refusal(error_code, error_message)?;
     let port = u16::try_from(port).map_err(|_| RequestError::UnknownNode(node_id))?;
     client.learn_broker(node_id, Address { host: host.to_string(), port });
     Ok(node_id)

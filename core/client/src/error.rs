@@ -1,9 +1,17 @@
 //! Classifies the error codes of brokers.
 
-use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::{ErrorCode, KafkaString};
+
+use super::request::RequestError;
 
 pub(crate) fn check(code: ErrorCode) -> Result<(), ErrorCode> {
     if code.is_none() { Ok(()) } else { Err(code) }
+}
+
+/// Checks an error code that comes with a message.
+pub(crate) fn refusal(code: ErrorCode, message: Option<KafkaString>) -> Result<(), RequestError> {
+    check(code)
+        .map_err(|code| RequestError::Refused { code, message: message.as_deref().unwrap_or_default().to_owned() })
 }
 
 /// Whether the error means that the client's metadata is out of date.

@@ -52,6 +52,12 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Whether the broker lacks the API, or has its feature turned off.
+    #[must_use]
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Unsupported(_) | Self::Refused { code: ErrorCode::UNSUPPORTED_VERSION, .. })
+    }
+
     /// Whether the same request may succeed later.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
