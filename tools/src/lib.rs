@@ -52,7 +52,7 @@ enum Command {
     /// List, print, register and delete the schemas of a schema registry.
     #[command(alias = "schema")]
     Schemas(schemas::Schemas),
-    /// List, describe and delete consumer groups, and reset their offsets.
+    /// List, describe and delete consumer, share and streams groups, and reset their offsets.
     Groups(groups::Groups),
     /// List, describe and end transactions.
     Transactions(transactions::Transactions),

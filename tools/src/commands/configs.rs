@@ -267,7 +267,7 @@ impl EntityArguments {
             _ if self.group.is_some() => Ok(self.group.iter().cloned().map(Entity::Group).collect()),
             (_, _, Some(EntityType::Groups), _) if self.entity_default => {
                 Err(Failure::new("groups have no common settings: they have those of their brokers")
-                    .remedy("See --entity-type brokers, group.consumer.*."))
+                    .remedy("See --entity-type brokers, group.consumer.*, group.share.* and group.streams.*."))
             }
             (_, _, Some(EntityType::Groups), Some(group)) => Ok(vec![Entity::Group(group.clone())]),
             (_, _, Some(EntityType::Groups), None) => {

@@ -20,9 +20,6 @@ pub(super) enum Advice {
 use Advice::{Instead, Java, Skip};
 
 const CONNECT: Advice = Java("Kafka Connect");
-const SHARE_GROUPS: Advice = Instead(
-    "Corelane has no share groups. Use a consumer group: kafka-console-consumer.sh --group, kafka-consumer-groups.sh.",
-);
 
 pub(super) const SCRIPTS: &[(&str, Advice)] = &[
     ("connect-distributed", CONNECT),
@@ -32,7 +29,6 @@ pub(super) const SCRIPTS: &[(&str, Advice)] = &[
     ("connect-standalone", CONNECT),
     ("kafka-add-partitions", Instead("Use kafka-topics.sh --alter --topic TOPIC --partitions TOTAL.")),
     ("kafka-check-reassignment-status", Instead("Use kafka-reassign-partitions.sh --verify.")),
-    ("kafka-console-share-consumer", SHARE_GROUPS),
     ("kafka-consumer-offset-checker", Instead("Use kafka-consumer-groups.sh --describe --group GROUP.")),
     ("kafka-consumer-shell", Instead("Use kafka-console-consumer.sh.")),
     ("kafka-jmx", Instead("Corelane has no JMX. Use its metrics for Prometheus: see docs/operate/monitoring.md.")),
@@ -47,20 +43,12 @@ pub(super) const SCRIPTS: &[(&str, Advice)] = &[
         "kafka-replica-verification",
         Instead("Use `corelane cluster status` to find replicas that are out of sync, or Kafka's own program."),
     ),
-    ("kafka-share-consumer-perf-test", SHARE_GROUPS),
-    ("kafka-share-groups", SHARE_GROUPS),
+    ("kafka-share-consumer-perf-test", Instead("Use Kafka's own program, which works with Corelane.")),
     ("kafka-simple-consumer-perf-test", Instead("Use kafka-consumer-perf-test.sh.")),
     ("kafka-simple-consumer-shell", Instead("Use kafka-console-consumer.sh --partition NUMBER --offset OFFSET.")),
-    (
-        "kafka-streams-groups",
-        Instead(
-            "Corelane has no streams groups; Kafka Streams runs with its default, group.protocol=classic. Use \
-             kafka-consumer-groups.sh and kafka-streams-application-reset.sh.",
-        ),
-    ),
     ("kafka-verifiable-consumer", Instead("Use `corelane consume --group GROUP --json`, or Kafka's own program.")),
     ("kafka-verifiable-producer", Instead("Use `corelane produce --print-offsets`, or Kafka's own program.")),
-    ("kafka-verifiable-share-consumer", SHARE_GROUPS),
+    ("kafka-verifiable-share-consumer", Instead("Use kafka-console-share-consumer.sh, or Kafka's own program.")),
     ("trogdor", Instead("Use `corelane perf` to put load on a cluster.")),
     ("zookeeper-security-migration", Instead("There is no ZooKeeper to secure. Use docs/operate/security.md.")),
     ("zookeeper-server-start", Skip("Start the broker next:\n    bin/kafka-server-start.sh config/server.properties")),

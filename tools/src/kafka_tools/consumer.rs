@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Parser};
+use clap::{ArgGroup, Args, Parser};
 use corelane_client::{ConsumerOptions, IsolationLevel, MemberOptions, StartOffset};
 
 use super::Bootstrap;
@@ -19,8 +19,6 @@ use corelane_perf::report::wall_clock;
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100, group(ArgGroup::new("topics").required(true).args(["topic", "include"])))]
 pub(super) struct ConsoleConsumer {
-    #[command(flatten)]
-    bootstrap: Bootstrap,
     /// Topic to read.
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
@@ -39,23 +37,35 @@ pub(super) struct ConsoleConsumer {
     /// Start at the earliest record.
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
+    /// Which records to print.
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    isolation_level: Option<Isolation>,
+    /// Skip records that cannot be deserialized.
+    #[arg(long)]
+    skip_message_on_error: bool,
+    #[command(flatten)]
+    console: ConsoleOptions,
+}
+
+/// The options that both console consumers have.
+#[derive(Args, Debug)]
+pub(super) struct ConsoleOptions {
+    #[command(flatten)]
+    bootstrap: Bootstrap,
     /// Stop after this many records.
     #[arg(long, value_name = "COUNT", value_parser = parse_limit, allow_negative_numbers = true)]
     max_messages: Option<Limit>,
     /// Stop when no record has arrived for this long.
     #[arg(long, value_name = "MS", value_parser = parse_limit, allow_negative_numbers = true)]
     timeout_ms: Option<Limit>,
-    /// Which records to print.
-    #[arg(long, value_enum, value_name = "LEVEL")]
-    isolation_level: Option<Isolation>,
     /// How records are printed, by the name of the class in any release of Kafka: DefaultMessageFormatter,
     /// LoggingMessageFormatter, NoOpMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter,
     /// TransactionLogMessageFormatter.
     #[arg(long, value_name = "CLASS")]
     formatter: Option<String>,
-    /// A formatter property: print.timestamp, print.partition, print.offset, print.epoch, print.headers, print.key,
-    /// print.value, key.separator, headers.separator, line.separator, null.literal; key.deserializer,
-    /// value.deserializer and headers.deserializer name one of Kafka's classes.
+    /// A formatter property: print.timestamp, print.partition, print.offset, print.delivery, print.epoch,
+    /// print.headers, print.key, print.value, key.separator, headers.separator, line.separator, null.literal;
+    /// key.deserializer, value.deserializer and headers.deserializer name one of Kafka's classes.
     #[arg(long, alias = "property", value_name = "NAME=VALUE", value_parser = parse_pair)]
     formatter_property: Vec<(String, String)>,
     /// A file with formatter properties. --formatter-property overrides it.
@@ -67,10 +77,7 @@ pub(super) struct ConsoleConsumer {
     /// The same as the property value.deserializer.
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
-    /// Skip records that cannot be deserialized.
-    #[arg(long)]
-    skip_message_on_error: bool,
-    /// Settings of Kafka's consumer, such as group.id=billing or auto.offset.reset=earliest. Unsupported ones are
+    /// Settings of Kafka's consumer, such as group.id=billing or fetch.max.wait.ms=100. Unsupported ones are
     /// listed in a notice.
     #[arg(long, alias = "consumer-property", value_name = "NAME=VALUE", value_parser = parse_pair)]
     command_property: Vec<(String, String)>,
@@ -85,16 +92,14 @@ fn parse_limit(text: &str) -> Result<Limit, std::num::ParseIntError> {
 
 impl ConsoleConsumer {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let mut consume = Consume::with_format(Format::Console(self.format()?));
+        let (mut consume, mut properties) = self.console.consume("console-consumer", self.skip_message_on_error)?;
         consume.topic = self.topic.iter().cloned().collect();
         consume.include.clone_from(&self.include);
         consume.partition = self.partition.into_iter().collect();
-        consume.max_messages = self.max_messages.flatten();
-        consume.timeout_ms = self.timeout_ms.flatten();
-        consume.reports_count = true;
-        let (cluster, mut properties) = self.bootstrap.with_properties("console-consumer", &self.command_property)?;
-        consume.cluster = cluster;
-        consume.group = self.group(&mut properties)?;
+        consume.group = group_id(self.group.as_ref(), &mut properties)?;
+        if consume.group.is_some() && self.partition.is_some() {
+            return Err(Failure::of_usage("Options group and partition cannot be specified together."));
+        }
         consume.offset = self.start(&properties)?;
 
         let mut fetching = ConsumerOptions::default();
@@ -115,28 +120,8 @@ impl ConsoleConsumer {
             consume.group = Some(format!("console-consumer-{}", wall_clock().0 % 100_000));
         }
         consume.membership = Some(member);
-        consume.waits_for_topics = true;
-        consume.creates_topics = true;
-        properties.switch("allow.auto.create.topics", &mut consume.creates_topics)?;
         properties.finish()?;
         consume.run()
-    }
-
-    /// The group id. `--group` and the `group.id` property must agree.
-    fn group(&self, properties: &mut Properties) -> Result<Option<String>, Failure> {
-        let group = match (&self.group, properties.text("group.id")) {
-            (Some(option), Some(property)) if *option != property => {
-                return Err(Failure::of_usage(format!(
-                    "The group ids provided in different places (directly using '--group', via '--command-property', or via \
-                     '--command-config') do not match. Detected group ids: '{option}', '{property}'"
-                )));
-            }
-            (option, property) => option.clone().or(property),
-        };
-        match (&group, self.partition) {
-            (Some(_), Some(_)) => Err(Failure::of_usage("Options group and partition cannot be specified together.")),
-            _ => Ok(group),
-        }
     }
 
     /// The start offset that the options select.
@@ -149,11 +134,38 @@ impl ConsoleConsumer {
             _ => Ok(self.offset),
         }
     }
+}
 
-    fn format(&self) -> Result<ConsoleFormat, Failure> {
+/// The group id. `--group` and the `group.id` property must agree.
+pub(super) fn group_id(option: Option<&String>, properties: &mut Properties) -> Result<Option<String>, Failure> {
+    match (option, properties.text("group.id")) {
+        (Some(option), Some(property)) if *option != property => Err(Failure::of_usage(format!(
+            "The group ids provided in different places (directly using '--group', via '--command-property', or via \
+             '--command-config') do not match. Detected group ids: '{option}', '{property}'"
+        ))),
+        (option, property) => Ok(option.cloned().or(property)),
+    }
+}
+
+impl ConsoleOptions {
+    /// Returns the command without its topics and group, and the remaining properties.
+    pub(super) fn consume(&self, client_id: &str, skips_failures: bool) -> Result<(Consume, Properties), Failure> {
+        let mut consume = Consume::with_format(Format::Console(self.format(skips_failures)?));
+        consume.max_messages = self.max_messages.flatten();
+        consume.timeout_ms = self.timeout_ms.flatten();
+        consume.reports_count = true;
+        let (cluster, mut properties) = self.bootstrap.with_properties(client_id, &self.command_property)?;
+        consume.cluster = cluster;
+        consume.waits_for_topics = true;
+        consume.creates_topics = true;
+        properties.switch("allow.auto.create.topics", &mut consume.creates_topics)?;
+        Ok((consume, properties))
+    }
+
+    fn format(&self, skips_failures: bool) -> Result<ConsoleFormat, Failure> {
         let class = self.formatter.as_deref().unwrap_or("DefaultMessageFormatter");
         let mut format = ConsoleFormat::of_class(class).map_err(|why| Failure::new(format!("--formatter: {why}")))?;
-        format.skips_failures = self.skip_message_on_error;
+        format.skips_failures = skips_failures;
         let mut properties = self.formatter_config.as_deref().map(read_properties).transpose()?.unwrap_or_default();
         let named = [("key.deserializer", &self.key_deserializer), ("value.deserializer", &self.value_deserializer)];
         properties.extend(named.iter().filter_map(|(name, class)| Some(((*name).to_owned(), (*class).clone()?))));

@@ -18,8 +18,8 @@ pub(super) enum FailureStyle {
     Acls,
     /// kafka-client-metrics: likewise.
     ClientMetrics,
-    /// kafka-consumer-groups: on the standard output, with status 0.
-    Groups,
+    /// kafka-consumer-groups, kafka-share-groups and kafka-streams-groups: on the standard output.
+    Groups { kind: &'static str, status: u8 },
 }
 
 impl FailureStyle {
@@ -35,11 +35,11 @@ impl FailureStyle {
             None => ("java.lang.RuntimeException".to_owned(), what.clone()),
         };
         let (line, status) = match (self, broker) {
-            (Self::Groups, Some(_)) => {
-                (format!("\nError: Executing consumer group command failed due to {class}: {words}"), ExitCode::SUCCESS)
+            (Self::Groups { kind, status }, Some(_)) => {
+                (format!("\nError: Executing {kind} group command failed due to {class}: {words}"), status.into())
             }
-            (Self::Groups, None) => {
-                (format!("\nError: Executing consumer group command failed due to {words}"), ExitCode::SUCCESS)
+            (Self::Groups { kind, status }, None) => {
+                (format!("\nError: Executing {kind} group command failed due to {words}"), status.into())
             }
             (Self::Acls, _) => (format!("Error while executing ACL command: {class}: {words}"), ExitCode::FAILURE),
             (Self::ClientMetrics, _) => {

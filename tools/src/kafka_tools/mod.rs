@@ -20,6 +20,7 @@ mod perf;
 mod producer;
 mod reassign;
 mod server;
+mod share_consumer;
 mod storage;
 mod streams_reset;
 mod topics;
@@ -128,6 +129,9 @@ const TOOLS: &[Tool] = &[
     ("kafka-console-producer", |line| Ok(parse::<producer::ConsoleProducer>(line)?.run())),
     ("kafka-console-consumer", |line| Ok(parse::<consumer::ConsoleConsumer>(line)?.run())),
     ("kafka-consumer-groups", |line| Ok(parse::<groups::ConsumerGroups>(line)?.run())),
+    ("kafka-console-share-consumer", |line| Ok(parse::<share_consumer::ConsoleShareConsumer>(line)?.run())),
+    ("kafka-share-groups", |line| Ok(parse::<groups::ShareGroups>(line)?.run())),
+    ("kafka-streams-groups", |line| Ok(parse::<groups::StreamsGroups>(line)?.run())),
     ("kafka-configs", |line| parse_with_matches::<configs::Configs>(line).map(|(it, matches)| it.run(&matches))),
     ("kafka-acls", |line| Ok(parse::<acls::Acls>(line)?.run())),
     ("kafka-get-offsets", |line| Ok(parse::<offsets::GetOffsets>(line)?.run())),
@@ -207,14 +211,16 @@ fn run_tool((name, tool): Tool, line: Vec<OsString>) -> ExitCode {
     let style = match name {
         "kafka-client-metrics" => FailureStyle::ClientMetrics,
         "kafka-topics" => FailureStyle::Topics,
-        "kafka-consumer-groups" => FailureStyle::Groups,
+        "kafka-consumer-groups" => FailureStyle::Groups { kind: "consumer", status: 0 },
+        "kafka-share-groups" => FailureStyle::Groups { kind: "share", status: 0 },
+        "kafka-streams-groups" => FailureStyle::Groups { kind: "streams", status: 1 },
         "kafka-acls" => FailureStyle::Acls,
         _ => FailureStyle::Stderr,
     };
     match tool(line) {
         Ok(outcome) => style.exit_code(outcome, name),
         // Kafka's tool validates values only when it uses them, and then exits with success.
-        Err(error) if style == FailureStyle::Groups && is_of_value(&error) => {
+        Err(error) if matches!(style, FailureStyle::Groups { .. }) && is_of_value(&error) => {
             style.exit_code(Err(Failure::new(error.source().map_or_else(String::new, ToString::to_string))), name)
         }
         Err(error) if error.use_stderr() || HELP_IS_NO_FAILURE.contains(&name) => {
@@ -245,6 +251,9 @@ mod tests {
         producer::ConsoleProducer::command().debug_assert();
         consumer::ConsoleConsumer::command().debug_assert();
         groups::ConsumerGroups::command().debug_assert();
+        share_consumer::ConsoleShareConsumer::command().debug_assert();
+        groups::ShareGroups::command().debug_assert();
+        groups::StreamsGroups::command().debug_assert();
         configs::Configs::command().debug_assert();
         acls::Acls::command().debug_assert();
         offsets::GetOffsets::command().debug_assert();

@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Args, Parser};
-use corelane_client::{Destination, ErrorCode};
+use corelane_client::{Destination, ErrorCode, GroupDescription, GroupType};
 use corelane_core::base::Timestamp;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::LeaveGroupRequest;
+use corelane_core::protocol::messages::leave_group_request::MemberIdentity;
 use corelane_perf::report::wall_clock;
 
 use super::{Bootstrap, java_list};
-use crate::commands::groups::{
-    commit, committed, describe_group, failure_of_group, group_names, offsets_at, parse_plan,
-};
+use crate::commands::groups::{Family, commit, committed, failure_of_group, offsets_at, parse_plan};
 use crate::commands::topics;
 use crate::support::admin::{Admin, EARLIEST, LATEST, TopicPartition};
 use crate::support::arguments::read_text;
@@ -133,7 +132,7 @@ impl StreamsReset {
             return Ok(());
         }
         let prefix = format!("{}-", self.application_id);
-        for other in group_names(admin)?.iter().filter(|group| group.starts_with(&prefix)) {
+        for other in Family::Any.names(admin)?.iter().filter(|group| group.starts_with(&prefix)) {
             let prefix = format!("{other}-");
             if let Some(topic) = internal.iter().find(|topic| topic.starts_with(&prefix)) {
                 return Err(Failure::new(format!("the topic {topic} may belong to the application {other}")).remedy(
@@ -146,15 +145,19 @@ impl StreamsReset {
 
     fn remove_members(&self, admin: &mut Admin) -> Result<(), Failure> {
         let group = &self.application_id;
-        let members = match describe_group(admin, group) {
+        let GroupDescription { kind, members, .. } = match Family::Any.describe(admin, group) {
             Err(failure) if failure.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => return Ok(()),
-            described => described?.member_identities(),
+            described => described?,
         };
         if members.is_empty() {
             return Ok(());
         }
+        if matches!(kind, GroupType::Share | GroupType::Streams) {
+            return Err(Failure::new(format!("The {} group '{group}' is still active", kind.name()))
+                .remedy("Stop all instances, and wait until their sessions end. --force cannot remove such members."));
+        }
         if !self.force {
-            let ids = java_list(members.iter().map(|member| &member.member_id));
+            let ids = java_list(members.iter().map(|member| &member.id));
             return Err(Failure::new(format!("Consumer group '{group}' is still active, with the members {ids}"))
                 .remedy("Stop all instances of the application. --force removes members whose sessions still last."));
         }
@@ -162,6 +165,12 @@ impl StreamsReset {
         if self.dry_run {
             return Ok(());
         }
+        let identities = members.into_iter().map(|member| MemberIdentity {
+            member_id: member.id.into(),
+            group_instance_id: member.instance_id.map(KafkaString::from),
+            reason: None,
+        });
+        let members = identities.collect();
         let request = LeaveGroupRequest { group_id: KafkaString::copied(group), members, ..Default::default() };
         let response = admin.call_until(Destination::Group(group.clone()), request, i16::MAX, |it| it.error_code)?;
         let mut codes = response.members.iter().map(|member| member.error_code).chain([response.error_code]);
@@ -276,7 +285,7 @@ fn within(offset: i64, start: i64, end: i64) -> i64 {
 }
 
 /// Whether the name ends as those of the topics that Kafka Streams creates.
-fn has_internal_suffix(topic: &str) -> bool {
+pub(super) fn has_internal_suffix(topic: &str) -> bool {
     const NAMED: [&str; 4] =
         ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
     const NUMBERED: [&str; 2] = ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];

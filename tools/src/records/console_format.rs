@@ -32,6 +32,7 @@ pub(crate) struct ConsoleFormat {
     print_timestamp: bool,
     print_partition: bool,
     print_offset: bool,
+    print_delivery: bool,
     print_epoch: bool,
     print_headers: bool,
     print_key: bool,
@@ -53,6 +54,7 @@ impl Default for ConsoleFormat {
             print_timestamp: false,
             print_partition: false,
             print_offset: false,
+            print_delivery: false,
             print_epoch: false,
             print_headers: false,
             print_key: false,
@@ -92,6 +94,7 @@ impl ConsoleFormat {
             "print.timestamp" => self.print_timestamp = is_on,
             "print.partition" => self.print_partition = is_on,
             "print.offset" => self.print_offset = is_on,
+            "print.delivery" => self.print_delivery = is_on,
             "print.epoch" => self.print_epoch = is_on,
             "print.headers" => self.print_headers = is_on,
             "print.key" => self.print_key = is_on,
@@ -152,6 +155,10 @@ impl ConsoleFormat {
         }
         parts.extend(self.print_partition.then(|| format!("Partition:{partition}").into_bytes()));
         parts.extend(self.print_offset.then(|| format!("Offset:{offset}").into_bytes()));
+        if self.print_delivery {
+            let count = consumed.delivery_count.map_or_else(|| "NOT_PRESENT".to_owned(), |count| count.to_string());
+            parts.push(format!("Delivery:{count}").into_bytes());
+        }
         parts.extend(self.print_epoch.then(|| format!("Epoch:{epoch}").into_bytes()));
         let read = |deserializer: Deserializer, bytes: Option<&[u8]>| match bytes {
             Some(bytes) if consumed.is_for_terminal => Ok(consumed.shown(&deserializer.text(bytes)?).into_owned()),

@@ -19,6 +19,8 @@ pub(crate) struct ConsumedRecord<'a> {
     pub(crate) timestamp: Timestamp,
     pub(crate) timestamp_type: TimestampType,
     pub(crate) epoch: LeaderEpoch,
+    /// Only a share group counts deliveries.
+    pub(crate) delivery_count: Option<i16>,
     pub(crate) record: &'a Record<'a>,
     pub(crate) decoded_key: Option<Decoded>,
     pub(crate) decoded_value: Option<Decoded>,
@@ -232,6 +234,7 @@ mod tests {
             timestamp_type: TimestampType::CreateTime,
             epoch: LeaderEpoch(0),
             record: &record,
+            delivery_count: None,
             decoded_key: None,
             decoded_value: None,
             is_for_terminal: false,

@@ -262,10 +262,15 @@ impl Properties {
         if let Some(isolation) = self.take("isolation.level", isolation)? {
             options.isolation = isolation;
         }
+        self.number("max.partition.fetch.bytes", 0, &mut options.partition_bytes_max)?;
+        self.fetch(options)
+    }
+
+    /// Takes the settings that consumers and share consumers both have.
+    pub(crate) fn fetch(&mut self, options: &mut ConsumerOptions) -> Result<(), Failure> {
         self.number("fetch.max.wait.ms", 0, &mut options.wait_ms_max)?;
         self.number("fetch.min.bytes", 0, &mut options.bytes_min)?;
         self.number("fetch.max.bytes", 0, &mut options.bytes_max)?;
-        self.number("max.partition.fetch.bytes", 0, &mut options.partition_bytes_max)?;
         self.switch("check.crcs", &mut options.check_crc)?;
         Ok(())
     }

@@ -80,6 +80,12 @@ pub(crate) fn note(text: impl std::fmt::Display) {
     let _ = writeln!(std::io::stderr().lock(), "{}", escaped_text(text));
 }
 
+/// Prints an empty line and a [`table`].
+pub(crate) fn print_table(header: &[&str], widths_min: &[usize], rows: &[Vec<String>]) -> Result<(), Failure> {
+    line("")?;
+    table(header, widths_min, rows).iter().try_for_each(line)
+}
+
 /// Lays out a table. Each column is as wide as its widest cell, and at least `widths_min`. The last one is not padded.
 pub(crate) fn table(header: &[&str], widths_min: &[usize], rows: &[Vec<String>]) -> Vec<String> {
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escaped(cell)).collect()).collect();

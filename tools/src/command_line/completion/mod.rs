@@ -18,7 +18,7 @@ use clap_complete::Shell;
 
 use super::definition;
 use super::words::{CONNECTION, Role, Walker, value_name};
-use crate::commands::groups::group_names;
+use crate::commands::groups::Family;
 use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
@@ -97,7 +97,7 @@ fn candidates(words: &[String]) -> Option<Candidates> {
 fn values(argument: &Arg, connection: &[&String]) -> Option<Vec<String>> {
     let mut values = match value_name(argument) {
         "TOPIC" => ask_cluster(connection, topic_names).unwrap_or_default(),
-        "GROUP" => ask_cluster(connection, group_names).unwrap_or_default(),
+        "GROUP" => ask_cluster(connection, |admin| Family::Any.names(admin)).unwrap_or_default(),
         "PROFILE" => Profiles::of_user().and_then(|profiles| profiles.names()).unwrap_or_default(),
         name if name == "FILE" || argument.get_value_hint() == ValueHint::AnyPath => return None,
         _ => argument.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect(),

@@ -12,7 +12,7 @@ use crate::support::coordinator::note_missing_replicas;
 use crate::support::failure::Failure;
 
 /// The time allowed for the final commit and for leaving the group.
-const LEAVE_MS: u64 = 10_000;
+pub(super) const LEAVE_MS: u64 = 10_000;
 /// The minimum number of heartbeats per session timeout.
 const HEARTBEATS_IN_SESSION: u32 = 3;
 const HEARTBEAT_INTERVAL_MS: u64 = 3_000;

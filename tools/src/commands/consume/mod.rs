@@ -3,6 +3,7 @@
 mod group;
 mod interrupt;
 mod printer;
+mod share;
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use corelane_client::{
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 
 use self::printer::Printer;
+pub(crate) use self::share::Sharing;
 use crate::records::print::Format;
 use crate::records::schema::SchemaArguments;
 use crate::support::arguments::ClusterArguments;
@@ -140,6 +142,9 @@ pub(crate) struct Consume {
     pub(crate) fetching: ConsumerOptions,
     #[arg(skip)]
     pub(crate) membership: Option<MemberOptions>,
+    /// Reads as a member of a share group.
+    #[arg(skip)]
+    pub(crate) sharing: Option<Sharing>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -194,6 +199,7 @@ impl Consume {
             creates_topics: false,
             fetching: ConsumerOptions::default(),
             membership: None,
+            sharing: None,
         }
     }
 
@@ -220,10 +226,11 @@ impl Consume {
         if is_endless && printer.is_terminal && self.group.is_none() {
             self.hint_at_start();
         }
-        let outcome = match (topics, &self.group) {
-            (None, _) => Ok(()),
-            (Some(_), Some(group)) => group::read(self, group, names, &mut driver, &mut printer),
-            (Some(topics), None) => self.read(&topics, &mut driver, &mut printer),
+        let outcome = match (topics, &self.group, &self.sharing) {
+            (None, ..) => Ok(()),
+            (Some(_), _, Some(sharing)) => share::read(self, sharing, &mut driver, &mut printer),
+            (Some(_), Some(group), None) => group::read(self, group, names, &mut driver, &mut printer),
+            (Some(topics), None, None) => self.read(&topics, &mut driver, &mut printer),
         };
         if self.reports_count {
             note(format!("Processed a total of {} messages", printer.printed));

@@ -3,7 +3,8 @@
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 
 use corelane_client::FetchedBatch;
-use corelane_core::base::Offset;
+use corelane_core::base::{Offset, Timestamp};
+use corelane_core::record::Record;
 use corelane_formats::wire::{SchemaId, unframe};
 
 use super::Consume;
@@ -50,23 +51,11 @@ impl<'a> Printer<'a> {
 
     /// Prints the records of a batch. If `--max-messages` or `--until` stops it, returns the first offset left out.
     pub(super) fn print(&mut self, batch: &FetchedBatch) -> Result<Option<Offset>, Failure> {
-        let header = batch.batch.header();
-        for (offset, timestamp, record) in batch.records() {
+        for record @ (offset, timestamp, _) in batch.records() {
             if !self.wants_more() || self.consume.until.is_some_and(|until| timestamp >= until) {
                 return Ok(Some(offset));
             }
-            let mut consumed = ConsumedRecord {
-                topic: &batch.topic,
-                partition: batch.partition,
-                offset,
-                timestamp,
-                timestamp_type: header.attributes().timestamp_type(),
-                epoch: header.leader_epoch(),
-                record: &record,
-                decoded_key: None,
-                decoded_value: None,
-                is_for_terminal: self.is_terminal,
-            };
+            let mut consumed = self.consumed(batch, &record);
             if self.schemas.is_some() || self.suggests_registry {
                 consumed.decoded_key = self.decode(Part::Key, &consumed)?;
                 consumed.decoded_value = self.decode(Part::Value, &consumed)?;
@@ -75,6 +64,39 @@ impl<'a> Printer<'a> {
             self.printed += 1;
         }
         Ok(None)
+    }
+
+    /// Prints one record of a share group. The error has the kind `InvalidData` if the record does not fit the format.
+    pub(super) fn print_acquired(
+        &mut self,
+        batch: &FetchedBatch,
+        record: &(Offset, Timestamp, Record<'_>),
+        delivery_count: i16,
+    ) -> io::Result<()> {
+        let consumed = ConsumedRecord { delivery_count: Some(delivery_count), ..self.consumed(batch, record) };
+        self.printed += 1;
+        self.format.print(&mut self.out, &consumed)
+    }
+
+    fn consumed<'b>(
+        &self,
+        batch: &'b FetchedBatch,
+        (offset, timestamp, record): &'b (Offset, Timestamp, Record<'b>),
+    ) -> ConsumedRecord<'b> {
+        let header = batch.batch.header();
+        ConsumedRecord {
+            topic: &batch.topic,
+            partition: batch.partition,
+            offset: *offset,
+            timestamp: *timestamp,
+            timestamp_type: header.attributes().timestamp_type(),
+            epoch: header.leader_epoch(),
+            delivery_count: None,
+            record,
+            decoded_key: None,
+            decoded_value: None,
+            is_for_terminal: self.is_terminal,
+        }
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {

@@ -1,19 +1,22 @@
 //! Lists groups. Every broker returns those that it coordinates.
 
-use corelane_client::Destination;
+use std::collections::BTreeMap;
+
+use corelane_client::{Destination, GroupType};
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use serde::Serialize;
 
-use super::Admin;
+use super::{Admin, Family};
 use crate::support::failure::Failure;
 use crate::support::output::{escaped, line, print_json, table};
 
 const STATES: &[&str] =
     &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
-const TYPES: &[&str] = &["classic", "consumer"];
+const TYPES: &[&str] = &["classic", "consumer", "share", "streams"];
+const CONSUMER_TYPES: &[&str] = &["classic", "consumer"];
 
 /// The filters and columns of a listing.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Listing {
     /// If set, prints the states. If not empty, also filters by them.
     pub(crate) states: Option<Vec<String>>,
@@ -23,11 +26,10 @@ pub(crate) struct Listing {
 }
 
 /// Selects groups by protocol type. Other clients than consumers, such as Connect's workers, also use groups.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum GroupFilter {
-    /// Consumer groups, and groups that only store offsets.
-    #[default]
-    Consumers,
+    /// Groups that read topics, and groups that only store offsets.
+    Readers(Family),
     /// Groups of this protocol type, which is printed too.
     Protocol(String),
     /// All, with their types and protocols.
@@ -37,7 +39,11 @@ pub(crate) enum GroupFilter {
 impl GroupFilter {
     fn includes(&self, listed: &Listed) -> bool {
         match self {
-            Self::Consumers => listed.protocol_type.is_empty() || listed.protocol_type == "consumer",
+            Self::Readers(family) => {
+                let kind = GroupType::of_listing(&listed.kind);
+                let reads = kind != GroupType::Classic || matches!(listed.protocol_type.as_str(), "" | "consumer");
+                reads && family.types().contains(&kind)
+            }
             Self::Protocol(name) => listed.protocol_type == *name,
             Self::All => true,
         }
@@ -73,13 +79,16 @@ fn all(admin: &mut Admin) -> Result<Vec<Listed>, Failure> {
     Ok(found)
 }
 
-/// Names of all consumer groups.
-pub(crate) fn names(admin: &mut Admin) -> Result<Vec<String>, Failure> {
-    Ok(all(admin)?
-        .into_iter()
-        .filter(|each| GroupFilter::Consumers.includes(each))
-        .map(|listed| listed.group)
-        .collect())
+impl Family {
+    /// The state of each group of this family, by name.
+    pub(crate) fn states(self, admin: &mut Admin) -> Result<BTreeMap<String, String>, Failure> {
+        let found = all(admin)?.into_iter().filter(|each| GroupFilter::Readers(self).includes(each));
+        Ok(found.map(|listed| (listed.group, listed.state)).collect())
+    }
+
+    pub(crate) fn names(self, admin: &mut Admin) -> Result<Vec<String>, Failure> {
+        Ok(self.states(admin)?.into_keys().collect())
+    }
 }
 
 /// Checks each of `wanted` against `names`, ignoring case, and returns them in lower case.
@@ -93,7 +102,8 @@ fn known(wanted: &[String], names: &[&str], what: &str) -> Result<Vec<String>, F
 
 pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(), Failure> {
     let states = known(listing.states.as_deref().unwrap_or_default(), STATES, "state")?;
-    let types = known(listing.types.as_deref().unwrap_or_default(), TYPES, "type")?;
+    let types = if listing.of == GroupFilter::Readers(Family::Consumer) { CONSUMER_TYPES } else { TYPES };
+    let types = known(listing.types.as_deref().unwrap_or_default(), types, "type")?;
     let wanted = |names: &[String], name: &str| names.is_empty() || names.contains(&name.to_ascii_lowercase());
     let mut found = all(admin)?;
     found.retain(|each| listing.of.includes(each) && wanted(&states, &each.state) && wanted(&types, &each.kind));
@@ -101,7 +111,7 @@ pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(
         return print_json(found);
     }
     let (has_types, has_protocols) =
-        (listing.types.is_some() || listing.of == GroupFilter::All, listing.of != GroupFilter::Consumers);
+        (listing.types.is_some() || listing.of == GroupFilter::All, !matches!(listing.of, GroupFilter::Readers(_)));
     let mut header = vec!["GROUP"];
     header.extend(has_types.then_some("TYPE"));
     header.extend(has_protocols.then_some("PROTOCOL"));
@@ -130,7 +140,7 @@ pub(crate) fn list_all(
     protocol: Option<&str>,
 ) -> Result<(), Failure> {
     if let Some(kind) = kind {
-        known(&[kind.to_owned()], &["classic", "consumer", "share", "streams"], "type")?;
+        known(&[kind.to_owned()], TYPES, "type")?;
     }
     let is_wanted = |each: &Listed| {
         of.includes(each)

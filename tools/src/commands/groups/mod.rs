@@ -1,9 +1,12 @@
-//! `corelane groups`: lists, describes and deletes consumer groups, and resets their offsets.
+//! `corelane groups`: lists, describes and deletes consumer, share and streams groups, and resets their offsets.
 
+mod columns;
 mod describe;
+mod family;
 mod listing;
 mod removal;
 mod reset;
+mod share_offsets;
 
 use std::collections::BTreeMap;
 
@@ -15,10 +18,16 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use corelane_core::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
-pub(crate) use self::describe::{View, describe, describe_group};
-pub(crate) use self::listing::{GroupFilter, Listing, list, list_all, names as group_names};
+pub(crate) use self::describe::streams::print_as_script as print_streams_view;
+pub(crate) use self::describe::{View, describe};
+pub(crate) use self::family::Family;
+pub(crate) use self::listing::{GroupFilter, Listing, list, list_all};
 pub(crate) use self::removal::{delete_groups, delete_offsets};
-pub(crate) use self::reset::{Mode, Reset, ResetTarget, Scope, commit, offsets_at, parse_plan, reset};
+pub(crate) use self::reset::{
+    Mode, PLAN_WIDTHS, Plan, Reset, ResetTarget, Scope, commit, failure_of_active, offsets_at, parse_plan, print_plans,
+    reset, reset_group,
+};
+pub(crate) use self::share_offsets::delete as delete_share_offsets;
 
 use crate::support::admin::{Admin, TopicPartition, by_topic};
 use crate::support::arguments::{ClusterArguments, read_text};
@@ -38,7 +47,7 @@ pub(crate) struct Groups {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Print the name of every consumer group.
+    /// Print the name of every consumer, share and streams group.
     List {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -47,7 +56,7 @@ enum Action {
         /// Print states too. If states are given, list only groups in them.
         #[arg(long, value_name = "STATE", value_delimiter = ',', num_args = 0..)]
         state: Option<Vec<String>>,
-        /// Print types too. If types are given, list only groups of them.
+        /// Print types too. If types are given, list only groups of them: classic, consumer, share, streams.
         #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', num_args = 0..)]
         kind: Option<Vec<String>>,
         /// Include groups of other clients, such as Connect's workers; prints types and protocols.
@@ -65,7 +74,7 @@ enum Action {
         output: OutputArguments,
         #[command(flatten)]
         names: GroupNames,
-        /// Print members instead of offsets.
+        /// Print members with their partitions or tasks instead of offsets.
         #[arg(long, conflicts_with = "state")]
         members: bool,
         /// Print the state instead of offsets.
@@ -86,7 +95,7 @@ enum Action {
         #[command(flatten)]
         names: GroupNames,
     },
-    /// Delete a group's committed offsets in some topics.
+    /// Delete a group's offsets in some topics. A share group takes only whole topics.
     DeleteOffsets {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -122,9 +131,9 @@ struct GroupNames {
 }
 
 impl GroupNames {
-    fn resolve(&self, admin: &mut Admin) -> Result<Vec<String>, Failure> {
+    fn resolve(&self, admin: &mut Admin, family: Family) -> Result<Vec<String>, Failure> {
         if self.all_groups {
-            return group_names(admin);
+            return family.names(admin);
         }
         let names: Vec<String> = self.plain.iter().chain(&self.flagged).cloned().collect();
         match names.is_empty() {
@@ -145,6 +154,9 @@ struct ResetArguments {
     names: GroupNames,
     #[command(flatten)]
     reset: ResetOptions,
+    /// Reset only share groups. A group that does not exist yet then becomes a share group, not a consumer group.
+    #[arg(long)]
+    share: bool,
 }
 
 /// The partitions, the target and the mode of an offset reset. The options are those of kafka-consumer-groups.sh.
@@ -193,7 +205,7 @@ pub(crate) struct ResetOptions {
 
 impl ResetOptions {
     /// Validates the options and builds the reset.
-    pub(crate) fn resolve(&self, groups: Vec<String>) -> Result<Reset, Failure> {
+    pub(crate) fn resolve(&self, family: Family, groups: Vec<String>) -> Result<Reset, Failure> {
         let Self { to_earliest, to_latest, to_current, to_offset, shift_by, by_duration, to_datetime, .. } = self;
         let to = match (&self.from_file, to_offset, shift_by, by_duration, to_datetime) {
             (Some(file), ..) => ResetTarget::Planned(
@@ -228,11 +240,23 @@ impl ResetOptions {
             (false, execute) => Mode { executes: execute, exports: false },
             (true, execute) => Mode { executes: execute, exports: true },
         };
-        Ok(Reset { groups, scope, to, mode })
+        Ok(Reset { family, groups, scope, to, mode })
     }
 
     pub(crate) fn topics(&self) -> &[String] {
         &self.topic
+    }
+
+    pub(crate) fn names_topics(&self) -> bool {
+        self.all_topics || !self.topic.is_empty()
+    }
+
+    pub(crate) fn has_file(&self) -> bool {
+        self.from_file.is_some()
+    }
+
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.dry_run
     }
 
     /// Neither `--dry-run` nor `--execute` was given.
@@ -248,7 +272,7 @@ impl Groups {
                 let of = match (all, protocol) {
                     (true, _) => GroupFilter::All,
                     (_, Some(name)) => GroupFilter::Protocol(name.clone()),
-                    _ => GroupFilter::Consumers,
+                    _ => GroupFilter::Readers(Family::Any),
                 };
                 let listing = Listing { states: state.clone(), types: kind.clone(), of };
                 list(&mut cluster.admin()?, &listing, output.json)
@@ -260,12 +284,13 @@ impl Groups {
                     (_, true) => View::State,
                     _ => View::Offsets,
                 };
-                let groups = names.resolve(admin)?;
-                describe(admin, &groups, view, *verbose, output.json)
+                let groups = names.resolve(admin, Family::Any)?;
+                describe(admin, Family::Any, &groups, view, *verbose, output.json)
             }
             Action::ResetOffsets(arguments) => {
                 let admin = &mut arguments.cluster.admin()?;
-                let plan = arguments.reset.resolve(arguments.names.resolve(admin)?)?;
+                let family = if arguments.share { Family::Share } else { Family::Any };
+                let plan = arguments.reset.resolve(family, arguments.names.resolve(admin, family)?)?;
                 reset(admin, &plan, arguments.output.json)?;
                 if !plan.mode.executes {
                     crate::support::output::note("Nothing was changed: with --execute it is done.");
@@ -274,15 +299,12 @@ impl Groups {
             }
             Action::Delete { cluster, output, names } => {
                 let admin = &mut cluster.admin()?;
-                let groups = names.resolve(admin)?;
+                let groups = names.resolve(admin, Family::Any)?;
                 let outcomes = delete_groups(admin, &groups)?;
                 removal::report(outcomes, output.json)
             }
             Action::DeleteOffsets { cluster, output, group, topic } => {
-                let admin = &mut cluster.admin()?;
-                let partitions = parse_topics(admin, topic)?;
-                let outcomes = delete_offsets(admin, group, &partitions)?;
-                removal::report_offsets(group, outcomes, output.json)
+                removal::delete_in_topics(&mut cluster.admin()?, group, topic, output.json)
             }
             Action::ValidateRegex { pattern } => validate_regex(pattern),
         }
@@ -328,6 +350,10 @@ pub(crate) fn failure_of_group(group: &str, code: ErrorCode, message: Option<&st
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC => {
             failure.remedy(format!("Stop its members first; `corelane groups describe {group} --members` names them."))
         }
+        ErrorCode::UNSUPPORTED_VERSION if message.is_none() => failure.remedy(
+            "This turns share and streams groups on: \
+             corelane cluster features --set share.version=1 --set streams.version=1",
+        ),
         _ => failure,
     }
 }

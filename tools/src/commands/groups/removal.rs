@@ -12,7 +12,7 @@ use corelane_core::protocol::messages::{
 };
 use serde::Serialize;
 
-use super::{Admin, TopicPartition, by_topic, failure_of_group};
+use super::{Admin, Family, TopicPartition, by_topic, failure_of_group, parse_topics, share_offsets};
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{line, print_json};
 
@@ -80,31 +80,35 @@ pub(crate) fn delete_offsets(
     Ok(outcomes)
 }
 
-/// Prints the result for each partition.
-pub(super) fn report_offsets(
-    group: &str,
-    outcomes: BTreeMap<TopicPartition, ErrorCode>,
-    json: bool,
-) -> Result<(), Failure> {
+/// Deletes the offsets of any group in these topics, and prints the results.
+pub(super) fn delete_in_topics(admin: &mut Admin, group: &str, topics: &[String], json: bool) -> Result<(), Failure> {
     #[derive(Serialize)]
     struct Row<'a> {
         group: &'a str,
-        topic: &'a str,
-        partition: i32,
+        topic: String,
+        /// A share group deletes whole topics.
+        partition: Option<i32>,
         error: Option<&'static str>,
     }
+    let outcomes: Vec<_> = if Family::Share.describe(admin, group).is_ok() {
+        let results = share_offsets::delete(admin, group, topics)?.into_iter();
+        results.map(|(topic, result)| (topic, None, result.err())).collect()
+    } else {
+        let partitions = parse_topics(admin, topics)?;
+        let failure = |code: ErrorCode| (!code.is_none()).then(|| failure_of_group(group, code, None));
+        let codes = delete_offsets(admin, group, &partitions)?.into_iter();
+        codes.map(|(at, code)| (at.topic, Some(at.partition), failure(code))).collect()
+    };
     let mut failures = Vec::new();
-    for (TopicPartition { topic, partition }, code) in &outcomes {
-        if !code.is_none() {
-            let failure = failure_of_group(group, *code, None);
-            failures.push(failure.during(&format!("{topic}-{partition}")));
-        }
-        let error = (!code.is_none()).then(|| code.name());
+    for (topic, partition, failure) in outcomes {
+        let name = partition.map_or_else(|| topic.clone(), |partition| format!("{topic}-{partition}"));
+        let error = failure.as_ref().and_then(Failure::code).map(ErrorCode::name);
         match json {
-            true => print_json([Row { group, topic, partition: *partition, error }])?,
-            false if code.is_none() => line(format!("deleted {topic}-{partition} from {group}"))?,
+            true => print_json([Row { group, topic, partition, error }])?,
+            false if failure.is_none() => line(format!("deleted {name} from {group}"))?,
             false => {}
         }
+        failures.extend(failure.map(|failure| failure.during(&name)));
     }
     first_of(failures)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use corelane_client::{Destination, ErrorCode};
+use corelane_client::{Destination, ErrorCode, GroupDescription, GroupType};
 use corelane_core::base::{Offset, Timestamp};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_commit_request::{
@@ -11,28 +11,31 @@ use corelane_core::protocol::messages::offset_commit_request::{
 use corelane_core::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use serde::Serialize;
 
-use super::describe::describe_group;
-use super::{Admin, TopicPartition, by_topic, committed, failure_of_group, parse_topics};
+use super::{Admin, Family, TopicPartition, by_topic, committed, failure_of_group, parse_topics, share_offsets};
 use crate::support::admin::{EARLIEST, LATEST};
 use crate::support::failure::{Failure, first_of};
-use crate::support::output::{data_line, line, note, print_json, table};
+use crate::support::output::{data_line, line, note, print_json, print_table};
 
 /// Last version of OffsetCommit that names topics.
 const COMMIT_BY_NAME_VERSION_MAX: i16 = 9;
+/// The least widths of the columns of a plan.
+pub(crate) const PLAN_WIDTHS: [usize; 3] = [15, 15, 10];
 
 /// The partitions to reset.
 #[derive(Clone, Debug)]
 pub(crate) enum Scope {
     /// Topics, or some partitions of them as `orders:0,1`.
     Topics(Vec<String>),
-    /// All partitions with a committed offset.
+    /// All partitions with a committed offset, or with state in a share group.
     Committed,
     /// The partitions that `--from-file` lists.
     Plan,
 }
 
+/// The new offsets of one group.
+pub(crate) type Plan = BTreeMap<TopicPartition, i64>;
 /// Offsets by group.
-pub(crate) type Plans = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
+pub(crate) type Plans = BTreeMap<String, Plan>;
 
 #[derive(Clone, Debug)]
 pub(crate) enum ResetTarget {
@@ -55,6 +58,8 @@ pub(crate) struct Mode {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Reset {
+    /// A missing group becomes a share group only in `Family::Share`.
+    pub(crate) family: Family,
     pub(crate) groups: Vec<String>,
     pub(crate) scope: Scope,
     pub(crate) to: ResetTarget,
@@ -98,75 +103,93 @@ pub(crate) fn parse_plan(text: &str, groups: &[String]) -> Result<Plans, Failure
 /// Plans the reset of each group, commits it if requested, and prints the plan.
 pub(crate) fn reset(admin: &mut Admin, reset: &Reset, json: bool) -> Result<(), Failure> {
     let mut failures = Vec::new();
-    let mut done: Vec<(String, BTreeMap<TopicPartition, i64>)> = Vec::new();
+    let mut done = Vec::new();
     for group in &reset.groups {
-        let outcome = one(admin, group, reset);
-        match outcome {
+        match reset_group(admin, group, reset) {
+            Ok(plan) if plan.is_empty() => {}
             Ok(plan) => done.push((group.clone(), plan)),
             Err(failure) => failures.push(failure),
         }
     }
-    let executed = reset.mode.executes;
-    let rows: Vec<Row<'_>> = done
-        .iter()
-        .flat_map(|(group, plan)| plan.iter().map(move |(at, offset)| (group, at, offset)))
-        .map(|(group, TopicPartition { topic, partition }, offset)| Row {
-            group,
-            topic,
-            partition: *partition,
-            new_offset: *offset,
-            executed,
-        })
-        .collect();
     if json {
-        print_json(rows)?;
-    } else if reset.mode.exports {
-        for Row { group, topic, partition, new_offset, .. } in rows {
-            match reset.groups.len() {
-                1 => line(format!("{topic},{partition},{new_offset}"))?,
-                _ => data_line(format!("{group},{topic},{partition},{new_offset}"))?,
-            }
-        }
-    } else if !rows.is_empty() {
-        let cells = |row: &Row<'_>| {
-            vec![row.group.to_owned(), row.topic.to_owned(), row.partition.to_string(), row.new_offset.to_string()]
-        };
-        let rows: Vec<Vec<String>> = rows.iter().map(cells).collect();
-        line("")?;
-        table(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], &[15, 15, 10, 15], &rows).iter().try_for_each(line)?;
+        print_json(rows(reset, &done))?;
+    } else if !done.is_empty() {
+        print_plans(reset, &done, PLAN_WIDTHS)?;
     }
     first_of(failures)
 }
 
-fn one(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    // The group need not exist: a reset gives a new group its first offsets.
-    if let Ok(described) = describe_group(admin, group)
-        && described.is_active()
-    {
-        return Err(Failure::new(format!(
-            "group {group}: its offsets can be moved only while it has no members; it is in state {}",
-            described.state
-        ))
-        .refused(
-            ErrorCode::NON_EMPTY_GROUP,
-            &format!(
-                "Assignments can only be reset if the group '{group}' is inactive, but the current state is {}.",
-                described.state
-            ),
-        )
-        .remedy(format!("Stop its members first; `corelane groups describe {group} --members` names them.")));
+fn rows<'a>(reset: &Reset, plans: &'a [(String, Plan)]) -> impl Iterator<Item = Row<'a>> {
+    let executed = reset.mode.executes;
+    plans.iter().flat_map(move |(group, plan)| {
+        plan.iter().map(move |(at, &new_offset)| Row {
+            group,
+            topic: &at.topic,
+            partition: at.partition,
+            new_offset,
+            executed,
+        })
+    })
+}
+
+/// Prints plans as a table, or as lines for `--from-file`.
+pub(crate) fn print_plans(reset: &Reset, plans: &[(String, Plan)], widths: [usize; 3]) -> Result<(), Failure> {
+    let mut rows = rows(reset, plans);
+    if reset.mode.exports {
+        return rows.try_for_each(|Row { group, topic, partition, new_offset, .. }| match reset.groups.len() {
+            1 => line(format!("{topic},{partition},{new_offset}")),
+            _ => data_line(format!("{group},{topic},{partition},{new_offset}")),
+        });
     }
-    let plan = plan(admin, group, reset)?;
+    let cells = |row: Row<'_>| {
+        vec![row.group.to_owned(), row.topic.to_owned(), row.partition.to_string(), row.new_offset.to_string()]
+    };
+    print_table(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], &widths, &rows.map(cells).collect::<Vec<_>>())
+}
+
+/// Plans the reset of one group, and stores the offsets if requested.
+pub(crate) fn reset_group(admin: &mut Admin, group: &str, reset: &Reset) -> Result<Plan, Failure> {
+    let is_share = match reset.family.describe(admin, group) {
+        Ok(described) if described.is_active() => return Err(failure_of_active(group, &described)),
+        Ok(described) => described.kind == GroupType::Share,
+        // The group need not exist: a reset gives a new group its first offsets.
+        Err(_) => reset.family == Family::Share,
+    };
+    let plan = plan(admin, group, is_share, reset)?;
     if reset.mode.executes && !plan.is_empty() {
-        commit(admin, group, &plan)?;
+        let store = if is_share { share_offsets::alter } else { commit };
+        store(admin, group, &plan)?;
     }
     Ok(plan)
 }
 
-fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+pub(crate) fn failure_of_active(group: &str, GroupDescription { state, .. }: &GroupDescription) -> Failure {
+    let of_kafka =
+        format!("Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.");
+    Failure::new(format!(
+        "group {group}: its offsets can be moved only while it has no members; it is in state {state}"
+    ))
+    .refused(ErrorCode::NON_EMPTY_GROUP, &of_kafka)
+    .remedy(format!("Stop its members first; `corelane groups describe {group} --members` names them."))
+}
+
+/// The committed offsets or start offsets. A partition of a share group may have state and no offset yet.
+fn current_offsets(
+    admin: &mut Admin,
+    group: &str,
+    is_share: bool,
+) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
+    if is_share {
+        share_offsets::read(admin, group)?.into_iter().map(|(at, position)| Ok((at, position?.start_offset))).collect()
+    } else {
+        Ok(committed(admin, group, None)?.into_iter().map(|(at, (offset, _))| (at, Some(offset.0))).collect())
+    }
+}
+
+fn plan(admin: &mut Admin, group: &str, is_share: bool, reset: &Reset) -> Result<Plan, Failure> {
     let partitions = match (&reset.scope, &reset.to) {
         (Scope::Topics(topics), _) => parse_topics(admin, topics)?,
-        (Scope::Committed, _) => committed(admin, group, None)?.into_keys().collect(),
+        (Scope::Committed, _) => current_offsets(admin, group, is_share)?.into_keys().collect(),
         (Scope::Plan, ResetTarget::Planned(plans)) => {
             plans.get(group).into_iter().flat_map(BTreeMap::keys).cloned().collect()
         }
@@ -179,14 +202,14 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
         _ => BTreeMap::new(),
     };
     let current = match reset.to {
-        ResetTarget::Current | ResetTarget::Shift(_) => committed(admin, group, Some(&partitions))?,
+        ResetTarget::Current | ResetTarget::Shift(_) => current_offsets(admin, group, is_share)?,
         _ => BTreeMap::new(),
     };
     let mut plan = BTreeMap::new();
     for at in &partitions {
         let bound = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(at).copied().unwrap_or(0);
         let (start, end) = (bound(&starts), bound(&ends));
-        let is_at = current.get(at).map(|(offset, _)| offset.0);
+        let is_at = current.get(at).copied().flatten();
         let wanted = match &reset.to {
             ResetTarget::Earliest => start,
             ResetTarget::Latest => end,

@@ -1,0 +1,59 @@
+//! The types of groups that a command works on, and the search for a group among them.
+
+use corelane_client::{DescribeGroup, Destination, ErrorCode, GroupDescription, GroupType, RequestError};
+use corelane_core::protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest, StreamsGroupDescribeRequest,
+};
+
+use super::failure_of_group;
+use crate::support::admin::Admin;
+use crate::support::failure::Failure;
+
+/// `corelane groups` works on any group. Each of Kafka's scripts knows one family.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Family {
+    Any,
+    /// Groups of the classic and of the consumer protocol.
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl Family {
+    pub(super) fn types(self) -> &'static [GroupType] {
+        match self {
+            Self::Any => &GroupType::ALL,
+            Self::Consumer => &[GroupType::Consumer, GroupType::Classic],
+            Self::Share => &[GroupType::Share],
+            Self::Streams => &[GroupType::Streams],
+        }
+    }
+
+    /// Describes a group. One of another family is not found.
+    pub(crate) fn describe(self, admin: &mut Admin, name: &str) -> Result<GroupDescription, Failure> {
+        let mut missing = None;
+        for kind in self.types() {
+            let described = match kind {
+                GroupType::Classic => ask::<DescribeGroupsRequest>(admin, name),
+                GroupType::Consumer => ask::<ConsumerGroupDescribeRequest>(admin, name),
+                GroupType::Share => ask::<ShareGroupDescribeRequest>(admin, name),
+                GroupType::Streams => ask::<StreamsGroupDescribeRequest>(admin, name),
+            };
+            match described {
+                Err(error) if error.is_unsupported() => {}
+                Err(RequestError::Refused { code: code @ ErrorCode::GROUP_ID_NOT_FOUND, message }) => {
+                    missing.get_or_insert_with(|| failure_of_group(name, code, Some(&message)));
+                }
+                Err(RequestError::Refused { code, message }) => {
+                    return Err(failure_of_group(name, code, Some(&message)));
+                }
+                described => return Ok(described?),
+            }
+        }
+        Err(missing.unwrap_or_else(|| failure_of_group(name, ErrorCode::UNSUPPORTED_VERSION, None)))
+    }
+}
+
+fn ask<R: DescribeGroup>(admin: &mut Admin, name: &str) -> Result<GroupDescription, RequestError> {
+    R::description(admin.call_until(Destination::Group(name.to_owned()), R::of_group(name), i16::MAX, R::error_code)?)
+}
