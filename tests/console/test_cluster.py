@@ -93,7 +93,7 @@ def test_lag_and_offset_reset(site, tab, topic):
     site.produce(topic, records[:15])
     site.commit("billing", topic, [4, 1, 0])
     tab.open("/groups")
-    tab.lists("billing", "Empty", topic, "0", "10")
+    tab.lists("billing", "classic", "Empty", topic, "0", "10")
     tab.follow("billing")
     assert [row[2:] for row in tab.table()] == [["4", "10", "6"], ["1", "5", "4"], ["0", "0", "0"]]
 
@@ -127,7 +127,7 @@ def test_an_active_group_shows_its_members_and_is_not_changed(site, tab, topic, 
         consumer.subscribe([topic])
         until_equal(lambda: (consumer.poll(0.05), len(consumer.assignment()))[1], 3)
         tab.open("/group", group=topic)
-        tab.sees(f"Protocol{protocol}")
+        tab.sees(f"Type{protocol}")
         tab.lists("<b>worker</b>", "127.0.0.1")
         assert [row[1] for row in tab.table(".positions")] == ["<b>worker</b>"] * 3
         tab.refused("Delete group", "active members")

@@ -24,7 +24,9 @@ pub(crate) const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
 pub(crate) const PAGE_ROWS_MAX: usize = 50;
 /// Partitions that are named for one shard.
 pub(crate) const SHARD_PARTITIONS_MAX: usize = 200;
-/// Memory for the assignment of a classic group, which a client makes up.
+/// Groups whose offsets one request reads, in the search for a topic's groups.
+pub(crate) const GROUPS_PER_REQUEST_MAX: usize = 50;
+/// Memory for the assignment of a group. Clients make up those of classic groups, and the topologies of streams groups.
 pub(crate) const ASSIGNMENT_BYTES_MAX: usize = 16 << 20;
 /// Bytes of a key or value in a row of the message list.
 pub(crate) const PREVIEW_BYTES_MAX: usize = 240;

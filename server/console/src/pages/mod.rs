@@ -7,7 +7,6 @@ mod export;
 mod groups;
 pub(crate) mod load;
 mod messages;
-mod offset_reset;
 mod produce;
 mod quorum;
 mod schemas;
@@ -20,6 +19,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{get, post};
 
+use self::groups::offset_reset;
 use crate::Console;
 
 pub(crate) fn routes() -> Router<Arc<Console>> {
@@ -29,6 +29,7 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         .route("/load", get(load::fragment))
         .route("/topics", get(topics::list).post(topics::create))
         .route("/topic/partitions", get(topics::partitions).post(topics::grow))
+        .route("/topic/groups", get(groups::of_topic))
         .route("/topic/settings", get(settings::of_topic).post(settings::change_of_topic))
         .route("/topic/empty", post(topics::empty))
         .route("/topic/delete", post(topics::delete))
