@@ -11,6 +11,8 @@ use crate::share::state::StatePartition;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupProgress {
     pub group: KafkaString,
+    /// Kafka's name of its type.
+    pub kind: &'static str,
     /// Kafka's name of its state.
     pub state: &'static str,
     pub members: usize,
@@ -37,6 +39,7 @@ impl GroupCoordinator {
         });
         Some(GroupProgress {
             group: id.clone(),
+            kind: group.kind.type_name(),
             state,
             members,
             committed: committed.collect(),

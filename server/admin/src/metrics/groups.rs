@@ -37,12 +37,7 @@ const STATES: &[(&Metric, &[&str])] = &[
 /// Gives the number of groups whose partitions have no series of their own.
 pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     let groups: Vec<&GroupProgress> = reports.shards.iter().flat_map(|shard| &shard.groups).collect();
-    page.single(&n::GROUPS, groups.len());
-    page.single(&n::GROUP_OFFSETS, groups.iter().map(|group| group.committed.len()).sum::<usize>());
-    for (metric, states) in STATES {
-        page.single(metric, groups.iter().filter(|group| states.contains(&group.state)).count());
-    }
-
+    write_counts(page, &groups);
     let named: Vec<&GroupProgress> = groups.iter().copied().filter(|group| has_short_name(&group.group)).collect();
     let committed = committed_positions(reports, &named);
     let (mut shown, mut left_out) = (Vec::new(), groups.len() - named.len());
@@ -89,11 +84,39 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     for ((group, topic), seconds) in lag_seconds.take(METRICS_GROUP_PARTITIONS_MAX) {
         samples.add(&[("consumergroup", group), ("topic", topic)], seconds);
     }
+    write_members(page, &named);
+    left_out
+}
+
+fn write_counts(page: &mut Page, groups: &[&GroupProgress]) {
+    page.single(&n::GROUPS, groups.len());
+    page.single(&n::GROUP_OFFSETS, groups.iter().map(|group| group.committed.len()).sum::<usize>());
+    for (metric, states) in STATES {
+        page.single(metric, groups.iter().filter(|group| states.contains(&group.state)).count());
+    }
+    let mut counts = BTreeMap::<_, usize>::new();
+    for group in groups {
+        *counts.entry((group.kind, group.state)).or_default() += 1;
+    }
+    let mut samples = page.metric(&n::GROUPS_BY_TYPE);
+    for ((kind, state), count) in counts {
+        samples.add(&[("type", &kind), ("state", &state)], count);
+    }
+}
+
+fn write_members(page: &mut Page, groups: &[&GroupProgress]) {
+    // Abandoned groups must not crowd out those with members.
+    let mut shown = groups.to_vec();
+    shown.sort_by_key(|group| group.members == 0);
+    shown.truncate(METRICS_GROUP_PARTITIONS_MAX);
     let mut samples = page.metric(&n::GROUP_MEMBERS);
-    for group in named.iter().take(METRICS_GROUP_PARTITIONS_MAX) {
+    for group in &shown {
         samples.add(&[("consumergroup", &group.group)], group.members);
     }
-    left_out
+    let mut samples = page.metric(&n::GROUP_STATE);
+    for group in &shown {
+        samples.add(&[("consumergroup", &group.group), ("type", &group.kind), ("state", &group.state)], 1);
+    }
 }
 
 fn has_short_name(group: &str) -> bool {

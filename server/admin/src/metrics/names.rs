@@ -240,6 +240,8 @@ metrics! {
         SYNC_SECONDS: Histogram "sync_seconds", "Time that a sync of a log took.";
         UNSYNCED_BYTES: Gauge "unsynced_bytes", "Bytes of a topic that are not on the device.";
         UNSYNCED_AGE: Gauge "unsynced_age_seconds", "Age of the oldest record of a topic that is not on the device.";
+        GROUPS_BY_TYPE: Gauge "groups", "Groups coordinated here, by type and state.";
+        GROUP_STATE: Gauge "consumergroup_state", "1, with the type and the state of a group.";
         GROUP_LAG_SECONDS: Gauge "consumergroup_lag_seconds",
             "Age of the oldest record of a topic that a group has not read.";
         DISK_BYTES: Gauge "disk_bytes", "Size of the file system of a data directory.";
