@@ -47,7 +47,8 @@ fn records_of(group: &str) -> Vec<(LogRecord, DecodedRecord)> {
                 DecodedRecord::Offset(key, _) => &key.group,
                 DecodedRecord::Group(id, _)
                 | DecodedRecord::Consumer(id, _)
-                | DecodedRecord::Other { group: id, .. } => id,
+                | DecodedRecord::Share(id, _)
+                | DecodedRecord::Streams(id, _) => id,
                 DecodedRecord::Unknown(id) => panic!("a record of type {id}"),
             };
             if of.as_str() == group {
@@ -82,7 +83,7 @@ impl Broker {
         let mut loader = GroupLoader::new(GroupSettings::default(), std::sync::Arc::default());
         batches().iter().for_each(|batch| loader.batch(batch).unwrap());
         let (coordinator, report) = loader.finish(NOON);
-        assert_eq!((report.groups, report.other_groups, report.unknown_records), (6, 0, 0));
+        assert_eq!((report.groups, report.unknown_records), (6, 0));
         Self::new(coordinator)
     }
 

@@ -1,7 +1,7 @@
 //! The broker's own settings: read from its file and the command line, checked, and turned into values.
 
 use super::authorizer;
-use super::broker_table::{BROKER, GROUPS, REMOTE_STORAGE};
+use super::broker_table::{BROKER, REMOTE_STORAGE};
 use super::cluster::{self, ClusterConfig};
 use super::connections;
 use super::controller::ControllerConfig;
@@ -539,16 +539,13 @@ impl Reader {
         if !self.text(protocols).split(',').any(|protocol| protocol.trim().eq_ignore_ascii_case("classic")) {
             self.fail(protocols, "the classic protocol cannot be disabled; add classic to the list".to_owned());
         }
-        // Kafka's default includes `streams`, which is not supported.
-        let default = find(BROKER, protocols).and_then(|definition| definition.default);
-        if self.set.contains_key(protocols) && default != Some(self.text(protocols)) {
-            let named = elements(self.text(protocols));
-            let absent: Vec<&str> = named.filter(|name| !matches!(*name, "classic" | "consumer")).collect();
-            if !absent.is_empty() {
-                let message = format!("{} in {protocols} has no effect: {GROUPS}", absent.join(" and "));
-                self.notice(protocols, message);
-            }
+        if elements(self.text(protocols)).any(|name| name == "share") {
+            self.notice(
+                protocols,
+                format!("share in {protocols} has no effect: the feature share.version enables share groups"),
+            );
         }
+        self.check_streams_groups();
         for kind in super::group_table::TIMED_KINDS {
             self.check_group_bounds(kind);
         }

@@ -5,8 +5,9 @@ use super::definition::{Definition, boolean, class, double, int, list, long, pas
 
 const THREADS: &str = "one thread per core replaces Kafka's thread pools and queues (see --cores)";
 const SOCKETS: &str = "the kernel sizes socket buffers, and the accept backlog is fixed";
-pub(super) const GROUPS: &str = "share and streams groups are not supported yet";
+const SHARE_CLASSES: &str = "the storage of share state and the writer of dead letters are built in";
 const PATTERNS: &str = "patterns are evaluated whenever the metadata changes";
+pub(super) const WARMUP: &str = "the sticky assignor uses no warm-up tasks, as in Kafka 4.4";
 pub(super) const OFFLOAD: &str = "the coordinator of a group also computes its assignments";
 const APPENDS: &str = "group records are written to the log at once";
 const COMMITS: &str = "an offset commit does not wait for other brokers";
@@ -197,7 +198,7 @@ pub static BROKER: &[Definition] = &[
         .default("org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager")
         .internal()
         .since_4_4()
-        .idle(GROUPS),
+        .idle(SHARE_CLASSES),
     int("group.share.heartbeat.interval.ms").default("5000").at_least(1).acts(),
     int("group.share.initialize.retry.interval.ms").default("30000").at_least(1).internal().acts(),
     int("group.share.max.assignment.interval.ms").default("15000").at_least(0).acts(),
@@ -218,31 +219,31 @@ pub static BROKER: &[Definition] = &[
     string("group.share.persister.class.name")
         .default("org.apache.kafka.server.share.persister.DefaultStatePersister")
         .internal()
-        .idle(GROUPS),
+        .idle(SHARE_CLASSES),
     int("group.share.record.lock.duration.ms").default("30000").between(1000, 3_600_000).acts(),
     int("group.share.session.timeout.ms").default("45000").at_least(1).acts(),
-    long("group.streams.acceptable.recovery.lag").default("10000").at_least(0).internal().since_4_4().idle(GROUPS),
-    int("group.streams.assignment.interval.ms").default("1000").at_least(0).cluster_wide().idle(GROUPS),
-    boolean("group.streams.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),
-    list("group.streams.assignors").default("sticky").since_4_4().idle(GROUPS),
-    int("group.streams.heartbeat.interval.ms").default("5000").at_least(1).idle(GROUPS),
-    int("group.streams.initial.rebalance.delay.ms").default("3000").at_least(0).idle(GROUPS),
-    int("group.streams.max.assignment.interval.ms").default("15000").at_least(0).idle(GROUPS),
-    int("group.streams.max.heartbeat.interval.ms").default("15000").at_least(1).idle(GROUPS),
-    int("group.streams.max.session.timeout.ms").default("60000").at_least(1).idle(GROUPS),
-    int("group.streams.max.size").default("2147483647").at_least(1).idle(GROUPS),
-    int("group.streams.max.standby.replicas").default("2").at_least(0).idle(GROUPS),
-    int("group.streams.max.warmup.replicas").default("20").at_least(0).internal().since_4_4().idle(GROUPS),
-    int("group.streams.min.assignment.interval.ms").default("0").at_least(0).idle(GROUPS),
-    int("group.streams.min.heartbeat.interval.ms").default("5000").at_least(1).idle(GROUPS),
-    int("group.streams.min.session.timeout.ms").default("45000").at_least(1).idle(GROUPS),
-    int("group.streams.min.task.offset.interval.ms").default("15000").at_least(1).internal().since_4_4().idle(GROUPS),
-    int("group.streams.num.standby.replicas").default("0").at_least(0).idle(GROUPS),
-    int("group.streams.num.warmup.replicas").default("2").at_least(0).internal().since_4_4().idle(GROUPS),
-    list("group.streams.rack.aware.assignment.tags").default("").since_4_4().idle(GROUPS),
-    int("group.streams.session.timeout.ms").default("45000").at_least(1).idle(GROUPS),
-    int("group.streams.task.offset.interval.ms").default("60000").at_least(1).internal().since_4_4().idle(GROUPS),
-    class("group.streams.topology.description.plugin.class").since_4_4().idle(GROUPS),
+    long("group.streams.acceptable.recovery.lag").default("10000").at_least(0).internal().since_4_4().acts(),
+    int("group.streams.assignment.interval.ms").default("1000").at_least(0).cluster_wide().acts(),
+    boolean("group.streams.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
+    list("group.streams.assignors").default("sticky").since_4_4().idle("sticky is the only task assignor"),
+    int("group.streams.heartbeat.interval.ms").default("5000").at_least(1).acts(),
+    int("group.streams.initial.rebalance.delay.ms").default("3000").at_least(0).acts(),
+    int("group.streams.max.assignment.interval.ms").default("15000").at_least(0).acts(),
+    int("group.streams.max.heartbeat.interval.ms").default("15000").at_least(1).acts(),
+    int("group.streams.max.session.timeout.ms").default("60000").at_least(1).acts(),
+    int("group.streams.max.size").default("2147483647").at_least(1).acts(),
+    int("group.streams.max.standby.replicas").default("2").at_least(0).acts(),
+    int("group.streams.max.warmup.replicas").default("20").at_least(0).internal().since_4_4().idle(WARMUP),
+    int("group.streams.min.assignment.interval.ms").default("0").at_least(0).acts(),
+    int("group.streams.min.heartbeat.interval.ms").default("5000").at_least(1).acts(),
+    int("group.streams.min.session.timeout.ms").default("45000").at_least(1).acts(),
+    int("group.streams.min.task.offset.interval.ms").default("15000").at_least(1).internal().since_4_4().acts(),
+    int("group.streams.num.standby.replicas").default("0").at_least(0).acts(),
+    int("group.streams.num.warmup.replicas").default("2").at_least(0).internal().since_4_4().idle(WARMUP),
+    list("group.streams.rack.aware.assignment.tags").default("").since_4_4().acts(),
+    int("group.streams.session.timeout.ms").default("45000").at_least(1).acts(),
+    int("group.streams.task.offset.interval.ms").default("60000").at_least(1).internal().since_4_4().acts(),
+    class("group.streams.topology.description.plugin.class").since_4_4().idle("topology descriptions are not stored"),
     int("initial.broker.registration.timeout.ms").default("60000").idle(SINGLE_NODE).acts_in_cluster(),
     string("inter.broker.listener.name").acts(),
     long("internal.metadata.delete.delay.millis").default("60000").internal().idle(FIXED),

@@ -1,9 +1,9 @@
-//! Kafka's configurations of groups and of client metrics. Only the `consumer.*` group settings have an effect.
+//! Kafka's configurations of groups and of client metrics.
 
 use std::collections::BTreeMap;
 
 use super::broker::BrokerConfig;
-use super::broker_table::{GROUPS, OFFLOAD};
+use super::broker_table::{OFFLOAD, WARMUP};
 use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, string};
 use crate::share::dead_letter::{RESERVED_PREFIX, TOPIC_SETTING};
 
@@ -17,6 +17,8 @@ pub enum InvalidGroupConfig {
     UnknownName(String),
     #[error("{TOPIC_SETTING}: DLQ topic name must not start with '{RESERVED_PREFIX}'")]
     ReservedDeadLetterTopic,
+    #[error("{name} {reason}")]
+    Streams { name: &'static str, reason: String },
     #[error(transparent)]
     Value(#[from] InvalidUpdate),
     #[error("{name} must be {comparison} than or equal to {limit}, which is {allowed}")]
@@ -46,17 +48,17 @@ pub static GROUP: &[Definition] = &[
     int("share.record.lock.duration.ms").default("30000").at_least(1000).acts(),
     boolean("share.renew.acknowledge.enable").default("true").acts(),
     int("share.session.timeout.ms").default("45000").at_least(1).acts(),
-    long("streams.acceptable.recovery.lag").default("10000").at_least(0).internal().since_4_4().idle(GROUPS),
-    int("streams.assignment.interval.ms").default("1000").at_least(0).idle(GROUPS),
-    string("streams.assignor.name").since_4_4().idle(GROUPS),
-    boolean("streams.assignor.offload.enable").default("true").internal().since_4_4().idle(GROUPS),
-    int("streams.heartbeat.interval.ms").default("5000").at_least(1).idle(GROUPS),
-    int("streams.initial.rebalance.delay.ms").default("3000").at_least(0).idle(GROUPS),
-    int("streams.num.standby.replicas").default("0").at_least(0).idle(GROUPS),
-    int("streams.num.warmup.replicas").default("2").at_least(0).internal().since_4_4().idle(GROUPS),
-    list("streams.rack.aware.assignment.tags").default("").since_4_4().idle(GROUPS),
-    int("streams.session.timeout.ms").default("45000").at_least(1).idle(GROUPS),
-    int("streams.task.offset.interval.ms").default("60000").at_least(1).internal().since_4_4().idle(GROUPS),
+    long("streams.acceptable.recovery.lag").default("10000").at_least(0).internal().since_4_4().acts(),
+    int("streams.assignment.interval.ms").default("1000").at_least(0).acts(),
+    string("streams.assignor.name").since_4_4().acts(),
+    boolean("streams.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
+    int("streams.heartbeat.interval.ms").default("5000").at_least(1).acts(),
+    int("streams.initial.rebalance.delay.ms").default("3000").at_least(0).acts(),
+    int("streams.num.standby.replicas").default("0").at_least(0).acts(),
+    int("streams.num.warmup.replicas").default("2").at_least(0).internal().since_4_4().idle(WARMUP),
+    list("streams.rack.aware.assignment.tags").default("").since_4_4().acts(),
+    int("streams.session.timeout.ms").default("45000").at_least(1).acts(),
+    int("streams.task.offset.interval.ms").default("60000").at_least(1).internal().since_4_4().acts(),
 ];
 
 /// Every client-metrics configuration, sorted by name.
@@ -84,14 +86,17 @@ pub fn validate_group_configs(broker: &BrokerConfig, all: &GroupOverrides) -> Re
 }
 
 fn validate_group_config(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidGroupConfig> {
-    let known = find(GROUP, name).filter(|definition| definition.is_offered());
+    let known = find(GROUP, name).filter(|definition| definition.is_offered() || name.starts_with("streams."));
     let definition = known.ok_or_else(|| InvalidGroupConfig::UnknownName(name.to_owned()))?;
+    super::streams_groups::check_value(name, value)
+        .map_err(|reason| InvalidGroupConfig::Streams { name: definition.name, reason })?;
     let value = definition.check_new(value)?;
     if name == TOPIC_SETTING && value.trim().starts_with(RESERVED_PREFIX) {
         return Err(InvalidGroupConfig::ReservedDeadLetterTopic);
     }
     // `consumer.x` is bounded by `group.consumer.min.x` and `group.consumer.max.x`.
     let Some((protocol, rest)) = name.split_once('.') else { return Ok(()) };
+    let rest = rest.strip_prefix("num.").unwrap_or(rest);
     let number = |text: &str| text.trim().parse::<i64>().ok();
     for (bound, is_within, comparison) in
         [("min", i64::ge as fn(&i64, &i64) -> bool, "greater"), ("max", i64::le as fn(&i64, &i64) -> bool, "less")]

@@ -27,6 +27,7 @@ mod properties;
 mod roles;
 mod sasl;
 mod security;
+mod streams_groups;
 mod throttled;
 mod tls;
 mod topic;

@@ -87,15 +87,12 @@ fn every_broker_setting_can_be_given_at_its_default() {
 }
 
 #[test]
-fn protocols_of_groups_that_are_not_there_are_named() {
+fn a_protocol_without_effect_is_named() {
     let line = |protocols: &str| format!("group.coordinator.rebalance.protocols={protocols}");
     let notices = |protocols: &str| broker(&line(protocols)).1;
-    assert!(notices("classic,consumer").is_empty());
-    let [notice] = &notices("classic,share,streams")[..] else { panic!("one notice for both") };
-    assert!(
-        notice.contains(": share and streams in group.coordinator.rebalance.protocols has no effect: "),
-        "{notice}"
-    );
+    assert!(notices("classic,streams").is_empty());
+    let [notice] = &notices("classic,share,streams")[..] else { panic!("one notice") };
+    assert!(notice.contains(": share in group.coordinator.rebalance.protocols has no effect: "), "{notice}");
 }
 
 /// The settings of the file that Apache Kafka 4.3.1 ships.
@@ -211,6 +208,10 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
         (
             "advertised.listeners=PLAINTEXT://0.0.0.0:9092",
             "server.properties:1: advertised.listeners: PLAINTEXT://0.0.0.0:9092 is no address that a client can connect to; name this machine's host",
+        ),
+        (
+            "group.streams.num.standby.replicas=3",
+            "server.properties:1: group.streams.num.standby.replicas: is 3, but must be at most group.streams.max.standby.replicas, which is 2",
         ),
         (
             "group.coordinator.rebalance.protocols=consumer",

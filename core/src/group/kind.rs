@@ -16,6 +16,9 @@ use crate::coordinator::{LogRecord, RequestId};
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 
+/// First version of OffsetCommit that carries a member's epoch.
+const EPOCHS_FROM: i16 = 9;
+
 /// Whether a group reads a topic.
 pub(super) type Reads<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
@@ -191,5 +194,29 @@ impl Committer<'_> {
     /// Whether the client claims to be a member.
     pub(super) fn is_member(&self) -> bool {
         self.generation >= 0 || !self.member_id.is_empty() || self.instance_id.is_some()
+    }
+
+    /// A non-member may commit only while the group is empty. Transactions of old clients are exempt, because they send
+    /// no member id.
+    pub(super) fn needs_no_membership(&self, group: &dyn GroupKind) -> bool {
+        self.generation < 0 && group.is_empty() || self.is_transactional && !self.is_member()
+    }
+
+    /// Checks the commit of a member that has its own `epoch`. An older epoch passes for the partitions that the member
+    /// `has_owned` ever since.
+    pub(super) fn check_member_epoch(
+        &self,
+        epoch: i32,
+        has_owned: impl Fn(TopicId, PartitionIndex) -> bool,
+    ) -> Result<(), ErrorCode> {
+        if !self.is_transactional && self.version < EPOCHS_FROM {
+            return Err(ErrorCode::UNSUPPORTED_VERSION);
+        }
+        let owns_all = || self.topic_partitions.iter().all(|(topic, index)| has_owned(*topic, *index));
+        if self.generation == epoch || self.generation < epoch && owns_all() {
+            return Ok(());
+        }
+        // TxnOffsetCommit has no error code for a stale epoch.
+        Err(if self.is_transactional { ErrorCode::ILLEGAL_GENERATION } else { ErrorCode::STALE_MEMBER_EPOCH })
     }
 }

@@ -16,7 +16,7 @@ impl GroupCoordinator {
                 LISTED_NAMES.iter().any(|name| name.eq_ignore_ascii_case(value)),
                 "{value} is not in LISTED_NAMES"
             );
-            filter.is_empty() || filter.iter().any(|one| one.trim().eq_ignore_ascii_case(value))
+            filter.is_empty() || filter.iter().any(|one| selects(one, value))
         };
         let listed = self.groups.iter().map(|(group_id, group)| ListedGroup {
             group_id: group_id.clone(),
@@ -30,16 +30,22 @@ impl GroupCoordinator {
     }
 }
 
+/// Whether an entry of a filter selects a state or type. Kafka's filter spells NotReady with an underscore.
+fn selects(entry: &str, name: &str) -> bool {
+    let entry = entry.trim();
+    entry.eq_ignore_ascii_case(name) || name == "NotReady" && entry.eq_ignore_ascii_case("not_ready")
+}
+
 /// Every state and type that a listed group can have.
 const LISTED_NAMES: [&str; 12] = [
     "Assigning",
     "CompletingRebalance",
     "Dead",
     "Empty",
+    "NotReady",
     "PreparingRebalance",
     "Reconciling",
     "Stable",
-    "Unknown",
     "classic",
     "consumer",
     "share",
@@ -50,7 +56,7 @@ const LISTED_NAMES: [&str; 12] = [
 /// compares every group with it before authorization is checked.
 #[must_use]
 pub fn short_list_filter(filter: &[KafkaString]) -> Vec<KafkaString> {
-    let known = |one: &KafkaString| LISTED_NAMES.into_iter().find(|name| name.eq_ignore_ascii_case(one.trim()));
+    let known = |one: &KafkaString| LISTED_NAMES.into_iter().find(|name| selects(one, name));
     // The empty name stands for all unknown ones. Without it, the filter could become empty and pass every group.
     let names: BTreeSet<&str> = filter.iter().map(|one| known(one).unwrap_or_default()).collect();
     names.into_iter().map(KafkaString::from_static).collect()

@@ -19,7 +19,6 @@ use super::log_record::{CommittedOffset, DecodedRecord, LogRecordError, OffsetKe
 use super::message::detached_text;
 use super::offsets::Stored;
 use super::settings::GroupSettings;
-use super::unserved::UnservedGroup;
 use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
 use crate::coordinator::{self, Now};
 use crate::limits::GROUP_LOAD_FACTOR;
@@ -42,8 +41,6 @@ pub struct LoadReport {
     /// Records of unknown types, which were skipped.
     pub unknown_records: u64,
     pub groups: usize,
-    /// How many of the groups use a protocol that this broker does not support.
-    pub other_groups: usize,
     /// Offsets loaded, including those of open transactions.
     pub offsets: usize,
 }
@@ -94,9 +91,7 @@ impl GroupLoader {
             DecodedRecord::Group(id, value) => self.coordinator.replay_group(&id, value.as_ref()),
             DecodedRecord::Share(id, part) => self.coordinator.replay_share(&id, part),
             DecodedRecord::Consumer(id, part) => self.coordinator.replay_consumer(&id, part),
-            DecodedRecord::Other { kind, group, part, exists } => {
-                self.coordinator.replay_other(kind, &group, part, exists);
-            }
+            DecodedRecord::Streams(id, part) => self.coordinator.replay_streams(&id, part),
             DecodedRecord::Unknown(_) => self.report.unknown_records += 1,
         }
         if self.coordinator.bytes / GROUP_LOAD_FACTOR > self.coordinator.settings.state_bytes_max {
@@ -110,7 +105,6 @@ impl GroupLoader {
     pub fn finish(self, now: Now) -> (GroupCoordinator, LoadReport) {
         let Self { mut coordinator, mut report } = self;
         report.groups = coordinator.groups.len();
-        report.other_groups = coordinator.groups.values().filter(|group| group.kind.is::<UnservedGroup>()).count();
         report.offsets = coordinator.offset_count;
         coordinator.resume(now);
         (coordinator, report)

@@ -46,24 +46,6 @@ pub struct CommittedOffset {
     pub topic_id: Uuid,
 }
 
-/// Kinds of groups that this broker does not coordinate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum OtherKind {
-    /// KIP-1071.
-    Streams,
-}
-
-/// The subject of a record of a share or streams group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OtherPart {
-    /// The group itself; it exists as long as this record does.
-    Group,
-    /// A member; it exists as long as this record does.
-    Member(KafkaString),
-    /// Anything else.
-    Detail,
-}
-
 #[derive(Clone, Debug, PartialEq)]
 pub enum DecodedRecord {
     /// A committed offset, or its tombstone.
@@ -74,14 +56,8 @@ pub enum DecodedRecord {
     Consumer(KafkaString, Part),
     /// A record of a share group (KIP-932).
     Share(KafkaString, super::share::Part),
-    /// A record of a share or streams group.
-    Other {
-        kind: OtherKind,
-        group: KafkaString,
-        part: OtherPart,
-        /// False for a tombstone.
-        exists: bool,
-    },
+    /// A record of a streams group (KIP-1071).
+    Streams(KafkaString, super::streams::Part),
     /// A type that no known release writes. Kafka's loader skips such records too.
     Unknown(i16),
 }
@@ -106,8 +82,6 @@ pub fn decode_log_record(key: Option<Bytes>, value: Option<Bytes>) -> Result<Dec
     let mut reader = Reader::new(key.ok_or(LogRecordError::NoKey)?);
     let id = reader.field("type").i16().map_err(LogRecordError::Key)?;
     let keys = &mut reader;
-    let exists = value.is_some();
-    let other = |kind, group, part| Ok(DecodedRecord::Other { kind, group, part, exists });
     match id {
         LegacyOffsetCommitKey::ID => {
             let LegacyOffsetCommitKey { group, topic, partition } = read_key(keys)?;
@@ -127,15 +101,7 @@ pub fn decode_log_record(key: Option<Bytes>, value: Option<Bytes>) -> Result<Dec
         }
         3..=8 | 16 => consumer_part(id, keys, value),
         10..=15 => super::share::decode(id, keys, value),
-        schema::StreamsGroupMetadataKey::ID => {
-            other(OtherKind::Streams, read_key::<schema::StreamsGroupMetadataKey>(keys)?.group_id, OtherPart::Group)
-        }
-        schema::StreamsGroupMemberMetadataKey::ID => {
-            let schema::StreamsGroupMemberMetadataKey { group_id, member_id } = read_key(keys)?;
-            other(OtherKind::Streams, group_id, OtherPart::Member(member_id))
-        }
-        // The keys of all other records of a group begin with its id.
-        20..=23 => other(OtherKind::Streams, group_id(keys)?, OtherPart::Detail),
+        17 | 19..=23 => super::streams::decode_part(id, keys, value),
         unknown => Ok(DecodedRecord::Unknown(unknown)),
     }
 }
@@ -360,8 +326,6 @@ mod tests {
     fn records_of_other_kinds_are_known_by_their_key() {
         let decode =
             |key: &'static [u8]| decode_log_record(Some(Bytes::from_static(key)), Some(Bytes::from_static(b"?")));
-        let other = |kind, part| DecodedRecord::Other { kind, group: "g".into(), part, exists: true };
-        let member = OtherPart::Member("m".into());
         assert_eq!(decode(&[0, 4, 0, 1, b'g']), Ok(DecodedRecord::Consumer("g".into(), Part::Obsolete)));
         let gone = |key: &'static [u8]| decode_log_record(Some(Bytes::from_static(key)), None);
         let consumer = |part| Ok(DecodedRecord::Consumer("g".into(), part));
@@ -371,8 +335,8 @@ mod tests {
         assert_eq!(gone(&[0, 7, 0, 1, b'g', 0, 1, b'm']), consumer(Part::Target("m".into(), None)));
         assert_eq!(gone(&[0, 8, 0, 1, b'g', 0, 1, b'm']), consumer(Part::Current("m".into(), None)));
         assert_eq!(gone(&[0, 16, 0, 1, b'g', 0, 1, b'p']), consumer(Part::Pattern("p".into(), None)));
-        assert_eq!(decode(&[0, 19, 0, 1, b'g', 0, 1, b'm']), Ok(other(OtherKind::Streams, member)));
-        assert_eq!(decode(&[0, 23, 0, 1, b'g']), Ok(other(OtherKind::Streams, OtherPart::Detail)));
+        let topology = crate::group::StreamsGroupPart::Topology(None);
+        assert_eq!(gone(&[0, 23, 0, 1, b'g']), Ok(DecodedRecord::Streams("g".into(), topology)));
         assert_eq!(decode(&[0, 99, 1]), Ok(DecodedRecord::Unknown(99)));
     }
 

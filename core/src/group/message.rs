@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::share::{ChangeOffsets, Failures, StateJob};
+use super::streams::StreamsHeartbeatAnswer;
 use crate::coordinator::{Append, RequestId};
 use crate::protocol::messages::consumer_group_describe_response;
 use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -15,8 +16,9 @@ use crate::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use crate::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsResponse,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest,
-    SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, StreamsGroupHeartbeatRequest,
+    SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    streams_group_describe_response,
 };
 use crate::protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, share_group_describe_response,
@@ -98,6 +100,10 @@ pub enum Request {
     ListStatePartitions(KafkaString),
     /// Keys 91 and 92.
     ChangeShareOffsets(ChangeOffsets),
+    /// Key 88.
+    StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
+    /// Key 89, one group of it.
+    DescribeStreamsGroup(KafkaString),
 }
 
 /// The answer to the [`Request`] of the same name.
@@ -138,6 +144,10 @@ pub enum Answer {
     ListStatePartitions(Result<Vec<StatePartition>, ErrorCode>),
     /// Keys 91 and 92.
     ChangeShareOffsets(Result<Failures, ApiError>),
+    /// Key 88.
+    StreamsGroupHeartbeat(StreamsHeartbeatAnswer),
+    /// Key 89, one group of it, without authorized operations.
+    DescribeStreamsGroup(streams_group_describe_response::DescribedGroup),
 }
 
 /// One group of a DescribeGroups request.
@@ -147,6 +157,10 @@ pub struct DescribeGroup(pub KafkaString);
 /// One group of a ConsumerGroupDescribe request.
 #[derive(Clone, Debug)]
 pub struct DescribeConsumerGroup(pub KafkaString);
+
+/// One group of a StreamsGroupDescribe request.
+#[derive(Clone, Debug)]
+pub struct DescribeStreamsGroup(pub KafkaString);
 
 /// One group of a DeleteGroups request.
 #[derive(Clone, Debug)]
@@ -187,6 +201,10 @@ crate::typed_requests! { Request => Answer;
         => ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse);
     DescribeConsumerGroup, |DescribeConsumerGroup(group)| Request::DescribeConsumerGroup(group)
         => DescribeConsumerGroup(consumer_group_describe_response::DescribedGroup);
+    StreamsGroupHeartbeatRequest, |request| Request::StreamsGroupHeartbeat(Box::new(request))
+        => StreamsGroupHeartbeat(StreamsHeartbeatAnswer);
+    DescribeStreamsGroup, |DescribeStreamsGroup(group)| Request::DescribeStreamsGroup(group)
+        => DescribeStreamsGroup(streams_group_describe_response::DescribedGroup);
 }
 
 /// An action for the caller, which must perform effects in order.

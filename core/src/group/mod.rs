@@ -41,9 +41,9 @@ mod record_key;
 mod removal;
 mod settings;
 mod share;
+mod streams;
 mod timing;
 mod topic_history;
-mod unserved;
 mod versions;
 
 pub use consumer::{Assignor, Part as ConsumerGroupPart, PatternMatches, PatternSearch};
@@ -51,17 +51,21 @@ pub use coordinator::GroupCoordinator;
 pub use listing::short_list_filter;
 pub use load::{GroupLoader, LoadError, LoadReport};
 pub use log_record::{
-    CommittedOffset, DecodedRecord, LogRecordError, OffsetKey, OtherKind, OtherPart, decode_log_record, group_record,
-    group_tombstone, offset_record, offset_tombstone,
+    CommittedOffset, DecodedRecord, LogRecordError, OffsetKey, decode_log_record, group_record, group_tombstone,
+    offset_record, offset_tombstone,
 };
 pub use message::{
-    Answer, DeleteGroup, DescribeConsumerGroup, DescribeGroup, Effect, ListGroups, OffsetFetch, Request, RequestContext,
+    Answer, DeleteGroup, DescribeConsumerGroup, DescribeGroup, DescribeStreamsGroup, Effect, ListGroups, OffsetFetch,
+    Request, RequestContext,
 };
 pub use progress::GroupProgress;
 pub use settings::{ConsumerSettings, GroupSettings, MigrationPolicy};
 pub use share::{
     ChangeOffsets, DescribeShareGroup, Failures, ListStatePartitions, OffsetsChange, Part as ShareGroupPart,
     ShareGroupSettings, StateChange, StateJob,
+};
+pub use streams::{
+    Part as StreamsGroupPart, StreamsHeartbeatAnswer, StreamsSettings, TaskSettings, TopicCreations, topology_topics,
 };
 pub use timing::{Timing, TimingSettings};
 pub use versions::{offset_fetch_groups, offset_fetch_response};

@@ -6,6 +6,8 @@ use crate::protocol::KafkaString;
 /// on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RecordKey {
+    /// The topology of a streams group.
+    Topology,
     /// A member's identity and subscription.
     Member(KafkaString),
     /// A pattern and its matching topics.

@@ -2,6 +2,7 @@
 
 use super::consumer::Assignor;
 use super::share::ShareGroupSettings;
+use super::streams::StreamsSettings;
 use super::timing::TimingSettings;
 use crate::config::BrokerConfig;
 use crate::limits::{GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
@@ -31,6 +32,7 @@ pub struct GroupSettings {
     pub state_bytes_max: usize,
     pub consumer: ConsumerSettings,
     pub share: ShareGroupSettings,
+    pub streams: StreamsSettings,
     /// The authorizer's rules that apply besides the ACLs; `None` without an authorizer.
     pub authorizer: Option<AclRules>,
 }
@@ -109,6 +111,7 @@ impl GroupSettings {
                 ),
             },
             share: ShareGroupSettings::of(broker),
+            streams: StreamsSettings::of(broker),
             batch_bytes_max: usize::try_from(batch_bytes_max).unwrap_or(usize::MAX).min(GROUP_STATE_BYTES_MAX),
             authorizer: broker.authorizer.clone(),
             ..Self::default()
@@ -130,6 +133,7 @@ impl Default for GroupSettings {
             state_bytes_max: GROUP_STATE_BYTES_MAX,
             consumer: ConsumerSettings::default(),
             share: ShareGroupSettings::default(),
+            streams: StreamsSettings::default(),
             authorizer: None,
         }
     }

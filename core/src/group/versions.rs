@@ -19,6 +19,7 @@ use crate::protocol::messages::{
     ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
     ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchRequest,
     OffsetFetchResponse, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    streams_group_describe_response,
 };
 use crate::protocol::messages::{ShareGroupHeartbeatResponse, share_group_describe_response};
 use crate::protocol::{ErrorCode, KafkaString};
@@ -84,6 +85,14 @@ impl Request {
             }
             Self::ListStatePartitions(_) => Answer::ListStatePartitions(Err(code)),
             Self::ChangeShareOffsets(_) => Answer::ChangeShareOffsets(Err(refusal(code))),
+            Self::StreamsGroupHeartbeat(_) => Answer::StreamsGroupHeartbeat(code.into()),
+            Self::DescribeStreamsGroup(group_id) => {
+                Answer::DescribeStreamsGroup(streams_group_describe_response::DescribedGroup {
+                    error_code: code,
+                    group_id: group_id.clone(),
+                    ..Default::default()
+                })
+            }
             Self::ConsumerGroupHeartbeat(_) => Answer::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
                 error_code: code,
                 ..Default::default()

@@ -7,11 +7,13 @@ mod failover;
 mod share_fetch;
 mod share_group;
 mod share_state;
+mod streams;
 
 pub use failover::*;
 pub use share_fetch::*;
 pub use share_group::*;
 pub use share_state::*;
+pub use streams::*;
 
 /// Partitions that one CreateTopics request may ask for in all, as in Kafka.
 pub const CREATE_TOPICS_PARTITIONS_MAX: usize = 10_000;

@@ -28,9 +28,13 @@ const CONSUMER_PROTOCOL: &str = "consumer";
 
 /// Whether groups may use the consumer protocol: the feature is finalized, and the settings allow it.
 pub(super) fn has_consumer_protocol(catalog: &Catalog) -> bool {
+    catalog.image.feature_level(GROUP_VERSION) >= GROUP_VERSION_LEVEL && allows_protocol(catalog, CONSUMER_PROTOCOL)
+}
+
+/// Whether `group.coordinator.rebalance.protocols` has this name.
+pub(super) fn allows_protocol(catalog: &Catalog, name: &str) -> bool {
     let protocols = catalog.broker.value("group.coordinator.rebalance.protocols").unwrap_or_default();
-    catalog.image.feature_level(GROUP_VERSION) >= GROUP_VERSION_LEVEL
-        && protocols.split(',').any(|protocol| protocol.trim() == CONSUMER_PROTOCOL)
+    protocols.split(',').any(|protocol| protocol.trim() == name)
 }
 
 /// Checks that the cluster has share groups.

@@ -30,7 +30,16 @@ const VERSION_WITH_QUOTA: i16 = 6;
 const VERSION_WITH_DETAILS: i16 = 5;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let mut body: CreateTopicsRequest = request.decode()?;
+    let topics = create(services, request, request.decode()?).await;
+    request.respond(&CreateTopicsResponse { topics, ..Default::default() })
+}
+
+/// Creates topics with the rights and the quota of the request's client.
+pub(super) async fn create<S: ShardSys>(
+    services: &Services<S>,
+    request: &Request,
+    mut body: CreateTopicsRequest,
+) -> Vec<CreatableTopicResult> {
     let shard = &services.shard;
     let view = shard.view(request.origin);
     for assignment in body.topics.iter_mut().flat_map(|topic| &mut topic.assignments) {
@@ -110,7 +119,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         }
     };
     topics.extend(rejected);
-    request.respond(&CreateTopicsResponse { topics, ..Default::default() })
+    topics
 }
 
 /// Removes the topics that the client may not create, and returns their results.

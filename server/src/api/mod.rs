@@ -86,6 +86,8 @@ mod k77_share_group_describe;
 mod k78_response;
 mod k78_share_fetch;
 mod k79_share_acknowledge;
+mod k88_streams_group_heartbeat;
+mod k89_streams_group_describe;
 mod k90_describe_share_group_offsets;
 mod k91_alter_share_group_offsets;
 mod k92_delete_share_group_offsets;
@@ -213,6 +215,8 @@ apis! {
     WriteShareGroupState => share_state::serve::<S, WriteShareGroupStateRequest>, 0..=1;
     DeleteShareGroupState => share_state::serve::<S, DeleteShareGroupStateRequest>, 0..=0;
     ReadShareGroupStateSummary => share_state::serve::<S, ReadShareGroupStateSummaryRequest>, 0..=1;
+    StreamsGroupHeartbeat => k88_streams_group_heartbeat::serve, 0..=1;
+    StreamsGroupDescribe => k89_streams_group_describe::serve, 0..=1;
     DescribeShareGroupOffsets => k90_describe_share_group_offsets::serve, 0..=1;
     AlterShareGroupOffsets => k91_alter_share_group_offsets::serve, 0..=0;
     DeleteShareGroupOffsets => k92_delete_share_group_offsets::serve, 0..=0;

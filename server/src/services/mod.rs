@@ -13,10 +13,12 @@ pub(crate) mod node;
 mod role_changes;
 mod slow_logs;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::ShardId;
+use corelane_core::group::TopicCreations;
 
 use self::control::ControlServices;
 use self::node::NodeServices;
@@ -50,6 +52,7 @@ pub(crate) struct Services<S: ShardSys> {
     pub(crate) quotas: Rc<Quotas<S>>,
     pub(crate) security: Rc<Security<S>>,
     pub(crate) metrics: Metrics,
+    pub(crate) streams_topics: RefCell<TopicCreations>,
     /// Only shard 0 has these.
     pub(crate) node: Option<NodeServices<S>>,
     /// Only the control thread has these.
@@ -75,6 +78,7 @@ impl<S: ShardSys> Services<S> {
             metrics: Metrics::new(&shard.settings.config, queries),
             node: (shard.sys.shard() == FIRST_SHARD).then(|| NodeServices::new(&shard, &security)),
             control: shard.is_control().then(|| ControlServices::new(&shard, &security)),
+            streams_topics: RefCell::default(),
             catalog_changed: Signal::default(),
             publishing: Mutex::default(),
             leading,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::reconciliation::MemberState;
 use super::{ConsumerGroup, Member, OWNED_BYTES};
-use crate::base::{Monotonic, PartitionIndex, TopicId};
+use crate::base::Monotonic;
 use crate::coordinator::{LogRecord, RequestId};
 use crate::group::classic::Join;
 use crate::group::context::GroupContext;
@@ -13,9 +13,6 @@ use crate::group::message::{Request, RequestContext};
 use crate::group::record_key::RecordKey;
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
-
-/// First version of OffsetCommit that carries a member's epoch.
-const EPOCHS_FROM: i16 = 9;
 
 impl GroupKind for ConsumerGroup {
     fn id(&self) -> &KafkaString {
@@ -165,13 +162,12 @@ impl GroupKind for ConsumerGroup {
     }
 }
 
-/// Checks a commit to a group of the consumer protocol. A non-member may commit only while the group is empty.
-/// Transactions of old clients are exempt, because they send no member id.
+/// Checks a commit to a group of the consumer protocol.
 fn check_commit(group: &ConsumerGroup, committer: &Committer<'_>) -> Result<(), ErrorCode> {
     if group.is_dead {
         return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
     }
-    if committer.generation < 0 && group.is_empty() || committer.is_transactional && !committer.is_member() {
+    if committer.needs_no_membership(group) {
         return Ok(());
     }
     let member = group.member(committer.member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
@@ -179,14 +175,5 @@ fn check_commit(group: &ConsumerGroup, committer: &Committer<'_>) -> Result<(), 
         let is_current = committer.generation == member.epoch();
         return if is_current { Ok(()) } else { Err(ErrorCode::ILLEGAL_GENERATION) };
     }
-    if !committer.is_transactional && committer.version < EPOCHS_FROM {
-        return Err(ErrorCode::UNSUPPORTED_VERSION);
-    }
-    let is_its = |(topic, index): &(TopicId, PartitionIndex)| member.may_commit(committer.generation, *topic, *index);
-    let is_current = committer.generation == member.epoch();
-    if is_current || committer.generation < member.epoch() && committer.topic_partitions.iter().all(is_its) {
-        return Ok(());
-    }
-    // TxnOffsetCommit has no error code for a stale epoch.
-    Err(if committer.is_transactional { ErrorCode::ILLEGAL_GENERATION } else { ErrorCode::STALE_MEMBER_EPOCH })
+    committer.check_member_epoch(member.epoch(), |topic, index| member.may_commit(committer.generation, topic, index))
 }

@@ -163,6 +163,8 @@ impl GroupCoordinator {
             Request::DeleteGroup(group_id) => self.delete(now, id, origin, group_id),
             Request::ConsumerGroupHeartbeat(request) => self.consumer_heartbeat(now, id, origin, &request),
             Request::DescribeConsumerGroup(group_id) => self.describe_consumer(now, id, group_id),
+            Request::StreamsGroupHeartbeat(request) => self.streams_heartbeat(now, id, origin, &request),
+            Request::DescribeStreamsGroup(group_id) => self.describe_streams(id, group_id),
             Request::ShareGroupHeartbeat(request) => self.share_heartbeat(now, id, origin, &request),
             Request::DescribeShareGroup(group_id) => self.describe_share(id, group_id),
             Request::ListStatePartitions(group_id) => {

@@ -16,6 +16,7 @@ pub(super) struct Durable {
     pub(super) groups: BTreeMap<String, GroupMetadataValue>,
     /// The current assignments in groups of the consumer protocol, by group and member.
     current: BTreeMap<(String, String), ConsumerGroupCurrentMemberAssignmentValue>,
+    streams: super::streams::DurableMembers,
     /// The log has transactions or batches that this model does not cover.
     is_partial: bool,
 }
@@ -52,10 +53,8 @@ impl Durable {
                         None => self.current.remove(&key),
                     };
                 }
-                DecodedRecord::Consumer(..)
-                | DecodedRecord::Share(..)
-                | DecodedRecord::Other { .. }
-                | DecodedRecord::Unknown(_) => {}
+                DecodedRecord::Streams(_, part) => self.streams.apply(part),
+                DecodedRecord::Consumer(..) | DecodedRecord::Share(..) | DecodedRecord::Unknown(_) => {}
             }
         }
     }
@@ -120,6 +119,7 @@ impl Durable {
                     assert!(durable.eq(sent), "an assignment is told when it is durable");
                 }
             }
+            (_, Answer::StreamsGroupHeartbeat(answer)) => self.streams.check(&answer.response),
             (Request::DeleteGroup(group), Answer::DeleteGroup(answered)) if answered.error_code.is_none() => {
                 assert!(!self.groups.contains_key(group.as_str()), "a deleted group is gone for good");
                 assert!(self.offsets.keys().all(|(of, _, _)| *of != **group), "and its offsets");

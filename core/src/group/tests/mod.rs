@@ -9,6 +9,7 @@ mod model;
 
 mod offsets;
 mod reload;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -401,6 +402,10 @@ fn encode(answer: &Answer, version: i16) {
             ShareGroupDescribeResponse { groups: vec![group], ..Default::default() }.encode(&mut writer, version)
         }
         Answer::ListStatePartitions(_) | Answer::ChangeShareOffsets(_) => Ok(()),
+        Answer::StreamsGroupHeartbeat(answer) => answer.response.encode(&mut writer, version),
+        Answer::DescribeStreamsGroup(group) => {
+            StreamsGroupDescribeResponse { groups: vec![group], ..Default::default() }.encode(&mut writer, version)
+        }
         Answer::ConsumerGroupHeartbeat(response) => response.encode(&mut writer, version),
         Answer::DescribeConsumerGroup(group) => {
             ConsumerGroupDescribeResponse { groups: vec![group], ..Default::default() }.encode(&mut writer, version)

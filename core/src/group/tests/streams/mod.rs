@@ -1,0 +1,5 @@
+//! Streams groups.
+
+mod durable;
+
+pub(super) use self::durable::DurableMembers;
