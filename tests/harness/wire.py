@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 
 NO_UUID = uuid.UUID(int=0)
-INTEGERS = {"i8": ">b", "i16": ">h", "i32": ">i", "u32": ">I", "i64": ">q", "f64": ">d"}
+INTEGERS = {"i8": ">b", "i16": ">h", "u16": ">H", "i32": ">i", "u32": ">I", "i64": ">q", "f64": ">d"}
 
 
 class Writer:

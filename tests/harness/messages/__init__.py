@@ -1,10 +1,19 @@
 """The field lists of the requests and answers that the tests speak, in every version of Kafka 4.3 and in older ones."""
 
 # Each adds its own to APIS.
-from harness.messages import administration, coordinators, groups, security, share_groups, topics, transactions
+from harness.messages import (
+    administration,
+    coordinators,
+    groups,
+    security,
+    share_groups,
+    streams_groups,
+    topics,
+    transactions,
+)
 from harness.messages.api import APIS, WITH_OLD_VERSIONS, Api
 
 __all__ = [
     "APIS", "WITH_OLD_VERSIONS", "Api", "administration", "coordinators", "groups", "security", "share_groups",
-    "topics", "transactions",
+    "streams_groups", "topics", "transactions",
 ]
