@@ -52,6 +52,19 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} late in {{ $labels.topic }}"
 
+      - alert: StreamsGroupIsNotReady
+        expr: max by (strimzi_io_cluster, consumergroup) (corelane_consumergroup_state{state="NotReady"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumergroup }} lacks a topic, or one has the wrong number of partitions"
+
+      - alert: DeadLettersAreLost
+        expr: increase(corelane_dead_letters_lost_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not write records to a dead-letter topic"
+
       - alert: DiskIsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(corelane_sync_seconds_bucket[5m]))) > 1
         for: 10m
