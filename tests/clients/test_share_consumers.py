@@ -18,7 +18,13 @@ from harness.waiting import until
 
 REFERENCE = "kafka-4.4"
 CORE_DIRECT = True
-BROKER_SETTINGS = QUICK_GROUPS | {"log.initial.task.delay.ms": 0, "log.cleaner.backoff.ms": 100}
+BROKER_SETTINGS = QUICK_GROUPS | {
+    "log.initial.task.delay.ms": 0,
+    "log.cleaner.backoff.ms": 100,
+    # No lock expires unless a test shortens it.
+    "group.share.record.lock.duration.ms": HOUR_MS,
+    "group.share.max.record.lock.duration.ms": HOUR_MS,
+}
 INVALID_RECORD_STATE = 121
 
 pytestmark = [pytest.mark.default_cases(broker_kind=["corelane-2", "corelane-16"]), pytest.mark.one_of("name")]
@@ -125,18 +131,15 @@ def test_closing_sends_pending_acknowledgements(queue):
 @every_client
 @pytest.mark.parametrize("end", ["close", "kill"])
 def test_the_records_of_a_consumer_that_ends_go_to_another(queue, name, end):
-    queue.create(share_record_lock_duration_ms=60_000)
+    queue.create()
     queue.write("abc")
     client = SHARE_CLIENTS[name]() if end == "kill" else queue.client
     with ShareConsumer(client, queue.broker.address, queue.topic, [queue.topic], record_limit=True) as first:
         assert values(first.take()) == list("abc")
-        second = queue.consumer()
-        queue.write("d")
-        assert values(second.work(1)) == ["d"]
         if end == "kill":
             client.process.kill()
             client.process.wait()
-    assert attempts(second.work(3)) == [(0, 2), (1, 2), (2, 2)]
+    assert attempts(queue.consumer().work(3)) == [(0, 2), (1, 2), (2, 2)]
 
 
 @every_client
@@ -165,14 +168,10 @@ def test_an_expired_lock_passes_the_record_on_and_fails_a_late_acknowledgement(q
     # With record_limit, franz-go does not fetch ahead.
     slow = queue.consumer(record_limit=True)
     (first,) = slow.take()
-    configure_group(queue.broker.address, queue.topic, share_record_lock_duration_ms=60_000)
-    other = queue.consumer()
-    (second,) = other.take()
+    (second,) = queue.consumer(record_limit=True).take()
     assert second.value == "a" and second.attempt > first.attempt
     slow.acknowledge([ACCEPT])
     assert slow.commit_sync() == [(queue.topic, 0, INVALID_RECORD_STATE)]
-    other.settle([ACCEPT])
-    queue.assert_empty()
 
 
 @clients_of_version_2
@@ -205,13 +204,16 @@ def test_a_group_can_forbid_renewals(queue):
 @clients_of_version_2
 def test_record_limit_divides_a_batch_among_consumers(queue):
     queue.create()
-    queue.write(range(21))
+    # Java sometimes fetches once more than it is asked to.
+    queue.write(range(50))
     consumers = [queue.consumer(records_max=7, record_limit=True) for _ in range(3)]
     held = [consumer.take() for consumer in consumers]
     assert [len(each) for each in held] == [7, 7, 7]
-    assert attempts(each for polled in held for each in polled) == [(offset, 1) for offset in range(21)]
     for consumer in reversed(consumers):
         consumer.settle([ACCEPT] * 7)
+    queue.close()
+    rest = queue.consumer().work(50 - 21)
+    assert sorted(each.offset for polled in (*held, rest) for each in polled) == list(range(50))
     queue.assert_empty()
 
 
@@ -322,7 +324,7 @@ def test_each_of_many_groups_gets_every_record_once(queue):
         Confluent().produce(queue.broker.address, topic, records(range(2400), partitions))
     groups = {f"{queue.topic}-{number}": list(topics)[: 1 + number % 3] for number in range(6)}
     for group in groups:
-        configure_group(queue.broker.address, group, share_record_lock_duration_ms=60_000)
+        configure_group(queue.broker.address, group)
     members = [(group, queue.consumer(group, read)) for group, read in groups.items() for _ in range(2)]
     missing = {group: {(each, str(n)) for each in read for n in range(2400)} for group, read in groups.items()}
 

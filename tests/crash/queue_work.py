@@ -20,6 +20,8 @@ TOPIC, PARTITIONS = "jobs", 12
 WORKERS_PER_GROUP = 2
 BATCH_RECORDS, BATCH_INTERVAL_SECONDS = 8, 0.02
 PROGRESS_RECORDS = 200
+# A killed consumer keeps its partitions for this time.
+SESSION_MS = 3_000
 # Clients wait up to a minute for a silent broker.
 RECOVERY_SECONDS_MAX = 240
 
@@ -48,7 +50,7 @@ class QueueWork(ExitStack):
         self._tasks: list[Future[None]] = []
         for group in self.histories:
             for broker in address.split(","):
-                configure_group(broker, group, share_delivery_count_limit=10)
+                configure_group(broker, group, share_delivery_count_limit=10, share_session_timeout_ms=SESSION_MS)
         places = zip(sorted([*self.histories] * WORKERS_PER_GROUP), cycle(clients))
         self._workers = [(group, self._start(SHARE_CLIENTS[name])) for group, name in places]
 

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"strings"
+
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
@@ -12,7 +14,7 @@ import (
 
 // reach is where the broker is and how to log in there, before the other options of a client.
 func reach(asked lines.Request, others ...kgo.Opt) []kgo.Opt {
-	options := []kgo.Opt{kgo.SeedBrokers(asked.Broker)}
+	options := []kgo.Opt{kgo.SeedBrokers(strings.Split(asked.Broker, ",")...)}
 	if security := asked.Security; security != nil {
 		options = append(options, kgo.DialTLSConfig(security.TLS()))
 		if login := login(security); login != nil {
