@@ -24,6 +24,11 @@ TOPIC_CONFIGS = {"segment.ms": "2000000", "flush.messages": "1", "compression.ty
 
 # Where the two brokers of this test are not set up alike: Kafka's has a controller and another folder and port.
 OWN = {"advertised.listeners", "controller.listener.names", "controller.quorum.bootstrap.servers", "listeners", "log.dirs"}
+# Group settings of Kafka 4.4. test_group_tools.py compares them with that release.
+NEWER = {
+    "errors.deadletterqueue.copy.record.enable", "errors.deadletterqueue.topic.name", "streams.assignor.name",
+    "streams.rack.aware.assignment.tags",
+}
 
 
 def describe(broker, kind, name, version=4):
@@ -60,6 +65,6 @@ def test_every_row_is_kafkas(brokers):
         theirs, ours = describe(kafka, kind, name), describe(corelane, kind, name)
         assert len(theirs) > rows
         # Settings of our own come on top.
-        assert {n for n in ours if not n.startswith("corelane.")} == set(theirs)
+        assert {n for n in ours if not n.startswith("corelane.")} - NEWER == set(theirs)
         differences = {n: (told(theirs[n]), told(ours[n])) for n in theirs if told(theirs[n]) != told(ours[n])}
         assert {n: d for n, d in differences.items() if n not in OWN} == {}

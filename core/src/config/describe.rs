@@ -155,6 +155,7 @@ pub fn describe_all_brokers(broker: &BrokerConfig, wanted: Option<&[&str]>) -> V
 #[must_use]
 pub fn describe_group(broker: &BrokerConfig, overrides: &GroupOverrides, wanted: Option<&[&str]>) -> Vec<ConfigRow> {
     describe_overrides(GROUP, overrides, ConfigSource::Group, wanted, |name| {
+        let name = if name == "streams.assignor.name" { "streams.assignors" } else { name };
         find(BROKER, &format!("group.{name}")).map(|inherits| broker_synonyms(broker, &[inherits.name]))
     })
 }
@@ -188,7 +189,8 @@ fn describe_overrides(
             synonyms,
         }
     };
-    shown(table, wanted, |name| overrides.contains_key(name)).map(row).collect()
+    // Groups are those of Kafka 4.4, so they list its settings too.
+    shown(table, wanted, |_| true).map(row).collect()
 }
 
 /// A broker setting and its fallbacks: the `inherits` list of a topic configuration, from that name on.

@@ -504,6 +504,6 @@ fn rows_say_where_a_value_comes_from() {
     assert!(by_name("log.roll.hours").read_only && !by_name("log.roll.ms").read_only);
     assert_eq!(
         describe_group(&config, &GroupOverrides::new(), None).len(),
-        GROUP.iter().filter(|row| !row.internal && !row.since_4_4).count()
+        GROUP.iter().filter(|row| !row.internal).count()
     );
 }
