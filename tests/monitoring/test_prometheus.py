@@ -7,10 +7,12 @@ import time
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+from clients.test_command_line import Ours
 from harness.batch import Batch
 from harness.broker import free_port
 from harness.monitoring import FILES, PROGRAMS, Prometheus
 from harness.session import Session
+from harness.streams_group import StreamsGroup, subtopology
 from harness.topics import create_topic
 
 RECORDS = [(b"key", b"value")] * 10
@@ -42,6 +44,14 @@ def expressions() -> list[str]:
     panels = json.loads((FILES / "dashboard.json").read_text())["panels"]
     found = [target["expr"] for panel in panels for target in panel["targets"]]
     return [expression.replace("$cluster", "corelane").replace("$__rate_interval", "10s") for expression in found]
+
+
+def lose_a_dead_letter(broker, scripts) -> None:
+    group = ("--bootstrap-server", broker.address, "--group", "workers")
+    settings = "share.auto.offset.reset=earliest,errors.deadletterqueue.topic.name=dlq.missing"
+    assert scripts.run("kafka-configs", *group, "--alter", "--add-config", settings)[0] == 0
+    rejecting = ("--topic", "orders", "--reject", "--max-messages", 1)
+    assert scripts.run("kafka-console-share-consumer", *group, *rejecting)[0] == 0
 
 
 def test_the_rules_are_well_formed():
@@ -78,6 +88,10 @@ def test_a_broker_is_watched(brokers, tmp_path):
                 session.produce("orders", Batch(RECORDS))
             prometheus.wait("alerts of the group", lambda: {"TooMuchLag", "GroupIsLate"} <= prometheus.firing())
             assert prometheus.firing() <= {"TooMuchLag", "GroupIsLate", "Silent"}
+            StreamsGroup(session, "counter", subtopology("missing")).join("only")
+            prometheus.wait("the alert of a streams group", lambda: "StreamsGroupIsNotReady" in prometheus.firing())
+            lose_a_dead_letter(broker, Ours(tmp_path))
+            prometheus.wait("the alert of a share group", lambda: "DeadLettersAreLost" in prometheus.firing())
         consumer.close()
         broker.kill()
         prometheus.wait("alerts of the broker", lambda: {"BrokerDown", "NoScrape"} <= prometheus.firing())
