@@ -57,6 +57,7 @@ public class ClickCounts {
         settings.putAll(connection);
         settings.put(StreamsConfig.APPLICATION_ID_CONFIG, "click-counts");
         settings.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, StreamsConfig.EXACTLY_ONCE_V2);
+        settings.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, System.getenv().getOrDefault("GROUP_PROTOCOL", "classic"));
         settings.put(StreamsConfig.STATE_DIR_CONFIG, "state");
         var streams = new KafkaStreams(topology(), settings);
         // The local state may belong to another broker. Streams restores it from its changelog topics.

@@ -97,8 +97,9 @@ def expected_counts(broker):
 
 def test_streams_counts_each_click_once(broker, terminal, full):
     printed = []
-    for _ in range(2 if full else 1):
-        with terminal.running("examples/streams/run"):
+    # The later runs convert the group to a streams group and back.
+    for command in ["examples/streams/run", "GROUP_PROTOCOL=streams", "examples/streams/run"][: 3 if full else 1]:
+        with terminal.running(command):
             terminal.wait("the application runs", lambda: "Counting clicks" in terminal.errors.read_text())
             terminal.run("echo /about")
             terminal.wait("the click is counted", lambda: any(line.endswith(" /about 1") for line in terminal.lines()))

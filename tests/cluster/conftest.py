@@ -3,11 +3,13 @@
 import pytest
 
 from crash.work import Work
-from harness.cluster import Cluster
+from harness.cluster import KINDS, Cluster
 from harness.forming import Machines
+from harness.newest_kafka import QUICK_GROUPS, NewestBroker, NewestCluster
 from harness.patient_cluster import PatientCluster
 from harness.quorum import QuorumCluster
 from harness.toolbox import Toolbox
+from harness.voting_cluster import VotingCluster
 
 # The kinds of brokers 1, 2 and 3.
 CLUSTERS = {
@@ -101,3 +103,22 @@ def work_on(tmp_path):
 def machines(tmp_path):
     with Machines(tmp_path) as machines:
         yield machines
+
+
+@pytest.fixture
+def group_cluster(layout, cluster_toolbox, tmp_path, monkeypatch):
+    """Three brokers for share and streams groups. Unless the layout is `own`, broker 1 is Kafka 4.4.0."""
+    monkeypatch.setitem(KINDS, "newest", NewestBroker)
+    beside = ["newest", "corelane", "corelane"]
+    cluster = {
+        "own": lambda: VotingCluster(tmp_path, "corelane", cluster_toolbox),
+        "beside-kafka": lambda: NewestCluster(tmp_path, beside, cluster_toolbox),
+        "with-a-kafka-broker": lambda: Cluster(tmp_path, beside, cluster_toolbox, controller="corelane"),
+    }[layout]()
+    for broker in cluster.brokers.values():
+        broker.settings |= QUICK_GROUPS | {"offsets.topic.num.partitions": 3}
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.end()

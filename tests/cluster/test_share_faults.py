@@ -8,33 +8,16 @@ from functools import partial
 import pytest
 
 from crash.queue_work import PARTITIONS, TOPIC, QueueWork
-from harness.cluster import KINDS, Cluster
-from harness.newest_kafka import QUICK_GROUPS, NewestBroker, NewestCluster
 from harness.share_consumers import SHARE_CLIENTS
-from harness.voting_cluster import BROKERS, VotingCluster
+from harness.voting_cluster import BROKERS
 from harness.waiting import until
-
-SETTINGS = QUICK_GROUPS | {"offsets.topic.num.partitions": 3}
 
 
 @pytest.fixture
-def queue_cluster(layout, cluster_toolbox, tmp_path, monkeypatch):
-    monkeypatch.setitem(KINDS, "newest", NewestBroker)
-    beside = ["newest", "corelane", "corelane"]
-    cluster = {
-        "own": lambda: VotingCluster(tmp_path, "corelane", cluster_toolbox),
-        "beside-kafka": lambda: NewestCluster(tmp_path, beside, cluster_toolbox),
-        "with-a-kafka-broker": lambda: Cluster(tmp_path, beside, cluster_toolbox, controller="corelane"),
-    }[layout]()
-    for broker in cluster.brokers.values():
-        broker.settings |= SETTINGS
-    try:
-        cluster.start()
-        replicas = ([BROKERS[(index + turn) % 3] for turn in range(3)] for index in range(PARTITIONS))
-        cluster.create_topic(TOPIC, *replicas, min_insync_replicas=2)
-        yield cluster
-    finally:
-        cluster.end()
+def queue_cluster(group_cluster):
+    replicas = ([BROKERS[(index + turn) % 3] for turn in range(3)] for index in range(PARTITIONS))
+    group_cluster.create_topic(TOPIC, *replicas, min_insync_replicas=2)
+    return group_cluster
 
 
 def restore_leaders(cluster):

@@ -64,6 +64,7 @@ mod k69_consumer_group_describe;
 mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
 mod security;
+mod streams_groups;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -186,6 +187,8 @@ async fn check_version(clients: &Clients, key: ApiKey, version: i16, mut link: L
         ApiKey::ListGroups => k16_list_groups::list_groups(version, link).await,
         ApiKey::DeleteGroups => k42_delete_groups::delete_groups(version, link).await,
         ApiKey::OffsetDelete => k47_offset_delete::offset_delete(version, link).await,
+        ApiKey::StreamsGroupHeartbeat => streams_groups::heartbeat(version, link).await,
+        ApiKey::StreamsGroupDescribe => streams_groups::describe(version, link).await,
         ApiKey::ConsumerGroupHeartbeat => k68_consumer_group_heartbeat::heartbeat(version, link).await,
         ApiKey::ConsumerGroupDescribe => k69_consumer_group_describe::describe(version, link).await,
         ApiKey::SaslHandshake => k17_sasl_handshake::sasl_handshake(version, link).await,

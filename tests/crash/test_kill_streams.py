@@ -12,6 +12,8 @@ from os.path import commonprefix
 import confluent_kafka
 import pytest
 from harness.drivers import Java
+from harness.newest_kafka import QUICK_GROUPS, NewestJava
+from harness.session import Session
 from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
@@ -106,22 +108,34 @@ class Program(Java):
     main_class = "Streams"
 
 
+class NewestProgram(NewestJava):
+    main_class = "Streams"
+
+
+CLIENTS = {
+    "classic": (Program, "main.consumer.session.timeout.ms=6000", "main.consumer.heartbeat.interval.ms=500"),
+    "streams-4.3": (Program, "group.protocol=streams", "application.server=localhost:1"),
+    "streams-4.4": (NewestProgram, "group.protocol=streams", "application.server=localhost:2"),
+}
+
+
 class Application:
     """clients/java/Streams.java, as often as it is started."""
 
-    def __init__(self, broker, directory):
+    def __init__(self, broker, directory, client, *settings):
+        program, *self.settings = *CLIENTS[client], *settings
         self.broker = broker
         self.state = directory / "state"
         self.output_path = directory / "application.output"
         # Where RocksDB unpacks its library, which a killed process leaves behind.
         self.temporary = directory / "temporary"
-        self.temporary.mkdir()
-        self.command = Program.program()
+        self.temporary.mkdir(parents=True)
+        self.command = program.program()
         self.process = None
 
     def start(self) -> None:
         *java, main_class = self.command
-        arguments = [self.broker.address, self.state, "clicks-application"]
+        arguments = [self.broker.address, self.state, "clicks-application", *self.settings]
         with open(self.output_path, "ab") as output:
             self.process = subprocess.Popen(
                 [*java, f"-Djava.io.tmpdir={self.temporary}", main_class, *arguments], stdin=subprocess.DEVNULL,
@@ -220,18 +234,22 @@ def assert_each_click_counted_once(counts: dict[str, list[int]], expected: dict[
 
 
 @pytest.fixture
-def application(tmp_path):
+def application(tmp_path, protocol):
     made = []
-    yield lambda broker: made.append(Application(broker, tmp_path)) or made[-1]
+    yield lambda broker: made.append(Application(broker, tmp_path, protocol)) or made[-1]
     for each in made:
         each.kill()
 
 
-def test_kills_with_streams(brokers, broker_kind, application, full, capsys):
+@pytest.mark.default_cases(protocol=["classic", "streams-4.4"])
+@pytest.mark.parametrize("protocol", CLIENTS)
+def test_kills_with_streams(brokers, broker_kind, protocol, application, full, capsys):
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
     print(f"seed {seed}")
     broker = brokers.create(broker_kind, **{"group.initial.rebalance.delay.ms": 0})
+    if protocol != "classic":
+        broker.settings |= QUICK_GROUPS | {"group.streams.session.timeout.ms": 6_000}
     if broker.is_reference:
         broker.settings |= REFERENCE_SETTINGS
     broker.start()
@@ -270,6 +288,8 @@ def test_kills_with_streams(brokers, broker_kind, application, full, capsys):
         output.close()
     assert_each_click_joined_once(output.joined, clicks.count)
     assert_each_click_counted_once(output.counts, clicks.counts())
+    with Session(broker.address) as session:
+        assert len(session.call("ListGroups", 5, types=["streams"]).groups) == (protocol != "classic")
     with capsys.disabled():
         told = f"{clicks.count} clicks joined and counted once, {len(streams.failures())} threads replaced"
         print(f"\n{broker_kind}: {cycles} kills, {told}")

@@ -1,6 +1,7 @@
 """A streams group whose members speak the bare protocol. A task is written as Kafka Streams does: "0_1"."""
 
 from collections.abc import Iterable
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -68,7 +69,8 @@ class StreamsGroup:
 
     def commit(self, topic: str, index: int = 0, offset: int = 1, version: int = 9, **fields: object) -> int:
         asked = {"group_id": self.name, "topics": [{"name": topic, "partitions": [{"index": index, "offset": offset}]}]}
-        answer = until_ready(lambda: self.session.call("OffsetCommit", version, **asked, **fields).topics[0].partitions[0])
+        call = partial(self.session.call, "OffsetCommit", version, **asked, **fields)
+        answer = until_ready(lambda: call().topics[0].partitions[0])
         return int(answer.error)
 
 
@@ -107,4 +109,5 @@ class StreamsMember:
         self.beat(member_epoch=-1)
 
     def commit(self, topic: str, index: int = 0, **fields: Any) -> int:
-        return self.group.commit(topic, index, **{"member_id": self.name, "generation_id": self.epoch} | fields)
+        own: Fields = {"member_id": self.name, "generation_id": self.epoch}
+        return self.group.commit(topic, index, **own | fields)

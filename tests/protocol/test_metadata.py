@@ -301,6 +301,8 @@ def test_every_advertised_version_is_known_here(session, broker):
         # Kafka 3.9 has OffsetCommit 1, and 0 for offsets in ZooKeeper. Version 0 about ACLs is sent in Rust as well.
         lowest = {"OffsetCommit": 1, "DescribeAcls": 0, "CreateAcls": 0, "DeleteAcls": 0} if not broker.is_reference else {}
         expected = 0 if api.name in old else lowest.get(api.name, api.versions[0])
-        assert (first, last) == (expected, api.versions[-1]), api.name
+        # Streams groups follow Kafka 4.4.
+        newest = 1 if api.name.startswith("StreamsGroup") and not broker.is_reference else api.versions[-1]
+        assert (first, last) == (expected, newest), api.name
     if not broker.is_reference:
         assert listed.keys() == {api.key for api in APIS.values()}

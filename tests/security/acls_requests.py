@@ -131,6 +131,8 @@ PROBES: dict[str, dict[str, object]] = {
     "UnregisterBroker": {"broker_id": 77},
     "DescribeTransactions": {"transactional_ids": ["t", "u"]},
     "ListTransactions": {},
+    "StreamsGroupHeartbeat": {"group_id": "g", "topology": {"subtopologies": [{"source_topics": TOPICS}]}},
+    "StreamsGroupDescribe": {"groups": ["g", "h"], "include_authorized_operations": True},
     "ConsumerGroupHeartbeat": {"group_id": "g", "member_id": "m", "member_epoch": 5, "subscribed_topic_names": TOPICS},
     "ConsumerGroupDescribe": {"groups": ["g", "h"], "include_authorized_operations": True},
     "ListConfigResources": {},

@@ -18,7 +18,7 @@ import org.apache.kafka.streams.kstream.TimeWindows;
 
 /**
  * A Kafka Streams application that does everything exactly once, and runs until it is killed:
- * {@code java Streams BROKER STATE_DIRECTORY APPLICATION_ID}.
+ * {@code java Streams BROKER STATE_DIRECTORY APPLICATION_ID [SETTING=VALUE ...]}.
  *
  * <p>It reads {@code clicks} (key: user, value: number) and {@code users} (key: user, value: name), all as text. Each
  * click goes to {@code joined} with the name of its user, and raises the count of its user and window, each value of
@@ -34,7 +34,12 @@ public final class Streams {
     private static final Serde<String> TEXT = Serdes.String();
 
     public static void main(String[] arguments) throws InterruptedException {
-        KafkaStreams streams = new KafkaStreams(topology(), settings(arguments[0], arguments[1], arguments[2]));
+        Properties settings = settings(arguments[0], arguments[1], arguments[2]);
+        for (int index = 3; index < arguments.length; index++) {
+            String[] setting = arguments[index].split("=", 2);
+            settings.put(setting[0], setting[1]);
+        }
+        KafkaStreams streams = new KafkaStreams(topology(), settings);
         CountDownLatch over = new CountDownLatch(1);
         streams.setStateListener((now, before) -> {
             System.out.println(now);
@@ -46,6 +51,7 @@ public final class Streams {
             System.out.println("failed: " + thrown + ", caused by " + thrown.getCause());
             return StreamThreadExceptionResponse.REPLACE_THREAD;
         });
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
         streams.start();
         over.await();
         System.exit(1);
@@ -83,10 +89,7 @@ public final class Streams {
                 // A cache would swallow counts, and with them the sight of a lost or doubled one.
                 "statestore.cache.max.bytes", "0"));
         settings.putAll(Map.of(
-                // Short, so that a successor does not wait long for the partitions and the transactions of one that was
-                // killed.
-                "main.consumer.session.timeout.ms", "6000",
-                "main.consumer.heartbeat.interval.ms", "500",
+                // Short, so that a successor does not wait long for the transactions of one that was killed.
                 "producer.transaction.timeout.ms", "10000",
                 // Streams would keep what it writes until it commits: so a kill finds a transaction with records in it.
                 "producer.linger.ms", "0"));

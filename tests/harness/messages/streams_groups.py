@@ -1,4 +1,4 @@
-"""The requests on streams groups. Kafka 4.3.1 has only their version 0."""
+"""The requests on streams groups. The fields include version 1, which came with Kafka 4.4."""
 
 from textwrap import indent
 
@@ -30,7 +30,7 @@ copartition_groups []
 """
 PARTITIONS = nested("active_partitions []\nstandby_partitions []", "topic string\npartitions [i32]")
 
-define("StreamsGroupHeartbeat", 88, 0, 1, 0, f"""
+define("StreamsGroupHeartbeat", 88, 0, 0, 0, f"""
 group_id string
 member_id string
 member_epoch i32
@@ -76,7 +76,7 @@ MEMBER_DETAILS = (
 )
 
 # `topology_description` is null unless Kafka has a plug-in, so its fields are omitted.
-define("StreamsGroupDescribe", 89, 0, 1, 0, """
+define("StreamsGroupDescribe", 89, 0, 0, 0, """
 groups [string]
 include_authorized_operations bool
 include_topology_description bool 1+
