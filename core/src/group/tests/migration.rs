@@ -433,7 +433,7 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
         broker.topics(&[(1, 6)]);
         let (mut clients, mut made) = (Vec::<Client>::new(), 0);
         let mut shares: BTreeMap<String, BTreeMap<String, BTreeSet<TopicPartition>>> = BTreeMap::new();
-        let mut kind = String::new();
+        let mut kind = "";
         for step in 0..600 {
             let is_calm = step >= 450;
             if !is_calm && (clients.is_empty() || clients.len() < 5 && random.once_in(20)) {

@@ -10,6 +10,7 @@ mod model;
 mod offsets;
 mod reload;
 mod streams;
+mod share;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
