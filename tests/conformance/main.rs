@@ -65,6 +65,7 @@ mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
 mod security;
 mod streams_groups;
+mod share_groups;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -189,6 +190,11 @@ async fn check_version(clients: &Clients, key: ApiKey, version: i16, mut link: L
         ApiKey::OffsetDelete => k47_offset_delete::offset_delete(version, link).await,
         ApiKey::StreamsGroupHeartbeat => streams_groups::heartbeat(version, link).await,
         ApiKey::StreamsGroupDescribe => streams_groups::describe(version, link).await,
+        ApiKey::ShareGroupHeartbeat => share_groups::heartbeat(version, link).await,
+        ApiKey::ShareGroupDescribe => share_groups::describe(version, link).await,
+        ApiKey::DescribeShareGroupOffsets => share_groups::describe_offsets(version, link).await,
+        ApiKey::AlterShareGroupOffsets => share_groups::alter_offsets(version, link).await,
+        ApiKey::DeleteShareGroupOffsets => share_groups::delete_offsets(version, link).await,
         ApiKey::ConsumerGroupHeartbeat => k68_consumer_group_heartbeat::heartbeat(version, link).await,
         ApiKey::ConsumerGroupDescribe => k69_consumer_group_describe::describe(version, link).await,
         ApiKey::SaslHandshake => k17_sasl_handshake::sasl_handshake(version, link).await,

@@ -75,7 +75,6 @@ def test_a_directory_in_use_is_taken_over(kafka, corelane, full):
 
     corelane.start()
     assert metadata_version(corelane) == 33
-    assert "does not serve them; their stored state is kept" in corelane.log_path.read_text()
     assert write(corelane, "closed") == TOPIC_AUTHORIZATION_FAILED
     assert write(corelane, "orders", b"by Corelane") == 0
     corelane.kill()
