@@ -18,6 +18,7 @@ pub mod controller;
 pub mod disk;
 pub mod executor;
 mod export;
+pub mod groups;
 pub mod machine;
 pub mod mailbox;
 mod member;

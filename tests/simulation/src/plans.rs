@@ -67,6 +67,7 @@ pub fn short_life(seed: u64) -> Case {
         transactions: 0,
         transactions_are_new: true,
         members: 0,
+        groups: None,
         disk_fails: false,
     };
     Case {

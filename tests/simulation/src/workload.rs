@@ -13,6 +13,7 @@ use corelane_core::protocol::wire::KafkaString;
 
 use crate::administrator::Administrator;
 use crate::client::Link;
+use crate::groups::GroupsPlan;
 use crate::member::{Member, Readers};
 use crate::network::Network;
 use crate::producer::Producer;
@@ -86,6 +87,8 @@ pub struct Plan {
     pub transactions_are_new: bool,
     /// How many members a group of the consumer protocol has, which come and go meanwhile.
     pub members: usize,
+    /// A workload of share or streams groups, which runs instead of the other clients.
+    pub groups: Option<GroupsPlan>,
     /// Whether the disk fails on purpose, so that a producer may be refused for it.
     pub disk_fails: bool,
 }
@@ -117,6 +120,9 @@ impl Clients {
 
     /// Runs the plan; resolves when every producer has finished. Readers end then too.
     pub async fn run(self, seed: u64, plan: Plan) {
+        if let Some(groups) = plan.groups {
+            return groups.run(self.network, vec![self.address], seed).await;
+        }
         for topic in &plan.topics {
             if !self.create(topic, plan.disk_fails).await {
                 return;

@@ -16,6 +16,7 @@ mod failover;
 mod flush_ms;
 mod found;
 mod full_disk;
+mod groups;
 mod interrupted_cleaning;
 mod links;
 mod members;

@@ -469,7 +469,7 @@ fn judge(code: ErrorCode, base_offset: i64) -> Answer {
 }
 
 /// A request with acks=all.
-pub(super) fn produce_request((topic, index): Partition, records: Bytes) -> ProduceRequest {
+pub(crate) fn produce_request((topic, index): Partition, records: Bytes) -> ProduceRequest {
     ProduceRequest {
         transactional_id: None,
         acks: -1,

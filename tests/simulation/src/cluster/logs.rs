@@ -22,7 +22,7 @@ const OPENED_BYTES_MAX: usize = 16 * 1024 * 1024;
 const KEYS: u64 = 32;
 
 /// The log of one replica: each batch by its base offset, with its leader epoch.
-pub(super) type ReplicaLog = BTreeMap<i64, (i32, Bytes)>;
+pub(crate) type ReplicaLog = BTreeMap<i64, (i32, Bytes)>;
 
 /// Topic and index. Unlike those of clients, the name may be made at run time.
 type Partition<'a> = (&'a str, i32);
@@ -76,7 +76,7 @@ fn read_by(machine: &Machine, (topic, index): Partition, file: impl Fn(String) -
 }
 
 /// Parses a segment or a fetch response. Empty blocks or a partial batch may follow the last batch.
-pub(super) fn parse(bytes: Bytes) -> ReplicaLog {
+pub(crate) fn parse(bytes: Bytes) -> ReplicaLog {
     let batches = Batches::new(bytes).map_while(Result::ok).take_while(|batch| batch.is_crc_valid());
     let entry =
         |batch: Batch| (batch.header().base_offset().0, (batch.header().leader_epoch().0, batch.bytes().clone()));
@@ -129,7 +129,7 @@ fn last_of_each_key(log: &ReplicaLog, from: i64) -> BTreeMap<u64, (i64, Bytes)> 
 }
 
 /// Offset and value of each record that is not a control record.
-pub(super) fn records(log: &ReplicaLog) -> impl Iterator<Item = (i64, Bytes)> {
+pub(crate) fn records(log: &ReplicaLog) -> impl Iterator<Item = (i64, Bytes)> {
     log.values().flat_map(|(_, bytes)| records_of(bytes))
 }
 

@@ -17,6 +17,7 @@ use crate::client::Link;
 use crate::controller::Controller;
 use crate::disk::Crash;
 use crate::executor::Executor;
+use crate::groups::GroupsPlan;
 use crate::machine::Machine;
 use crate::promises::{Durability, Partition};
 
@@ -231,6 +232,11 @@ impl Script {
     /// Begins a transaction in a new epoch of its id. `coordinator` is the partition that the id maps to.
     pub async fn begin(&self, name: &'static str, coordinator: Partition) -> Transaction {
         self.0.clients.begin(name, coordinator).await
+    }
+
+    /// Runs a workload of groups to its end.
+    pub async fn run_groups(&self, plan: GroupsPlan) {
+        plan.run(self.0.clients.network.clone(), self.0.clients.brokers.clone(), self.0.common.seed).await;
     }
 
     /// Records a violation and continues, so that the report shows its consequences too.

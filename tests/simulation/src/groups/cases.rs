@@ -1,0 +1,85 @@
+//! The brokers and faults under which the workloads of groups run.
+
+use super::{GroupsPlan, Kind};
+use crate::case::{Case, CrashAt};
+use crate::cluster::faults::Fault;
+use crate::cluster::{ClusterCase, Report, Script, Software};
+use crate::disk::Crash;
+use crate::plans::{draw_shards, life_of_members};
+use crate::random::Random;
+
+/// Few coordinators, short locks, frequent snapshots of share state, and one standby.
+const SETTINGS: [(&str, &str); 9] = [
+    ("offsets.topic.num.partitions", "2"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
+    ("share.coordinator.snapshot.update.records.per.snapshot", "7"),
+    ("group.share.max.delivery.count.limit", "25"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.record.lock.duration.ms", "2000"),
+    ("group.streams.initial.rebalance.delay.ms", "200"),
+    ("group.streams.assignment.interval.ms", "200"),
+    ("group.streams.num.standby.replicas", "1"),
+];
+const CLUSTER_RESTLESS_MS: u64 = 15_000;
+
+/// A case on a single node that is small enough for a crash at each of its points.
+#[must_use]
+pub fn short_life(kind: Kind, seed: u64) -> Case {
+    let mut case = Case { settings: SETTINGS.to_vec(), ..life_of_members(seed) };
+    case.plan.members = 0;
+    case.plan.groups = Some(GroupsPlan { kind, members: 3, partitions: 2, restless_ms: 3_000 });
+    case
+}
+
+/// A longer one with many crashes. With one seed in three, every topic is strict and the machine loses power.
+#[must_use]
+pub fn long_life(kind: Kind, seed: u64) -> Case {
+    let mut random = Random::new(seed, "plan of groups");
+    let mut case = Case { shards: draw_shards(&mut random), ..short_life(kind, seed) };
+    case.plan.groups = Some(draw_plan(kind, &mut random, 20_000));
+    let crash = if seed % 3 == 2 { Crash::PowerLoss } else { Crash::Kill };
+    case.settings.extend((crash == Crash::PowerLoss).then_some(("log.flush.interval.messages", "1")));
+    case.crashes = (0..8).map(|_| CrashAt { point: random.between(50, 300), crash }).collect();
+    case
+}
+
+/// Runs a workload on three brokers that are killed or restarted one at a time.
+///
+/// No broker is paused or cut off. As in Kafka, a leader that does not know of its successor still delivers records.
+#[must_use]
+pub fn run_in_cluster(kind: Kind, seed: u64) -> Report {
+    let mut random = Random::new(seed, "plan of groups in a cluster");
+    let case = ClusterCase {
+        shards: draw_shards(&mut random),
+        is_combined: seed % 2 == 1,
+        topics: Vec::new(),
+        settings: SETTINGS.to_vec(),
+        controller_settings: SETTINGS.to_vec(),
+        rest_ms: 0,
+        ..ClusterCase::quiet(seed, Software::Corelane)
+    };
+    let plan = draw_plan(kind, &mut random, CLUSTER_RESTLESS_MS);
+    case.run_script(async move |script| {
+        script.executor().spawn_client("faults", strike_brokers(script.clone(), random));
+        script.run_groups(plan).await;
+    })
+}
+
+async fn strike_brokers(script: Script, mut random: Random) {
+    let executor = script.executor();
+    let end = executor.now().plus_ms(CLUSTER_RESTLESS_MS);
+    executor.sleep_ms(random.below(3_000)).await;
+    while executor.now() < end {
+        let (broker, down_ms) = (random.index(3), random.below(1_500));
+        script.strike(if random.chance(750) {
+            Fault::Kill { broker, down_ms }
+        } else {
+            Fault::Restart { broker, down_ms }
+        });
+        executor.sleep_ms(down_ms + random.between(1_000, 3_000)).await;
+    }
+}
+
+fn draw_plan(kind: Kind, random: &mut Random, restless_ms: u64) -> GroupsPlan {
+    GroupsPlan { kind, members: 2 + random.index(4), partitions: [1, 3, 4][random.index(3)], restless_ms }
+}

@@ -1,0 +1,61 @@
+//! Share groups and streams groups on brokers that crash. `src/groups` lists their promises, and `chosen` has the
+//! variables that select runs.
+
+use corelane_simulation::case::{Case, run_all};
+use corelane_simulation::disk::Crash;
+use corelane_simulation::groups::Kind;
+use corelane_simulation::groups::cases::{long_life, run_in_cluster, short_life};
+
+use crate::chosen::{crash_at_every_point, seeds};
+
+const SEEDS: u64 = 3;
+const CLUSTER_SEEDS: u64 = 1;
+/// Most seeds of any tier.
+const SEEDS_MAX: usize = 100;
+
+fn withstands(cases: &[Case]) {
+    let outcome = run_all(cases);
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
+    assert!(outcome.crashes as usize > cases.len() / 2, "{} crashes were reached", outcome.crashes);
+}
+
+fn withstands_drawn_crashes(kind: Kind) {
+    withstands(&seeds(SEEDS).take(SEEDS_MAX).map(|seed| long_life(kind, seed)).collect::<Vec<_>>());
+}
+
+fn withstands_in_a_cluster(kind: Kind) {
+    for seed in seeds(CLUSTER_SEEDS).take(SEEDS_MAX) {
+        let report = run_in_cluster(kind, seed);
+        assert!(report.violations.is_empty(), "seed {seed}:\n{report}");
+    }
+}
+
+#[test]
+fn share_groups_with_a_kill_at_every_point() {
+    withstands(&crash_at_every_point(&short_life(Kind::Share, 1), Crash::Kill));
+}
+
+#[test]
+fn share_groups_with_drawn_crashes() {
+    withstands_drawn_crashes(Kind::Share);
+}
+
+#[test]
+fn share_groups_in_a_cluster() {
+    withstands_in_a_cluster(Kind::Share);
+}
+
+#[test]
+fn streams_groups_with_a_kill_at_every_point() {
+    withstands(&crash_at_every_point(&short_life(Kind::Streams, 1), Crash::Kill));
+}
+
+#[test]
+fn streams_groups_with_drawn_crashes() {
+    withstands_drawn_crashes(Kind::Streams);
+}
+
+#[test]
+fn streams_groups_in_a_cluster() {
+    withstands_in_a_cluster(Kind::Streams);
+}
