@@ -2,9 +2,7 @@
 
 use super::*;
 use crate::base::{ProducerEpoch, ProducerId};
-use crate::protocol::Record;
 use crate::protocol::records as schema;
-use crate::protocol::wire::Writer;
 use crate::record::{BatchBuilder, BatchOptions, Codec, Compression, EndMarker};
 
 const RANGE: &[(&str, &[u8])] = &[("range", b"m")];
@@ -68,13 +66,6 @@ fn batch(options: BatchOptions, records: &[(&[u8], Option<&[u8]>)]) -> crate::re
 
 fn loader() -> GroupLoader {
     GroupLoader::new(GroupSettings::default(), Arc::default())
-}
-
-fn record<R: Record>(prefix: i16, version: i16, record: &R) -> Vec<u8> {
-    let mut writer = Writer::new();
-    writer.i16(prefix);
-    record.encode(&mut writer, version).unwrap();
-    writer.into_bytes().to_vec()
 }
 
 fn commit(offset: i64) -> LogRecord {

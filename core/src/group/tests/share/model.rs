@@ -273,19 +273,20 @@ impl World {
     }
 }
 
+/// Returns how often the group was deleted.
+fn play(seed: u64) -> usize {
+    let mut world = World::new(seed);
+    for step in 0..STEPS {
+        world.step(step);
+        if step % 125 == 124 {
+            world.converge();
+        }
+    }
+    world.deleted_groups
+}
+
 #[test]
 fn random_histories_agree_with_the_model() {
-    let mut deleted_groups = 0;
-    for seed in seeds(100) {
-        println!("seed {seed}");
-        let mut world = World::new(seed);
-        for step in 0..STEPS {
-            world.step(step);
-            if step % 125 == 124 {
-                world.converge();
-            }
-        }
-        deleted_groups += world.deleted_groups;
-    }
-    assert!(deleted_groups > 0 || seeds(100).count() == 1, "no history has reached a deletion");
+    let played = |seed| std::panic::catch_unwind(|| play(seed)).unwrap_or_else(|_| panic!("seed {seed} fails"));
+    assert!(seeds(400).map(played).sum::<usize>() > 0, "no history has reached a deletion");
 }
