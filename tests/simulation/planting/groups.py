@@ -1,0 +1,76 @@
+"""Mistakes of share groups and streams groups: records are lost or repeated, and tasks get two owners or none."""
+
+from .mistake import Check, Edit, Mistake, Suite
+
+STORING = "core/src/share/partition/storing.rs"
+JOBS = "core/src/group/share/jobs.rs"
+RECONCILIATION = "core/src/group/streams/reconciliation.rs"
+SHARE = Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")
+SHARE_CLUSTER = Check(Suite.SIMULATION, "groups::share_groups_in_a_cluster")
+STREAMS = Check(Suite.SIMULATION, "groups::streams_groups_with_drawn_crashes")
+STREAMS_CLUSTER = Check(Suite.SIMULATION, "groups::streams_groups_in_a_cluster")
+MODEL = Check(Suite.CORE, "group::tests::share::model")
+
+
+def never(file: str, condition: str) -> list[Edit]:
+    return [Edit(file, condition, f"{condition} && !PLANTED")]
+
+
+def before(file: str, right: str, planted: str) -> list[Edit]:
+    return [Edit(file, right, f"{planted} {right}")]
+
+
+MISTAKES = {
+    "1": Mistake(
+        "a share coordinator loads only its snapshots",
+        before(
+            "core/src/share/state/load.rs", "(StateRecord::Update(update), Some(before)) =>",
+            "(StateRecord::Update(_), _) if PLANTED => return,",
+        ),
+        [SHARE, SHARE_CLUSTER],
+    ),
+    "2": Mistake(
+        "a new leader skips the records that were in flight",
+        before(
+            STORING, "window.extend(offsets.start, Delivery::NEW);",
+            "let skipped = Delivery { state: State::Unlocked(Outcome::Archived), ..Delivery::NEW };"
+            "if PLANTED { window.extend(offsets.start, skipped); }",
+        ),
+        [SHARE, SHARE_CLUSTER],
+    ),
+    "3": Mistake(
+        "a new leader forgets the acknowledgements beyond the start offset",
+        before(STORING, "DeliveryState::ACKNOWLEDGED =>", "_ if PLANTED => Outcome::Available,"),
+        [SHARE, SHARE_CLUSTER],
+    ),
+    "4": Mistake(
+        "a loaded share group initializes its partitions again",
+        before("core/src/group/share/records.rs", "Part::Partitions(value) =>", "Part::Partitions(_) if PLANTED => {}"),
+        [SHARE, MODEL],
+    ),
+    "5": Mistake("two initializations have one state epoch", never(JOBS, "used_epoch >= self.epoch"), [MODEL]),
+    "6": Mistake("share state changes although record 15 failed", never(JOBS, "!self.unwritten.is_empty()"), [MODEL]),
+    "7": Mistake(
+        "a share member that missed a response does not get its assignment again",
+        never("core/src/group/share/heartbeat.rs", "reported_epoch != member.epoch"),
+        [MODEL],
+    ),
+    "8": Mistake(
+        "a task moves before its owner has closed it",
+        before(RECONCILIATION, "revoking.is_empty() ||", "PLANTED ||"),
+        [STREAMS, STREAMS_CLUSTER],
+    ),
+    "9": Mistake(
+        "a loaded streams group forgets the tasks that are being revoked",
+        [Edit(
+            "core/src/group/streams/records.rs", "&value.active_tasks_pending_revocation,",
+            "if PLANTED { &value.warmup_tasks } else { &value.active_tasks_pending_revocation },",
+        )],
+        [STREAMS],
+    ),
+    "10": Mistake(
+        "a streams member never gets the tasks that it had to wait for",
+        before(RECONCILIATION, "unreleased.is_empty()", "PLANTED ||"),
+        [STREAMS, STREAMS_CLUSTER],
+    ),
+}
