@@ -14,6 +14,7 @@ use crate::limits::CLIENT_NAME_BYTES_MAX;
 use crate::protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
+use crate::share::state::StatePartition;
 
 pub(super) const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -160,9 +161,13 @@ impl ShareGroup {
     /// Moves a member to its target. Returns whether the member may not know its partitions.
     fn reconcile(&mut self, context: &GroupContext<'_>, id: &KafkaString, reported_epoch: i32) -> bool {
         let Some(member) = self.members.get(id) else { return false };
-        // The target may be older than the subscription.
+        // The target may be older than the subscription. After a failed append and a crash, it may also be newer than
+        // record 15.
         let mut assigned = member.target.clone();
-        assigned.retain(|topic, _| context.metadata.topic_by_id(*topic).is_some_and(|it| member.reads(&it.name)));
+        assigned.retain(|&topic, indexes| {
+            indexes.retain(|&index| self.topics.is_initialized(StatePartition { topic, index }));
+            !indexes.is_empty() && context.metadata.topic_by_id(topic).is_some_and(|it| member.reads(&it.name))
+        });
         let (is_changed, has_missed_response) = (assigned != member.assigned, reported_epoch != member.epoch);
         let epoch = self.target_epoch;
         if is_changed || member.epoch != epoch {
