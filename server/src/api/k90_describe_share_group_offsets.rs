@@ -18,7 +18,7 @@ use corelane_core::protocol::messages::describe_share_group_offsets_response::{
 use corelane_core::protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
-use corelane_core::share::state::{StatePartition, Summary};
+use corelane_core::share::state::{StatePartition, Summary, standard_message};
 
 use super::{HandlerResult, coordinator, without_repeats};
 use crate::request::Request;
@@ -99,7 +99,7 @@ fn blank(topic_id: TopicId, topic: RequestTopic, error_code: ErrorCode) -> Respo
 }
 
 fn message(code: ErrorCode) -> Option<KafkaString> {
-    (!code.is_none()).then(|| KafkaString::from_static(code.message()))
+    (!code.is_none()).then(|| KafkaString::from_static(standard_message(code)))
 }
 
 fn key_of(topic: TopicId, partition: &ResponsePartition) -> PartitionKey {

@@ -12,7 +12,7 @@ use corelane_core::protocol::messages::alter_share_group_offsets_response::{
 use corelane_core::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
-use corelane_core::share::state::{StatePartition, refusal};
+use corelane_core::share::state::{StatePartition, refusal, standard_message};
 
 use super::{HandlerResult, coordinator};
 use crate::request::Request;
@@ -50,7 +50,7 @@ async fn alter<S: ShardSys>(
                 return ResponsePartition {
                     partition_index,
                     error_code,
-                    error_message: Some(error_code.message().into()),
+                    error_message: Some(standard_message(error_code).into()),
                 };
             }
             let key = StatePartition { topic: topic_id, index: PartitionIndex(partition_index) };

@@ -8,7 +8,7 @@ use corelane_core::protocol::messages::delete_share_group_offsets_response::Dele
 use corelane_core::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
-use corelane_core::share::state::refusal;
+use corelane_core::share::state::{refusal, standard_message};
 
 use super::{HandlerResult, coordinator};
 use crate::request::Request;
@@ -49,7 +49,7 @@ async fn delete<S: ShardSys>(
         let (error_code, message) = match id.map(|id| (id, failures.get(&id))) {
             Ok((topic_id, None)) => return ResponseTopic { topic_name, topic_id, ..Default::default() },
             Ok((_, Some(failure))) => failure.clone(),
-            Err(code) => (code, code.message().into()),
+            Err(code) => (code, standard_message(code).into()),
         };
         ResponseTopic { topic_name, topic_id: Uuid::ZERO, error_code, error_message: Some(message) }
     });

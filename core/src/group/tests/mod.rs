@@ -9,8 +9,8 @@ mod model;
 
 mod offsets;
 mod reload;
-mod streams;
 mod share;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

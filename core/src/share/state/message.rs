@@ -112,7 +112,20 @@ pub type Answer = Result<Outcome, ApiError>;
 /// An error with the usual message of its code.
 #[must_use]
 pub fn refusal(code: ErrorCode) -> ApiError {
-    ApiError::new(code, code.message())
+    ApiError::new(code, standard_message(code))
+}
+
+/// The message of an error without details. Kafka's tools print these, so they are Kafka's.
+#[must_use]
+pub fn standard_message(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => "This server does not host this topic-partition.",
+        ErrorCode::INVALID_GROUP_ID => "The group id is invalid.",
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
+        ErrorCode::NON_EMPTY_GROUP => "The group is not empty.",
+        code => code.message(),
+    }
 }
 
 /// Permits a move of the log's start.

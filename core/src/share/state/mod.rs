@@ -28,7 +28,7 @@ pub use load::{ShareLoadError, ShareLoadReport, ShareLoader};
 pub use log_record::{ShareRecordError, StateRecord, decode_state_record};
 pub use message::{
     Answer, DeliveryState, Effect, Initialize, Operation, Outcome, Prune, Request, StateBatch, StateEpoch, StateKey,
-    StatePartition, StoredState, Summary, Write, refusal,
+    StatePartition, StoredState, Summary, Write, refusal, standard_message,
 };
 pub use settings::ShareStateSettings;
 pub use wire::StateRequest;
