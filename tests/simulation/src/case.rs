@@ -206,6 +206,9 @@ async fn course(broker: Broker, case: Case) -> Left {
     let executor = broker.clients.network.executor().clone();
     let (clients, finished) = (broker.clients.clone(), broker.clients_done.clone());
     let transactions = case.plan.transactions;
+    if let Some(groups) = case.plan.groups {
+        executor.spawn_client("crashes", groups.keep_crashing(executor.clone(), broker.machine.clone(), case.seed));
+    }
     executor.spawn_client("clients", async move {
         clients.run(case.seed, case.plan).await;
         finished.raise();

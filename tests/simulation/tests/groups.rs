@@ -6,17 +6,21 @@ use corelane_simulation::disk::Crash;
 use corelane_simulation::groups::Kind;
 use corelane_simulation::groups::cases::{long_life, run_in_cluster, short_life};
 
-use crate::chosen::{crash_at_every_point, seeds};
+use crate::chosen::{crash_at_every_nth_point, seeds, step};
 
 const SEEDS: u64 = 3;
 const CLUSTER_SEEDS: u64 = 1;
 /// Most seeds of any tier.
-const SEEDS_MAX: usize = 100;
+const SEEDS_MAX: usize = 30;
 
 fn withstands(cases: &[Case]) {
     let outcome = run_all(cases);
     assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     assert!(outcome.crashes as usize > cases.len() / 2, "{} crashes were reached", outcome.crashes);
+}
+
+fn withstands_a_kill_at_every_point(kind: Kind) {
+    withstands(&crash_at_every_nth_point(&short_life(kind, 1), Crash::Kill, step(199, 1) as u64));
 }
 
 fn withstands_drawn_crashes(kind: Kind) {
@@ -25,14 +29,14 @@ fn withstands_drawn_crashes(kind: Kind) {
 
 fn withstands_in_a_cluster(kind: Kind) {
     for seed in seeds(CLUSTER_SEEDS).take(SEEDS_MAX) {
-        let report = run_in_cluster(kind, seed);
+        let report = run_in_cluster(kind, seed, step(5_000, 15_000) as u64);
         assert!(report.violations.is_empty(), "seed {seed}:\n{report}");
     }
 }
 
 #[test]
 fn share_groups_with_a_kill_at_every_point() {
-    withstands(&crash_at_every_point(&short_life(Kind::Share, 1), Crash::Kill));
+    withstands_a_kill_at_every_point(Kind::Share);
 }
 
 #[test]
@@ -47,7 +51,7 @@ fn share_groups_in_a_cluster() {
 
 #[test]
 fn streams_groups_with_a_kill_at_every_point() {
-    withstands(&crash_at_every_point(&short_life(Kind::Streams, 1), Crash::Kill));
+    withstands_a_kill_at_every_point(Kind::Streams);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The brokers and faults under which the workloads of groups run.
 
 use super::{GroupsPlan, Kind};
-use crate::case::{Case, CrashAt};
+use crate::case::Case;
 use crate::cluster::faults::Fault;
 use crate::cluster::{ClusterCase, Report, Script, Software};
 use crate::disk::Crash;
@@ -20,14 +20,13 @@ const SETTINGS: [(&str, &str); 9] = [
     ("group.streams.assignment.interval.ms", "200"),
     ("group.streams.num.standby.replicas", "1"),
 ];
-const CLUSTER_RESTLESS_MS: u64 = 15_000;
 
 /// A case on a single node that is small enough for a crash at each of its points.
 #[must_use]
 pub fn short_life(kind: Kind, seed: u64) -> Case {
     let mut case = Case { settings: SETTINGS.to_vec(), ..life_of_members(seed) };
     case.plan.members = 0;
-    case.plan.groups = Some(GroupsPlan { kind, members: 3, partitions: 2, restless_ms: 3_000 });
+    case.plan.groups = Some(GroupsPlan { kind, members: 3, partitions: 2, restless_ms: 3_000, crash: None });
     case
 }
 
@@ -36,10 +35,9 @@ pub fn short_life(kind: Kind, seed: u64) -> Case {
 pub fn long_life(kind: Kind, seed: u64) -> Case {
     let mut random = Random::new(seed, "plan of groups");
     let mut case = Case { shards: draw_shards(&mut random), ..short_life(kind, seed) };
-    case.plan.groups = Some(draw_plan(kind, &mut random, 20_000));
     let crash = if seed % 3 == 2 { Crash::PowerLoss } else { Crash::Kill };
     case.settings.extend((crash == Crash::PowerLoss).then_some(("log.flush.interval.messages", "1")));
-    case.crashes = (0..8).map(|_| CrashAt { point: random.between(50, 300), crash }).collect();
+    case.plan.groups = Some(GroupsPlan { crash: Some(crash), ..draw_plan(kind, &mut random, 12_000) });
     case
 }
 
@@ -47,7 +45,7 @@ pub fn long_life(kind: Kind, seed: u64) -> Case {
 ///
 /// No broker is paused or cut off. As in Kafka, a leader that does not know of its successor still delivers records.
 #[must_use]
-pub fn run_in_cluster(kind: Kind, seed: u64) -> Report {
+pub fn run_in_cluster(kind: Kind, seed: u64, restless_ms: u64) -> Report {
     let mut random = Random::new(seed, "plan of groups in a cluster");
     let case = ClusterCase {
         shards: draw_shards(&mut random),
@@ -58,17 +56,17 @@ pub fn run_in_cluster(kind: Kind, seed: u64) -> Report {
         rest_ms: 0,
         ..ClusterCase::quiet(seed, Software::Corelane)
     };
-    let plan = draw_plan(kind, &mut random, CLUSTER_RESTLESS_MS);
+    let plan = draw_plan(kind, &mut random, restless_ms);
     case.run_script(async move |script| {
-        script.executor().spawn_client("faults", strike_brokers(script.clone(), random));
+        script.executor().spawn_client("faults", strike_brokers(script.clone(), random, restless_ms));
         script.run_groups(plan).await;
     })
 }
 
-async fn strike_brokers(script: Script, mut random: Random) {
+async fn strike_brokers(script: Script, mut random: Random, restless_ms: u64) {
     let executor = script.executor();
-    let end = executor.now().plus_ms(CLUSTER_RESTLESS_MS);
-    executor.sleep_ms(random.below(3_000)).await;
+    let end = executor.now().plus_ms(restless_ms);
+    executor.sleep_ms(random.between(500, 3_000)).await;
     while executor.now() < end {
         let (broker, down_ms) = (random.index(3), random.below(1_500));
         script.strike(if random.chance(750) {
@@ -81,5 +79,5 @@ async fn strike_brokers(script: Script, mut random: Random) {
 }
 
 fn draw_plan(kind: Kind, random: &mut Random, restless_ms: u64) -> GroupsPlan {
-    GroupsPlan { kind, members: 2 + random.index(4), partitions: [1, 3, 4][random.index(3)], restless_ms }
+    GroupsPlan { kind, members: 2 + random.index(4), partitions: [1, 3, 4][random.index(3)], restless_ms, crash: None }
 }

@@ -85,7 +85,7 @@ impl Thread {
                     return;
                 }
                 self.heartbeat().await;
-                if !self.client.misbehaves(500) {
+                if !self.client.misbehaves(750) {
                     self.apply_assignment();
                 }
                 self.client.pause(400).await;
