@@ -64,8 +64,8 @@ mod k69_consumer_group_describe;
 mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
 mod security;
-mod streams_groups;
 mod share_groups;
+mod streams_groups;
 mod transactions;
 
 use std::collections::BTreeMap;
