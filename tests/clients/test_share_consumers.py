@@ -201,6 +201,21 @@ def test_a_group_can_forbid_renewals(queue):
     assert consumer.commit_sync() == [(queue.topic, 0, INVALID_RECORD_STATE)]
 
 
+@pytest.mark.parametrize("name", ["franz-go"])
+def test_a_refused_acknowledgement_does_not_send_the_client_to_broker_0(queue):
+    """franz-go follows the leader that comes with any error, and waits there until the leader epoch changes."""
+    if queue.broker.is_reference:
+        pytest.skip("Kafka names leader 0 in epoch 0 where it means none")
+    queue.create(share_renew_acknowledge_enable="false")
+    queue.write("a")
+    consumer = queue.consumer()
+    consumer.acknowledge(RENEW for _ in consumer.take())
+    assert consumer.commit_sync() == [(queue.topic, 0, INVALID_RECORD_STATE)]
+    for value in "bc":
+        queue.write(value)
+        assert values(consumer.work(1)) == [value]
+
+
 @clients_of_version_2
 def test_record_limit_divides_a_batch_among_consumers(queue):
     queue.create()

@@ -104,7 +104,8 @@ class QueueWork(ExitStack):
         until("all records are finished", has_all, seconds)
         for group, history in self.histories.items():
             repeated = history.repeated(self.faults_at)
-            assert not repeated, f"{group} got {len(repeated)} confirmed records again: {repeated[:3]}"
+            values = {first.value for first, _ in repeated}
+            assert not repeated, f"{group} got {len(values)} confirmed records again: {repeated[:3]}"
 
     def _raise_failures(self) -> None:
         for task in self._tasks:
