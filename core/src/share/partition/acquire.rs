@@ -21,7 +21,7 @@ pub struct AcquireLimits {
 #[derive(Clone, Debug)]
 pub struct LogBatch {
     pub offsets: Range<Offset>,
-    /// False for a gap, and for an aborted batch that the group must not see.
+    /// False for a gap, a transaction marker, and an aborted batch that the group must not see.
     pub is_deliverable: bool,
 }
 

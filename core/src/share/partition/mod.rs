@@ -3,7 +3,7 @@
 //! | from | event | to |
 //! | --- | --- | --- |
 //! | Available | a fetch | Acquired, and the delivery count rises |
-//! | Available | it is aborted, compacted away or below the log's start | Archived |
+//! | Available | it is a marker, aborted, compacted away or below the log's start | Archived |
 //! | Acquired | accept | Acknowledged |
 //! | Acquired | gap | Archived |
 //! | Acquired | release, lock timeout, end of the session | Available; given up at the delivery limit |

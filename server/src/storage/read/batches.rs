@@ -70,10 +70,12 @@ impl<File> BatchList<File> {
         if bytes > query.bytes_max && !(self.bytes == 0 && query.is_first_batch_whole) {
             return false;
         }
-        let is_transactional = header.attributes().is_transactional() && !header.attributes().is_control();
+        // Kafka hands out markers too. Clients that get nothing else may not acknowledge them, and the window fills up.
+        let is_deliverable = !header.attributes().is_control();
+        let is_transactional = is_deliverable && header.attributes().is_transactional();
         let end = self.end.max(at.last_offset.plus(1));
         self.listed.push(Listed {
-            batch: LogBatch { offsets: self.end..end, is_deliverable: true },
+            batch: LogBatch { offsets: self.end..end, is_deliverable },
             bytes: at.position..at.end,
             transaction: is_transactional.then(|| header.producer_id()),
         });
