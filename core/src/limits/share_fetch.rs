@@ -16,9 +16,6 @@ pub const SHARE_SESSION_PARTITIONS_MAX: usize = 1_000_000;
 /// Partitions with an earlier error that one request of a share session tries again.
 pub const SHARE_SESSION_RETRIES_MAX: usize = 1_000;
 
-/// Characters of a member id in ShareFetch and ShareAcknowledge, as in Kafka.
-pub const SHARE_SESSION_MEMBER_ID_MAX: usize = 36;
-
 /// Pause of a share partition after a failed call to its coordinator.
 pub const SHARE_PARTITION_RETRY_MS: u64 = 200;
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use corelane_core::base::{Offset, PartitionIndex, ShardId, TopicId};
-use corelane_core::limits::SHARE_SESSION_MEMBER_ID_MAX;
+use corelane_core::limits::SHARE_MEMBER_ID_LENGTH_MAX;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 use corelane_core::share::partition::{AcknowledgementBatch, validate};
@@ -31,7 +31,7 @@ pub(super) fn session_key<S: ShardSys>(
     check_share_groups(&services.shard.catalog())?;
     let group = group.ok_or_else(|| ApiError::new(ErrorCode::INVALID_REQUEST, "Invalid group id in the request."))?;
     services.security.access(request).group(Operation::READ, &group).map_err(error_of)?;
-    let member = member.filter(|id| (1..=SHARE_SESSION_MEMBER_ID_MAX).contains(&id.encode_utf16().count()));
+    let member = member.filter(|id| (1..=SHARE_MEMBER_ID_LENGTH_MAX).contains(&id.encode_utf16().count()));
     let member =
         member.ok_or_else(|| ApiError::new(ErrorCode::INVALID_REQUEST, "Invalid member id in the request."))?;
     Ok(SessionKey { broker: services.shard.view(request.origin).this_broker(), member, group })

@@ -47,10 +47,11 @@ impl<S: ShardSys> ShareStateClient<S> {
     pub(crate) async fn read(
         &self,
         group: &KafkaString,
+        keys: CoordinatorKeys,
         partition: StatePartition,
         epoch: LeaderEpoch,
     ) -> Result<StoredState, ApiError> {
-        match self.call(group, partition, Operation::Read(epoch)).await? {
+        match self.call(group, keys, partition, Operation::Read(epoch)).await? {
             Outcome::State(state) => Ok(state),
             _ => unreachable!("an outcome belongs to its operation"),
         }
@@ -59,10 +60,11 @@ impl<S: ShardSys> ShareStateClient<S> {
     pub(crate) async fn write(
         &self,
         group: &KafkaString,
+        keys: CoordinatorKeys,
         partition: StatePartition,
         write: Write,
     ) -> Result<(), ApiError> {
-        self.call(group, partition, Operation::Write(write)).await.map(drop)
+        self.call(group, keys, partition, Operation::Write(write)).await.map(drop)
     }
 
     /// This and the next two return one result for each partition, in order.
@@ -129,10 +131,15 @@ impl<S: ShardSys> ShareStateClient<S> {
         self.call_shard(coordinator, request).await
     }
 
-    async fn call(&self, group: &KafkaString, partition: StatePartition, operation: Operation) -> Answer {
+    async fn call(
+        &self,
+        group: &KafkaString,
+        keys: CoordinatorKeys,
+        partition: StatePartition,
+        operation: Operation,
+    ) -> Answer {
         let request = Request { key: StateKey { partition, group: group.clone() }, operation };
-        let (keys, mut retries) =
-            (CoordinatorKeys::of(group), Retries::within(&self.shard.sys, SHARE_STATE_CALL_MS_MAX));
+        let mut retries = Retries::within(&self.shard.sys, SHARE_STATE_CALL_MS_MAX);
         loop {
             let answer = self.attempt(keys, request.clone(), retries.deadline).await;
             if !self.is_retriable(partition, &answer) || !Box::pin(self.prepare_retry(&mut retries)).await? {

@@ -9,6 +9,7 @@ use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::share::partition::{Acknowledged, AcknowledgementBatch};
 use corelane_core::share::session::{Session, SessionId};
 use corelane_core::share::settings::DeliverySettings;
+use corelane_core::share::state::CoordinatorKeys;
 
 use super::state::{Entry, Feed, Group, Phase, WriteSlot};
 use super::{Shares, error_of};
@@ -61,7 +62,8 @@ impl<S: ShardSys> Shares<S> {
         let mut groups = self.groups.borrow_mut();
         groups.get(id).and_then(Weak::upgrade).unwrap_or_else(|| {
             let number = self.next_group.replace(self.next_group.get() + 1);
-            let group = Rc::new(Group { id: id.clone(), number, settings: Cell::new(self.settings_of(id)) });
+            let (keys, settings) = (CoordinatorKeys::of(id), Cell::new(self.settings_of(id)));
+            let group = Rc::new(Group { id: id.clone(), number, keys, settings });
             groups.insert(id.clone(), Rc::downgrade(&group));
             group
         })

@@ -106,13 +106,14 @@ impl<S: ShardSys> Shares<S> {
     async fn read_state(&self, entry: &Entry<S>) -> Result<Active<S>, ApiError> {
         let (log, leader_epoch) = self.led_log(entry.partition).map_err(error_of)?;
         let (group, partition) = (&entry.group.id, state_partition(entry.partition));
-        let mut stored = self.coordinator.read(group, partition, leader_epoch).await.map_err(for_client)?;
+        let mut stored =
+            self.coordinator.read(group, entry.group.keys, partition, leader_epoch).await.map_err(for_client)?;
         if stored.start < Offset(0) {
             // Kafka stores the start only with the first acknowledgement. With `latest`, a restart before that skips
             // all records that have come meanwhile.
             let (state_epoch, start) = (stored.state_epoch, self.first_offset(entry, leader_epoch).await?);
             let write = Write { state_epoch, leader_epoch, start, delivery_complete_count: 0, batches: Vec::new() };
-            self.coordinator.write(group, partition, write).await.map_err(for_client)?;
+            self.coordinator.write(group, entry.group.keys, partition, write).await.map_err(for_client)?;
             stored.start = start;
         }
         Ok(Active {
@@ -149,8 +150,10 @@ impl<S: ShardSys> Shares<S> {
     async fn check(&self, entry: &Entry<S>, active: &Rc<Active<S>>) {
         let doubts = active.doubts.get();
         active.check_at.set(self.next_check(entry));
-        let stored =
-            self.coordinator.read(&entry.group.id, state_partition(entry.partition), active.leader_epoch).await;
+        let stored = self
+            .coordinator
+            .read(&entry.group.id, entry.group.keys, state_partition(entry.partition), active.leader_epoch)
+            .await;
         match stored {
             _ if !entry.is_current(active) => {}
             Ok(stored) if active.machine.borrow().continues(&stored) => active.doubts.update(|all| all - doubts),
@@ -161,7 +164,8 @@ impl<S: ShardSys> Shares<S> {
 
     async fn write(&self, entry: &Entry<S>, active: &Rc<Active<S>>) {
         let (write, awaiting) = (active.machine.borrow_mut().begin_write(active.leader_epoch), active.awaiting.take());
-        let result = self.coordinator.write(&entry.group.id, state_partition(entry.partition), write).await;
+        let result =
+            self.coordinator.write(&entry.group.id, entry.group.keys, state_partition(entry.partition), write).await;
         let result = result.map_err(for_client);
         active.machine.borrow_mut().end_write(result.is_ok());
         self.counts.borrow_mut().state_writes += 1;

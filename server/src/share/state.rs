@@ -10,6 +10,7 @@ use corelane_core::protocol::{ApiError, KafkaString};
 use corelane_core::share::partition::SharePartition;
 use corelane_core::share::session::{Session, SessionId};
 use corelane_core::share::settings::DeliverySettings;
+use corelane_core::share::state::CoordinatorKeys;
 
 use crate::storage::read::watches::WatchId;
 use crate::storage::{PartitionKey, PartitionLog};
@@ -21,6 +22,7 @@ pub(super) struct Group {
     pub(super) id: KafkaString,
     /// Stands for the id in keys, because the id may be long.
     pub(super) number: u64,
+    pub(super) keys: CoordinatorKeys,
     pub(super) settings: Cell<DeliverySettings>,
 }
 
