@@ -1,0 +1,366 @@
+//! Runs a share partition and a [naive] one through random histories, and compares them after each event.
+//!
+//! Members remember only the responses that reach them, and acknowledge late, twice and after crashes. A write
+//! succeeds, fails, or is stored and then reported as failed.
+
+mod naive;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use self::naive::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Coordinator, OFFSETS, Record};
+use super::*;
+use crate::base::LeaderEpoch;
+use crate::config::OffsetReset;
+use crate::share::state::Write;
+use crate::test_support::{Random, seeds};
+
+fn indexes(offsets: &Range<Offset>) -> Range<usize> {
+    offsets.start.0 as usize..offsets.end.0 as usize
+}
+
+struct History {
+    seed: u64,
+    random: Random,
+    now: Monotonic,
+    log: Vec<LogBatch>,
+    log_start: usize,
+    machine: SharePartition,
+    records: Vec<Record>,
+    /// The end of the last batch that a fetch has touched.
+    end: usize,
+    coordinator: Coordinator,
+    received: Vec<(Holder, AcquiredRange)>,
+    /// The acknowledged offsets that wait for the next write, and those of the write in flight.
+    awaiting: Vec<usize>,
+    writing: Option<(Write, Vec<usize>)>,
+    /// Offsets whose end was confirmed to a member, and those that have had a reason to end.
+    confirmed: BTreeSet<usize>,
+    may_end: BTreeSet<usize>,
+}
+
+impl History {
+    fn new(seed: u64) -> Self {
+        let (mut random, mut log, mut end) = (Random::new(seed), Vec::new(), 0);
+        while end < OFFSETS as i64 {
+            let start = end;
+            end = (start + 1 + random.below(8) as i64).min(OFFSETS as i64);
+            log.push(LogBatch { offsets: Offset(start)..Offset(end), is_deliverable: !random.once_in(6) });
+        }
+        let settings = DeliverySettings {
+            lock_ms: 100,
+            delivery_count_max: *random.pick(&[2, 3, 5]),
+            window_offsets: *random.pick(&[10, 40]),
+            offset_reset: OffsetReset::Earliest,
+            committed_only: true,
+            may_renew: !random.once_in(5),
+            has_dead_letters: random.once_in(2),
+        };
+        let (coordinator, records) = (Coordinator::new(), vec![Record::default(); OFFSETS]);
+        let machine = SharePartition::load(&coordinator.read(), settings);
+        let (now, log_start, end, received, awaiting, writing, confirmed, may_end) = Default::default();
+        Self {
+            seed,
+            random,
+            now,
+            log,
+            log_start,
+            machine,
+            records,
+            end,
+            coordinator,
+            received,
+            awaiting,
+            writing,
+            confirmed,
+            may_end,
+        }
+    }
+
+    fn start(&self) -> usize {
+        self.records.iter().take_while(|record| record.is_final()).count()
+    }
+
+    fn any_holder(&mut self) -> Holder {
+        Holder { session: SessionId(self.random.below(2) as u64), member: (*self.random.pick(&["a", "b", "c"])).into() }
+    }
+
+    fn step(&mut self) {
+        match self.random.below(50) {
+            0..12 => self.fetch(),
+            12..26 => self.acknowledge_any(),
+            26..40 => {
+                let (is_stored, is_confirmed) =
+                    *self.random.pick(&[(true, true), (true, true), (true, false), (false, false)]);
+                self.advance_write(is_stored, is_confirmed);
+            }
+            40..43 => self.pass_time(40),
+            43..45 => self.end_session(),
+            45..47 => self.write_dead_letters(),
+            47 => self.log_start = (self.log_start + self.random.below(12)).min(OFFSETS),
+            48 => {
+                let compacted = self.random.below(self.log.len());
+                self.log[compacted].is_deliverable = false;
+            }
+            _ => self.crash(),
+        }
+        self.compare();
+    }
+
+    fn fetch(&mut self) {
+        let (holder, records_max) = (self.any_holder(), 1 + self.random.below(12) as i64);
+        let limits = AcquireLimits { records_max, range_length: 4, is_strict: self.random.once_in(2) };
+        let wanted = self.machine.wanted(records_max).unwrap_or_default();
+        let listed = self.log.iter().filter(|batch| !window::overlap(&batch.offsets, &wanted).is_empty());
+        let listed: Vec<_> = listed.cloned().collect();
+        let ranges = self.machine.acquire(&holder, listed.clone(), limits, self.now);
+        let taken: Vec<_> =
+            ranges.iter().flat_map(|it| indexes(&it.offsets).map(|at| (at, it.delivery_count))).collect();
+        assert_eq!(taken, self.select(&listed, limits, taken.len()), "seed {}", self.seed);
+        if self.random.once_in(10) {
+            return self.machine.give_back(&holder, &ranges);
+        }
+        for (offset, count) in taken {
+            assert!(!self.confirmed.contains(&offset), "seed {}: {offset} comes again", self.seed);
+            self.records[offset] =
+                Record { count, lock: Some((holder.clone(), self.now.plus_ms(100))), ..Record::default() };
+        }
+        if !self.random.once_in(10) {
+            self.received.extend(ranges.into_iter().map(|range| (holder.clone(), range)));
+        }
+    }
+
+    /// The offsets and counts of a fetch. Only the number of suspects that go together comes from the real one.
+    fn select(&mut self, listed: &[LogBatch], limits: AcquireLimits, suspects: usize) -> Vec<(usize, i16)> {
+        let (count_max, records_max) = (self.machine.settings.delivery_count_max, limits.records_max as usize);
+        let is_suspect = |count: i16| count > 2 && count * 2 > count_max + 1;
+        let mut taken: Vec<(usize, i16)> = Vec::new();
+        for batch in listed {
+            if taken.len() >= records_max {
+                break;
+            }
+            self.end = self.end.max(indexes(&batch.offsets).end);
+            for offset in indexes(&batch.offsets) {
+                let count = self.records[offset].count + 1;
+                if !self.records[offset].is_available() {
+                    continue;
+                } else if !batch.is_deliverable {
+                    self.records[offset].state = ARCHIVED;
+                    continue;
+                } else if taken.first().is_some_and(|(_, first)| *first != count && is_suspect(count.max(*first))) {
+                    return taken;
+                }
+                taken.push((offset, count));
+                let is_throttled = is_suspect(count) && (count == count_max || taken.len() == suspects);
+                if is_throttled || (limits.is_strict && taken.len() == records_max) {
+                    return taken;
+                }
+            }
+        }
+        taken
+    }
+
+    fn acknowledge_any(&mut self) {
+        let Some(index) = self.received.len().checked_sub(1 + self.random.below(4)) else { return };
+        let (holder, range) =
+            if self.random.once_in(3) { self.received[index].clone() } else { self.received.remove(index) };
+        let holder = if self.random.once_in(15) { self.any_holder() } else { holder };
+        let offsets = indexes(&range.offsets);
+        let skipped = if self.random.once_in(4) { self.random.below(offsets.len()) } else { 0 };
+        let offsets = offsets.start + skipped..offsets.end;
+        let count = if self.random.once_in(2) { offsets.len() } else { 1 };
+        let types = (0..count).map(|_| *self.random.pick(&[0, 1, 1, 1, 2, 2, 2, 3, 4])).collect();
+        self.acknowledge(&holder.member, offsets, types);
+    }
+
+    fn acknowledge(&mut self, member: &str, offsets: Range<usize>, types: Vec<i8>) {
+        let (start, settings) = (self.start(), self.machine.settings);
+        let kinds = types.iter().cycle().map(|number| AcknowledgeType::ALL[*number as usize]);
+        let open: Vec<_> = offsets.clone().zip(kinds).filter(|(offset, _)| *offset >= start).collect();
+        let is_valid = open.iter().all(|(offset, kind)| {
+            self.records[*offset].is_held(|holder, _| holder.member == member)
+                && (settings.may_renew || *kind != AcknowledgeType::Renew)
+        });
+        let batch =
+            AcknowledgementBatch { first: Offset(offsets.start as i64), last: Offset(offsets.end as i64 - 1), types };
+        let result = self.machine.acknowledge(member, &[batch], self.now);
+        assert_eq!(result.is_ok(), is_valid, "seed {}: {result:?}", self.seed);
+        let Ok(acknowledged) = result else { return };
+        let mut promised: Vec<_> = offsets.filter(|offset| *offset < start).collect();
+        for (offset, kind) in open {
+            let record = &mut self.records[offset];
+            if kind == AcknowledgeType::Renew {
+                record.lock.as_mut().unwrap().1 = self.now.plus_ms(100);
+            } else {
+                record.pending = Some(record.state_after(kind, &settings));
+                promised.push(offset);
+            }
+        }
+        if acknowledged.awaits_write { self.awaiting.extend(promised) } else { self.confirmed.extend(promised) }
+    }
+
+    /// Ends the write in flight, or begins one.
+    fn advance_write(&mut self, is_stored: bool, is_confirmed: bool) {
+        let Some((write, offsets)) = self.writing.take() else {
+            if self.machine.has_changes() {
+                self.writing = Some((self.machine.begin_write(LeaderEpoch(0)), std::mem::take(&mut self.awaiting)));
+            }
+            return assert!(self.awaiting.is_empty(), "seed {}: an acknowledgement waits for ever", self.seed);
+        };
+        if is_stored {
+            self.coordinator.write(&write);
+        }
+        self.machine.end_write(is_confirmed);
+        for offset in offsets {
+            let record = &mut self.records[offset];
+            if let Some(state) = record.pending.take().filter(|_| is_confirmed) {
+                (record.state, record.lock) = (state, None);
+            }
+            self.confirmed.extend((is_confirmed && record.state != AVAILABLE).then_some(offset));
+        }
+        assert!(self.machine.continues(&self.coordinator.read()), "seed {}: a false reset", self.seed);
+    }
+
+    fn pass_time(&mut self, ms: u64) {
+        self.now = self.now.plus_ms(ms);
+        let mut expired = 0;
+        for record in self.records.iter_mut().filter(|record| record.is_held(|_, expiry| expiry <= self.now)) {
+            record.release(&self.machine.settings);
+            expired += 1;
+        }
+        assert_eq!(self.machine.next_expiry().is_some_and(|at| at <= self.now), expired > 0, "seed {}", self.seed);
+        assert_eq!(self.machine.expire(self.now), expired, "seed {}", self.seed);
+    }
+
+    fn end_session(&mut self) {
+        let ended = self.any_holder();
+        self.machine.release(&ended);
+        for record in &mut self.records {
+            match record.lock.as_mut().filter(|(it, _)| it.member == ended.member && it.session <= ended.session) {
+                Some((_, expiry)) if record.pending.is_some() => *expiry = Monotonic(0),
+                Some(_) => record.release(&self.machine.settings),
+                None => {}
+            }
+        }
+    }
+
+    fn write_dead_letters(&mut self) {
+        let ranges: Vec<_> = self.machine.dead_letters().collect();
+        for offset in ranges.iter().flat_map(|range| indexes(&(range.first..range.last.plus(1)))) {
+            assert_eq!(std::mem::replace(&mut self.records[offset].state, ARCHIVED), ARCHIVING, "seed {}", self.seed);
+            self.confirmed.insert(offset);
+        }
+        self.machine.dead_letters_written(&ranges);
+    }
+
+    fn crash(&mut self) {
+        if let Some((write, _)) = self.writing.take().filter(|_| self.random.once_in(2)) {
+            self.coordinator.write(&write);
+        }
+        let stored = self.coordinator.read();
+        self.machine = SharePartition::load(&stored, self.machine.settings);
+        self.records = (0..OFFSETS).map(|offset| self.coordinator.record(offset)).collect();
+        self.end = stored.batches.last().map_or(stored.start, |batch| batch.last.plus(1)).0 as usize;
+        self.awaiting.clear();
+    }
+
+    fn compare(&mut self) {
+        self.machine.follow_log_start(Offset(self.log_start as i64));
+        self.records[..self.log_start].iter_mut().filter(|it| it.is_available()).for_each(|it| it.state = ARCHIVED);
+        self.end = self.end.max(self.log_start);
+        let (seed, start, window) = (self.seed, self.start(), &self.machine.window);
+        assert_eq!(indexes(&(window.start()..window.end())), start..self.end, "seed {seed}");
+        for run in window.runs() {
+            let real = as_record(&run.delivery);
+            indexes(&run.offsets).for_each(|at| assert_eq!(real, self.records[at], "seed {seed}, offset {at}"));
+        }
+        let limit = self.end.max(start.max(self.log_start) + self.machine.settings.window_offsets as usize);
+        let next = (start..limit).find(|offset| self.records.get(*offset).is_none_or(Record::is_available));
+        assert_eq!(self.machine.wanted(1).map(|wanted| indexes(&wanted).start), next, "seed {seed}");
+        self.check_stored();
+    }
+
+    /// Checks what a crash at this moment would leave.
+    fn check_stored(&mut self) {
+        let (seed, is_written) = (self.seed, self.writing.is_none() && !self.machine.has_changes());
+        for (offset, record) in self.records.iter().enumerate() {
+            let stored = self.coordinator.record(offset);
+            if record.is_final() || matches!(record.pending, Some(ACKNOWLEDGED | ARCHIVED)) {
+                self.may_end.insert(offset);
+            }
+            assert!(!stored.is_final() || self.may_end.contains(&offset), "seed {seed}: {offset} would be lost");
+            if stored.state == AVAILABLE {
+                assert!(!self.confirmed.contains(&offset), "seed {seed}: {offset} would come again");
+                let is_current =
+                    record.state == AVAILABLE && stored.count >= record.count - i16::from(record.lock.is_some());
+                assert!(is_current || !is_written, "seed {seed}: {offset} is never stored");
+            }
+        }
+    }
+
+    /// Without further faults, every record comes to an end.
+    fn drain(&mut self) {
+        for _ in 0..OFFSETS * 5 {
+            if self.coordinator.read().start == Offset(OFFSETS as i64) {
+                return;
+            }
+            self.pass_time(100);
+            self.compare();
+            self.fetch();
+            for (holder, range) in std::mem::take(&mut self.received) {
+                self.acknowledge(&holder.member, indexes(&range.offsets), vec![AcknowledgeType::Accept as i8]);
+            }
+            self.write_dead_letters();
+            self.advance_write(true, true);
+        }
+        panic!("seed {}: the partition is stuck: {:?}", self.seed, self.machine);
+    }
+}
+
+fn as_record(delivery: &Delivery) -> Record {
+    let number = |outcome: &Outcome| match outcome {
+        Outcome::Available => AVAILABLE,
+        Outcome::Acknowledged => ACKNOWLEDGED,
+        Outcome::Archiving(_) => ARCHIVING,
+        Outcome::Archived => ARCHIVED,
+    };
+    let (state, lock, pending) = match &delivery.state {
+        State::Unlocked(outcome) => (number(outcome), None, None),
+        State::Acquired(lock) => (AVAILABLE, Some(lock), None),
+        State::Settling(lock, outcome) => (AVAILABLE, Some(lock), Some(number(outcome))),
+    };
+    Record { state, count: delivery.count, lock: lock.map(|lock| (lock.holder.clone(), lock.expires_at)), pending }
+}
+
+#[test]
+fn random_histories_agree_with_the_naive_partition() {
+    for seed in seeds(200) {
+        let mut history = History::new(seed);
+        (0..300).for_each(|_| history.step());
+        history.drain();
+    }
+}
+
+#[test]
+fn acknowledgements_that_come_during_a_write_share_the_next_and_only_move_the_start() {
+    let mut history = History::new(0);
+    let (holder, machine) = (history.any_holder(), &mut history.machine);
+    let limits = AcquireLimits { records_max: 1, range_length: 1, is_strict: false };
+    machine.acquire(
+        &holder,
+        [LogBatch { offsets: Offset(0)..Offset(5_000), is_deliverable: true }],
+        limits,
+        Monotonic(0),
+    );
+    assert_eq!(machine.window.runs().len(), 1);
+    for first in (0..5_000).step_by(500).map(Offset) {
+        let batch = AcknowledgementBatch { first, last: first.plus(499), types: vec![AcknowledgeType::Accept as i8] };
+        machine.acknowledge(&holder.member, &[batch], Monotonic(0)).unwrap();
+        if first == Offset(0) {
+            assert_eq!(machine.begin_write(LeaderEpoch(0)).start, Offset(500));
+        }
+    }
+    machine.end_write(true);
+    let write = machine.begin_write(LeaderEpoch(0));
+    assert_eq!((write.start, write.batches.len(), write.delivery_complete_count), (Offset(5_000), 0, 0));
+}
