@@ -70,8 +70,8 @@ impl<File> BatchList<File> {
         if bytes > query.bytes_max && !(self.bytes == 0 && query.is_first_batch_whole) {
             return false;
         }
-        // Kafka hands out markers too. Clients that get nothing else may not acknowledge them, and the window fills up.
-        let is_deliverable = !header.attributes().is_control();
+        // Kafka also hands out markers and emptied batches. librdkafka never acknowledges a response of only those.
+        let is_deliverable = header.is_legacy() || (!header.attributes().is_control() && header.record_count() > 0);
         let is_transactional = is_deliverable && header.attributes().is_transactional();
         let end = self.end.max(at.last_offset.plus(1));
         self.listed.push(Listed {
