@@ -81,6 +81,10 @@ impl History {
         self.records.iter().take_while(|record| record.is_final()).count()
     }
 
+    fn window_limit(&self) -> usize {
+        self.start().max(self.log_start) + self.machine.settings.window_offsets as usize
+    }
+
     fn any_holder(&mut self) -> Holder {
         Holder { session: SessionId(self.random.below(2) as u64), member: (*self.random.pick(&["a", "b", "c"])).into() }
     }
@@ -116,7 +120,9 @@ impl History {
         let ranges = self.machine.acquire(&holder, listed.clone(), limits, self.now);
         let taken: Vec<_> =
             ranges.iter().flat_map(|it| indexes(&it.offsets).map(|at| (at, it.delivery_count))).collect();
-        assert_eq!(taken, self.select(&listed, limits, taken.len()), "seed {}", self.seed);
+        let first = ranges.first().and_then(|range| self.machine.window.within(range.offsets.clone()).next());
+        let first_length = first.map_or(0, |(_, delivery)| delivery.first_length as usize);
+        assert_eq!(taken, self.select(&listed, limits, first_length), "seed {}", self.seed);
         if self.random.once_in(10) {
             return self.machine.give_back(&holder, &ranges);
         }
@@ -130,18 +136,22 @@ impl History {
         }
     }
 
-    /// The offsets and counts of a fetch. Only the number of suspects that go together comes from the real one.
-    fn select(&mut self, listed: &[LogBatch], limits: AcquireLimits, suspects: usize) -> Vec<(usize, i16)> {
+    /// The offsets and counts of a fetch. Only the length of the first delivery comes from the real partition.
+    fn select(&mut self, listed: &[LogBatch], limits: AcquireLimits, first_length: usize) -> Vec<(usize, i16)> {
         let (count_max, records_max) = (self.machine.settings.delivery_count_max, limits.records_max as usize);
-        let is_suspect = |count: i16| count > 2 && count * 2 > count_max + 1;
+        let threshold = ((count_max + 1) / 2).max(2);
+        let is_suspect = |count: i16| count > threshold;
+        let limit = self.window_limit();
         let mut taken: Vec<(usize, i16)> = Vec::new();
         for batch in listed {
             if taken.len() >= records_max {
                 break;
             }
-            self.end = self.end.max(indexes(&batch.offsets).end);
-            for offset in indexes(&batch.offsets) {
-                let count = self.records[offset].count + 1;
+            if self.end < limit {
+                self.end = self.end.max(indexes(&batch.offsets).end);
+            }
+            for offset in indexes(&batch.offsets).take_while(|offset| *offset < self.end) {
+                let count = self.records[offset].count.saturating_add(1);
                 if !self.records[offset].is_available() {
                     continue;
                 } else if !batch.is_deliverable {
@@ -151,7 +161,8 @@ impl History {
                     return taken;
                 }
                 taken.push((offset, count));
-                let is_throttled = is_suspect(count) && (count == count_max || taken.len() == suspects);
+                let is_throttled =
+                    is_suspect(count) && (count == count_max || taken.len() >= first_length >> (count - threshold));
                 if is_throttled || (limits.is_strict && taken.len() == records_max) {
                     return taken;
                 }
@@ -274,7 +285,7 @@ impl History {
             let real = as_record(&run.delivery);
             indexes(&run.offsets).for_each(|at| assert_eq!(real, self.records[at], "seed {seed}, offset {at}"));
         }
-        let limit = self.end.max(start.max(self.log_start) + self.machine.settings.window_offsets as usize);
+        let limit = self.end.max(self.window_limit());
         let next = (start..limit).find(|offset| self.records.get(*offset).is_none_or(Record::is_available));
         assert_eq!(self.machine.wanted(1).map(|wanted| indexes(&wanted).start), next, "seed {seed}");
         self.check_stored();
