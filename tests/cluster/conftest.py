@@ -115,8 +115,9 @@ def group_cluster(layout, cluster_toolbox, tmp_path, monkeypatch):
         "beside-kafka": lambda: NewestCluster(tmp_path, beside, cluster_toolbox),
         "with-a-kafka-broker": lambda: Cluster(tmp_path, beside, cluster_toolbox, controller="corelane"),
     }[layout]()
-    for broker in cluster.brokers.values():
-        broker.settings |= QUICK_GROUPS | {"offsets.topic.num.partitions": 3}
+    # The controller checks the settings of a group against its own bounds.
+    for node in (*cluster.brokers.values(), *([] if layout == "own" else [cluster.controller])):
+        node.settings |= QUICK_GROUPS | {"offsets.topic.num.partitions": 3}
     try:
         cluster.start()
         yield cluster
