@@ -121,6 +121,7 @@ def test_bounds(broker, session, topic):
         ({"process_id": long}, "longer than 128"),
         ({"client_tags": large[:5]}, "shorten them"),
         ({"client_tags": [{"key": "k"}] * 2}, "twice"),
+        ({"client_tags": [{"key": "k"}] * 65}, "more than 64"),
         ({"member_epoch": 1, "topology": None, "active_tasks": [{"partitions": range(40_000)}]}, "40000 tasks"),
     ]:
         error, message = refusal(session, topic, subtopology("one"), **fields)

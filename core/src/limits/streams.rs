@@ -12,6 +12,9 @@ pub const STREAMS_TASKS_MAX: usize = 32 * 1024;
 /// Partitions that the tasks of one topology read. Responses list them for interactive queries.
 pub const STREAMS_INPUT_PARTITIONS_MAX: usize = super::GROUP_OFFSETS_MAX;
 
+/// Client tags of one member, which each of its heartbeats compares.
+pub const STREAMS_CLIENT_TAGS_MAX: usize = 64;
+
 /// Bytes of the record with a member's names, endpoint and client tags.
 pub const STREAMS_MEMBER_BYTES_MAX: usize = 128 * 1024;
 

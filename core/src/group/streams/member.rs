@@ -26,8 +26,9 @@ pub(super) struct Member {
     pub(super) end_offsets: TaskOffsets,
     pub(super) session_deadline: Option<Monotonic>,
     pub(super) rebalance_deadline: Option<Monotonic>,
-    /// The position of the record of `holding` among the group's loaded records.
-    pub(super) loaded_at: u64,
+    /// The position of the record of `holding` among the group's loaded records, if the log has one.
+    pub(super) loaded_at: Option<u64>,
+    pub(super) has_loaded_target: bool,
 }
 
 impl Member {

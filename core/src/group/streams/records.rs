@@ -136,7 +136,7 @@ impl StreamsGroup {
     /// Applies a record, copying the bytes that it keeps. The caller handles the tombstone of the group itself.
     pub(super) fn replay(&mut self, part: Part) {
         self.loaded_records += 1;
-        let (position, creates) = (self.loaded_records, part.has_value());
+        let position = part.has_value().then_some(self.loaded_records);
         match part {
             Part::Group(value) => {
                 (self.stored, _) = value.and_then(|value| detached_value(&value, usize::MAX)).unwrap_or_default();
@@ -146,26 +146,28 @@ impl StreamsGroup {
                 let value = value.unwrap_or_default();
                 (self.target_epoch, self.assigned_at) = (value.assignment_epoch, Timestamp(value.assignment_timestamp));
             }
-            Part::Member(id, None) => drop(self.members.take(&id)),
-            Part::Member(id, Some(value)) => self.replay_member(&id, creates, |member| {
-                (member.metadata, member.metadata_bytes) = detached_value(&*value, usize::MAX).unwrap_or_default();
+            Part::Member(id, value) => self.replay_member(&id, |member| {
+                (member.metadata, member.metadata_bytes) =
+                    value.and_then(|value| detached_value(&*value, usize::MAX)).unwrap_or_default();
                 member.metadata.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
             }),
-            Part::Target(id, value) => self.replay_member(&id, creates, |member| {
+            Part::Target(id, value) => self.replay_member(&id, |member| {
+                member.has_loaded_target = value.is_some();
                 let value = value.unwrap_or_default();
                 let lists = [&value.active_tasks[..], &value.standby_tasks, &value.warmup_tasks];
                 member.target = from_lists(lists, |it| (&it.subtopology_id, &it.partitions));
             }),
-            Part::Current(id, value) => self.replay_member(&id, creates, |member| {
+            Part::Current(id, value) => self.replay_member(&id, |member| {
                 (member.holding, member.loaded_at) = (holding(&value.unwrap_or_default()), position);
             }),
         }
     }
 
-    /// Any record with a value `creates` the member, because compaction can leave its records in any order.
-    fn replay_member(&mut self, id: &str, creates: bool, change: impl FnOnce(&mut Member)) {
-        if let Some(mut member) = self.members.take(id).or_else(|| creates.then(|| Member::new(detached_text(id)))) {
-            change(&mut member);
+    /// A member exists while the log has any of its records. Compaction can leave them in any order.
+    fn replay_member(&mut self, id: &str, change: impl FnOnce(&mut Member)) {
+        let mut member = self.members.take(id).unwrap_or_else(|| Member::new(detached_text(id)));
+        change(&mut member);
+        if member.metadata_bytes > 0 || member.has_loaded_target || member.loaded_at.is_some() {
             self.members.put(member);
         }
     }

@@ -55,14 +55,15 @@ impl StreamsGroup {
         self.members.put(member);
     }
 
-    /// Whether the members' targets form one assignment of the layout.
+    /// Whether the members' targets form one balanced assignment of the layout.
     fn has_whole_target(&self) -> bool {
         let (mut active, mut copies, mut processes) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for Member { metadata, target, holding, .. } in self.members.iter() {
             processes.insert(&metadata.process_id);
             let is_disjoint = in_role(target, Role::Active).all(|task| active.insert(task))
                 && target.iter().all(|(_, task)| copies.insert((task, &metadata.process_id)));
-            if !is_disjoint || holding.is_reconciled(self.target_epoch) && holding.assigned != *target {
+            let is_fair = in_role(target, Role::Active).count() <= self.task_count().div_ceil(self.members.len());
+            if !is_disjoint || !is_fair || holding.is_reconciled(self.target_epoch) && holding.assigned != *target {
                 return false;
             }
         }

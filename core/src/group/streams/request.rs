@@ -7,7 +7,7 @@ use super::topology::{Topology, invalid_topology, repeated};
 use crate::coordinator::is_too_long;
 use crate::group::consumer::STATIC_LEAVE_EPOCH;
 use crate::group::message::detached_text;
-use crate::limits::{STREAMS_ID_BYTES_MAX, STREAMS_TASKS_MAX};
+use crate::limits::{STREAMS_CLIENT_TAGS_MAX, STREAMS_ID_BYTES_MAX, STREAMS_TASKS_MAX};
 use crate::metadata::{check_topic_name, is_internal_topic};
 use crate::protocol::messages::StreamsGroupHeartbeatRequest;
 use crate::protocol::messages::streams_group_heartbeat_request::{TaskIds, TaskOffset};
@@ -111,6 +111,9 @@ fn check_names(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     }
     if request.process_id.as_ref().is_some_and(|id| id.len() > STREAMS_ID_BYTES_MAX) {
         return invalid(format!("ProcessId is longer than {STREAMS_ID_BYTES_MAX} bytes."));
+    }
+    if request.client_tags.as_ref().is_some_and(|tags| tags.len() > STREAMS_CLIENT_TAGS_MAX) {
+        return invalid(format!("ClientTags has more than {STREAMS_CLIENT_TAGS_MAX} entries."));
     }
     match repeated(request.client_tags.iter().flatten().map(|tag| &tag.key)) {
         Some(key) => invalid(format!("ClientTags has the key {key} twice.")),
