@@ -2,6 +2,8 @@
 
 mod letters;
 mod target;
+#[cfg(test)]
+mod tests;
 
 pub use letters::{LetterBatch, Letters};
 pub use target::{Failure, RESERVED_PREFIX, TOPIC_SETTING, Target};

@@ -20,7 +20,7 @@ use crate::protocol::ErrorCode;
 pub struct ShareCoordinator {
     settings: ShareStateSettings,
     metadata: Arc<MetadataImage>,
-    entries: Entries,
+    pub(super) entries: Entries,
     queue: VecDeque<Queued>,
     queue_bytes: usize,
     in_flight: Option<Staged>,

@@ -20,6 +20,8 @@ mod log_record;
 mod merge;
 mod message;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod wire;
 
 pub use coordinator::ShareCoordinator;
