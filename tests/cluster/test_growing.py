@@ -228,14 +228,16 @@ def test_a_released_node_grows_through_a_kill_at_every_step(tmp_path, released_p
 @pytest.mark.full_only
 def test_inherited_minimums_return_and_unused_internal_topics_grow_too(tmp_path):
     """The settings are those of a single node whose owner wanted two replicas in sync."""
-    factors = ("default", "offsets.topic", "transaction.state.log")
+    factors = ("default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
     own = {**SETTINGS, MIN_ISR: 2, **{f"{name}.replication.factor": 1 for name in factors}}
+    own |= {"share.coordinator.state.topic.num.partitions": 3, "share.coordinator.state.topic.min.isr": 1}
     with Machines(tmp_path) as machines:
         first, *_ = machines.form(3, own)
         corelane(first, "topics", "create", "inherits")
         output = corelane(first, "cluster", "grow")
         assert re.search(rf"Lowered {MIN_ISR} of inherits,.*Restored {MIN_ISR} of inherits", output, re.DOTALL), output
-        assert f"Adding replicas to 6 partitions of {OFFSETS}, {TRANSACTIONS}" in output
+        assert f"Adding replicas to 9 partitions of {OFFSETS}, __share_group_state, {TRANSACTIONS}" in output
+        assert f"Raised {MIN_ISR} of __share_group_state" in output
         assert "New topics still get fewer than 3 replicas" in output
         assert settings(first, TOPIC, "inherits")[MIN_ISR] == ("2", OF_CLUSTER)
 

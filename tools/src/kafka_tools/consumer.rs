@@ -60,7 +60,7 @@ pub(super) struct ConsoleOptions {
     timeout_ms: Option<Limit>,
     /// How records are printed, by the name of the class in any release of Kafka: DefaultMessageFormatter,
     /// LoggingMessageFormatter, NoOpMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter,
-    /// TransactionLogMessageFormatter.
+    /// TransactionLogMessageFormatter, ShareGroupStateMessageFormatter.
     #[arg(long, value_name = "CLASS")]
     formatter: Option<String>,
     /// A formatter property: print.timestamp, print.partition, print.offset, print.delivery, print.epoch,

@@ -81,6 +81,7 @@ impl ConsoleFormat {
             "OffsetsMessageFormatter" => Formatter::Internal(InternalTopic::Offsets),
             "GroupMetadataMessageFormatter" => Formatter::Internal(InternalTopic::Groups),
             "TransactionLogMessageFormatter" => Formatter::Internal(InternalTopic::Transactions),
+            "ShareGroupStateMessageFormatter" => Formatter::Internal(InternalTopic::ShareState),
             _ => return Err(FormatterError::UnknownFormatter(class.to_owned())),
         };
         Ok(Self { formatter, ..Self::default() })

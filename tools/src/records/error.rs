@@ -7,7 +7,8 @@ use corelane_core::protocol::wire::DecodeError;
 pub(crate) enum FormatterError {
     #[error(
         "the Java class {0} cannot run here; there are DefaultMessageFormatter, LoggingMessageFormatter, \
-         NoOpMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter, TransactionLogMessageFormatter"
+         NoOpMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter, \
+         TransactionLogMessageFormatter, ShareGroupStateMessageFormatter"
     )]
     UnknownFormatter(String),
     #[error(

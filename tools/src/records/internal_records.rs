@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use corelane_core::base::Uuid;
 use corelane_core::protocol::records::{
-    GroupMetadataKey, GroupMetadataValue, LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue, TransactionLogKey,
-    TransactionLogValue,
+    GroupMetadataKey, GroupMetadataValue, LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue, ShareSnapshotKey,
+    ShareUpdateKey, TransactionLogKey, TransactionLogValue,
 };
 use corelane_core::protocol::wire::Reader;
 use corelane_core::protocol::{Message, Record as _};
@@ -14,6 +14,7 @@ use corelane_core::record::Record;
 use serde::Serialize;
 
 use super::error::FormatterError;
+use super::share_state;
 
 /// The kind of record to print. Other kinds are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub(crate) enum InternalTopic {
     Groups,
     /// Transactional ids, of `__transaction_state`.
     Transactions,
+    /// Share partitions, of `__share_group_state`.
+    ShareState,
 }
 
 #[derive(Serialize)]
@@ -70,6 +73,12 @@ impl InternalTopic {
             (Self::Transactions, TransactionLogKey::ID) => {
                 let TransactionLogKey { transactional_id } = decode(&mut key, 0, "key")?;
                 json(kind, TransactionKey { transactional_id: &transactional_id }, record, transaction_value)
+            }
+            (Self::ShareState, ShareSnapshotKey::ID) => {
+                json(kind, share_state::key(&decode(&mut key, 0, "key")?), record, |_, it| share_state::snapshot(&it))
+            }
+            (Self::ShareState, ShareUpdateKey::ID) => {
+                json(kind, share_state::key(&decode(&mut key, 0, "key")?), record, |_, it| share_state::update(&it))
             }
             _ => Ok(None),
         }

@@ -7,3 +7,4 @@ pub(crate) mod internal_records;
 pub(crate) mod json;
 pub(crate) mod print;
 pub(crate) mod schema;
+mod share_state;

@@ -7,6 +7,7 @@ use corelane_core::protocol::records::{TransactionLogKey, TransactionLogValue};
 use corelane_core::protocol::wire::{DecodeError, Reader};
 use corelane_core::protocol::{Message, Record as _};
 use corelane_core::record::{ControlType, EndMarker, Record};
+use corelane_core::share::state::{ShareRecordError, StateKey, decode_state_record};
 use corelane_core::transaction::TransactionState;
 
 use super::metadata;
@@ -22,6 +23,8 @@ pub(super) enum Decoder {
     Offsets,
     /// As records of `__transaction_state`.
     Transactions,
+    /// As records of `__share_group_state`.
+    ShareState,
 }
 
 /// Why a record cannot be decoded.
@@ -41,6 +44,8 @@ pub(super) enum ExplainError {
     Metadata(#[from] MetadataRecordError),
     #[error(transparent)]
     Group(#[from] LogRecordError),
+    #[error(transparent)]
+    ShareState(#[from] ShareRecordError),
 }
 
 impl Decoder {
@@ -61,6 +66,12 @@ impl Decoder {
             Self::Offsets => decode_log_record(copied(record.key), copied(record.value))
                 .map(|record| format!("payload: {record:?}"))
                 .map_err(ExplainError::from),
+            Self::ShareState => Ok(match decode_state_record(copied(record.key), copied(record.value))? {
+                Some((StateKey { group, partition }, value)) => {
+                    format!("key: {group}:{}:{} payload: {value:?}", partition.topic, partition.index)
+                }
+                None => "payload: of a type that is not known".to_owned(),
+            }),
             Self::Transactions => explain_transaction(copied(record.key), copied(record.value)),
         }
     }

@@ -69,6 +69,9 @@ pub(crate) struct DumpOptions {
     /// Read records as those of __transaction_state; in its directories that is the default.
     #[arg(long, conflicts_with_all = ["cluster_metadata_decoder", "offsets_decoder"])]
     pub(crate) transaction_log_decoder: bool,
+    /// Read records as those of __share_group_state; in its directories that is the default.
+    #[arg(long, conflicts_with_all = ["cluster_metadata_decoder", "offsets_decoder", "transaction_log_decoder"])]
+    pub(crate) share_group_state_decoder: bool,
 }
 
 impl DumpOptions {
@@ -78,6 +81,7 @@ impl DumpOptions {
             || self.cluster_metadata_decoder
             || self.offsets_decoder
             || self.transaction_log_decoder
+            || self.share_group_state_decoder
     }
 
     fn decoder(&self, path: &Path) -> Decoder {
@@ -86,9 +90,11 @@ impl DumpOptions {
             () if self.cluster_metadata_decoder => Decoder::Metadata,
             () if self.offsets_decoder => Decoder::Offsets,
             () if self.transaction_log_decoder => Decoder::Transactions,
+            () if self.share_group_state_decoder => Decoder::ShareState,
             () if directory.starts_with("__cluster_metadata-") => Decoder::Metadata,
             () if directory.starts_with("__consumer_offsets-") => Decoder::Offsets,
             () if directory.starts_with("__transaction_state-") => Decoder::Transactions,
+            () if directory.starts_with("__share_group_state-") => Decoder::ShareState,
             () => Decoder::Text,
         }
     }

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use corelane_client::Destination;
+use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::replicas::Topics;
@@ -96,13 +97,14 @@ pub(super) fn restore(admin: &mut Admin, topics: &Topics, cluster: &Settings) ->
     Ok(Some(Step::Changed(format!("Restored {MIN_ISR} of {}.", some_of(due.iter().map(|note| note.topic))))))
 }
 
-/// Raises the cluster's minimum, and the one that a single node has stored on the transaction log.
+/// Raises the cluster's minimum, and those that were stored on the logs of transactions and of share state.
 pub(super) fn raise(admin: &mut Admin, topics: &Topics, cluster: &Settings) -> Result<Option<Step>, Failure> {
-    let of_transactions = topics.names().filter(|name| *name == TRANSACTION_TOPIC_NAME);
-    let described = settings::of_topics(admin, Destination::Any, of_transactions, &[MIN_ISR])?;
-    let raised = if described.values().any(|topic| topic.own_number(MIN_ISR).is_some_and(|own| own < IN_SYNC)) {
-        settings::alter_topics(admin, MIN_ISR, &[(TRANSACTION_TOPIC_NAME, Some(IN_SYNC))])?;
-        TRANSACTION_TOPIC_NAME
+    let internal = topics.names().filter(|name| [TRANSACTION_TOPIC_NAME, SHARE_STATE_TOPIC_NAME].contains(name));
+    let described = settings::of_topics(admin, Destination::Any, internal, &[MIN_ISR])?;
+    let low = described.iter().find(|(_, topic)| topic.own_number(MIN_ISR).is_some_and(|own| own < IN_SYNC));
+    let raised = if let Some((name, _)) = low {
+        settings::alter_topics(admin, MIN_ISR, &[(name.as_str(), Some(IN_SYNC))])?;
+        name.as_str()
     } else if cluster.number(MIN_ISR) < Some(IN_SYNC) {
         settings::alter_cluster(admin, &[(MIN_ISR.to_owned(), Some(IN_SYNC))])?;
         "the cluster"

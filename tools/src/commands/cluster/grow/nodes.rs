@@ -6,8 +6,9 @@ use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::KafkaString;
-use corelane_core::protocol::messages::FindCoordinatorRequest;
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData;
+use corelane_core::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::replicas::Topics;
@@ -23,11 +24,17 @@ const AUTHORIZER: &str = "authorizer.class.name";
 const TOPIC_FACTOR: &str = "default.replication.factor";
 const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
 const TRANSACTION_FACTOR: &str = "transaction.state.log.replication.factor";
+const SHARE_FACTOR: &str = "share.coordinator.state.topic.replication.factor";
 /// Each internal topic, with the setting of its replication factor and its key type in FindCoordinator.
-const INTERNAL_TOPICS: [(&str, &str, i8); 2] =
-    [(OFFSETS_TOPIC_NAME, OFFSETS_FACTOR, 0), (TRANSACTION_TOPIC_NAME, TRANSACTION_FACTOR, 1)];
-/// The last version of FindCoordinator that takes a single key.
-const FIND_ONE_VERSION_MAX: i16 = 3;
+const INTERNAL_TOPICS: [(&str, &str, i8); 3] = [
+    (OFFSETS_TOPIC_NAME, OFFSETS_FACTOR, 0),
+    (TRANSACTION_TOPIC_NAME, TRANSACTION_FACTOR, 1),
+    (SHARE_STATE_TOPIC_NAME, SHARE_FACTOR, 2),
+];
+/// The version of FindCoordinator that knows all three.
+const FIND_VERSION: i16 = 6;
+/// The key of a share partition, which need not exist.
+const SHARE_KEY: &str = "corelane-grow:AAAAAAAAAAAAAAAAAAAAAQ:0";
 
 struct Broker {
     host: String,
@@ -44,8 +51,10 @@ pub(super) struct Nodes {
 impl Nodes {
     pub(super) fn read(admin: &mut Admin) -> Result<Self, Failure> {
         let (quorum, _) = describe_quorum(admin)?;
-        let keys: Vec<&str> =
-            [TOPIC_FACTOR, OFFSETS_FACTOR, TRANSACTION_FACTOR, AUTHORIZER].into_iter().chain(OF_CONTROLLER).collect();
+        let keys: Vec<&str> = [TOPIC_FACTOR, OFFSETS_FACTOR, TRANSACTION_FACTOR, SHARE_FACTOR, AUTHORIZER]
+            .into_iter()
+            .chain(OF_CONTROLLER)
+            .collect();
         let mut brokers = BTreeMap::new();
         for broker in admin.metadata(Some(&[]))?.brokers {
             let settings = settings::of_broker(admin, broker.node_id, &keys)?;
@@ -106,10 +115,18 @@ impl Nodes {
     pub(super) fn create_internal_topics(&self, admin: &mut Admin, topics: &Topics) -> Result<Option<Step>, Failure> {
         let mut missing = INTERNAL_TOPICS.into_iter().filter(|(topic, ..)| !topics.contains(topic));
         let Some((topic, _, key_type)) = missing.find(|(_, factor, _)| self.stays_low(factor)) else { return Ok(None) };
-        let request =
-            FindCoordinatorRequest { key: KafkaString::from_static("corelane-grow"), key_type, ..Default::default() };
-        let response = admin.call_until(Destination::Any, request, FIND_ONE_VERSION_MAX, |it| it.error_code)?;
-        refused(response.error_code, response.error_message.as_ref())?;
+        let key = KafkaString::from_static(if topic == SHARE_STATE_TOPIC_NAME { SHARE_KEY } else { "corelane-grow" });
+        let request = FindCoordinatorRequest { coordinator_keys: vec![key], key_type, ..Default::default() };
+        let error = |it: &FindCoordinatorResponse| it.coordinators.first().map_or(it.error_code, |it| it.error_code);
+        for found in admin.call_until(Destination::Any, request, FIND_VERSION, error)?.coordinators {
+            // Older brokers have no share coordinators, and only brokers and super users may ask for one.
+            let is_denied =
+                [ErrorCode::INVALID_REQUEST, ErrorCode::CLUSTER_AUTHORIZATION_FAILED].contains(&found.error_code);
+            if is_denied && topic == SHARE_STATE_TOPIC_NAME {
+                return Ok(None);
+            }
+            refused(found.error_code, found.error_message.as_ref())?;
+        }
         Ok(Some(Step::Changed(format!("Created {topic}."))))
     }
 
@@ -128,6 +145,12 @@ impl Nodes {
         }
         if self.brokers.values().any(|broker| broker.settings.text(AUTHORIZER).is_some_and(|it| !it.is_empty())) {
             remarks.push("Topics that this user may not describe have not grown. A super user sees all.".to_owned());
+        }
+        if self.stays_low(SHARE_FACTOR) {
+            remarks.push(format!(
+                "If {SHARE_STATE_TOPIC_NAME} does not exist yet, it will get fewer than {REPLICAS} replicas. Remove \
+                 {SHARE_FACTOR} from the settings of every node."
+            ));
         }
         if self.stays_low(TOPIC_FACTOR) {
             remarks.push(format!(
