@@ -51,6 +51,7 @@ impl State {
 
 #[derive(Default)]
 struct Model {
+    seed: u64,
     states: BTreeMap<StateKey, State>,
     fences: BTreeMap<StateKey, LeaderEpoch>,
     /// The log has a change of these whose sender got an error, and no change was confirmed after it.
@@ -96,7 +97,7 @@ impl Model {
                     self.in_doubt.extend(is_stored.then_some(request.key));
                 }
                 answer => {
-                    assert_eq!(answer, self.apply(&request), "{request:?}");
+                    assert_eq!(answer, self.apply(&request), "seed {}: {request:?}", self.seed);
                     if answer.is_ok() && request.operation != Operation::Summarize {
                         self.in_doubt.remove(&request.key);
                     }
@@ -113,7 +114,7 @@ impl Model {
         let loaded: BTreeMap<_, _> = entries().map(|(key, entry)| (key.clone(), State::of(entry))).collect();
         for key in loaded.keys().chain(self.states.keys()).filter(|key| !self.in_doubt.contains(key)) {
             if broker.metadata.topic_by_id(key.partition.topic).is_some() {
-                assert_eq!(loaded.get(key), self.states.get(key), "{key:?}");
+                assert_eq!(loaded.get(key), self.states.get(key), "seed {}: {key:?}", self.seed);
             }
         }
         // The leader epochs before an initialization are known only until they are pruned.
@@ -180,17 +181,17 @@ fn take_step(broker: &mut Broker, model: &mut Model, random: &mut Random, step: 
 #[test]
 fn confirmed_state_survives_failed_appends_crashes_and_pruning() {
     for seed in seeds(100) {
-        println!("seed {seed}");
-        let (mut broker, mut model, mut random) = (Broker::new(), Model::default(), Random::new(seed));
+        let (mut broker, mut model, mut random) =
+            (Broker::new(), Model { seed, ..Model::default() }, Random::new(seed));
         (0..500).for_each(|step| take_step(&mut broker, &mut model, &mut random, step));
         model.reload(&mut broker, false);
         broker.idle();
         model.reload(&mut broker, false);
         let records: i32 = broker.log.iter().map(|batch| batch.header().record_count()).sum();
-        assert!(usize::try_from(records).unwrap() <= 2 * model.states.len(), "{records} records are left");
+        assert!(usize::try_from(records).unwrap() <= 2 * model.states.len(), "seed {seed}: {records} records are left");
         assert!(model.states.keys().all(|key| broker.metadata.topic_by_id(key.partition.topic).is_some()));
         let end = broker.end;
         broker.idle();
-        assert_eq!(broker.end, end, "an idle log does not grow");
+        assert_eq!(broker.end, end, "seed {seed}: an idle log does not grow");
     }
 }
