@@ -65,6 +65,7 @@ mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
 mod security;
 mod share_groups;
+mod share_state;
 mod streams_groups;
 mod transactions;
 
@@ -177,6 +178,11 @@ async fn check_version(clients: &Clients, key: ApiKey, version: i16, mut link: L
         ApiKey::DescribeProducers => k61_describe_producers::describe_producers(version, link).await,
         ApiKey::UnregisterBroker => k64_unregister_broker::unregister_broker(version, link).await,
         ApiKey::ListConfigResources => k74_list_config_resources::list_config_resources(version, link).await,
+        ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary => share_state::life_of_a_share_partition(key, version, link).await,
         ApiKey::FindCoordinator => k10_find_coordinator::find_coordinator(version, link).await,
         ApiKey::JoinGroup => k11_join_group::join_group(version, link).await,
         ApiKey::SyncGroup => k14_sync_group::sync_group(version, link).await,

@@ -16,6 +16,7 @@ IN_TRANSACTION = Batch(
     [(b"key", b"value")], attributes=TRANSACTIONAL, producer_id=99_999, producer_epoch=0, base_sequence=0
 ).encode()
 PRODUCER = {"transactional_id": "t", "producer_id": 99_999, "producer_epoch": 0}
+SHARE_STATE = {"group_id": "none", "topics": [{"topic_id": UUID(int=9), "partitions": [{"index": 0}]}]}
 TOPIC, BROKER, GROUP = 2, 4, 32
 
 
@@ -74,6 +75,7 @@ PROBES: dict[str, dict[str, object]] = {
     },
     "OffsetFetch of all": {"group_id": "g", "topics": None, "groups": [{"group_id": "g", "topics": None}]},
     "FindCoordinator of a group": {"key": "g", "keys": ["g", "h"]},
+    "FindCoordinator of a share partition": {"key_type": 2, "key": "none", "keys": ["none"]},
     "FindCoordinator of a transaction": {"key_type": 1, "key": "t", "keys": ["t", "u"]},
     "JoinGroup": {"group_id": "g", "protocol_type": "consumer"},
     "Heartbeat": {"group_id": "g", "member_id": "m"},
@@ -103,6 +105,11 @@ PROBES: dict[str, dict[str, object]] = {
     "AddOffsetsToTxn": {**PRODUCER, "group_id": "g"},
     "EndTxn": PRODUCER,
     "WriteTxnMarkers": {"markers": [{"producer_id": 5, "topics": [{"name": "none", "partitions": [0]}]}]},
+    "InitializeShareGroupState": SHARE_STATE,
+    "ReadShareGroupState": SHARE_STATE,
+    "WriteShareGroupState": SHARE_STATE,
+    "DeleteShareGroupState": SHARE_STATE,
+    "ReadShareGroupStateSummary": SHARE_STATE,
     "TxnOffsetCommit": {**PRODUCER, "group_id": "g", "topics": by_name(offset=1)},
     "DescribeAcls": FILTER,
     "CreateAcls": {"creations": [NO_NAME]},

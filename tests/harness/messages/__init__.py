@@ -3,10 +3,12 @@
 # Each adds its own to APIS.
 from harness.messages import (
     administration,
+    controllers,
     coordinators,
     groups,
     security,
     share_groups,
+    share_state,
     streams_groups,
     topics,
     transactions,
@@ -14,6 +16,6 @@ from harness.messages import (
 from harness.messages.api import APIS, WITH_OLD_VERSIONS, Api
 
 __all__ = [
-    "APIS", "WITH_OLD_VERSIONS", "Api", "administration", "coordinators", "groups", "security", "share_groups",
-    "streams_groups", "topics", "transactions",
+    "APIS", "WITH_OLD_VERSIONS", "Api", "administration", "controllers", "coordinators", "groups", "security",
+    "share_groups", "share_state", "streams_groups", "topics", "transactions",
 ]

@@ -186,11 +186,12 @@ fn confirmed_state_survives_failed_appends_crashes_and_pruning() {
         (0..500).for_each(|step| take_step(&mut broker, &mut model, &mut random, step));
         model.reload(&mut broker, false);
         broker.idle();
+        let end = broker.end;
+        broker.idle();
         model.reload(&mut broker, false);
         let records: i32 = broker.log.iter().map(|batch| batch.header().record_count()).sum();
         assert!(usize::try_from(records).unwrap() <= 2 * model.states.len(), "seed {seed}: {records} records are left");
         assert!(model.states.keys().all(|key| broker.metadata.topic_by_id(key.partition.topic).is_some()));
-        let end = broker.end;
         broker.idle();
         assert_eq!(broker.end, end, "seed {seed}: an idle log does not grow");
     }
