@@ -20,7 +20,7 @@ use corelane_core::limits::{DEAD_LETTER_BATCH_BYTES, DEAD_LETTER_BATCHES_MAX, DE
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::messages::ProduceRequest;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
-use corelane_core::share::dead_letter::{DeadRange, Failure, LetterBatch, Letters, Target};
+use corelane_core::share::dead_letter::{DeadRange, Failure, LetterBatch, Letters, Source, Target};
 
 use self::report::Report;
 use crate::inter_node::peers::Peers;
@@ -133,10 +133,11 @@ impl<S: ShardSys> DeadLetters<S> {
     }
 
     /// Reads the stored batches from the start of `span` on. Returns none if the log cannot give them any more.
-    async fn read(&self, source: PartitionKey, span: RangeInclusive<Offset>) -> Result<Bytes, ApiError> {
+    async fn read(&self, source: PartitionKey, span: RangeInclusive<Offset>) -> Result<Source, ApiError> {
         let not_yet = |code| ApiError::new(code, "the source partition is not readable");
         let log = self.shard.partitions.served(source).map_err(not_yet)?;
-        let offset = (*span.start()).max(log.machine.borrow().log_start());
+        let log_start = log.machine.borrow().log_start();
+        let offset = log_start.max(*span.start());
         // The high watermark of a new leader may lag behind records that were delivered.
         if (log.machine.borrow().high_watermark()..log.machine.borrow().log_end()).contains(&offset) {
             return Err(not_yet(ErrorCode::OFFSET_NOT_AVAILABLE));
@@ -157,8 +158,11 @@ impl<S: ShardSys> DeadLetters<S> {
             follower: None,
             is_held_back: false,
         };
-        let Some(range) = read::find(Ok(log), &item).await.range else { return Ok(Bytes::new()) };
+        let Some(range) = read::find(Ok(log), &item).await.range else {
+            return Ok(Source { batches: Bytes::new(), log_start });
+        };
         let len = usize::try_from(range.whole_bytes).unwrap_or_default();
-        Ok(self.shard.sys.read_at(&range.file, range.position, len).await.unwrap_or_default())
+        let batches = self.shard.sys.read_at(&range.file, range.position, len).await.unwrap_or_default();
+        Ok(Source { batches, log_start })
     }
 }

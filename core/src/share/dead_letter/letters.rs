@@ -39,6 +39,14 @@ pub struct LetterBatch {
     now: Timestamp,
 }
 
+/// The stored batches from the first offset of the letters on.
+#[derive(Debug)]
+pub struct Source {
+    pub batches: Bytes,
+    /// The first batch may still hold deleted records, which must not be copied.
+    pub log_start: Offset,
+}
+
 /// The key and the value of a record.
 type Content<'a> = [Option<&'a [u8]>; 2];
 
@@ -61,17 +69,19 @@ impl Letters {
         self.ranges.iter().map(|range| (range.last - range.first).unsigned_abs() + 1).fold(0, u64::saturating_add)
     }
 
-    /// Takes at least one letter into a batch for a topic that accepts `bytes_max`. To copy keys and values, pass the
-    /// stored batches from the first offset on as `source`. This decompresses, so it belongs on a helper thread then.
+    /// Takes at least one letter into a batch for a topic that accepts `bytes_max`. With a `source`, keys and values
+    /// are copied. That decompresses, so it belongs on a helper thread.
     #[must_use]
-    pub fn next_batch(self, source: Option<Bytes>, bytes_max: usize, now: Timestamp) -> LetterBatch {
+    pub fn next_batch(self, source: Option<Source>, bytes_max: usize, now: Timestamp) -> LetterBatch {
         let batch = BatchBuilder::new(BatchOptions::default());
         let mut next = LetterBatch { batch, too_large: Vec::new(), unreadable: Vec::new(), rest: self, bytes_max, now };
         let Some(source) = source else {
             while next.add([None, None]).is_some() {}
             return next;
         };
-        Batches::readable(source).map_while(Result::ok).try_for_each(|batch| next.copy_from(&batch));
+        if next.add_unreadable(source.log_start.plus(-1)).is_some() {
+            Batches::readable(source.batches).map_while(Result::ok).try_for_each(|batch| next.copy_from(&batch));
+        }
         if next.batch.record_count() == 0 {
             next.add_unreadable(Offset(i64::MAX));
         }

@@ -5,7 +5,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-pub use letters::{LetterBatch, Letters};
+pub use letters::{LetterBatch, Letters, Source};
 pub use target::{Failure, RESERVED_PREFIX, TOPIC_SETTING, Target};
 
 use crate::base::Offset;

@@ -8,6 +8,7 @@ use crate::record::{Batch, BatchBuilder, BatchOptions, Compression};
 use crate::test_support::{CODECS, Random, seeds};
 
 const NOW: Timestamp = Timestamp(1);
+const LOG_START: Offset = Offset(6);
 const BYTES_MAX: usize = 1_500;
 
 type Content = [Option<Vec<u8>>; 2];
@@ -26,7 +27,7 @@ fn random_log(random: &mut Random) -> (Vec<Batch>, BTreeMap<Offset, Content>) {
         }
         batches.push(batch.build().unwrap());
     }
-    (batches, records)
+    (batches, records.split_off(&LOG_START))
 }
 
 #[test]
@@ -46,7 +47,8 @@ fn each_offset_gets_one_letter_with_its_content_or_a_reason() {
             Letters::new("g".into(), "t".into(), PartitionIndex(0), ranges.iter().rev().copied().collect());
         while let Some(span) = letters.span() {
             let read = log.iter().filter(|it| it.header().last_offset() >= *span.start()).take(1 + random.below(3));
-            let next = letters.next_batch(Some(read.flat_map(|it| it.bytes().to_vec()).collect()), BYTES_MAX, NOW);
+            let batches = read.flat_map(|it| it.bytes().to_vec()).collect();
+            let next = letters.next_batch(Some(Source { batches, log_start: LOG_START }), BYTES_MAX, NOW);
             let batch = next.batch.build().unwrap();
             assert!(batch.bytes().len() <= BYTES_MAX && batch.header().record_count() > 0, "seed {seed}");
             for mut letter in batch.records(&batch.payload()).map(Result::unwrap) {
