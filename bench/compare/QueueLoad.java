@@ -24,7 +24,7 @@ public final class QueueLoad {
     private static final long JOIN_MS_MAX = 60_000;
 
     private final String broker, group, topic;
-    private final int fetchRecords, idlePartitions;
+    private final int fetchRecords, fetchBytes, idlePartitions;
     private final boolean[] seen;
     private final AtomicLongArray counts = new AtomicLongArray(CONSUMERS);
     private final List<Thread> threads = new ArrayList<>();
@@ -50,6 +50,7 @@ public final class QueueLoad {
         topic = input.next();
         seen = new boolean[input.nextInt()];
         fetchRecords = input.nextInt();
+        fetchBytes = input.nextInt();
         idlePartitions = input.nextInt();
     }
 
@@ -88,8 +89,8 @@ public final class QueueLoad {
     }
 
     private void consume(int number) {
-        Map<String, Object> settings =
-                Map.of("bootstrap.servers", broker, "group.id", group, "max.poll.records", fetchRecords);
+        Map<String, Object> settings = Map.of("bootstrap.servers", broker, "group.id", group,
+                "max.poll.records", fetchRecords, "fetch.max.bytes", fetchBytes);
         var bytes = new ByteArrayDeserializer();
         try (var consumer = new KafkaShareConsumer<>(settings, bytes, bytes)) {
             consumer.setAcknowledgementCommitCallback((offsets, error) -> {

@@ -33,11 +33,12 @@ from harness.topics import create_topic
 from harness.waiting import until
 
 IDLE_TOPIC = "idle"
+IDLE_SUBSCRIBERS = 9
 VALUE_BYTES = 100
 REQUESTS_IN_FLIGHT = 200
 LOOK_SECONDS = 0.1
 # The first fetches open sessions and load the state of each partition.
-LEAD_IN_FETCHES = 500
+LEAD_IN_FETCHES = 200
 # These only shorten the time until a new group has its assignment.
 SETTINGS: dict[str, object] = {
     "group.share.assignment.interval.ms": 0,
@@ -61,6 +62,14 @@ class Load:
     @property
     def records(self) -> int:
         return self.batch_records * self.batches
+
+    @property
+    def fetch_bytes(self) -> int:
+        """Kafka walks through all batches that fit `fetch.max.bytes`, so the default of 50 MiB slows it on a backlog.
+
+        It divides the limit among the partitions of a consumer.
+        """
+        return 2 * VALUE_BYTES * self.fetch_records * (1 + self.idle_partitions // IDLE_SUBSCRIBERS)
 
 
 LOADS = (
@@ -143,7 +152,8 @@ def measure(clients: subprocess.Popen[str], broker: Broker, load: Load, seconds:
 
     group = f"workers-{time.monotonic_ns()}"
     configure_group(broker.address, group)
-    ask("join", broker.address, group, load.topic, load.records, load.fetch_records, load.idle_partitions)
+    limits = load.fetch_records, load.fetch_bytes
+    ask("join", broker.address, group, load.topic, load.records, *limits, load.idle_partitions)
     until("records flow", lambda: sum(ask("count").counts) > LEAD_IN_FETCHES * load.fetch_records)
     first = last = ask("count")
     while last.seconds < first.seconds + seconds and sum(last.counts) < 0.9 * load.records:
@@ -192,7 +202,7 @@ def parse_options() -> argparse.Namespace:
     results = REPOSITORY / "tests" / ".work" / "reports" / f"{datetime.now():%F-%H%M%S}-queues.json"
     add("--rounds", type=int, default=5, help="medians are taken over them")
     add("--seconds", type=float, default=1.5, help="of one measurement")
-    add("--warm-up", type=float, default=25, help="seconds that Kafka serves each load before its rounds")
+    add("--warm-up", type=float, default=20, help="seconds that Kafka serves each load before its rounds")
     add("--shards", type=int, nargs="*", default=[1, 16], help="one Corelane runs for each number")
     add("--results", type=Path, default=results, help="the file for the figures of every round")
     options = parser.parse_args()
