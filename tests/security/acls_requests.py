@@ -16,7 +16,9 @@ IN_TRANSACTION = Batch(
     [(b"key", b"value")], attributes=TRANSACTIONAL, producer_id=99_999, producer_epoch=0, base_sequence=0
 ).encode()
 PRODUCER = {"transactional_id": "t", "producer_id": 99_999, "producer_epoch": 0}
-SHARE_STATE = {"group_id": "none", "topics": [{"topic_id": UUID(int=9), "partitions": [{"index": 0}]}]}
+SHARE_STATE: dict[str, object] = {
+    "group_id": "none", "topics": [{"topic_id": UUID(int=9), "partitions": [{"index": 0}]}],
+}
 TOPIC, BROKER, GROUP = 2, 4, 32
 
 
