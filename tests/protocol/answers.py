@@ -500,6 +500,11 @@ PRODUCED = [
 ELSEWHERE = {"ApiVersions": "test_frames, test_metadata"}
 # Fields that may be null in answers and that no case here shows.
 NOT_SHOWN = {
+    "InitializeShareGroupState topics.partitions.error_message": "test_share_state",
+    "ReadShareGroupState topics.partitions.error_message": "test_share_state",
+    "WriteShareGroupState topics.partitions.error_message": "test_share_state",
+    "DeleteShareGroupState topics.partitions.error_message": "test_share_state",
+    "ReadShareGroupStateSummary topics.partitions.error_message": "test_share_state",
     "ConsumerGroupDescribe groups.members.instance_id": "members are in tests/clients/test_groups.py",
     "ConsumerGroupDescribe groups.members.rack_id": "the same",
     "ConsumerGroupDescribe groups.members.subscribed_topic_regex": "the same",

@@ -105,6 +105,13 @@ def test_wrong_partitions_and_epochs_are_refused(state):
     assert state.initialize(state_epoch=-1) == state.read(-1) == state.write(0, state_epoch=-1) == INVALID_REQUEST
 
 
+def test_only_a_refusal_has_a_message(state):
+    changes = [f"{verb}ShareGroupState" for verb in ("Initialize", "Read", "Write", "Delete")]
+    for api in [*changes, "ReadShareGroupStateSummary"]:
+        assert state.call(api, {}).error_message is None
+        assert replace(state, index=-1).call(api, {}).error_message == "The partition id cannot be a negative number."
+
+
 def test_one_request_reaches_many_coordinators(state, broker, topic):
     count = 60
     topic_id = create_topic(broker, f"{topic}-wide", count)
