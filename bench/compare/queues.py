@@ -38,7 +38,8 @@ VALUE_BYTES = 100
 REQUESTS_IN_FLIGHT = 200
 LOOK_SECONDS = 0.1
 # The first fetches open sessions and load the state of each partition.
-LEAD_IN_FETCHES = 200
+LEAD_IN_SECONDS = 0.3
+SERVED_SECONDS_MAX = 120
 # These only shorten the time until a new group has its assignment.
 SETTINGS: dict[str, object] = {
     "group.share.assignment.interval.ms": 0,
@@ -154,9 +155,13 @@ def measure(clients: subprocess.Popen[str], broker: Broker, load: Load, seconds:
     configure_group(broker.address, group)
     limits = load.fetch_records, load.fetch_bytes
     ask("join", broker.address, group, load.topic, load.records, *limits, load.idle_partitions)
-    until("records flow", lambda: sum(ask("count").counts) > LEAD_IN_FETCHES * load.fetch_records)
+    until(f"{broker.kind} delivers records", lambda: any(ask("count").counts), SERVED_SECONDS_MAX)
+    time.sleep(LEAD_IN_SECONDS)
     first = last = ask("count")
-    while last.seconds < first.seconds + seconds and sum(last.counts) < 0.9 * load.records:
+    while sum(last.counts) < 0.9 * load.records:
+        # A stall counts against the broker, and does not end the run.
+        if last.seconds - first.seconds > (SERVED_SECONDS_MAX if last.counts == first.counts else seconds):
+            break
         time.sleep(LOOK_SECONDS)
         last = ask("count")
     ask("leave")
