@@ -198,6 +198,22 @@ fn a_new_coordinator_sends_the_endpoints_again() {
 }
 
 #[test]
+fn a_load_repairs_the_loss_of_any_record() {
+    for lost in 0..9 {
+        let (mut broker, mut threads) = (Broker::for_streams(1, 4, 2), [Thread::new(0, 0), Thread::new(1, 1)]);
+        broker.settle_threads(&mut threads, 3);
+        broker.compact_streams_log();
+        let key = broker.log.iter().flat_map(|append| &append.records).nth(lost).unwrap().key.clone();
+        broker.log.iter_mut().for_each(|append| append.records.retain(|record| record.key != key));
+        broker.compact_streams_log();
+        broker.crash(0);
+        broker.settle_threads(&mut threads, 6);
+        assert!(threads.iter().all(|it| it.runs[0].len() == 3), "{key:?}: {threads:?}");
+        assert!(broker.streams_group().members.iter().all(|it| it.assignment == it.target_assignment), "{key:?}");
+    }
+}
+
+#[test]
 fn damaged_records_are_refused_or_repaired() {
     let mut broker = Broker::for_streams(1, 3, 2);
     broker.settle_threads(&mut [Thread::new(0, 0), Thread::new(1, 1)], 3);
