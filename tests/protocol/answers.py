@@ -497,7 +497,14 @@ PRODUCED = [
 ]
 
 # APIs without a case.
-ELSEWHERE = {"ApiVersions": "test_frames, test_metadata"}
+ELSEWHERE = {
+    "ApiVersions": "test_frames, test_metadata",
+    "InitializeShareGroupState": "test_share_state",
+    "ReadShareGroupState": "test_share_state",
+    "WriteShareGroupState": "test_share_state",
+    "DeleteShareGroupState": "test_share_state",
+    "ReadShareGroupStateSummary": "test_share_state",
+}
 # Fields that may be null in answers and that no case here shows.
 NOT_SHOWN = {
     "InitializeShareGroupState topics.partitions.error_message": "test_share_state",
