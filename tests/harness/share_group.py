@@ -83,7 +83,9 @@ class ShareGroup:
     def store_acknowledgement(self, topic: UUID, offset: int) -> None:
         """Acts as the leader of partition 0 on a single node. `offset` lies beyond the start offset."""
         batch = {"first": offset, "last": offset, "state": ACKNOWLEDGED, "deliveries": 1}
-        state = {"state_epoch": self.describe().epoch, "start": -1, "complete": 1}
+        listed = self.call("DescribeShareGroupOffsets", 0, "groups", groups=[{"group_id": self.name}]).topics
+        [start] = [it.start_offset for its in listed for it in its.partitions if (its.topic_id, it.index) == (topic, 0)]
+        state = {"state_epoch": self.describe().epoch, "start": start, "complete": 1}
         topics = [{"topic_id": topic, "partitions": [{"index": 0, "leader_epoch": 0, "batches": [batch], **state}]}]
         with Session(self.address) as session:
             answer = session.call("WriteShareGroupState", 1, group_id=self.name, topics=topics)
