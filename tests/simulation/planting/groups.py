@@ -52,7 +52,7 @@ MISTAKES = {
     "6": Mistake("share state changes although record 15 failed", never(JOBS, "!self.unwritten.is_empty()"), [MODEL]),
     "7": Mistake(
         "a share member that missed a response does not get its assignment again",
-        never("core/src/group/share/heartbeat.rs", "reported_epoch != member.epoch"),
+        never("core/src/group/share/heartbeat.rs", "reported_epoch != epoch"),
         [MODEL],
     ),
     "8": Mistake(

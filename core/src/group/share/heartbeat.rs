@@ -168,15 +168,15 @@ impl ShareGroup {
             indexes.retain(|&index| self.topics.is_initialized(StatePartition { topic, index }));
             !indexes.is_empty() && context.metadata.topic_by_id(topic).is_some_and(|it| member.reads(&it.name))
         });
-        let (is_changed, has_missed_response) = (assigned != member.assigned, reported_epoch != member.epoch);
-        let epoch = self.target_epoch;
+        let (is_changed, epoch) = (assigned != member.assigned, self.target_epoch);
         if is_changed || member.epoch != epoch {
             self.change_member(id, |member| {
                 (member.previous_epoch, member.epoch, member.assigned) = (reported_epoch, epoch, assigned);
             });
             self.unwritten.insert(RecordKey::Current(id.clone()));
         }
-        is_changed || has_missed_response
+        // Each new epoch repeats the assignment, because the member may have missed a change within the old one.
+        is_changed || reported_epoch != epoch
     }
 }
 
