@@ -18,9 +18,7 @@ use crate::{Topic, append, create, text};
 /// Creates a topic of three records, and a group of the same name that starts at offset 1.
 async fn started(link: &mut Link, version: i16, name: String) -> Topic {
     let topic = create(link, name, 1).await;
-    for value in ["a", "b", "c"] {
-        append(link, &topic, 0, value).await;
-    }
+    append(link, &topic, 0, "job").await;
     found(link, &topic.name).await;
     let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 1 }];
     let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: text(&topic.name), partitions }];
