@@ -415,6 +415,9 @@ public class Vectors {
             return list;
         } else if (Message.class.isAssignableFrom(type)) {
             Object struct = newInstance(type);
+            if (value == null) {
+                return struct;
+            }
             for (Field inner : type.getDeclaredFields()) {
                 boolean number = inner.getType() == int.class || inner.getType() == long.class;
                 if (!Modifier.isStatic(inner.getModifiers()) && number && !inner.getName().startsWith("_")) {
