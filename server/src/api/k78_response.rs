@@ -17,7 +17,7 @@ use super::HandlerResult;
 use super::k01_records::FILE_BYTES_MIN;
 use super::k01_response::frame_with_files;
 use super::metadata_fields::{Broker, leading_brokers};
-use super::share_requests::{error_fields, leader_hint};
+use super::share_requests::{NO_LEADER, error_fields, leader_hint};
 use crate::request::Request;
 use crate::request::memory_budget::ResponseMemory;
 use crate::request::response::Response;
@@ -114,7 +114,7 @@ pub(super) fn respond<S: ShardSys>(
         let mut errors = row.error.iter().chain(&row.acknowledge_error);
         let leader = errors.find_map(|error| leader_hint(shard, request, key, error.code));
         leaders.extend(leader.map(|(id, _)| NodeId(id)));
-        let partition = partition_data(key, row, leader.unwrap_or_default());
+        let partition = partition_data(key, row, leader.unwrap_or(NO_LEADER));
         match responses.last_mut().filter(|topic| topic.topic_id == key.topic) {
             Some(topic) => topic.partitions.push(partition),
             None => responses.push(ShareFetchableTopicResponse { topic_id: key.topic, partitions: vec![partition] }),

@@ -12,7 +12,9 @@ use corelane_core::share::session::{FINAL_EPOCH, INITIAL_EPOCH};
 
 use super::HandlerResult;
 use super::metadata_fields::{Broker, leading_brokers};
-use super::share_requests::{AcknowledgeResults, NamedPartitions, ShareRouter, error_fields, leader_hint, session_key};
+use super::share_requests::{
+    AcknowledgeResults, NO_LEADER, NamedPartitions, ShareRouter, error_fields, leader_hint, session_key,
+};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
@@ -67,7 +69,7 @@ fn response<S: ShardSys>(
         let (error_code, error_message) = error_fields(error);
         let leader = leader_hint(shard, request, key, error_code);
         leaders.extend(leader.map(|(id, _)| NodeId(id)));
-        let (leader_id, leader_epoch) = leader.unwrap_or_default();
+        let (leader_id, leader_epoch) = leader.unwrap_or(NO_LEADER);
         let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
         let partition = PartitionData { partition_index: key.index.0, error_code, error_message, current_leader };
         match responses.last_mut().filter(|topic| topic.topic_id == key.topic) {

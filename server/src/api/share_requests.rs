@@ -106,6 +106,9 @@ pub(super) fn error_fields(error: Option<ApiError>) -> (ErrorCode, Option<KafkaS
     error.map_or((ErrorCode::NONE, None), |error| (error.code, Some(error.message.into())))
 }
 
+/// Kafka sends (0, 0) without a hint. With an error, franz-go takes that for a move to broker 0.
+pub(super) const NO_LEADER: (i32, i32) = (-1, -1);
+
 /// The id and epoch of a partition's leader, if the error may come from stale metadata in the client.
 pub(super) fn leader_hint<S: ShardSys>(
     shard: &Shard<S>,
@@ -114,5 +117,5 @@ pub(super) fn leader_hint<S: ShardSys>(
     code: ErrorCode,
 ) -> Option<(i32, i32)> {
     let leader = || shard.view(request.origin).leader(partition);
-    wants_leader(code).then(|| leader().map_or((-1, -1), |(id, epoch)| (id.0, epoch.0)))
+    wants_leader(code).then(|| leader().map_or(NO_LEADER, |(id, epoch)| (id.0, epoch.0)))
 }
