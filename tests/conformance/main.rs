@@ -64,6 +64,7 @@ mod k69_consumer_group_describe;
 mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
 mod security;
+mod share_fetch;
 mod share_groups;
 mod share_state;
 mod streams_groups;
@@ -198,6 +199,9 @@ async fn check_version(clients: &Clients, key: ApiKey, version: i16, mut link: L
         ApiKey::StreamsGroupDescribe => streams_groups::describe(version, link).await,
         ApiKey::ShareGroupHeartbeat => share_groups::heartbeat(version, link).await,
         ApiKey::ShareGroupDescribe => share_groups::describe(version, link).await,
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+            share_fetch::a_released_record_comes_again(key, version, link).await
+        }
         ApiKey::DescribeShareGroupOffsets => share_groups::describe_offsets(version, link).await,
         ApiKey::AlterShareGroupOffsets => share_groups::alter_offsets(version, link).await,
         ApiKey::DeleteShareGroupOffsets => share_groups::delete_offsets(version, link).await,

@@ -3,6 +3,7 @@
 import pytest
 
 from harness.session import Session
+from harness.share_queue import Queue
 from harness.topics import create_topic
 
 
@@ -31,3 +32,10 @@ def made(broker, topic):
     """The name of a topic that is there, with one partition."""
     create_topic(broker, topic)
     return topic
+
+
+@pytest.fixture
+def queue(broker, topic):
+    """A share group that reads a topic of one partition from its start."""
+    with Queue(broker, topic) as queue:
+        yield queue

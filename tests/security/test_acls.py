@@ -244,5 +244,7 @@ def test_every_api_that_asks_for_rights_has_its_request(secured):
         elsewhere = {
             "RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken", "DescribeUserScramCredentials",
             "AlterUserScramCredentials",
+            # test_share_fetch_rights.py
+            "ShareFetch", "ShareAcknowledge",
         }
         assert {api.name for api in APIS.values() if api.key in listed} - asked <= ask_nothing | elsewhere

@@ -7,6 +7,7 @@ from harness.messages import (
     coordinators,
     groups,
     security,
+    share_fetch,
     share_groups,
     share_state,
     streams_groups,
@@ -17,5 +18,5 @@ from harness.messages.api import APIS, WITH_OLD_VERSIONS, Api
 
 __all__ = [
     "APIS", "WITH_OLD_VERSIONS", "Api", "administration", "controllers", "coordinators", "groups", "security",
-    "share_groups", "share_state", "streams_groups", "topics", "transactions",
+    "share_fetch", "share_groups", "share_state", "streams_groups", "topics", "transactions",
 ]

@@ -1,0 +1,38 @@
+"""Does a share partition follow its leader to another broker and back?"""
+
+from harness.batch import small
+from harness.cluster import Cluster
+from harness.connection import FOR_EVER_MS
+from harness.errors import NOT_LEADER_OR_FOLLOWER
+from harness.newest_kafka import QUICK_GROUPS
+from harness.session import Session
+from harness.share_session import ACCEPT, ShareSession, rows
+from harness.share_state import ShareState
+
+
+def test_a_former_leader_forgets_its_locks_and_learns_of_later_acknowledgements(cluster_toolbox, tmp_path, request):
+    cluster = Cluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, controller="corelane")
+    request.addfinalizer(cluster.end)
+    for broker in cluster.brokers.values():
+        broker.settings |= QUICK_GROUPS
+    cluster.start().create_topic("jobs", [1, 2])
+    here, there = cluster.brokers[1].address, cluster.brokers[2].address
+    with Session(here) as session:
+        topic_id = session.call("Metadata", 12, topics=[{"name": "jobs"}]).topics[0].topic_id
+        assert session.produce("jobs", small(b"a", b"b", b"c")).error == 0
+    assert ShareState(here, "g", topic_id).initialize(0) == 0
+
+    with ShareSession(here, "g", "m", topic_id) as first, ShareSession(there, "g", "m", topic_id) as second:
+        assert first.take() == [(0, 2, 1)]
+        assert first.acknowledge((1, 1, ACCEPT)) == 0
+        first.begin("ShareFetch", max_wait_ms=FOR_EVER_MS)
+        cluster.elect("jobs", 2, 1)
+        assert [row.error for row in rows(first.finish("ShareFetch"))] == [NOT_LEADER_OR_FOLLOWER]
+        answer = first.fetch((0, 0, ACCEPT))
+        [row], [leader] = rows(answer), answer.endpoints
+        assert (row.acknowledge_error, row.leader.id, leader.node_id) == (NOT_LEADER_OR_FOLLOWER, 2, 2)
+
+        assert second.take() == [(0, 0, 1), (2, 2, 1)]
+        assert second.acknowledge((0, 0, ACCEPT)) == 0
+        cluster.elect("jobs", 1, 2)
+        assert first.take() == [(2, 2, 1)]
