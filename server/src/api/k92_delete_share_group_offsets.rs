@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use corelane_core::base::Uuid;
 use corelane_core::group::{ChangeOffsets, OffsetsChange};
-use corelane_core::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as ResponseTopic;
+use corelane_core::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use corelane_core::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
@@ -14,6 +14,8 @@ use super::{HandlerResult, coordinator};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
+
+type ResponseTopic = DeleteShareGroupOffsetsResponseTopic;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     request.respond(&match delete(services, request, request.decode()?).await {

@@ -110,8 +110,8 @@ impl ShareGroup {
         if growth_bytes <= self.topics.room_bytes(context.settings.batch_bytes_max) {
             return Ok(());
         }
-        let message = "The share group has more partitions than its log can carry. Delete its offsets of unused topics, \
-                       or raise max.message.bytes of __consumer_offsets.";
+        let message = "The share group has more partitions than its log can carry. Delete its offsets of unused \
+                       topics, or raise max.message.bytes of __consumer_offsets.";
         Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
     }
 
