@@ -162,8 +162,11 @@ def test_auto_offset_reset(broker, topic, reset, first):
         for hours in (3, 1):
             queue.admin.produce(topic, small(b"job", base_timestamp=int(time.time() * 1000) - hours * HOUR_MS))
         member = queue.member()
-        if first is None:
+        if first is None and broker.is_reference:
             until_equal(lambda: [row.error for row in rows(member.fetch())], [errors.OFFSET_NOT_AVAILABLE])
+        elif first is None:
+            assert [row.error for row in rows(member.fetch())] == [0]
+            until_equal(queue.states[0].start, 2)
         queue.produce(1)
         assert member.take() == [(2 if first is None else first, 2, 1)]
 

@@ -129,20 +129,22 @@ impl<S: ShardSys> Shares<S> {
     }
 
     async fn first_offset(&self, entry: &Entry<S>, current_epoch: LeaderEpoch) -> Result<Offset, ApiError> {
-        let target = match entry.group.settings.get().offset_reset {
-            OffsetReset::Earliest => ListTarget::Earliest,
-            OffsetReset::Latest => ListTarget::Latest,
-            OffsetReset::ByDuration { age_ms } => {
-                ListTarget::AtOrAfter((self.shard.sys.wall() + -age_ms).max(Timestamp(0)))
-            }
+        let partition = entry.partition;
+        let list = async |target| {
+            let item = ListItem { partition, target, current_epoch, committed_only: false, is_follower: false };
+            let found = self.leading.list_offset(item).await;
+            if found.error.is_none() { Ok(found.offset) } else { Err(error_of(found.error)) }
         };
-        let item =
-            ListItem { partition: entry.partition, target, current_epoch, committed_only: false, is_follower: false };
-        let found = self.leading.list_offset(item).await;
-        match found.error {
-            ErrorCode::NONE if found.offset >= Offset(0) => Ok(found.offset),
-            ErrorCode::NONE => Err(error_of(ErrorCode::OFFSET_NOT_AVAILABLE)),
-            code => Err(error_of(code)),
+        match entry.group.settings.get().offset_reset {
+            OffsetReset::Earliest => list(ListTarget::Earliest).await,
+            OffsetReset::Latest => list(ListTarget::Latest).await,
+            OffsetReset::ByDuration { age_ms } => {
+                // Kafka fails a partition without a young record, so every request tries all idle partitions again.
+                // The end is read first, because records may come during the search.
+                let end = list(ListTarget::Latest).await?;
+                let found = list(ListTarget::AtOrAfter((self.shard.sys.wall() + -age_ms).max(Timestamp(0)))).await?;
+                Ok(if found < Offset(0) { end } else { found })
+            }
         }
     }
 
