@@ -9,7 +9,7 @@ from harness.monitoring import scraped
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import until_ready
 from harness.share_queue import Queue
-from harness.share_session import ACCEPT, REJECT, RELEASE, ShareSession, acquired, rows
+from harness.share_session import ACCEPT, FINAL_EPOCH, REJECT, RELEASE, ShareSession, acquired, rows
 from harness.share_state import ShareState
 from harness.topics import by_leader, create_topic
 from harness.waiting import until, until_equal
@@ -54,6 +54,16 @@ def test_a_stop_answers_a_long_poll_and_uses_up_no_attempt(queue):
     assert acquired(member.finish("ShareFetch")) == []
     queue.broker.start()
     assert queue.member().take() == [(0, 0, 1)]
+
+
+def test_the_last_session_releases_records_of_a_partition_that_it_has_forgotten(queue):
+    queue.configure(record_lock_duration_ms=60_000)
+    queue.produce(2)
+    member = queue.member()
+    member.take()
+    assert rows(member.fetch(forgotten=[{"topic_id": queue.topic_id, "partitions": [0]}])) == []
+    assert member.acknowledge(epoch=FINAL_EPOCH) == 0
+    assert queue.member("next").take() == [(0, 1, 2)]
 
 
 def test_a_reset_and_a_deletion_reach_a_waiting_session(queue, stale):

@@ -167,7 +167,7 @@ impl<S: ShardSys> Shares<S> {
         }
     }
 
-    fn entries_of(&self, group: &Group) -> Vec<Rc<Entry<S>>> {
+    pub(super) fn entries_of(&self, group: &Group) -> Vec<Rc<Entry<S>>> {
         let lowest = PartitionKey { topic: Uuid::ZERO, index: PartitionIndex(0) };
         let keys = (group.number, lowest)..(group.number + 1, lowest);
         self.entries.borrow().range(keys).map(|(_, entry)| Rc::clone(entry)).collect()

@@ -53,6 +53,7 @@ impl<S: ShardSys> Shares<S> {
             return None;
         }
         let group = self.group(&session.key.group);
+        group.feed_count.update(|count| count + 1);
         let feed = Rc::new(Feed { session, group, partitions: RefCell::default(), is_measuring: Cell::new(false) });
         feeds.insert(feed.session.id, Rc::clone(&feed));
         Some(feed)
@@ -63,7 +64,7 @@ impl<S: ShardSys> Shares<S> {
         groups.get(id).and_then(Weak::upgrade).unwrap_or_else(|| {
             let number = self.next_group.replace(self.next_group.get() + 1);
             let (keys, settings) = (CoordinatorKeys::of(id), Cell::new(self.settings_of(id)));
-            let group = Rc::new(Group { id: id.clone(), number, keys, settings });
+            let group = Rc::new(Group { id: id.clone(), number, keys, settings, feed_count: Cell::new(0) });
             groups.insert(id.clone(), Rc::downgrade(&group));
             group
         })
@@ -156,8 +157,13 @@ impl<S: ShardSys> Shares<S> {
     pub(crate) fn close_feed(self: &Rc<Self>, id: SessionId, end: SessionEnd) {
         let Some(feed) = self.feeds.borrow_mut().remove(&id) else { return };
         self.claim_and_wake(&feed.session);
-        let subscribed = std::mem::take(&mut feed.partitions.borrow_mut().subscribed);
-        for partition in subscribed {
+        let mut partitions = std::mem::take(&mut feed.partitions.borrow_mut().subscribed);
+        feed.group.feed_count.update(|count| count - 1);
+        if feed.group.feed_count.get() == 0 && end == SessionEnd::Closed {
+            // As in Kafka, the last session of a group leaves no locks in the partitions that it has forgotten.
+            partitions.extend(self.entries_of(&feed.group).iter().map(|entry| entry.partition));
+        }
+        for partition in partitions {
             let active = self.entry(feed.key(partition)).and_then(|entry| entry.active());
             // A stop of the broker uses up no delivery attempt.
             if let Some(active) = active.filter(|_| end == SessionEnd::Closed && !self.shard.stopping.get()) {

@@ -24,6 +24,7 @@ pub(super) struct Group {
     pub(super) number: u64,
     pub(super) keys: CoordinatorKeys,
     pub(super) settings: Cell<DeliverySettings>,
+    pub(super) feed_count: Cell<usize>,
 }
 
 /// The number of a group, and a partition.
