@@ -177,7 +177,7 @@ impl<S: ShardSys> Shares<S> {
     pub(crate) fn check_state(self: &Rc<Self>, group: &str, partitions: &[PartitionKey]) {
         let Some(group) = self.groups.borrow().get(group).and_then(Weak::upgrade) else { return };
         for entry in partitions.iter().filter_map(|partition| self.entry((group.number, *partition))) {
-            entry.active().inspect(|active| active.doubts.update(|doubts| doubts + 1));
+            entry.doubt();
             self.changed(&entry);
         }
     }

@@ -115,7 +115,7 @@ impl<S: ShardSys> Shares<S> {
         if feed.partitions.borrow_mut().subscribed.insert(partition) {
             entry.subscribers.borrow_mut().all.insert(feed.session.id, Rc::clone(feed));
             // The group may have been empty and reset, while a lock or a stale session kept this entry.
-            entry.active().inspect(|active| active.doubts.update(|doubts| doubts + 1));
+            entry.doubt();
         }
         if entry.error().is_some() {
             entry.phase.replace(Phase::Loading);

@@ -74,6 +74,8 @@ impl<S: ShardSys> Shares<S> {
                 // The rare futures are boxed, because every write starts this task.
                 if self.needs_check(&active) {
                     Box::pin(self.check(&entry, &active)).await;
+                    // Waiting fetches need not wait for the write too.
+                    self.changed(&entry);
                 }
                 if entry.is_current(&active) && needs_write(&active) {
                     self.write(&entry, &active).await;
@@ -106,6 +108,7 @@ impl<S: ShardSys> Shares<S> {
     async fn read_state(&self, entry: &Entry<S>) -> Result<Active<S>, ApiError> {
         let (log, leader_epoch) = self.led_log(entry.partition).map_err(error_of)?;
         let (group, partition) = (&entry.group.id, state_partition(entry.partition));
+        entry.is_load_doubted.set(false);
         let mut stored =
             self.coordinator.read(group, entry.group.keys, partition, leader_epoch).await.map_err(for_client)?;
         if stored.start < Offset(0) {
@@ -122,7 +125,7 @@ impl<S: ShardSys> Shares<S> {
             machine: RefCell::new(SharePartition::load(&stored, entry.group.settings.get())),
             awaiting: RefCell::default(),
             reading: Mutex::default(),
-            doubts: Cell::new(0),
+            doubts: Cell::new(entry.is_load_doubted.get().into()),
             check_at: Cell::new(self.next_check(entry)),
             writes_dead_letters: Cell::new(false),
         })

@@ -67,6 +67,8 @@ pub(super) struct Entry<S: Sys> {
     /// No call to the coordinator begins before this time.
     pub(super) retry_at: Cell<Monotonic>,
     pub(super) timer_at: Cell<Option<Monotonic>>,
+    /// The state may have been reset since the current load has read it.
+    pub(super) is_load_doubted: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -125,6 +127,7 @@ impl<S: Sys> Entry<S> {
             has_task: Cell::new(false),
             retry_at: Cell::default(),
             timer_at: Cell::new(None),
+            is_load_doubted: Cell::new(false),
         }
     }
 
@@ -160,6 +163,14 @@ impl<S: Sys> Entry<S> {
 
     pub(super) fn has_subscribers(&self) -> bool {
         !self.subscribers.borrow().all.is_empty()
+    }
+
+    /// Stops deliveries until a check has shown that the stored state was not reset.
+    pub(super) fn doubt(&self) {
+        match self.active() {
+            Some(active) => active.doubts.update(|doubts| doubts + 1),
+            None => self.is_load_doubted.set(true),
+        }
     }
 
     /// Drops the loaded state with its locks. Acknowledgements that wait get the error.
