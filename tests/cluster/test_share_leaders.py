@@ -1,4 +1,6 @@
-"""Does a share partition follow its leader to another broker and back?"""
+"""Does a share partition follow its leader to another broker and back, and notice a reset there?"""
+
+import pytest
 
 from harness.batch import small
 from harness.cluster import Cluster
@@ -6,22 +8,41 @@ from harness.connection import FOR_EVER_MS
 from harness.errors import NOT_LEADER_OR_FOLLOWER
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import Session
-from harness.share_session import ACCEPT, ShareSession, rows
+from harness.share_session import ACCEPT, ShareSession, acquired, rows
 from harness.share_state import ShareState
+from harness.waiting import until
 
 
-def test_a_former_leader_forgets_its_locks_and_learns_of_later_acknowledgements(cluster_toolbox, tmp_path, request):
+@pytest.fixture
+def jobs(cluster_toolbox, tmp_path, request):
+    """Two brokers, and the id of a topic with three records for the group `g`."""
     cluster = Cluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, controller="corelane")
     request.addfinalizer(cluster.end)
     for broker in cluster.brokers.values():
         broker.settings |= QUICK_GROUPS
     cluster.start().create_topic("jobs", [1, 2])
-    here, there = cluster.brokers[1].address, cluster.brokers[2].address
+    here = cluster.brokers[1].address
     with Session(here) as session:
         topic_id = session.call("Metadata", 12, topics=[{"name": "jobs"}]).topics[0].topic_id
         assert session.produce("jobs", small(b"a", b"b", b"c")).error == 0
     assert ShareState(here, "g", topic_id).initialize(0) == 0
+    return cluster, topic_id
 
+
+@pytest.mark.full_only
+def test_an_idle_session_sees_the_reset_by_another_broker_in_time(jobs):
+    cluster, topic_id = jobs
+    here = cluster.brokers[1].address
+    with ShareSession(here, "g", "m", topic_id) as member:
+        member.take()
+        assert member.acknowledge((0, 2, ACCEPT)) == 0
+        assert ShareState(here, "g", topic_id).initialize(1, state_epoch=5) == 0
+        assert until("the routine check", lambda: acquired(member.fetch(max_wait_ms=5000))) == [(1, 2, 1)]
+
+
+def test_a_former_leader_forgets_its_locks_and_learns_of_later_acknowledgements(jobs):
+    cluster, topic_id = jobs
+    here, there = cluster.brokers[1].address, cluster.brokers[2].address
     with ShareSession(here, "g", "m", topic_id) as first, ShareSession(there, "g", "m", topic_id) as second:
         assert first.take() == [(0, 2, 1)]
         assert first.acknowledge((1, 1, ACCEPT)) == 0

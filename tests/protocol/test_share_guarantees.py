@@ -12,7 +12,7 @@ from harness.share_queue import Queue
 from harness.share_session import ACCEPT, FINAL_EPOCH, REJECT, RELEASE, ShareSession, acquired, rows
 from harness.share_state import ShareState
 from harness.topics import by_leader, create_topic
-from harness.waiting import until, until_equal
+from harness.waiting import until_equal
 
 ASKS_KAFKA = False
 BROKER_SETTINGS = QUICK_GROUPS
@@ -83,12 +83,6 @@ def test_a_new_member_sees_that_another_broker_has_made_the_state_anew(queue):
     assert queue.states[0].delete() == queue.states[0].initialize(0) == 0
     queue.produce(1)
     assert queue.member("new").take() == [(0, 4, 1)]
-
-
-@pytest.mark.full_only
-def test_an_idle_session_sees_the_reset_by_another_broker_in_time(queue, stale):
-    assert queue.states[0].initialize(1, state_epoch=5) == 0
-    assert until("the routine check", lambda: acquired(stale.fetch(max_wait_ms=5000))) == [(1, 3, 1)]
 
 
 def test_a_huge_batch_does_not_widen_the_window_without_bound(queue):

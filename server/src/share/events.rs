@@ -136,7 +136,7 @@ impl<S: ShardSys> Shares<S> {
 
     /// Ends the locks that have run out. Called several times a second.
     pub(crate) fn run_housekeeping(self: &Rc<Self>) {
-        let now = self.shard.sys.now();
+        let (now, is_only_broker) = (self.shard.sys.now(), self.shard.catalog().image.brokers.len() <= 1);
         let due: Vec<_> = self.timers.borrow().iter().take_while(|(at, _)| *at <= now).copied().collect();
         for timer in due {
             self.timers.borrow_mut().remove(&timer);
@@ -144,6 +144,10 @@ impl<S: ShardSys> Shares<S> {
             entry.timer_at.set(None);
             if let Some(active) = entry.active() {
                 self.counts.borrow_mut().lock_timeouts += active.machine.borrow_mut().expire(now);
+                if is_only_broker {
+                    // Every reset comes from this node, and reaches `check_state`.
+                    active.check_at.set(self.next_check(&entry));
+                }
             }
             self.changed(&entry);
         }

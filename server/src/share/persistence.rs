@@ -57,7 +57,7 @@ impl<S: ShardSys> Shares<S> {
     }
 
     /// Partitions that were loaded together are checked at different times.
-    fn next_check(&self, entry: &Entry<S>) -> Monotonic {
+    pub(super) fn next_check(&self, entry: &Entry<S>) -> Monotonic {
         let PartitionKey { topic, index } = entry.partition;
         let spread =
             (u64::from(topic.0[15]) + u64::from(index.0.unsigned_abs())) * 101 % (SHARE_PARTITION_CHECK_MS / 2);
