@@ -50,28 +50,31 @@ struct Selection {
 }
 
 impl Selection {
-    /// The most records that may go out with one that has often failed; `None` for other records. Smaller and smaller
-    /// responses keep a poison record from using up the attempts of its neighbours.
-    fn suspects_max(&self, delivery: &Delivery) -> Option<i64> {
-        let threshold = (self.delivery_count_max.saturating_add(1) / 2).max(2);
-        let halvings = u32::try_from(delivery.count - threshold).ok()? + 1;
-        let is_last_attempt = delivery.count >= self.delivery_count_max - 1;
-        Some(if is_last_attempt { 1 } else { delivery.first_length.checked_shr(halvings).unwrap_or(0).max(1) })
+    /// The deliveries after which a record is suspected to be poison.
+    fn unsuspected_deliveries(&self) -> i16 {
+        (self.delivery_count_max.saturating_add(1) / 2).max(2)
+    }
+
+    /// The most records in a response that begins with this delivery. Smaller and smaller responses keep a poison
+    /// record from using up the attempts of its neighbours.
+    fn records_max_for(&self, delivery_count: i16, first_length: i64) -> i64 {
+        match u32::try_from(delivery_count - self.unsuspected_deliveries()) {
+            Ok(0) | Err(_) => i64::MAX,
+            Ok(_) if delivery_count >= self.delivery_count_max => 1,
+            Ok(halvings) => first_length.checked_shr(halvings).unwrap_or(0).max(1),
+        }
     }
 
     fn add(&mut self, offsets: Range<Offset>, delivery: &Delivery, begins_batch: bool) {
-        let (suspects_max, delivery_count) = (self.suspects_max(delivery), delivery.count.saturating_add(1));
-        match self.ranges.first().map(|first| first.delivery_count) {
-            None => self.taken_max = self.taken_max.min(suspects_max.unwrap_or(i64::MAX)),
-            Some(first) if first == delivery_count => {}
+        let delivery_count = delivery.count.saturating_add(1);
+        self.taken_max = match self.ranges.first().map(|first| first.delivery_count) {
+            None => self.taken_max.min(self.records_max_for(delivery_count, delivery.first_length)),
             // Suspects share a response only with those of the same count.
-            Some(first) => {
-                let highest = Delivery { count: first.max(delivery_count) - 1, ..Delivery::NEW };
-                if self.suspects_max(&highest).is_some() {
-                    self.taken_max = self.taken;
-                }
+            Some(first) if first != delivery_count && first.max(delivery_count) > self.unsuspected_deliveries() => {
+                self.taken
             }
-        }
+            Some(_) => self.taken_max,
+        };
         let offsets = offsets.start..offsets.end.min(offsets.start.plus(self.taken_max - self.taken));
         self.taken += length(&offsets);
         let length_max = if begins_batch && !self.limits.is_strict { self.limits.range_length } else { i64::MAX };
