@@ -1,5 +1,8 @@
 """The promises of share partitions that go beyond Kafka's, and their metrics."""
 
+import os
+import signal
+
 import pytest
 
 from harness import errors
@@ -104,6 +107,23 @@ def test_each_shard_of_a_core_direct_listener_has_its_own_sessions(brokers, topi
         assert (refused.index, refused.error) == (foreign, errors.NOT_LEADER_OR_FOLLOWER)
         assert (leader.node_id, f"{leader.host}:{leader.port}") == (refused.leader.id, there)
         assert first.fetch().error == second.fetch().error == first.fetch().error == 0
+
+
+def test_acknowledgements_that_arrive_together_share_a_write(brokers, topic):
+    port = free_port()
+    broker = brokers.create("corelane-1", **QUICK_GROUPS, **{"corelane.admin.address": f"127.0.0.1:{port}"}).start()
+    with Queue(broker, topic) as queue:
+        members = [queue.member(f"m{number}") for number in range(10)]
+        for member in members:
+            queue.produce(1)
+            member.take()
+        broker.process.send_signal(signal.SIGSTOP)
+        os.waitpid(broker.process.pid, os.WUNTRACED)
+        for offset, member in enumerate(members):
+            member.begin("ShareAcknowledge", (offset, offset, ACCEPT))
+        broker.process.send_signal(signal.SIGCONT)
+        assert {row.error for member in members for row in rows(member.finish("ShareAcknowledge"))} == {0}
+        assert 0 < scraped(port)["corelane_share_state_writes_total"] <= len(members) / 2
 
 
 def test_metrics_count_the_work_and_idle_partitions_cause_none(brokers, broker_kind, topic):

@@ -65,6 +65,10 @@ impl<S: ShardSys> Shares<S> {
     }
 
     async fn call_coordinator(self: Rc<Self>, entry: Rc<Entry<S>>) {
+        if entry.subscribers.borrow().all.len() > 1 {
+            // A coordinator on this shard answers at once. The requests that have already arrived share the write.
+            self.shard.sys.yield_now().await;
+        }
         while self.needs_coordinator(&entry) {
             if self.shard.stopping.get() {
                 entry.fail(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
