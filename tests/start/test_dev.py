@@ -77,7 +77,9 @@ def test_no_first_request_has_to_be_repeated(dev, flags):
 def test_groups_of_both_protocols_and_transactions_need_no_settings(dev, capsys):
     address = dev("--temporary").address
     settings = settings_of(address)
-    assert settings["group.initial.rebalance.delay.ms"] == settings["group.consumer.assignment.interval.ms"] == "0"
+    assert settings["group.initial.rebalance.delay.ms"] == settings["group.streams.initial.rebalance.delay.ms"] == "0"
+    for kind in ("consumer", "share", "streams"):
+        assert [settings[f"group.{kind}.{it}.interval.ms"] for it in ("assignment", "heartbeat")] == ["0", "100"]
     copy(address, "tea")
     assert capsys.readouterr().out == "tea\n"
     group = {"group.id": "new", "group.protocol": "consumer", "auto.offset.reset": "earliest"}

@@ -65,6 +65,7 @@ fn storage(temporary: Option<&str>, given: &[Setting]) -> Vec<Setting> {
             default("corelane.append.engine", "inline"),
             default("offsets.topic.num.partitions", "1"),
             default("transaction.state.log.num.partitions", "1"),
+            default("share.coordinator.state.topic.num.partitions", "1"),
         ],
         None if find(given, &LOG_DIRS).is_some() => Vec::new(),
         None => vec![default("log.dirs", &default_data_directory())],
@@ -73,14 +74,18 @@ fn storage(temporary: Option<&str>, given: &[Setting]) -> Vec<Setting> {
 
 /// A default gives way to a minimum that the user has set.
 fn quick_rebalances(given: &[Setting]) -> Vec<Setting> {
-    const HEARTBEAT_MIN: &str = "group.consumer.min.heartbeat.interval.ms";
-    let mut settings = vec![default("group.initial.rebalance.delay.ms", "0")];
-    if find(given, &["group.consumer.min.assignment.interval.ms"]).is_none() {
-        settings.push(default("group.consumer.assignment.interval.ms", "0"));
-    }
-    // With the consumer protocol, a member learns of its new partitions at its next heartbeat.
-    if find(given, &[HEARTBEAT_MIN]).is_none() {
-        settings.extend([default(HEARTBEAT_MIN, "1"), default("group.consumer.heartbeat.interval.ms", "100")]);
+    let delays = ["group.initial.rebalance.delay.ms", "group.streams.initial.rebalance.delay.ms"];
+    let mut settings = Vec::from(delays.map(|name| default(name, "0")));
+    for kind in ["consumer", "share", "streams"] {
+        let name = |rest| format!("group.{kind}.{rest}");
+        if find(given, &[&name("min.assignment.interval.ms")]).is_none() {
+            settings.push(default(&name("assignment.interval.ms"), "0"));
+        }
+        // A member learns of its new assignment at its next heartbeat.
+        let heartbeat_min = name("min.heartbeat.interval.ms");
+        if find(given, &[&heartbeat_min]).is_none() {
+            settings.extend([default(&heartbeat_min, "1"), default(&name("heartbeat.interval.ms"), "100")]);
+        }
     }
     settings
 }
