@@ -395,6 +395,13 @@ impl Reader {
         self.notices.push(Notice { location, message });
     }
 
+    /// Drops a setting with a notice, so that its default applies.
+    pub(super) fn ignore(&mut self, name: &str, reason: &str) {
+        if let Some((_, location)) = self.set.remove(name) {
+            self.notices.push(Notice { location, message: format!("{name} has no effect: {reason}") });
+        }
+    }
+
     /// Checks the rules that involve several settings, and derives the values.
     fn build(&mut self) -> BrokerConfig {
         let node_id = self.node_id();
@@ -529,50 +536,6 @@ impl Reader {
         NodeId(i32::try_from(node.or(broker).unwrap_or(1)).unwrap_or(1))
     }
 
-    /// Checks that the consumer protocol's settings are consistent, and that the classic protocol is enabled.
-    fn check_groups(&mut self) {
-        let (sessions, members) = ("group.share.max.share.sessions", "group.share.max.size");
-        if self.number(sessions) < self.number(members) {
-            self.fail(sessions, format!("must be at least {members}, which is {}", self.number(members)));
-        }
-        let protocols = "group.coordinator.rebalance.protocols";
-        if !self.text(protocols).split(',').any(|protocol| protocol.trim().eq_ignore_ascii_case("classic")) {
-            self.fail(protocols, "the classic protocol cannot be disabled; add classic to the list".to_owned());
-        }
-        if elements(self.text(protocols)).any(|name| name == "share") {
-            self.notice(
-                protocols,
-                format!("share in {protocols} has no effect: the feature share.version enables share groups"),
-            );
-        }
-        self.check_streams_groups();
-        for kind in super::group_table::TIMED_KINDS {
-            self.check_group_bounds(kind);
-        }
-    }
-
-    fn check_group_bounds(&mut self, kind: &str) {
-        let timing = ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"];
-        let delivery = ["record.lock.duration.ms", "delivery.count.limit", "partition.max.record.locks"];
-        for what in timing.iter().chain(delivery.iter().filter(|_| kind == "share")) {
-            let name = |bound: &str| format!("group.{kind}.{bound}{what}");
-            let (least, most) = (self.number(&name("min.")), self.number(&name("max.")));
-            let value = self.number(&name(""));
-            if most < least {
-                self.fail(&name("max."), format!("must be at least {}, which is {least}", name("min.")));
-            } else if !(least..=most).contains(&value) {
-                let (min, max) = (name("min."), name("max."));
-                self.fail(&name(""), format!("must be from {least} ({min}) to {most} ({max})"));
-            }
-        }
-        let (session, heartbeat) =
-            (&format!("group.{kind}.session.timeout.ms"), &format!("group.{kind}.heartbeat.interval.ms"));
-        if self.number(heartbeat) >= self.number(session) {
-            let message = format!("must be less than {session}, which is {}", self.number(session));
-            self.fail(heartbeat, message);
-        }
-    }
-
     /// Rejects the obsolete address settings unless their successor is set. Ignoring them would make the broker listen
     /// on another address, or on all addresses.
     fn check_old_addresses(&mut self) {
@@ -599,7 +562,13 @@ impl Reader {
         let uses_provider = |value: &str| providers.iter().any(|provider| value.contains(provider));
         let with_provider = self.set.iter().filter(|(name, (value, _))| acts(name) && uses_provider(value));
         for name in with_provider.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.fail(&name, "this version has no config.providers; write the value itself".to_owned());
+            let reason = "this version has no config.providers; write the value itself";
+            // Earlier releases started with any value of these.
+            if name.starts_with("group.streams.") || name.starts_with("errors.deadletterqueue.") {
+                self.ignore(&name, reason);
+            } else {
+                self.fail(&name, reason.to_owned());
+            }
         }
     }
 

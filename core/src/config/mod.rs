@@ -16,6 +16,7 @@ mod describe;
 mod dynamic;
 mod environment;
 mod foreign;
+mod group_rules;
 mod group_table;
 mod listener;
 mod listener_lists;

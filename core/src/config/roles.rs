@@ -88,6 +88,6 @@ pub(super) fn is_of_brokers(name: &str) -> bool {
     // A controller checks the settings of groups against these.
     let is_of_group_configs =
         super::group_table::TIMED_KINDS.iter().any(|kind| name.starts_with(&format!("group.{kind}.")))
-            && name.ends_with(".ms");
+            && [".ms", ".limit", ".locks", ".replicas"].iter().any(|ending| name.ends_with(ending));
     !is_of_group_configs && OF_BROKERS.iter().any(|beginning| name.starts_with(beginning))
 }

@@ -210,10 +210,6 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
             "server.properties:1: advertised.listeners: PLAINTEXT://0.0.0.0:9092 is no address that a client can connect to; name this machine's host",
         ),
         (
-            "group.streams.num.standby.replicas=3",
-            "server.properties:1: group.streams.num.standby.replicas: is 3, but must be at most group.streams.max.standby.replicas, which is 2",
-        ),
-        (
             "group.coordinator.rebalance.protocols=consumer",
             "server.properties:1: group.coordinator.rebalance.protocols: the classic protocol cannot be disabled; add classic to the list",
         ),
