@@ -207,6 +207,10 @@ impl ShareGroup {
         let partitions = job.change.partitions();
         assert!(job.is_sent && results.len() == partitions.len(), "each partition of a sent job has a result");
         job.failures.extend(partitions.iter().zip(results).filter_map(|(it, result)| Some((*it, result.err()?))));
+        if matches!(job.purpose, Purpose::DeleteGroup(_)) {
+            // A topic that was deleted meanwhile loses its state anyway.
+            job.failures.retain(|partition, _| context.metadata.topic_by_id(partition.topic).is_some());
+        }
         self.note_results(&job, partitions);
         self.write(context);
         match (job.purpose, job.failures.values().next()) {

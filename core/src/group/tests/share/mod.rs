@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::consumer::{id_of, name_of};
 use super::*;
+use crate::protocol::records::RemoveTopicRecord;
 use crate::share::state::{StatePartition, refusal};
 
 fn partition(topic: u8, index: i32) -> StatePartition {
@@ -139,4 +140,15 @@ fn a_full_coordinator_keeps_its_members_and_takes_no_more() {
     {
         assert_eq!(broker.share_beat(member, epoch, &[topic]).error_code, code);
     }
+}
+
+#[test]
+fn a_group_and_its_topic_can_be_deleted_at_the_same_time() {
+    let mut broker = with_topic();
+    broker.send(0, change(OffsetsChange::Reset([(partition(1, 0), Offset(7))].into())));
+    broker.end_job(|_| true);
+    let id = broker.delete();
+    broker.metadata_records([RemoveTopicRecord { topic_id: id_of(1) }.into()]);
+    broker.end_job(|_| false);
+    assert_eq!((broker.deleted(id), broker.list()), (ErrorCode::NONE, vec![]));
 }
