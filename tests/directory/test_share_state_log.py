@@ -8,8 +8,10 @@ from dataclasses import replace
 import pytest
 
 from harness.batch import small
-from harness.broker import KINDS, Corelane
+from harness.broker import KINDS, Corelane, free_port
+from harness.monitoring import scraped
 from harness.session import Session
+from harness.share_group import ShareGroup
 from harness.share_state import ACKNOWLEDGED, QUICK_PRUNING, STATE_TOPIC, ShareState, random_ranges
 from harness.topics import create_topic
 from harness.waiting import until
@@ -52,6 +54,22 @@ def test_the_retention_of_the_broker_deletes_no_state(brokers):
             assert session.produce(witness, small(b"v")).error == 0
         until("retention has run", lambda name=witness: not first_segment(broker, name).exists())
     assert first_segment(broker).exists()
+
+
+def test_a_loss_of_power_cannot_part_a_group_from_its_state(brokers):
+    port = free_port()
+    settings = {"corelane.admin.address": f"localhost:{port}", "offsets.topic.num.partitions": 1}
+    broker = brokers.create("corelane-2", **SMALL, **settings).start()
+    create_topic(broker, "jobs", 3)
+    group = ShareGroup(broker.address, "workers")
+
+    def unsynced(topic):
+        return scraped(port)[f'corelane_unsynced_bytes{{topic="{topic}"}}']
+
+    for change in (lambda: group.reset("jobs", {0: 0, 2: 0}), lambda: group.delete_offsets("jobs")):
+        assert change().error == 0
+        assert unsynced(STATE_TOPIC) == 0
+        until("the group's log is synced", lambda: unsynced("__consumer_offsets") == 0, seconds=20)
 
 
 def test_tools_print_the_records(brokers, tmp_path, full, request):

@@ -21,6 +21,7 @@ use corelane_core::security::acl::Operation;
 use corelane_core::share::state::{StatePartition, Summary, standard_message};
 
 use super::{HandlerResult, coordinator, without_repeats};
+use crate::inter_node::retries::Retries;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -34,10 +35,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let mut is_answered = without_repeats();
     let named = body.groups.into_iter().filter(|group| group.topics.is_some() || is_answered(group.group_id.clone()));
     let mut groups = each_of(named.map(|group| list_partitions(services, request, group))).await;
-    // Each group queries many partitions at once, so the groups take turns.
+    // Each group queries many partitions at once, so the groups take turns. They share the time for retries.
+    let retries = services.coordination.share_state.retries();
     let mut summaries = Vec::with_capacity(groups.len());
     for group in &groups {
-        summaries.push(read_summaries(services, group).await);
+        summaries.push(read_summaries(services, group, retries.clone()).await);
     }
     let lagging =
         summaries.iter().flatten().filter(|(_, it)| request.version >= VERSION_WITH_LAG && it.is_ok_and(has_lag));
@@ -110,6 +112,7 @@ fn key_of(topic: TopicId, partition: &ResponsePartition) -> PartitionKey {
 async fn read_summaries<S: ShardSys>(
     services: &Services<S>,
     group: &ResponseGroup,
+    retries: Retries,
 ) -> BTreeMap<PartitionKey, Result<Summary, ErrorCode>> {
     let catalog = services.shard.catalog();
     let keys = group.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| key_of(topic.topic_id, it)));
@@ -120,7 +123,7 @@ async fn read_summaries<S: ShardSys>(
     keys.sort_unstable();
     keys.dedup();
     let partitions = keys.iter().map(|&PartitionKey { topic, index }| StatePartition { topic, index }).collect();
-    let summaries = services.coordination.share_state.summaries(&group.group_id, partitions).await;
+    let summaries = services.coordination.share_state.summaries(&group.group_id, partitions, retries).await;
     keys.into_iter().zip(summaries).map(|(key, summary)| (key, summary.map_err(|error| error.code))).collect()
 }
 

@@ -97,23 +97,31 @@ impl<S: ShardSys> ShareStateClient<S> {
             let key = PartitionKey { topic, index };
             by_owner.entry(self.shard.owner_of(key)).or_default().push(key);
         }
-        let answers = self.call_each(group, operations).await;
+        let answers = self.call_each(group, operations, self.retries()).await;
         let check = |(owner, keys)| self.shard.call(owner, CheckSharePartitions(group.clone(), keys));
         each_of(by_owner.into_iter().map(check)).await;
         answers.into_iter().map(|answer| answer.map(drop)).collect()
     }
 
+    /// Makes one attempt even if the time of `retries` is over, so several calls can share that time.
     pub(crate) async fn summaries(
         &self,
         group: &KafkaString,
         partitions: Vec<StatePartition>,
+        retries: Retries,
     ) -> Vec<Result<Summary, ApiError>> {
         let operations = partitions.into_iter().map(|partition| (partition, Operation::Summarize));
         let summary = |outcome| match outcome {
             Outcome::Summary(summary) => summary,
             _ => unreachable!("an outcome belongs to its operation"),
         };
-        self.call_each(group, operations.collect()).await.into_iter().map(|answer| answer.map(summary)).collect()
+        let answers = self.call_each(group, operations.collect(), retries).await;
+        answers.into_iter().map(|answer| answer.map(summary)).collect()
+    }
+
+    /// The usual retries of a request that begins now.
+    pub(crate) fn retries(&self) -> Retries {
+        Retries::within(&self.shard.sys, SHARE_STATE_CALL_MS_MAX)
     }
 
     /// Fails the requests to brokers that are fenced.
@@ -139,7 +147,7 @@ impl<S: ShardSys> ShareStateClient<S> {
         operation: Operation,
     ) -> Answer {
         let request = Request { key: StateKey { partition, group: group.clone() }, operation };
-        let mut retries = Retries::within(&self.shard.sys, SHARE_STATE_CALL_MS_MAX);
+        let mut retries = self.retries();
         loop {
             let answer = self.attempt(keys, request.clone(), retries.deadline).await;
             if !self.is_retriable(partition, &answer) || !Box::pin(self.prepare_retry(&mut retries)).await? {
@@ -149,13 +157,16 @@ impl<S: ShardSys> ShareStateClient<S> {
     }
 
     /// Works in rounds, so that a coordinator that is not available does not use up the time of the others.
-    async fn call_each(&self, group: &KafkaString, operations: Vec<(StatePartition, Operation)>) -> Vec<Answer> {
-        let (keys, mut retries) =
-            (CoordinatorKeys::of(group), Retries::within(&self.shard.sys, SHARE_STATE_CALL_MS_MAX));
+    async fn call_each(
+        &self,
+        group: &KafkaString,
+        operations: Vec<(StatePartition, Operation)>,
+        mut retries: Retries,
+    ) -> Vec<Answer> {
+        let (keys, deadline) = (CoordinatorKeys::of(group), self.shard.sys.now().plus_ms(SHARE_STATE_CALL_MS_MAX));
         let mut answers: Vec<Answer> = vec![Ok(Outcome::Done); operations.len()];
         let mut open: Vec<_> = operations.iter().zip(&mut answers).collect();
         loop {
-            let deadline = retries.deadline;
             each_of(open.iter_mut().map(|((partition, operation), answer)| async move {
                 let key = StateKey { partition: *partition, group: group.clone() };
                 **answer = self.attempt(keys, Request { key, operation: operation.clone() }, deadline).await;

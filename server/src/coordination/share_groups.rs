@@ -3,10 +3,15 @@
 use std::rc::Rc;
 
 use corelane_core::group::{GroupCoordinator, GroupProgress, StateChange, StateJob};
-use corelane_core::limits::{COORDINATOR_CHECK_INTERVAL_MS, SHARE_PROGRESS_GROUPS_AT_ONCE_MAX, SHARE_PROGRESS_MS_MAX};
-use corelane_core::protocol::KafkaString;
+use corelane_core::limits::{
+    COORDINATOR_CHECK_INTERVAL_MS, COORDINATOR_TIMEOUT_MS, SHARE_PROGRESS_GROUPS_AT_ONCE_MAX, SHARE_PROGRESS_MS_MAX,
+};
+use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::share::state::refusal;
 
 use super::{Coordination, Coordinator, Stage};
+use crate::inter_node::retries::Retries;
+use crate::logging::Printable;
 use crate::shard::ShardSys;
 use crate::task_sync::{Either, all_of, first_of};
 
@@ -14,10 +19,15 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
     /// Runs a job, and reports its results to the machine.
     pub(super) async fn change_share_state(self: Rc<Self>, StateJob { group_id, change }: StateJob) {
         let Some(client) = self.coordination.upgrade().map(|it| Rc::clone(&it.share_state)) else { return };
+        let action = if matches!(change, StateChange::Initialize(_)) { "initialized" } else { "deleted" };
         let changed = async {
+            // Order: after a power loss, the group must still know its state epoch, and which state it has deleted.
+            if !self.log.sync_if_alone().await {
+                return vec![Err(refusal(ErrorCode::COORDINATOR_NOT_AVAILABLE)); change.partitions().len()];
+            }
             match change {
-                StateChange::Initialize(partitions) => ("initialized", client.initialize(&group_id, partitions).await),
-                StateChange::Delete(partitions) => ("deleted", client.delete(&group_id, partitions).await),
+                StateChange::Initialize(partitions) => client.initialize(&group_id, partitions).await,
+                StateChange::Delete(partitions) => client.delete(&group_id, partitions).await,
             }
         };
         // No epoch fences a deletion, so a former coordinator must stop repeating it.
@@ -26,11 +36,15 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
                 self.sys.sleep_until(self.sys.now().plus_ms(COORDINATOR_CHECK_INTERVAL_MS)).await;
             }
         };
-        let Either::Second((action, results)) = first_of(resigned, changed).await else { return };
+        let Either::Second(results) = first_of(resigned, changed).await else { return };
         if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
-            tracing::warn!(group = ?group_id.as_str(), %error, "the state of a share group was not {action}");
+            tracing::warn!(group = %Printable::name(&group_id), %error, "the state of a share group was not {action}");
         }
         self.advance(|machine, now| machine.on_share_state(now, &group_id, results));
+        // A group that loses the record of the results initializes its partitions again, which erases their progress.
+        let deadline = self.sys.now().plus_ms(COORDINATOR_TIMEOUT_MS);
+        first_of(self.log.appends_drained(), self.sys.sleep_until(deadline)).await;
+        self.log.sync_if_alone().await;
     }
 }
 
@@ -49,7 +63,9 @@ impl<S: ShardSys> Coordination<S> {
     }
 
     async fn add_start_offsets(&self, group: &mut GroupProgress) {
-        let summaries = self.share_state.summaries(&group.group, group.share_partitions.clone()).await;
+        // Retries for one absent coordinator would use up the time of all groups.
+        let once = Retries::within(&self.shard.sys, 0);
+        let summaries = self.share_state.summaries(&group.group, group.share_partitions.clone(), once).await;
         let catalog = self.shard.catalog();
         for (partition, summary) in group.share_partitions.iter().zip(summaries) {
             if let (Some(topic), Ok(summary)) = (catalog.image.topic_by_id(partition.topic), summary)

@@ -10,7 +10,8 @@ use corelane_core::metadata::{MetadataDelta, MetadataImage};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::Batch;
 use corelane_core::share::state::{
-    Answer, Effect, Prune, Request, ShareCoordinator, ShareLoadReport, ShareLoader, ShareStateSettings, refusal,
+    Answer, Effect, Operation, Prune, Request, ShareCoordinator, ShareLoadReport, ShareLoader, ShareStateSettings,
+    refusal,
 };
 
 use super::{Coordination, Coordinator, Machine, Stage, Step};
@@ -104,10 +105,15 @@ impl<S: ShardSys> Machine<S> for ShareCoordinator {
 
 impl<S: ShardSys> Coordination<S> {
     pub(crate) async fn serve_share_state(&self, partition: PartitionIndex, request: Request) -> Answer {
-        match self.shares.get(partition) {
-            Some(coordinator) => coordinator.call(&(), request).await,
-            None => Err(refusal(ErrorCode::NOT_COORDINATOR)),
+        let coordinator = self.shares.get(partition).ok_or_else(|| refusal(ErrorCode::NOT_COORDINATOR))?;
+        let is_of_group = matches!(request.operation, Operation::Initialize(_) | Operation::Delete);
+        let outcome = coordinator.call(&(), request).await?;
+        // Order: the group notes the result in its own log, and never asks again. If a power loss took only our record,
+        // the group would assign a partition that no leader can read.
+        if is_of_group && !coordinator.log.sync_if_alone().await {
+            return Err(refusal(ErrorCode::COORDINATOR_NOT_AVAILABLE));
         }
+        Ok(outcome)
     }
 
     pub(crate) fn update_share_coordinators(&self, metadata: &Arc<MetadataImage>, delta: &MetadataDelta) {

@@ -5,6 +5,7 @@ use corelane_core::limits::{SHARE_RETRY_MS_MAX, SHARE_RETRY_MS_MIN};
 
 use crate::sys::Sys;
 
+#[derive(Clone)]
 pub(crate) struct Retries {
     pub(crate) deadline: Monotonic,
     pause_ms: u64,

@@ -112,6 +112,17 @@ impl<S: Sys> PartitionLog<S> {
         false
     }
 
+    /// Waits until no append is queued. A busy log may never get there.
+    pub(crate) async fn appends_drained(&self) {
+        self.queue.drained().await;
+    }
+
+    /// Syncs the acknowledged records, unless other replicas have them too. Returns false if that fails.
+    pub(crate) async fn sync_if_alone(self: &Rc<Self>) -> bool {
+        let end = self.machine.borrow().high_watermark();
+        !self.is_alone() || self.sync_below(end).await
+    }
+
     /// Waits until this follower may fetch from its log's end, which acknowledges all of the log. The records must be
     /// in the page cache, or on the device if the topic is strict. False if the log is fenced or closed, or a
     /// truncation has failed.
