@@ -13,6 +13,10 @@ from harness.connection import Connection
 from harness.drivers import Confluent
 from harness.forming import Machines
 from harness.records import Record
+from harness.session import Session
+from harness.share_group import ShareGroup
+from harness.share_state import ACKNOWLEDGED, QUICK_PRUNING, STATE_TOPIC, ShareState
+from harness.topics import create_topic
 from harness.waiting import NotYet, until, until_equal
 
 MIN_ISR = "min.insync.replicas"
@@ -238,8 +242,34 @@ def test_inherited_minimums_return_and_unused_internal_topics_grow_too(tmp_path)
         assert re.search(rf"Lowered {MIN_ISR} of inherits,.*Restored {MIN_ISR} of inherits", output, re.DOTALL), output
         assert f"Adding replicas to 9 partitions of {OFFSETS}, __share_group_state, {TRANSACTIONS}" in output
         assert f"Raised {MIN_ISR} of __share_group_state" in output
+        assert "does not exist yet" not in output
         assert "New topics still get fewer than 3 replicas" in output
         assert settings(first, TOPIC, "inherits")[MIN_ISR] == ("2", OF_CLUSTER)
+
+
+@pytest.mark.full_only
+def test_the_pruned_state_of_share_groups_outlives_the_first_node(tmp_path):
+    own = {**SETTINGS, **QUICK_PRUNING, "share.coordinator.state.topic.num.partitions": 3}
+    keys, acknowledged = [(f"g{number}", index) for number in range(5) for index in range(4)], (5, 6, ACKNOWLEDGED, 1)
+    with Machines(tmp_path) as machines:
+        first, second, third = (machines.add(own) for _ in range(3))
+        topic_id = create_topic(first.start(), "jobs", 4)
+        for group, index in keys:
+            assert ShareGroup(first.address, group).reset("jobs", {index: 0}).error == 0
+            state = ShareState(first.address, group, topic_id, index)
+            assert state.write(index, acknowledged, state_epoch=state.summary()[0]) == 0
+        with Session(first.address) as session:
+            until("the log is pruned", lambda: session.list_offset(STATE_TOPIC, -2).offset > 0)
+        first.stop()
+        first.found()
+        second.join(first)
+        third.join(first)
+        corelane(first, "cluster", "grow")
+        until_equal(lambda: settings(second, TOPIC, STATE_TOPIC)[MIN_ISR][0], "2")
+        first.stop()
+        for group, index in keys:
+            assert ShareState(second.address, group, topic_id, index).read() == (index, [acknowledged])
+        assert ShareGroup(second.address, "g0").delete() == 0
 
 
 def test_a_node_that_stays_alone_is_not_changed(tmp_path):

@@ -175,7 +175,7 @@ fn next_step(admin: &mut Admin) -> Result<Step, Failure> {
     }
     let done = format!("Done. Every partition has at least {REPLICAS} replicas in sync.");
     let lines: Vec<String> =
-        nodes.remarks().into_iter().chain(min_isr::remarks(admin, &topics)?).chain([done]).collect();
+        nodes.remarks(&topics).into_iter().chain(min_isr::remarks(admin, &topics)?).chain([done]).collect();
     Ok(Step::Finished(lines.join("\n")))
 }
 

@@ -131,7 +131,7 @@ impl Nodes {
     }
 
     /// The things that the command could not do.
-    pub(super) fn remarks(&self) -> Vec<String> {
+    pub(super) fn remarks(&self, topics: &Topics) -> Vec<String> {
         let mut remarks = Vec::new();
         let voters = self.quorum.current_voters.len();
         if voters < REPLICAS {
@@ -146,7 +146,7 @@ impl Nodes {
         if self.brokers.values().any(|broker| broker.settings.text(AUTHORIZER).is_some_and(|it| !it.is_empty())) {
             remarks.push("Topics that this user may not describe have not grown. A super user sees all.".to_owned());
         }
-        if self.stays_low(SHARE_FACTOR) {
+        if self.stays_low(SHARE_FACTOR) && !topics.contains(SHARE_STATE_TOPIC_NAME) {
             remarks.push(format!(
                 "If {SHARE_STATE_TOPIC_NAME} does not exist yet, it will get fewer than {REPLICAS} replicas. Remove \
                  {SHARE_FACTOR} from the settings of every node."
