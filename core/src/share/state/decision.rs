@@ -13,6 +13,9 @@ use crate::limits::{SHARE_STATE_BATCHES_MAX, SHARE_STATE_BYTES_MAX, SHARE_STATE_
 use crate::protocol::records::{ShareSnapshotValue, ShareUpdateValue, share_update_value};
 use crate::protocol::{ApiError, ErrorCode};
 
+/// Follows Kafka's message, which reaches consumers and names no remedy.
+const LOST_STATE: &str = "If this lasts, stop the group's members and run `corelane groups reset-offsets`.";
+
 /// A record, and the state that it gives.
 pub(super) struct Change {
     pub(super) record: StateRecord,
@@ -149,7 +152,7 @@ impl Facts<'_> {
 
     fn entry_for_leader(&self, operation: &str, leader_epoch: LeaderEpoch) -> Result<&Entry, ApiError> {
         let entry = self.entry.ok_or_else(|| {
-            let message = format!("{operation} operation on uninitialized share partition not allowed.");
+            let message = format!("{operation} operation on uninitialized share partition not allowed. {LOST_STATE}");
             ApiError::new(ErrorCode::INVALID_REQUEST, message)
         })?;
         require(leader_epoch >= entry.fencing_epoch, ErrorCode::FENCED_LEADER_EPOCH).map(|()| entry)

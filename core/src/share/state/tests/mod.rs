@@ -213,3 +213,10 @@ fn a_topic_that_was_deleted_before_the_load_loses_its_state() {
     broker.reload();
     assert!(broker.coordinator.entries.iter().map(|(key, _)| key).eq([&key("g", 1)]));
 }
+
+#[test]
+fn a_missing_state_names_its_remedy() {
+    let mut broker = Broker::new();
+    broker.send(key("g", 1), Operation::Read(LeaderEpoch(0)));
+    assert!(broker.answers[0].1.as_ref().is_err_and(|error| error.message.contains("groups reset-offsets")));
+}
