@@ -1,7 +1,7 @@
 //! The rules that involve several of a broker's settings for groups.
 //!
-//! Kafka does not start if one is broken. Earlier releases of Corelane ignored the settings of share and streams groups,
-//! and their files must still work. So conflicts among those settings get a notice, and the defaults apply.
+//! Kafka does not start if one is broken. Earlier releases of Corelane ignored the settings of share and streams
+//! groups, and their files must still work. So conflicts among those settings get a notice, and the defaults apply.
 
 use super::broker::Reader;
 use super::definition::elements;
