@@ -1,5 +1,7 @@
 //! The timeouts and intervals of groups whose assignment the coordinator computes.
 
+use std::str::FromStr;
+
 use crate::base::Timestamp;
 use crate::config::BrokerConfig;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
@@ -29,15 +31,20 @@ impl Timing {
         self.heartbeat_interval_ms.min(wait_ms).max(1)
     }
 
-    /// Replaces each value for whose name `setting` has one.
-    fn overridden<'a>(self, setting: impl Fn(&str) -> Option<&'a str>) -> Self {
-        fn parsed<T: std::str::FromStr>(text: Option<&str>, default: T) -> T {
-            text.and_then(|text| text.trim().parse().ok()).unwrap_or(default)
-        }
+    /// Replaces each value for whose name `setting` has one. Only the new values are clamped to the `bounds`.
+    fn overridden<'a>(self, setting: impl Fn(&str) -> Option<&'a str>, bounds: Option<[Self; 2]>) -> Self {
         Self {
-            session_timeout_ms: parsed(setting("session.timeout.ms"), self.session_timeout_ms),
-            heartbeat_interval_ms: parsed(setting("heartbeat.interval.ms"), self.heartbeat_interval_ms),
-            assignment_interval_ms: parsed(setting("assignment.interval.ms"), self.assignment_interval_ms),
+            session_timeout_ms: self.value(setting("session.timeout.ms"), bounds, |it| it.session_timeout_ms),
+            heartbeat_interval_ms: self.value(setting("heartbeat.interval.ms"), bounds, |it| it.heartbeat_interval_ms),
+            assignment_interval_ms: self
+                .value(setting("assignment.interval.ms"), bounds, |it| it.assignment_interval_ms),
+        }
+    }
+
+    fn value<T: FromStr + Ord>(self, text: Option<&str>, bounds: Option<[Self; 2]>, field: fn(Self) -> T) -> T {
+        match (text.and_then(|text| text.trim().parse::<T>().ok()), bounds) {
+            (Some(value), Some([min, max])) => value.max(field(min)).min(field(max)),
+            (value, _) => value.unwrap_or(field(self)),
         }
     }
 }
@@ -67,8 +74,9 @@ impl TimingSettings {
 
     pub(super) fn of(broker: &BrokerConfig, kind: &'static str) -> Self {
         let Self { default, min, max, .. } = Self::new(kind);
-        let read =
-            |timing: Timing, bound| timing.overridden(|name| broker.value(&format!("group.{kind}.{bound}{name}")));
+        let read = |timing: Timing, bound| {
+            timing.overridden(|name| broker.value(&format!("group.{kind}.{bound}{name}")), None)
+        };
         Self { kind, default: read(default, ""), min: read(min, "min."), max: read(max, "max.") }
     }
 
@@ -78,17 +86,23 @@ impl TimingSettings {
         let Self { kind, default, min, max } = self;
         let resource = ConfigResource { kind: ConfigResourceKind::GROUP, name: group_id.to_owned() };
         let Some(overrides) = metadata.config(&resource) else { return *default };
-        let own = default.overridden(|name| overrides.get(&format!("{kind}.{name}")).map(String::as_str));
-        Timing {
-            session_timeout_ms: own.session_timeout_ms.max(min.session_timeout_ms).min(max.session_timeout_ms),
-            heartbeat_interval_ms: own
-                .heartbeat_interval_ms
-                .max(min.heartbeat_interval_ms)
-                .min(max.heartbeat_interval_ms),
-            assignment_interval_ms: own
-                .assignment_interval_ms
-                .max(min.assignment_interval_ms)
-                .min(max.assignment_interval_ms),
-        }
+        let setting = |name: &str| overrides.get(&format!("{kind}.{name}")).map(String::as_str);
+        default.overridden(setting, Some([*min, *max]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::{MetadataRecord, apply};
+
+    /// A default of the cluster can lie outside the bounds in one broker's file.
+    #[test]
+    fn only_overrides_are_clamped() {
+        let (mut settings, mut metadata) = (TimingSettings::new("consumer"), MetadataImage::default());
+        settings.max.assignment_interval_ms = 10;
+        let group = ConfigResource { kind: ConfigResourceKind::GROUP, name: "g".to_owned() };
+        apply(&mut metadata, &MetadataRecord::config(&group, "consumer.session.timeout.ms", Some("99000"))).unwrap();
+        assert_eq!(settings.of_group(&metadata, "g"), Timing { session_timeout_ms: 60_000, ..settings.default });
     }
 }
