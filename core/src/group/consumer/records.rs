@@ -70,7 +70,8 @@ impl ConsumerGroup {
     pub(super) fn record(&self, key: &RecordKey) -> Result<LogRecord, EncodeError> {
         let group_id = self.id.clone();
         match key {
-            RecordKey::Group => {
+            // A key of another kind comes from a failed append of a group that this one has replaced.
+            RecordKey::Group | RecordKey::Topology | RecordKey::SharePartitions => {
                 let value = ConsumerGroupMetadataValue { epoch: self.epoch, metadata_hash: self.metadata_hash };
                 encode_record(&ConsumerGroupMetadataKey { group_id }, Some(&value))
             }
@@ -114,7 +115,6 @@ impl ConsumerGroup {
                 let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression: text.clone() };
                 encode_record(&key, value.as_ref())
             }
-            other => unreachable!("a consumer group has no record {other:?}"),
         }
     }
 
