@@ -76,7 +76,7 @@ pub(super) trait GroupKind: Any + Debug {
         true
     }
 
-    /// Notes the records of a failed append for the next write.
+    /// Notes the records of a failed append for the next write. They may be those of a replaced group of another kind.
     fn was_not_written(&mut self, _keys: BTreeSet<RecordKey>) {}
 
     // Members of the classic protocol
@@ -88,7 +88,8 @@ pub(super) trait GroupKind: Any + Debug {
 
     /// Serves a JoinGroup request. The coordinator answers it if this fails.
     fn serve_join(&mut self, _context: &mut GroupContext<'_>, _join: Join<'_>) -> Result<(), ErrorCode> {
-        Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
+        // The id is about to be free, so the client should retry.
+        Err(if self.is_dead() { ErrorCode::COORDINATOR_NOT_AVAILABLE } else { ErrorCode::INCONSISTENT_GROUP_PROTOCOL })
     }
 
     /// Serves a SyncGroup, Heartbeat or LeaveGroup request. The coordinator answers it if this fails.
