@@ -66,7 +66,7 @@ impl StreamsGroup {
             store_offsets(member, &mut heartbeat, has_room);
         });
         let delay = self.assign(context);
-        let tasks_changed = self.reconcile(now, id, heartbeat.owned.as_ref());
+        let tasks_changed = self.reconcile(now, &heartbeat);
         self.note_shutdown(request);
 
         let member = self.members.get(id).expect("the member was checked or admitted");
@@ -122,12 +122,12 @@ impl StreamsGroup {
         }
     }
 
-    /// Checks the sender and its epoch. After a lost response the previous epoch passes, if the member owns only
-    /// assigned tasks.
+    /// Checks the sender and its epoch. The previous epoch passes if the member runs no task that it has released.
+    /// Kafka is stricter, but it undoes the step of a failed append, which stays in memory here.
     fn check_member(&self, heartbeat: &Heartbeat<'_>) -> Result<&Member, ApiError> {
         let member = self.sender(heartbeat.request)?;
         let (received, known) = (heartbeat.request.member_epoch, member.holding.epoch);
-        let is_within = || heartbeat.owned.as_ref().is_some_and(|owned| owned.is_subset(&member.holding.assigned));
+        let is_within = || heartbeat.owned.as_ref().is_some_and(|owned| member.holding.covers(owned));
         if received == known || received < known && received == member.holding.previous_epoch && is_within() {
             return Ok(member);
         }

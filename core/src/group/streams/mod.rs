@@ -31,6 +31,7 @@ use self::layout::{Layout, Obstacle};
 use self::member::{Member, Members};
 pub use self::records::Part;
 pub(super) use self::records::decode_part;
+use self::request::Heartbeat;
 pub use self::request::topology_topics;
 pub use self::response::StreamsHeartbeatAnswer;
 pub use self::settings::{StreamsSettings, TaskSettings};
@@ -217,13 +218,15 @@ impl StreamsGroup {
     }
 
     /// Moves a member as close to its target as is possible now. Returns whether its assigned tasks changed.
-    fn reconcile(&mut self, now: Monotonic, id: &str, owned: Option<&Tasks>) -> bool {
+    fn reconcile(&mut self, now: Monotonic, heartbeat: &Heartbeat<'_>) -> bool {
+        let (id, epoch) = (&heartbeat.request.member_id, heartbeat.request.member_epoch);
+        let owned = heartbeat.owned.as_ref();
         if !self.members.get(id).is_some_and(|member| member.holding.can_advance(self.target_epoch, owned)) {
             return false;
         }
         let Some(mut member) = self.members.take(id) else { return false };
         let is_free = |task: &_| self.members.is_free(&member.metadata.process_id, task);
-        let next = member.holding.advanced(self.target_epoch, &member.target, owned, is_free);
+        let next = member.holding.advanced(epoch, self.target_epoch, &member.target, owned, is_free);
         let is_changed = next.assigned != member.holding.assigned;
         if next != member.holding {
             member.holding = next;

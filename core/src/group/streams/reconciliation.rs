@@ -19,6 +19,7 @@ pub(super) enum MemberState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Holding {
     pub(super) epoch: i32,
+    /// The epoch that the member had confirmed at the last step. It may have missed every response since.
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(super) assigned: Tasks,
@@ -30,6 +31,12 @@ pub(super) struct Holding {
 impl Holding {
     pub(super) fn held(&self) -> impl Iterator<Item = &(Role, Task)> {
         self.assigned.iter().chain(&self.revoking)
+    }
+
+    /// Whether the member may still run these tasks. It may have missed the promotion of a standby.
+    pub(super) fn covers(&self, owned: &Tasks) -> bool {
+        let holds = |task: &(Role, Task)| self.assigned.contains(task) || self.revoking.contains(task);
+        owned.iter().all(|it @ (_, task)| holds(it) || holds(&(Role::Active, task.clone())))
     }
 
     pub(super) fn is_reconciled(&self, target_epoch: i32) -> bool {
@@ -53,6 +60,7 @@ impl Holding {
     /// The next step of a holding that [can advance](Self::can_advance). `is_free` considers only other members.
     pub(super) fn advanced(
         &self,
+        confirmed_epoch: i32,
         target_epoch: i32,
         target: &Tasks,
         owned: Option<&Tasks>,
@@ -74,7 +82,7 @@ impl Holding {
             (task.clone(), self.since.get(task).copied().filter(|_| is_kept).unwrap_or(target_epoch))
         };
         let since = in_role(&assigned, Role::Active).chain(in_role(&revoking, Role::Active)).map(since).collect();
-        Self { epoch, previous_epoch: self.epoch, state, assigned, revoking, since }
+        Self { epoch, previous_epoch: confirmed_epoch, state, assigned, revoking, since }
     }
 
     /// Splits the assigned tasks into those that stay and those to revoke. A task that only changes its role stays

@@ -2,6 +2,7 @@
 //! their other rules with Kafka's.
 
 mod durable;
+mod failed_appends;
 mod model;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,8 @@ pub(super) use self::durable::DurableMembers;
 use super::*;
 use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
 use crate::protocol::messages::streams_group_heartbeat_request::{Subtopology, TaskIds, TopicInfo, Topology};
+
+const RANGE: &[(&str, &[u8])] = &[("range", b"m")];
 
 type Task = (KafkaString, i32);
 
@@ -23,6 +26,9 @@ struct Thread {
     /// The active and standby tasks that it runs, and those of its last assignment.
     runs: [BTreeSet<Task>; 2],
     assigned: [BTreeSet<Task>; 2],
+    /// The tasks of its open request, and of its last request if that succeeded.
+    reporting: Option<[BTreeSet<Task>; 2]>,
+    reported: Option<[BTreeSet<Task>; 2]>,
 }
 
 impl Thread {
@@ -55,9 +61,19 @@ impl Thread {
         }
     }
 
+    /// Like Java's client, it reports its tasks only after a change or a failure.
+    fn next_request(&mut self) -> StreamsGroupHeartbeatRequest {
+        let mut request = self.request();
+        self.reporting = Some(self.runs.clone());
+        if self.reported.take() == self.reporting {
+            (request.active_tasks, request.standby_tasks, request.warmup_tasks) = (None, None, None);
+        }
+        request
+    }
+
     fn hear(&mut self, response: &StreamsGroupHeartbeatResponse) {
         match response.error_code {
-            ErrorCode::NONE => self.epoch = response.member_epoch,
+            ErrorCode::NONE => (self.epoch, self.reported) = (response.member_epoch, self.reporting.take()),
             ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID => {
                 (self.epoch, self.runs, self.assigned) = Default::default();
             }
@@ -73,7 +89,8 @@ impl Thread {
     }
 
     fn beat(&mut self, broker: &mut Broker) {
-        self.hear(&broker.streams_call(self.request()));
+        let response = broker.streams_call(self.next_request());
+        self.hear(&response);
         self.runs = self.assigned.clone();
     }
 }
@@ -168,6 +185,8 @@ fn a_deletion_includes_a_member_whose_leave_was_not_written() {
     // Neither the end of the initial delay nor a join may write behind the tombstones.
     broker.pass(5_000);
     assert_eq!(broker.streams_call(Thread::new(1, 1).request()).error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    let classic = broker.join(NEW, "", None, RANGE);
+    assert_eq!(broker.joined(classic).error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     broker.acknowledge();
     let types: Vec<u8> = broker.log.last().unwrap().records.iter().map(|record| record.key[1]).collect();
     assert_eq!(types, [22, 21, 19, 20, 17, 23], "the order that Kafka's loader demands");

@@ -103,7 +103,7 @@ impl World {
     fn send(&mut self, at: usize) {
         let client = &mut self.clients[at];
         if client.waits.is_none() {
-            client.waits = Some((self.broker.streams_send(client.thread.request()), self.broker.now_ms));
+            client.waits = Some((self.broker.streams_send(client.thread.next_request()), self.broker.now_ms));
         }
     }
 
@@ -115,6 +115,8 @@ impl World {
             if self.random.once_in(6) {
                 continue;
             }
+            let is_fenced = answer.response.error_code == ErrorCode::FENCED_MEMBER_EPOCH;
+            assert!(!is_fenced || *valid_until_ms <= self.broker.now_ms, "seed {}: fenced: {thread:?}", self.seed);
             thread.hear(&answer.response);
             // A thread may be slow to close tasks. It opens them at once, and after a lapsed session it is not slow.
             let has_new_tasks = thread.assigned.iter().zip(&thread.runs).any(|(new, old)| !new.is_subset(old));
