@@ -92,6 +92,7 @@ impl Broker {
         while !effects.is_empty() {
             match effects.remove(0) {
                 Effect::Answer(_, given) => answer = Some(given),
+                Effect::ShareState(_) => unreachable!("there is no share group"),
                 Effect::Append(append) => {
                     self.written.extend(append.records);
                     self.now.wall = self.acknowledged_at.take().unwrap_or(self.now.wall);

@@ -79,6 +79,7 @@ fn call(coordinator: &mut GroupCoordinator, request: Request) -> Answer {
     loop {
         match effects.remove(0) {
             Effect::Answer(_, answer) => return answer,
+            Effect::ShareState(_) => unreachable!("there is no share group"),
             Effect::Append(append) => effects = coordinator.on_append(START, append.id, Ok(Offset(0))),
         }
     }
