@@ -225,8 +225,8 @@ mod tests {
             apply(&mut image, &BrokerRegistration { features, ..Default::default() }.into()).unwrap();
             image.has_dead_letter_queues()
         };
-        assert!(has_them(30, 1, 2) && has_them(30, 2, 2) && has_them(33, 2, 2));
-        assert!(!has_them(30, 0, 2) && !has_them(30, 1, 1) && !has_them(33, 1, 2));
+        assert!(has_them(30, 1, 2) && has_them(30, 2, 2) && has_them(33, 1, 2));
+        assert!(!has_them(30, 0, 2) && !has_them(30, 1, 1));
     }
 
     #[test]

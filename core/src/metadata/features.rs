@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX};
+use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL_MAX};
 use super::image::{MetadataImage, SupportedFeature};
 
 /// Name of the feature that says how transactions are done.
@@ -69,15 +69,13 @@ impl MetadataImage {
     /// Whether share groups may write to dead-letter topics.
     ///
     /// Kafka asks for level 2. A new cluster of ours has the levels of Kafka 4.3, so that brokers of that release can
-    /// join it. There, level 1 is enough while every broker could run level 2 (decision 0030).
+    /// join it. So level 1 is enough while every broker could run level 2 (decision 0030).
     #[must_use]
     pub fn has_dead_letter_queues(&self) -> bool {
         let is_enough =
             |it: &SupportedFeature| it.name == SHARE_VERSION && it.max_supported_version >= SHARE_VERSION_LEVEL_MAX;
         match self.feature_level(SHARE_VERSION) {
-            1 if self.feature_level(METADATA_VERSION) <= METADATA_VERSION_LEVEL => {
-                self.brokers.values().all(|broker| broker.features.iter().any(is_enough))
-            }
+            1 => self.brokers.values().all(|broker| broker.features.iter().any(is_enough)),
             level => level >= SHARE_VERSION_LEVEL_MAX,
         }
     }
