@@ -37,7 +37,8 @@ const CPU_FACTOR: u64 = 4;
 const CPU_SLACK_NS: u64 = 50_000_000;
 
 /// Small coordinators, and no topics from one case that would change the next.
-const OPEN: [(&str, &str); 3] = [
+const OPEN: [(&str, &str); 4] = [
+    ("share.coordinator.state.topic.num.partitions", "1"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("auto.create.topics.enable", "false"),
@@ -150,11 +151,22 @@ impl Case {
 /// The faults of each case that has any, by its number.
 type Faults = BTreeMap<usize, String>;
 
-async fn try_every_api(clients: &Clients) -> Faults {
-    let (cases, mut faults) = (Case::all(), Faults::new());
+/// All cases with their numbers, in one list for each broker.
+///
+/// AlterShareGroupOffsets stores its long name and syncs. A simulated file is a vector, so the reallocation of what
+/// earlier cases wrote would count as this request's memory. Each of its cases therefore gets a new broker.
+fn cases_by_broker() -> Vec<Vec<(usize, Case)>> {
+    let cases = Case::all();
     let is_old_fetch = |case: &Case| case.key == ApiKey::Fetch && case.texts() > Some(0) && case.list == 1;
     assert!(cases.iter().any(is_old_fetch), "the partitions of a named topic are among the cases");
-    for (number, case) in cases.into_iter().enumerate() {
+    let (alone, others): (Vec<_>, _) =
+        cases.into_iter().enumerate().partition(|(_, case)| case.key == ApiKey::AlterShareGroupOffsets);
+    alone.into_iter().map(|case| vec![case]).chain([others]).collect()
+}
+
+async fn try_cases(clients: &Clients, cases: Vec<(usize, Case)>) -> Faults {
+    let mut faults = Faults::new();
+    for (number, case) in cases {
         faults.insert(number, case.faults(clients).await.join("\n"));
     }
     faults.retain(|_, text| !text.is_empty());
@@ -168,15 +180,16 @@ fn assert_costs_follow_sizes(
     configured: &[(&str, &str)],
     prepare: impl AsyncFn(&Clients) + Copy + 'static,
 ) {
-    let run = || {
+    let run_on_new_broker = |cases| {
         let faults = Rc::new(Cell::new(None));
         let found = Rc::clone(&faults);
         with_configured_broker(shards, configured, |clients| async move {
             prepare(&clients).await;
-            found.set(Some(try_every_api(&clients).await));
+            found.set(Some(try_cases(&clients, cases).await));
         });
         faults.take().expect("the story has ended")
     };
+    let run = || cases_by_broker().into_iter().flat_map(run_on_new_broker).collect::<Faults>();
     let mut faults = run();
     if !faults.is_empty() {
         let again = run();
