@@ -266,8 +266,9 @@ def cluster(t, broker, name):
     shape = [(r"HighWatermark: .*", "HighWatermark: OFFSET"), (r"\b\d{13}\b", "TIME"), (r"(?m)^(1\s+\S{22}\s+)\d+", r"\1OFFSET")]
     t("kafka-metadata-quorum", "describe", "--status", shape=shape)
     t("kafka-metadata-quorum", "describe", "--replication", shape=shape)
-    # Kafka's tool names also what a broker does not have.
-    t("kafka-broker-api-versions", only=r"usable|id:", shape=[(r"(?m),$", "")])
+    # Kafka's tool names also what a broker does not have. It lacks the versions of Kafka 4.4 that ours can use.
+    newer = (r"(StreamsGroup.*usable: )\d", r"\1N")
+    t("kafka-broker-api-versions", only=r"usable|id:", shape=[(r"(?m),$", ""), newer])
 
 
 @scenario

@@ -160,7 +160,13 @@ def test_internal_topics_are_created(session, topic):
     assert internal_counts(group) == {"first": 3, "second": 3, "log": 3, "joined": 2, "given": 4}
     assert (len(member.active), member.statuses) == (15, {})
     resource = {"resource_type": 2, "resource_name": "log", "configuration_keys": ["cleanup.policy"]}
-    assert session.call("DescribeConfigs", 4, resources=[resource]).results[0].configs[0].value == "compact"
+
+    def policies():
+        return [it.value for it in session.call("DescribeConfigs", 4, resources=[resource]).results[0].configs]
+
+    # The coordinator's shard may know the topic before this connection's does.
+    until("the changelog is described", policies)
+    assert policies() == ["compact"]
 
 
 def test_counts_that_depend_on_the_order_of_subtopologies(session, topic):
