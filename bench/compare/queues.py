@@ -207,8 +207,8 @@ def parse_options() -> argparse.Namespace:
     results = REPOSITORY / "tests" / ".work" / "reports" / f"{datetime.now():%F-%H%M%S}-queues.json"
     add("--rounds", type=int, default=5, help="medians are taken over them")
     add("--seconds", type=float, default=1.5, help="of one measurement")
-    add("--warm-up", type=float, default=20, help="seconds that Kafka serves each load before its rounds")
-    add("--shards", type=int, nargs="*", default=[1, 16], help="one Corelane runs for each number")
+    add("--warm-up", type=float, default=45, help="seconds that Kafka serves each load before its rounds")
+    add("--shards", type=int, nargs="*", default=[1, 4, 16], help="one Corelane runs for each number")
     add("--results", type=Path, default=results, help="the file for the figures of every round")
     options = parser.parse_args()
     if min(options.rounds, options.seconds, *options.shards) <= 0:
