@@ -20,6 +20,7 @@ pub mod wire;
 use std::fmt;
 
 use crate::avro::Avro;
+pub use crate::avro::{TimeField, TimeKind};
 use crate::compatibility::Roles;
 pub use crate::compatibility::{Direction, Incompatibility, Policy};
 pub use crate::error::Error;
@@ -212,14 +213,19 @@ impl Schema {
 
     /// Converts a [`wire::Framed::payload`] to JSON.
     pub fn decode(&self, payload: &[u8]) -> Result<String> {
+        Ok(self.decode_with_times(payload, 0)?.0)
+    }
+
+    /// As [`Self::decode`], with the first `times_max` numbers that Avro's logical types make dates or times.
+    pub fn decode_with_times(&self, payload: &[u8], times_max: usize) -> Result<(String, Vec<TimeField>)> {
         ensure!(payload.len() <= RECORD_BYTES_MAX, "records of more than {RECORD_BYTES_MAX} bytes are not decoded");
         match &self.parsed {
-            Parsed::Avro(schema) => schema.decode(payload),
+            Parsed::Avro(schema) => schema.decode(payload, times_max),
             Parsed::Json(_) => {
                 let text = str::from_utf8(payload).map_err(|_| Error::new("the record is not UTF-8"))?;
-                Ok(Json::parse(text)?.to_string())
+                Ok((Json::parse(text)?.to_string(), Vec::new()))
             }
-            Parsed::Protobuf(schema) => schema.decode(payload),
+            Parsed::Protobuf(schema) => Ok((schema.decode(payload)?, Vec::new())),
         }
     }
 

@@ -2,15 +2,16 @@
 
 use indexmap::IndexMap;
 
-use super::{Avro, Field, Kind, Type, TypeId};
+use super::{Avro, Field, Kind, TimeField, Type, TypeId};
 use crate::error::{Error, Result, bail, ensure};
 use crate::json::write_string;
 use crate::limits::{Budget, OUTPUT_BYTES_MAX};
 use crate::wire::read_zigzag;
 
 impl Avro {
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String> {
-        let mut decoder = Decoder { schema: self, input: payload, out: String::new(), budget: Budget::default() };
+    pub(crate) fn decode(&self, payload: &[u8], times_max: usize) -> Result<(String, Vec<TimeField>)> {
+        let (out, times) = (String::new(), Vec::new());
+        let mut decoder = Decoder { schema: self, input: payload, out, times, times_max, budget: Budget::default() };
         let root = &self.types[self.root];
         // Confluent's serializers write a top-level `bytes` value without its length.
         if matches!(root.kind, Kind::Bytes) {
@@ -23,7 +24,7 @@ impl Avro {
             "the record has {} bytes more than its schema describes",
             decoder.input.len()
         );
-        Ok(decoder.out)
+        Ok((decoder.out, decoder.times))
     }
 }
 
@@ -31,6 +32,8 @@ struct Decoder<'a> {
     schema: &'a Avro,
     input: &'a [u8],
     out: String,
+    times: Vec<TimeField>,
+    times_max: usize,
     budget: Budget,
 }
 
@@ -49,7 +52,11 @@ impl<'a> Decoder<'a> {
             Kind::Int | Kind::Long => {
                 let number = read_zigzag(&mut self.input)?;
                 ensure!(matches!(this.kind, Kind::Long) || i32::try_from(number).is_ok(), "{number} is not an int");
+                let start = self.out.len();
                 self.out.push_str(&number.to_string());
+                if self.times.len() < self.times_max {
+                    self.times.extend(this.time_kind().map(|kind| TimeField { span: start..self.out.len(), kind }));
+                }
             }
             Kind::Float => self.array().map(|bytes| self.float(f32::from_le_bytes(bytes)))?,
             Kind::Double => self.array().map(|bytes| self.float(f64::from_le_bytes(bytes)))?,

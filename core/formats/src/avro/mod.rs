@@ -6,12 +6,14 @@ mod encode;
 mod identity;
 mod parse;
 mod print;
+mod times;
 mod validate;
 
 use indexmap::{IndexMap, IndexSet};
 
 pub(crate) use self::compare::compare;
 pub(crate) use self::print::Form;
+pub use self::times::{TimeField, TimeKind};
 use crate::json::{Json, Members};
 
 /// An index into [`Avro::types`].
