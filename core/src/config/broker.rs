@@ -1,7 +1,7 @@
 //! The broker's own settings: read from its file and the command line, checked, and turned into values.
 
 use super::authorizer;
-use super::broker_table::{BROKER, REMOTE_STORAGE};
+use super::broker_table::{BROKER, BROKERS, REMOTE_STORAGE};
 use super::cluster::{self, ClusterConfig};
 use super::connections;
 use super::controller::ControllerConfig;
@@ -16,7 +16,7 @@ use super::roles::NodeKind;
 use super::sasl::SaslConfig;
 use super::security::{self, LISTENER_PREFIX, ListenerSecurity};
 use super::throttled::ReplicationRates;
-use super::web::WebConfig;
+use super::web::{CONNECT_PREFIX, WebConfig};
 use crate::base::NodeId;
 use crate::metadata::SnapshotRules;
 use crate::quota::{ConnectionLimits, Window};
@@ -324,6 +324,7 @@ impl Reader {
         let mut value = value.clone();
         let notice = match security::definition_of(name) {
             None if name.starts_with(LISTENER_PREFIX) => None,
+            None if name.starts_with(CONNECT_PREFIX) => (self.kind == NodeKind::Controller).then(|| BROKERS.to_owned()),
             None => Some(foreign::reason(name)),
             Some(definition) => {
                 value = match definition.check(&value) {
@@ -556,6 +557,9 @@ impl Reader {
             elements(self.text("config.providers")).map(|provider| format!("${{{provider}:")).collect();
         let kind = self.kind;
         let acts = |name: &str| {
+            if name.starts_with(CONNECT_PREFIX) {
+                return kind != NodeKind::Controller;
+            }
             (has_tls || !name.starts_with("ssl."))
                 && find(BROKER, name).is_some_and(|row| row.effect_on(kind) == Effect::Acts)
         };

@@ -12,6 +12,7 @@ use super::foreign;
 use super::roles::NodeKind;
 use super::security::{SecurityProtocol, definition_of};
 use super::tls::{STORES, is_of_store};
+use super::web::CONNECT_PREFIX;
 
 /// Why a broker setting cannot be changed at run time. The client gets INVALID_REQUEST, as from Kafka.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,6 +66,9 @@ pub fn validate_broker_config(
     value: &str,
     for_all: bool,
 ) -> Result<(), InvalidBrokerConfig> {
+    if name.starts_with(CONNECT_PREFIX) {
+        return Err(InvalidBrokerConfig::ReadOnly(name.to_owned()));
+    }
     let Some(definition) = known(name) else { return check_of_listener(broker, name, value, for_all) };
     if STORES.contains(&name) {
         return Err(InvalidBrokerConfig::NeedsListenerPrefix(name.to_owned()));

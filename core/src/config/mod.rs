@@ -67,7 +67,7 @@ pub use tls::STORES;
 pub use topic::{InvalidTopicConfig, TopicConfig, TopicOverrides, validate_topic_config, validate_topic_configs};
 pub use topic_table::TOPIC;
 pub use unchecked::{last_value, listener_protocols};
-pub use web::{WebAccess, WebConfig};
+pub use web::{CONNECT_PREFIX, WebAccess, WebConfig};
 
 #[cfg(test)]
 mod tests;

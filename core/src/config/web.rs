@@ -13,6 +13,9 @@ const REGISTRY: &str = "corelane.registry.address";
 const TOPIC: &str = "corelane.registry.topic";
 const LISTENER: &str = "corelane.web.listener.name";
 const CLIENT_CONFIG: &str = "corelane.web.client.config";
+/// The settings of Kafka Connect clusters begin with this, followed by a name that the operator chooses. They have no
+/// definitions, so DescribeConfigs hides their values.
+pub const CONNECT_PREFIX: &str = "corelane.console.connect.";
 
 /// Where the console and the registry are served, and how they reach the broker.
 #[derive(Clone)]
@@ -23,6 +26,8 @@ pub struct WebConfig {
     pub console_password: Option<String>,
     /// How fast all searches together may read (`corelane.console.search.bytes.per.second`).
     pub search_bytes_per_second: u64,
+    /// The settings that begin with [`CONNECT_PREFIX`]. The console checks them.
+    pub kafka_connect: Vec<Setting>,
     /// Host and port of the registry (`corelane.registry.address`).
     pub registry_address: Option<(String, u16)>,
     /// The topic that stores the schemas (`corelane.registry.topic`).
@@ -72,11 +77,19 @@ impl Reader {
             console_address,
             console_password: self.non_empty(PASSWORD),
             search_bytes_per_second: self.number("corelane.console.search.bytes.per.second").unsigned_abs(),
+            kafka_connect: self.kafka_connect(),
             registry_address,
             registry_topic,
             access: self.web_access(listeners, security)?,
             https: self.https(),
         })
+    }
+
+    fn kafka_connect(&self) -> Vec<Setting> {
+        let given = self.set.iter().filter(|(name, _)| name.starts_with(CONNECT_PREFIX));
+        given
+            .map(|(name, (value, at))| Setting { name: name.clone(), value: value.clone(), location: at.clone() })
+            .collect()
     }
 
     fn non_empty(&self, name: &str) -> Option<String> {
