@@ -4,6 +4,7 @@
 
 mod client;
 mod explain;
+mod own_certificate;
 mod own_key;
 mod parts;
 mod refusal;

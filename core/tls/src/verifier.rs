@@ -8,6 +8,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
+use super::own_certificate::OwnCertificate;
 use super::trust::TrustStore;
 use super::version_1;
 
@@ -17,6 +18,8 @@ pub struct ServerVerifier {
     store: TrustStore,
     /// Whether the certificate must name the host.
     checks_host: bool,
+    /// It is accepted without the trust store and for any host. The handshake proves that the server has its key.
+    pub(crate) own: Option<OwnCertificate>,
 }
 
 /// No entry of a trust store can be parsed.
@@ -40,7 +43,28 @@ impl ServerVerifier {
         if store.authorities.is_empty() && !store.entries.iter().any(is_leaf) {
             return Err(NoUsableCertificate);
         }
-        Ok(Self { store, checks_host })
+        Ok(Self { store, checks_host, own: None })
+    }
+
+    fn verify_by_store(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = || ParsedCertificate::try_from(end_entity);
+        let TrustStore { authorities, algorithms, .. } = &self.store;
+        self.store.verify(end_entity, now, || {
+            verify_server_cert_signed_by_trust_anchor(&parsed()?, authorities, intermediates, now, algorithms.all)
+        })?;
+        if self.checks_host {
+            match Version1::read(end_entity) {
+                Some(leaf) => version_1::verify_host(&leaf, server_name)?,
+                None => verify_server_name(&parsed()?, server_name)?,
+            }
+        }
+        Ok(())
     }
 }
 
@@ -53,18 +77,10 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = || ParsedCertificate::try_from(end_entity);
-        let TrustStore { authorities, algorithms, .. } = &self.store;
-        self.store.verify(end_entity, now, || {
-            verify_server_cert_signed_by_trust_anchor(&parsed()?, authorities, intermediates, now, algorithms.all)
-        })?;
-        if self.checks_host {
-            match Version1::read(end_entity) {
-                Some(leaf) => version_1::verify_host(&leaf, server_name)?,
-                None => verify_server_name(&parsed()?, server_name)?,
-            }
+        match self.verify_by_store(end_entity, intermediates, server_name, now) {
+            Err(error) if !self.own.as_ref().is_some_and(|own| own.is(end_entity)) => Err(error),
+            _ => Ok(ServerCertVerified::assertion()),
         }
-        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

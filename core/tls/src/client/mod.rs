@@ -10,6 +10,7 @@ use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 
 use super::explain::explain;
+use super::own_certificate::OwnCertificate;
 use super::parts::Parts;
 use super::session::{ClientSide, Session, TlsError};
 use super::stores::{ReadFile, trusted};
@@ -41,18 +42,43 @@ impl TlsConnector {
     /// # Errors
     /// A setting or file is invalid. The error names it and the remedy.
     pub fn open(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Self, ConfigError> {
-        let Parts { provider, versions, key } = Parts::read(security, read_file)?;
-        let checks_host = checks_host(security)?;
-        let trusted = match trusted(security, read_file)? {
-            Some(trusted) => trusted,
-            None => public_authorities(read_file).ok_or_else(|| {
-                let message = "nobody is trusted: it is not set, and this machine has no list of public authorities; \
-                               name a file with the certificate of the authority that signs the brokers' certificates";
-                security.error(TRUST_STORE, message)
-            })?,
+        let parts = Parts::read(security, read_file)?;
+        let trusted = trusted(security, read_file)?.or_else(|| public_authorities(read_file)).ok_or_else(|| {
+            let message = "nobody is trusted: it is not set, and this machine has no list of public authorities; \
+                           name a file with the certificate of the authority that signs the brokers' certificates";
+            security.error(TRUST_STORE, message)
+        })?;
+        Self::new(security, parts, trusted, None)
+    }
+
+    /// For a client of one of this process's listeners. It also accepts the listener's own certificate, so a single
+    /// node needs no trust store.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn for_own_listener(
+        security: &ListenerSecurity,
+        read_file: fn(&str) -> io::Result<Vec<u8>>,
+    ) -> Result<Self, ConfigError> {
+        let parts = Parts::read(security, &read_file)?;
+        let Some(own) = parts.key.as_ref().and_then(|key| key.cert.first()).cloned() else {
+            return Self::open(security, &read_file);
         };
-        let verifier = ServerVerifier::new(trusted, checks_host, &provider)
+        let trusted = trusted(security, &read_file)?.or_else(|| public_authorities(&read_file));
+        let trusted = trusted.unwrap_or_else(|| vec![own.to_vec()]);
+        Self::new(security, parts, trusted, Some(OwnCertificate::new(own, security.clone(), read_file)))
+    }
+
+    fn new(
+        security: &ListenerSecurity,
+        Parts { provider, versions, key }: Parts,
+        trusted: Vec<Vec<u8>>,
+        own: Option<OwnCertificate>,
+    ) -> Result<Self, ConfigError> {
+        let checks_host = checks_host(security)?;
+        let mut verifier = ServerVerifier::new(trusted, checks_host, &provider)
             .map_err(|why| security.error(TRUST_STORE, &why.to_string()))?;
+        verifier.own = own;
         let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
