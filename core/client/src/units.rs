@@ -37,7 +37,9 @@ pub fn plain_setting(name: &str, value: &str) -> Result<String, UnitError> {
 }
 
 impl Unit {
-    fn of_setting(name: &str) -> Option<Self> {
+    /// The unit that the name of a setting or quota tells.
+    #[must_use]
+    pub fn of_setting(name: &str) -> Option<Self> {
         let words: Vec<&str> = name.split(['.', '_']).collect();
         match words[..] {
             [.., "ms"] => Some(Self::Milliseconds),
@@ -89,7 +91,9 @@ impl Unit {
         i64::try_from(sum / divisor).map(i64::unsigned_abs).map_err(|_| too_large())
     }
 
-    fn size_and_name(self) -> (u64, &'static str) {
+    /// The milliseconds or bytes of one unit, and its name.
+    #[must_use]
+    pub fn size_and_name(self) -> (u64, &'static str) {
         match self {
             Self::Milliseconds => (1, "milliseconds"),
             Self::Seconds => (SECOND_MS, "seconds"),
