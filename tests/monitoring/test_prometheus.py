@@ -42,7 +42,7 @@ def rules() -> str:
 
 def expressions() -> list[str]:
     panels = json.loads((FILES / "dashboard.json").read_text())["panels"]
-    found = [target["expr"] for panel in panels for target in panel["targets"]]
+    found = [target["expr"].replace("$__range", "1h") for panel in panels for target in panel["targets"]]
     return [expression.replace("$cluster", "corelane").replace("$__rate_interval", "10s") for expression in found]
 
 
@@ -56,6 +56,33 @@ def lose_a_dead_letter(broker, scripts) -> None:
 
 def test_the_rules_are_well_formed():
     subprocess.run([PROGRAMS / "promtool", "check", "config", FILES / "prometheus.yml"], check=True, timeout=60)
+
+
+def test_panels_by_topic_show_ten_series(brokers, tmp_path):
+    port = free_port()
+    broker = brokers.create("corelane-2", **{"corelane.admin.address": f"localhost:{port}"}).start()
+    topics = [f"topic-{number}" for number in range(14)]
+    panels = [expression for expression in expressions() if "topic) (" in expression]
+    assert len(panels) == 5
+    prometheus, start = Prometheus(tmp_path / "prometheus", port, rules()), time.time()
+
+    def drawn(expression: str) -> set[str]:
+        found = prometheus.get("query_range", query=expression, start=str(start), end=str(time.time()), step="0.5")
+        return {series["metric"]["topic"] for series in found["result"]}
+
+    try:
+        with Session(broker.address) as session:
+            for topic in topics:
+                create_topic(broker, topic)
+                assert StreamsGroup(session, "billing").commit(topic, offset=0) == 0
+            # Other topics take the lead. A plain topk would then draw the former leaders too.
+            for largest, batches in ((topics[:10], 100), (topics[4:], 1000)):
+                for topic in largest:
+                    session.produce(topic, Batch(RECORDS * batches))
+                prometheus.wait("the largest logs", lambda largest=largest: drawn(panels[-1]) == set(largest))
+            prometheus.wait("ten series each", lambda: all(len(drawn(panel)) == 10 for panel in panels))
+    finally:
+        prometheus.end()
 
 
 @pytest.mark.alone
