@@ -86,11 +86,14 @@ impl Requests {
         .collect()
     }
 
+    /// The durations for one API, if it has sent a response.
+    pub(crate) fn times_of(&self, key: ApiKey) -> Option<Histogram<u64>> {
+        self.apis.get(key as usize)?.times.borrow().as_deref().cloned()
+    }
+
     /// The durations for each API that has sent a response.
     pub(crate) fn times(&self) -> Vec<RequestTimes> {
-        let all = ApiKey::ALL.iter().filter_map(|key| Some((*key, self.apis.get(*key as usize)?)));
-        all.filter_map(|(key, api)| Some(RequestTimes { key, times: (**api.times.borrow().as_ref()?).clone() }))
-            .collect()
+        ApiKey::ALL.iter().filter_map(|&key| Some(RequestTimes { key, times: self.times_of(key)? })).collect()
     }
 }
 

@@ -5,10 +5,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::rc::Rc;
 
 use corelane_core::base::TopicId;
 use corelane_core::protocol::ErrorCode;
+
+/// Topics that one call of [`ShardTraffic::take_recent`] visits. That takes some microseconds.
+const TOPICS_PER_STEP: usize = 128;
 
 /// Makes the cells and their copy from one list.
 macro_rules! counters {
@@ -62,11 +66,22 @@ counters! {
     replication_bytes_out,
 }
 
+/// The traffic of a topic since it was last taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecentTraffic {
+    pub topic: TopicId,
+    pub messages_in: u64,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+}
+
 /// The counters of one topic. Each addition also goes to the shard's totals.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTraffic {
     topic: Traffic,
     shard: Rc<Traffic>,
+    /// The counters of [`RecentTraffic`] when they were last taken.
+    taken: Cell<[u64; 3]>,
 }
 
 impl TopicTraffic {
@@ -112,9 +127,9 @@ impl ShardTraffic {
     /// The counters of a topic, created on first use. The topic must exist.
     pub(crate) fn of(&self, topic: TopicId) -> Rc<TopicTraffic> {
         let mut topics = self.topics.borrow_mut();
-        let traffic = topics
-            .entry(topic)
-            .or_insert_with(|| Rc::new(TopicTraffic { topic: Traffic::default(), shard: Rc::clone(&self.all) }));
+        let traffic = topics.entry(topic).or_insert_with(|| {
+            Rc::new(TopicTraffic { topic: Traffic::default(), shard: Rc::clone(&self.all), taken: Cell::default() })
+        });
         Rc::clone(traffic)
     }
 
@@ -123,10 +138,30 @@ impl ShardTraffic {
         self.topics.borrow_mut().remove(&topic);
     }
 
+    pub(crate) fn totals(&self) -> TrafficCounts {
+        self.all.counts()
+    }
+
+    /// Takes the new traffic of the next few topics. Returns the last topic that it visited, or `None` at the end.
+    pub(crate) fn take_recent(&self, after: Option<TopicId>, recent: &mut Vec<RecentTraffic>) -> Option<TopicId> {
+        let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let mut last = None;
+        for (&topic, traffic) in self.topics.borrow().range(rest).take(TOPICS_PER_STEP) {
+            let now = [&traffic.topic.messages_in, &traffic.topic.bytes_in, &traffic.topic.bytes_out].map(Cell::get);
+            let before = traffic.taken.replace(now);
+            if now != before {
+                let [messages_in, bytes_in, bytes_out] = std::array::from_fn(|index| now[index] - before[index]);
+                recent.push(RecentTraffic { topic, messages_in, bytes_in, bytes_out });
+            }
+            last = Some(topic);
+        }
+        last
+    }
+
     /// The shard's totals, and the counts of each topic.
     pub(crate) fn counts(&self) -> (TrafficCounts, Vec<(TopicId, TrafficCounts)>) {
         let topics = self.topics.borrow();
-        (self.all.counts(), topics.iter().map(|(id, traffic)| (*id, traffic.topic.counts())).collect())
+        (self.totals(), topics.iter().map(|(id, traffic)| (*id, traffic.topic.counts())).collect())
     }
 }
 

@@ -13,7 +13,7 @@ use corelane_core::record::Codec;
 use corelane_core::telemetry::TelemetryClient;
 
 use super::PartitionKey;
-use super::report::ShardReport;
+use super::report::{LoadReport, ShardReport};
 
 /// The callback for the result of a query.
 pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
@@ -22,6 +22,8 @@ pub enum MetricsQuery {
     Health(Reply<Health>),
     /// The shard's counters, and the state of its partitions and groups.
     Report(Reply<Box<ShardReport>>),
+    /// A report that visits no partition or group. It resets the recent traffic of topics, so only one task may ask.
+    Load(Reply<Box<LoadReport>>),
     /// The timestamps of the records at these offsets. The reply begins with the current time.
     RecordTimes(Vec<(PartitionKey, Offset)>, Reply<(Timestamp, Vec<Option<Timestamp>>)>),
 }

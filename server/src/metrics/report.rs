@@ -11,7 +11,7 @@ use crate::catalog::Catalog;
 use crate::counters::DeadLetterCounts;
 use crate::counters::requests::{RequestCount, RequestTimes};
 use crate::counters::share::ShareReport;
-use crate::counters::traffic::TrafficCounts;
+use crate::counters::traffic::{RecentTraffic, TrafficCounts};
 use crate::storage::PartitionKey;
 use crate::sys::{Activity, DiskSpace};
 
@@ -54,6 +54,19 @@ pub struct ShardReport {
     pub directories: Vec<DirectoryReport>,
     /// The node's own controller, if it has one. Only the control thread reports it.
     pub controller: Option<ControllerReport>,
+}
+
+/// The few counters that the console's history samples all the time.
+#[derive(Clone, Debug)]
+pub struct LoadReport {
+    pub activity: Activity,
+    /// How long Produce requests took since the start, in nanoseconds.
+    pub produce_times: Option<Histogram<u64>>,
+    /// The total traffic since the start.
+    pub traffic: TrafficCounts,
+    /// The topics that had traffic since the previous report.
+    pub topics: Vec<RecentTraffic>,
+    pub catalog: Arc<Catalog>,
 }
 
 /// The state of a controller and of its quorum. The counts are those since the start of the process.

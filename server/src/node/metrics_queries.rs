@@ -7,12 +7,13 @@ use std::sync::mpsc::Receiver;
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::{METRICS_POLL_MS, TASK_BUDGET_US};
+use corelane_core::protocol::ApiKey;
 use corelane_core::record::header::{HEADER_BYTES, MAGIC};
 use corelane_core::record::{BatchHeader, TimestampType};
 
 use crate::connection::table::Connections;
 use crate::metrics::queries::{Health, MetricsQuery};
-use crate::metrics::report::{ControllerReport, DirectoryReport, ShardReport};
+use crate::metrics::report::{ControllerReport, DirectoryReport, LoadReport, ShardReport};
 use crate::services::Services;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
@@ -29,6 +30,7 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
                 MetricsQuery::Health(reply) => reply(health(&this.services)),
                 // These get their own tasks, because they may wait for a disk and health checks must not.
                 MetricsQuery::Report(reply) => shard.sys.spawn("report", async move { reply(report(&this).await) }),
+                MetricsQuery::Load(reply) => shard.sys.spawn("load", async move { reply(load(&this.shard).await) }),
                 MetricsQuery::RecordTimes(records, reply) => shard.sys.spawn("record times", async move {
                     let mut times = Vec::with_capacity(records.len());
                     for (partition, offset) in records {
@@ -69,6 +71,21 @@ fn health<S: ShardSys>(services: &Services<S>) -> Health {
             && controller_report(services).is_some_and(|report| !report.has_leader || report.is_failed),
         unopened_logs: shard.partitions.opening_count(),
     }
+}
+
+async fn load<S: ShardSys>(shard: &Shard<S>) -> Box<LoadReport> {
+    let (mut topics, mut after) = (Vec::new(), None);
+    while let Some(last) = shard.counters.traffic.take_recent(after, &mut topics) {
+        after = Some(last);
+        shard.sys.yield_now().await;
+    }
+    Box::new(LoadReport {
+        activity: shard.sys.activity(),
+        produce_times: shard.counters.requests.times_of(ApiKey::Produce),
+        traffic: shard.counters.traffic.totals(),
+        topics,
+        catalog: Arc::clone(&shard.catalog()),
+    })
 }
 
 async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
