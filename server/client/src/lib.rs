@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 pub use self::attempts::{Attempt, Attempts, TooManyAttempts};
 pub use self::cluster::{Cluster, LoginError, SessionLogin, is_login_refused};
 use self::driver::Driver;
+pub use self::socket::{Stream, secure};
 
 /// Calls of one client that run at the same time. Further calls wait.
 const CALLS_MAX: usize = 8;

@@ -9,7 +9,8 @@ use tokio_rustls::{TlsConnector, rustls};
 
 use crate::Cluster;
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// A connection, plain or encrypted.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
@@ -21,8 +22,20 @@ pub(crate) async fn connect(cluster: &Cluster, address: &Address) -> io::Result<
         _ => TcpStream::connect((address.host.as_str(), address.port)).await?,
     };
     stream.set_nodelay(true)?;
-    let Some(tls) = &cluster.tls else { return Ok(Box::new(stream)) };
-    match TlsConnector::from(tls.config()).connect(tls.server_name(&address.host)?, stream).await {
+    secure(stream, cluster.tls.as_ref(), &address.host).await
+}
+
+/// Begins TLS on a connection to `host`, if there is a connector.
+///
+/// # Errors
+/// The handshake fails. The error names the cause and the remedy.
+pub async fn secure(
+    stream: TcpStream,
+    tls: Option<&corelane_tls::TlsConnector>,
+    host: &str,
+) -> io::Result<Box<dyn Stream>> {
+    let Some(tls) = tls else { return Ok(Box::new(stream)) };
+    match TlsConnector::from(tls.config()).connect(tls.server_name(host)?, stream).await {
         Ok(stream) => Ok(Box::new(stream)),
         Err(error) => match error.downcast::<rustls::Error>() {
             Ok(cause) => Err(io::Error::other(tls.explain(&cause.into()))),
