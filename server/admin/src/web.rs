@@ -9,8 +9,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use axum::Router;
-use corelane_console::{CallError, Login, Registry, Shards, random_password};
-use corelane_core::config::{ConfigError, ListenerSecurity};
+use corelane_console::{CallError, ConnectClusters, Login, Registry, Shards, random_password};
+use corelane_core::config::{ConfigError, ListenerSecurity, Setting};
 use corelane_server::metrics::queries::MetricsClient;
 use corelane_tls::Parts;
 use corelane_tokio_client::{Attempts, Cluster};
@@ -43,6 +43,8 @@ pub struct WebOptions {
     pub console_password: Option<String>,
     /// How fast all searches together may read.
     pub search_bytes_per_second: u64,
+    /// The settings of the Kafka Connect clusters.
+    pub kafka_connect: Vec<Setting>,
     /// Host and port of the registry.
     pub registry_address: Option<(String, u16)>,
     /// The topic that stores the schemas.
@@ -59,6 +61,7 @@ pub struct WebOptions {
 pub struct Web {
     options: WebOptions,
     console_login: Login,
+    kafka_connect: ConnectClusters,
     console: Option<Server>,
     registry: Option<Server>,
 }
@@ -87,9 +90,11 @@ impl Web {
     /// Opens the ports and starts the threads, which inherit the caller's cores and signal mask.
     ///
     /// # Errors
-    /// An address cannot be listened on, or the key store cannot be used.
+    /// An address cannot be listened on, the key store cannot be used, or a setting for Connect is invalid.
     pub fn listen(options: WebOptions) -> io::Result<Self> {
         let tls = options.https.as_ref().map(acceptor).transpose().map_err(io::Error::other)?;
+        let of_console = if options.console_address.is_some() { &options.kafka_connect[..] } else { &[] };
+        let kafka_connect = ConnectClusters::open(of_console).map_err(io::Error::other)?;
         let start = |name, address, connections_max, has_login, error: ErrorForm| {
             let mut endpoint = Endpoint::bind(&format!("the {name}'s address "), address, connections_max)?;
             (endpoint.tls, endpoint.has_login, endpoint.error, endpoint.response_time_max) =
@@ -108,7 +113,7 @@ impl Web {
         } else {
             Login::Password(options.console_password.clone().map_or_else(random_password, Ok)?)
         };
-        Ok(Self { options, console_login, console, registry })
+        Ok(Self { options, console_login, kafka_connect, console, registry })
     }
 
     /// Where they are, as in `console on http://127.0.0.1:8080`.
@@ -170,6 +175,7 @@ impl Web {
             server.serve(corelane_console::router(corelane_console::Options {
                 connect: cluster,
                 login: self.console_login,
+                kafka_connect: self.kafka_connect,
                 attempts,
                 registry,
                 shards: shards.map(|metrics_client| -> Shards {

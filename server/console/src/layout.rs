@@ -15,7 +15,9 @@ use crate::input::Input;
 use crate::limits::PAGE_ROWS_MAX;
 use crate::text::Text;
 
-const ASSETS: [(&str, &str, &str); 4] = [
+const ASSETS: [(&str, &str, &str); 6] = [
+    ("/assets/connect.css", "text/css; charset=utf-8", include_str!("../assets/connect.css")),
+    ("/assets/quotas.css", "text/css; charset=utf-8", include_str!("../assets/quotas.css")),
     ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
     ("/assets/messages.js", "text/javascript; charset=utf-8", include_str!("../assets/messages.js")),

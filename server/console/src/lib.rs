@@ -8,6 +8,7 @@
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::unwrap_used))]
 
+mod connect;
 mod context;
 mod failure;
 mod format;
@@ -36,6 +37,7 @@ use corelane_tokio_client::{Attempts, Cluster};
 use hdrhistogram::Histogram;
 use tokio::sync::{Mutex, Semaphore};
 
+pub use self::connect::ConnectClusters;
 use self::failure::Failure;
 
 /// The configuration of a console.
@@ -46,6 +48,8 @@ pub struct Options {
     pub login: Login,
     /// The limit on wrong passwords.
     pub attempts: Attempts,
+    /// The Kafka Connect clusters.
+    pub kafka_connect: ConnectClusters,
     /// The schema registry, if there is one.
     pub registry: Option<Registry>,
     /// The shards, if the console runs inside a broker.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, value_parser};
 use corelane_admin::{Web, WebOptions};
 use corelane_client::Address;
-use corelane_core::config::{ListenerSecurity, STORES, SecurityProtocol, Setting};
+use corelane_core::config::{ListenerSecurity, STORES, SecurityProtocol, Setting, SettingSource};
 use corelane_core::metadata::check_topic_name;
 use corelane_tokio_client::Cluster;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -37,6 +37,12 @@ pub(crate) struct Console {
     /// How fast all searches together may read.
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 20, value_parser = value_parser!(u64).range(1 << 20..))]
     search_bytes_per_second: u64,
+    /// A Kafka Connect cluster and its workers, such as main=http://one:8083,http://two:8083. Repeat it for more.
+    #[arg(long, value_name = "NAME=URLS")]
+    connect: Vec<String>,
+    /// Settings of Kafka Connect clusters: NAME.url, NAME.username, NAME.password and NAME.ssl.*.
+    #[arg(long, value_name = "FILE")]
+    connect_config: Option<PathBuf>,
     #[command(flatten)]
     server: ServerArguments,
 }
@@ -65,7 +71,12 @@ struct ServerArguments {
 
 impl Console {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        let mut kafka_connect = self.connect_config.as_deref().map(read_settings).transpose()?.unwrap_or_default();
+        for cluster in &self.connect {
+            kafka_connect.push(connect_setting(cluster)?);
+        }
         self.server.serve(WebOptions {
+            kafka_connect,
             console_address: Some(self.address),
             console_password: std::env::var(PASSWORD_VARIABLE).ok().filter(|password| !password.is_empty()),
             search_bytes_per_second: self.search_bytes_per_second,
@@ -125,6 +136,13 @@ fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
             "{location}: {name}: HTTPS takes only ssl.keystore.* and ssl.key.password; remove it"
         ))),
     }
+}
+
+/// This is no value parser, because clap's errors quote the value, and a URL may contain a password.
+fn connect_setting(text: &str) -> Result<Setting, Failure> {
+    let named = text.split_once('=').filter(|(name, _)| !name.contains(':'));
+    let (name, urls) = named.ok_or_else(|| Failure::of_usage("--connect needs a name, as in main=http://host:8083"))?;
+    Ok(Setting { name: format!("{name}.url"), value: urls.to_owned(), location: SettingSource::Argument("--connect") })
 }
 
 fn parse_address(text: &str) -> Result<(String, u16), ValueError> {

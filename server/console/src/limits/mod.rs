@@ -1,5 +1,7 @@
 //! Every bound of the console.
 
+pub(crate) mod connect;
+
 use std::time::Duration;
 
 /// Time for one HTTP request.

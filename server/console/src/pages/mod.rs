@@ -2,6 +2,7 @@
 
 mod acls;
 mod brokers;
+mod connect;
 mod diff;
 mod export;
 mod groups;
@@ -9,6 +10,7 @@ pub(crate) mod load;
 mod messages;
 mod produce;
 mod quorum;
+mod quotas;
 mod schemas;
 mod settings;
 mod topics;
@@ -47,6 +49,18 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         .route("/schema", get(schemas::show).post(schemas::add_version))
         .route("/schema/compatibility", post(schemas::set_compatibility))
         .route("/schema/delete", post(schemas::delete))
+        .route("/connect", get(connect::clusters))
+        .route("/connect/totals", get(connect::totals))
+        .route("/connect/cluster", get(connect::cluster))
+        .route("/connect/connectors", get(connect::connectors))
+        .route("/connect/restart-failed", post(connect::actions::restart_failed))
+        .route("/connect/connector", get(connect::connector).post(connect::actions::change))
+        .route("/connect/tasks", get(connect::tasks))
+        .route("/connect/group", get(connect::group))
+        .route("/quotas", get(quotas::list).post(quotas::create))
+        .route("/quotas/new", get(quotas::new_form))
+        .route("/quota", get(quotas::edit_form).post(quotas::edit))
+        .route("/quota/delete", post(quotas::delete))
         .route("/acls", get(acls::list).post(acls::create))
         .route("/acls/delete", post(acls::delete))
         .route("/users", get(users::list).post(users::set_password))

@@ -69,6 +69,7 @@ impl OwnWeb {
             console_address: web.console_address,
             console_password: web.console_password,
             search_bytes_per_second: web.search_bytes_per_second,
+            kafka_connect: web.kafka_connect,
             registry_address: web.registry_address,
             registry_topic: web.registry_topic,
             mechanisms,

@@ -1,0 +1,147 @@
+//! The quotas of users, client ids and addresses: list, add, edit, delete.
+
+mod entity;
+mod field;
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+use axum::response::Response;
+use corelane_client::Destination;
+use corelane_core::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use corelane_core::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use corelane_core::quota::QuotaEntity;
+use corelane_tokio_client::Client;
+
+use self::entity::{Entity, SHAPES};
+use self::field::{FIELDS, Field};
+use crate::context::Context;
+use crate::failure::{Failure, Result, check, only};
+use crate::input::Input;
+use crate::kafka::await_propagation;
+use crate::layout::Pager;
+
+const SECTION: &str = "Quotas";
+
+/// The quotas of one entity.
+struct Row {
+    entity: Entity,
+    values: BTreeMap<String, f64>,
+}
+
+impl Row {
+    fn shown(&self, field: &Field) -> Option<String> {
+        self.values.get(field.kind.key()).map(|value| field.shown(*value))
+    }
+
+    fn exact(&self, field: &Field) -> String {
+        self.values.get(field.kind.key()).map(|value| field.exact(*value)).unwrap_or_default()
+    }
+}
+
+#[derive(Template)]
+#[template(path = "quotas.html")]
+struct List<'a> {
+    input: &'a Input,
+    rows: Vec<Row>,
+    pager: Pager,
+}
+
+pub(super) async fn list(context: Context) -> Result<Response> {
+    let input = &context.input;
+    let mut rows = describe(&context.client).await?;
+    rows.retain(|row| input.admits(&row.entity.to_string()));
+    rows.sort_by_cached_key(|Row { entity, .. }| (entity.is_address(), entity.0.user.is_none(), entity.0.clone()));
+    let pager = Pager::paginate(input, &mut rows)?;
+    context.page(SECTION, "Quotas", List { input, rows, pager }).await
+}
+
+#[derive(Template)]
+#[template(path = "quota.html")]
+struct Form {
+    existing: Option<Row>,
+}
+
+impl Form {
+    /// The values of the field `entity` that have one of these parts.
+    fn shapes_with(parts: &str) -> String {
+        let fits = |shape: &&str| shape.split(',').any(|part| parts.split(' ').any(|wanted| wanted == part));
+        SHAPES.iter().map(|(shape, _)| *shape).filter(fits).collect::<Vec<_>>().join(" ")
+    }
+}
+
+pub(super) async fn new_form(context: Context) -> Result<Response> {
+    context.page(SECTION, "New quota", Form { existing: None }).await
+}
+
+pub(super) async fn edit_form(context: Context) -> Result<Response> {
+    let row = linked(&context).await?;
+    context.page(SECTION, format!("Quotas of {}", row.entity), Form { existing: Some(row) }).await
+}
+
+pub(super) async fn create(context: Context) -> Result<Response> {
+    let entity = Entity::typed(&context.input)?;
+    let mut changes = changes(&context.input, &entity)?;
+    changes.retain(|change| !change.remove);
+    if describe(&context.client).await?.iter().any(|row| row.entity == entity) {
+        return Err(Failure::invalid(format!("There are quotas for {entity} already. Edit them in the list.")));
+    }
+    alter(&context, &entity, changes, "Set").await
+}
+
+pub(super) async fn edit(context: Context) -> Result<Response> {
+    let entity = Entity::linked(&context.input)?;
+    alter(&context, &entity, changes(&context.input, &entity)?, "Set").await
+}
+
+pub(super) async fn delete(context: Context) -> Result<Response> {
+    let Row { entity, values } = linked(&context).await?;
+    let removals = values.into_keys().map(|key| OpData { key: key.into(), value: 0.0, remove: true });
+    alter(&context, &entity, removals.collect(), "Deleted").await
+}
+
+/// The quotas of the form. An empty field removes its quota.
+fn changes(input: &Input, entity: &Entity) -> Result<Vec<OpData>> {
+    let mut changes = Vec::new();
+    for field in &FIELDS {
+        let key = field.kind.key();
+        let value = input.has(key).then(|| field.parse(input.trimmed(key))).transpose()?;
+        if field.is_of_address() == entity.is_address() {
+            changes.push(OpData { key: key.into(), value: value.unwrap_or_default(), remove: value.is_none() });
+        } else if value.is_some() {
+            return Err(Failure::invalid(format!("{}: there is no such quota for {entity}.", field.label)));
+        }
+    }
+    if changes.iter().all(|change| change.remove) {
+        return Err(Failure::invalid("Fill in at least one quota. To remove all, use Delete in the list."));
+    }
+    Ok(changes)
+}
+
+async fn linked(context: &Context) -> Result<Row> {
+    let entity = Entity::linked(&context.input)?;
+    let found = describe(&context.client).await?.into_iter().find(|row| row.entity == entity);
+    found.ok_or_else(|| Failure::not_found(format!("There are no quotas for {entity}.")))
+}
+
+async fn describe(client: &Client) -> Result<Vec<Row>> {
+    let request = DescribeClientQuotasRequest { components: Vec::new(), strict: false };
+    let response = client.call(Destination::Any, request).await?;
+    check(response.error_code, response.error_message.as_ref())?;
+    let rows = response.entries.iter().flatten().map(|entry| {
+        let entity = QuotaEntity::new(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)));
+        let values = entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect();
+        Ok(Row { entity: Entity(entity.map_err(Failure::unavailable)?), values })
+    });
+    rows.collect()
+}
+
+async fn alter(context: &Context, entity: &Entity, ops: Vec<OpData>, verb: &str) -> Result<Response> {
+    let parts = entity.0.parts().map(|(entity_type, entity_name)| EntityData { entity_type, entity_name });
+    let entries = vec![EntryData { entity: parts.collect(), ops }];
+    let response = context.client.call(Destination::Any, AlterClientQuotasRequest { entries, validate_only: false });
+    let result = only(response.await?.entries)?;
+    check(result.error_code, result.error_message.as_ref())?;
+    await_propagation().await;
+    context.done(format!("{verb} the quotas of {entity}."), "/quotas").await
+}
