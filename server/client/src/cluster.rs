@@ -7,7 +7,7 @@ use corelane_client::{Address, ClientConfig, ConnectionError, RequestError};
 use corelane_core::security::client::Credentials;
 use corelane_tls::TlsConnector;
 
-use crate::Client;
+use crate::{Client, Contacts};
 
 /// Bytes of a name and a password together.
 const LOGIN_BYTES_MAX: usize = 4096;
@@ -22,6 +22,8 @@ pub struct Cluster {
     /// The advertised address of the broker in this process, and the address that it listens on. Inside a container,
     /// the advertised one often leads nowhere.
     pub shortcut: Option<(Address, SocketAddr)>,
+    /// The brokers that its clients have learned of.
+    pub contacts: Contacts,
 }
 
 /// The user of a console session, as an extension of its requests to the registry. No HTTP client can send one. Basic
@@ -49,7 +51,7 @@ impl Cluster {
     /// The cluster of these brokers, without TLS or a login.
     #[must_use]
     pub fn new(bootstrap: Vec<Address>) -> Self {
-        Self { config: ClientConfig::new(bootstrap), tls: None, shortcut: None }
+        Self { config: ClientConfig::new(bootstrap), tls: None, shortcut: None, contacts: Contacts::default() }
     }
 
     /// A client with the credentials of the settings, if they have any. It connects at its first call.

@@ -34,9 +34,11 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
+    /// Requests for any broker go to `address`.
+    pub(crate) fn new(cluster: &Cluster, address: &Address) -> Self {
         let seed = generate(&SystemRandom::new()).expect("getrandom(2) does not fail on a supported kernel");
-        let config = ClientConfig { nonce_seed: u128::from_ne_bytes(seed.expose()), ..cluster.config.clone() };
+        let nonce_seed = u128::from_ne_bytes(seed.expose());
+        let config = ClientConfig { nonce_seed, bootstrap: vec![address.clone()], ..cluster.config.clone() };
         Self {
             client: Client::new(config),
             sockets: BTreeMap::new(),

@@ -5,26 +5,34 @@
 
 mod attempts;
 mod cluster;
+mod contacts;
 mod driver;
 mod socket;
+pub mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use corelane_client::{Address, AdminCall, AdminResult, ClusterMetadata, Destination, ErrorCode};
+use corelane_client::{Address, AdminCall, AdminResult, ClusterMetadata, Destination, ErrorCode, RequestError};
 use corelane_core::base::NodeId;
-use corelane_core::protocol::messages::MetadataRequest;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
+use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
 use corelane_core::protocol::{KafkaString, Request};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 pub use self::attempts::{Attempt, Attempts, TooManyAttempts};
 pub use self::cluster::{Cluster, LoginError, SessionLogin, is_login_refused};
+pub use self::contacts::Contacts;
 use self::driver::Driver;
 pub use self::socket::{Stream, secure};
 
-/// Calls of one client that run at the same time. Further calls wait.
+/// Calls of one client to one broker that run at the same time. Further calls wait.
 const CALLS_MAX: usize = 8;
+/// Time after which the search for a broker that answers also tries the next one.
+const HEAD_START: Duration = Duration::from_millis(250);
 
 /// One user's client of a cluster. Clones share their connections, which close when the last clone is dropped.
 #[derive(Clone)]
@@ -32,16 +40,20 @@ pub struct Client(Arc<Pool>);
 
 struct Pool {
     cluster: Cluster,
-    calls: Semaphore,
-    idle: Mutex<Vec<Driver>>,
+    routes: Mutex<BTreeMap<Address, Arc<Route>>>,
     /// The brokers of the latest Metadata response.
     brokers: Mutex<BTreeMap<NodeId, Address>>,
 }
 
+/// The calls that begin at one address. A silent broker thus delays no call to another.
+struct Route {
+    calls: Semaphore,
+    idle: Mutex<Vec<Driver>>,
+}
+
 impl Client {
     fn new(cluster: Cluster) -> Self {
-        let calls = Semaphore::new(CALLS_MAX);
-        Self(Arc::new(Pool { cluster, calls, idle: Mutex::default(), brokers: Mutex::default() }))
+        Self(Arc::new(Pool { cluster, routes: Mutex::default(), brokers: Mutex::default() }))
     }
 
     /// Sends a request once, in the newest version that both sides have.
@@ -63,10 +75,11 @@ impl Client {
         version_max: i16,
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> AdminResult<R> {
-        if matches!(destination, Destination::Node(node) if !lock(&self.0.brokers).contains_key(&node)) {
-            self.metadata(Some(&[])).await?;
-        }
-        self.run(destination, request, version_max, verdict).await
+        let address = match destination {
+            Destination::Node(node) => self.address_of(node).await?,
+            _ => self.any_address().await?,
+        };
+        self.run(&address, destination, request, version_max, verdict).await
     }
 
     /// The brokers, and these topics or all of them, sorted by name. It creates no topic.
@@ -74,6 +87,16 @@ impl Client {
     /// # Errors
     /// There is no response.
     pub async fn metadata(&self, topics: Option<&[String]>) -> AdminResult<MetadataRequest> {
+        if topics.is_some_and(<[String]>::is_empty) {
+            return Ok(self.find_contact().await?.1);
+        }
+        let address = self.any_address().await?;
+        let mut response = self.metadata_from(&address, topics).await?;
+        response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(response)
+    }
+
+    async fn metadata_from(&self, address: &Address, topics: Option<&[String]>) -> AdminResult<MetadataRequest> {
         let topic =
             |name: &String| MetadataRequestTopic { name: Some(KafkaString::copied(name)), ..Default::default() };
         let request = MetadataRequest {
@@ -81,29 +104,71 @@ impl Client {
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        let mut response = self.run(Destination::Any, request, i16::MAX, |_| ErrorCode::NONE).await?;
+        let response = self.run(address, Destination::Any, request, i16::MAX, |_| ErrorCode::NONE).await?;
         let mut known = ClusterMetadata::default();
         known.update(&response);
+        let Cluster { contacts, config, .. } = &self.0.cluster;
+        contacts.update(&config.bootstrap, address.clone(), known.brokers.values().cloned());
+        let current = self.contacts();
+        lock(&self.0.routes).retain(|address, _| current.contains(address));
         *lock(&self.0.brokers) = known.brokers;
-        response.topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(response)
+    }
+
+    async fn address_of(&self, node: NodeId) -> Result<Address, RequestError> {
+        if !lock(&self.0.brokers).contains_key(&node) {
+            self.find_contact().await?;
+        }
+        lock(&self.0.brokers).get(&node).cloned().ok_or(RequestError::UnknownNode(node))
+    }
+
+    fn contacts(&self) -> Vec<Address> {
+        self.0.cluster.contacts.of(&self.0.cluster.config.bootstrap)
+    }
+
+    /// A request may not be safe to repeat elsewhere, so a small one first shows which broker answers.
+    async fn any_address(&self) -> Result<Address, RequestError> {
+        match self.contacts().as_slice() {
+            [only] => Ok(only.clone()),
+            _ => Ok(self.find_contact().await?.0),
+        }
+    }
+
+    /// The first broker that answers, and its list of the brokers.
+    async fn find_contact(&self) -> Result<(Address, MetadataResponse), RequestError> {
+        let (mut untried, mut attempts) = (self.contacts().into_iter(), FuturesUnordered::new());
+        let mut first_error = None;
+        loop {
+            if let Some(address) = untried.next() {
+                attempts.push(async move { self.metadata_from(&address, Some(&[])).await.map(|it| (address, it)) });
+            }
+            match timeout(HEAD_START, attempts.next()).await {
+                Ok(Some(Err(error))) if !is_login_refused(&error) => first_error = first_error.or(Some(error)),
+                Ok(Some(result)) => return result,
+                Ok(None) => return Err(first_error.unwrap_or(RequestError::UnknownNode(NodeId::NONE))),
+                Err(_) => {}
+            }
+        }
     }
 
     async fn run<R: Request + Send + 'static>(
         &self,
+        address: &Address,
         destination: Destination,
         request: R,
         version_max: i16,
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> AdminResult<R> {
         let pool = &*self.0;
-        let _permit = pool.calls.acquire().await;
-        let mut driver = lock(&pool.idle).pop().unwrap_or_else(|| Driver::new(&pool.cluster));
+        let new_route = || Arc::new(Route { calls: Semaphore::new(CALLS_MAX), idle: Mutex::default() });
+        let route = Arc::clone(lock(&pool.routes).entry(address.clone()).or_insert_with(new_route));
+        let _permit = route.calls.acquire().await;
+        let mut driver = lock(&route.idle).pop().unwrap_or_else(|| Driver::new(&pool.cluster, address));
         driver.learn_brokers(&lock(&pool.brokers));
         let deadline = driver.now().plus_ms(pool.cluster.config.request_timeout_ms);
         let call = AdminCall::new(destination, request, deadline, verdict).version_max(version_max);
         let result = driver.settle(&pool.cluster, call).await;
-        lock(&pool.idle).push(driver);
+        lock(&route.idle).push(driver);
         result
     }
 }

@@ -117,7 +117,7 @@ pub(crate) fn reach(
     let mechanisms = properties.user_mechanisms()?;
     let cluster = properties.cluster(arguments, false)?;
     properties.finish()?;
-    Ok((Cluster { config: cluster.client, tls: cluster.tls, shortcut: None }, mechanisms))
+    Ok((Cluster { config: cluster.client, tls: cluster.tls, ..Cluster::new(Vec::new()) }, mechanisms))
 }
 
 /// Opens the ports, and prints what the operator must know about access.

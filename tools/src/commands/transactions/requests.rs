@@ -10,20 +10,18 @@ use corelane_core::protocol::messages::describe_producers_response::ProducerStat
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState as Listed;
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
-use corelane_core::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use corelane_core::protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, DescribeTransactionsResponse, FindCoordinatorRequest,
-    InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest, ListTransactionsResponse,
-    WriteTxnMarkersRequest,
+    InitProducerIdResponse, ListTransactionsRequest, ListTransactionsResponse,
 };
 use corelane_perf::report::wall_clock;
+pub(crate) use corelane_tokio_client::transactions::AbortTarget;
+use corelane_tokio_client::transactions::{fence_request, is_open, marker_error, will_end};
 
 use crate::support::admin::{Admin, TopicPartition, by_topic};
 use crate::support::coordinator::{FIND_ONE_VERSION_MAX, TRANSACTION};
 use crate::support::failure::Failure;
 
-/// The transaction timeout that `terminate` sends in InitProducerId. It never applies: no transaction follows.
-const TERMINATION_TIMEOUT_MS: i32 = 1;
 pub(crate) const MINUTE_MS: i64 = 60_000;
 
 /// The matching transactional ids with their coordinators, sorted by id.
@@ -178,7 +176,7 @@ pub(crate) fn hanging(
     let now = wall_clock().0;
     let is_old = |producer: &ProducerState| now.saturating_sub(producer.last_timestamp.0) >= age_ms;
     let mut candidates = producers(admin, &by_broker)?;
-    candidates.retain(|(_, producer)| producer.current_txn_start_offset >= Offset(0) && is_old(producer));
+    candidates.retain(|(_, producer)| is_open(producer) && is_old(producer));
     if candidates.is_empty() {
         return Ok(candidates);
     }
@@ -196,23 +194,11 @@ pub(crate) fn hanging(
             None => None,
             Some(id) => Some(state_of(admin, id)?),
         };
-        let is_known = known.is_some_and(|state| {
-            let takes_part =
-                state.topics.iter().any(|topic| *topic.topic == *at.topic && topic.partitions.contains(&at.partition));
-            state.producer_id == producer.producer_id.0 && takes_part
-        });
-        if !is_known {
+        if !known.is_some_and(|state| will_end(&state, &producer, &at.topic, at.partition)) {
             found.push((at, producer));
         }
     }
     Ok(found)
-}
-
-/// The producer and the epochs of an abort marker.
-pub(crate) struct AbortTarget {
-    pub(crate) id: i64,
-    pub(crate) epoch: i16,
-    pub(crate) coordinator_epoch: i32,
 }
 
 /// Finds the producer whose open transaction starts at `offset`.
@@ -226,31 +212,14 @@ pub(crate) fn transaction_at(admin: &mut Admin, at: &TopicPartition, offset: i64
             at.topic, at.partition
         )));
     };
-    Ok(AbortTarget {
-        id: producer.producer_id.0,
-        epoch: i16::try_from(producer.producer_epoch).unwrap_or(-1),
-        // The epoch is -1 if the partition has no marker for this producer yet. Any epoch is accepted then.
-        coordinator_epoch: producer.coordinator_epoch.max(0),
-    })
+    Ok(producer.into())
 }
 
 pub(crate) fn abort(admin: &mut Admin, at: &TopicPartition, producer: &AbortTarget) -> Result<(), Failure> {
-    let marker = WritableTxnMarker {
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
-        transaction_result: false,
-        topics: vec![WritableTxnMarkerTopic {
-            name: KafkaString::copied(&at.topic),
-            partition_indexes: vec![at.partition],
-        }],
-        coordinator_epoch: producer.coordinator_epoch,
-        transaction_version: 0,
-    };
     let (led, _) = admin.by_leader(std::slice::from_ref(at))?;
     let node = led.keys().next().copied().ok_or_else(|| Failure::new(format!("{at} has no leader")))?;
-    let response = admin.call(Destination::Node(node), WriteTxnMarkersRequest { markers: vec![marker] })?;
-    let parts = response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
-    match parts.map(|part| part.error_code).find(|code| !code.is_none()) {
+    let response = admin.call(Destination::Node(node), producer.request(&at.topic, at.partition))?;
+    match marker_error(&response) {
         Some(code) => Err(Failure::new(format!("{at}: {} ({})", code.message(), code.name()))),
         None => Ok(()),
     }
@@ -259,13 +228,7 @@ pub(crate) fn abort(admin: &mut Admin, at: &TopicPartition, producer: &AbortTarg
 pub(crate) fn terminate(admin: &mut Admin, id: &str) -> Result<(), Failure> {
     // Check that the id exists first, because InitProducerId would create it.
     state_of(admin, id)?;
-    let request = InitProducerIdRequest {
-        transactional_id: Some(KafkaString::copied(id)),
-        transaction_timeout_ms: TERMINATION_TIMEOUT_MS,
-        producer_id: -1,
-        producer_epoch: -1,
-        ..InitProducerIdRequest::default()
-    };
+    let request = fence_request(id);
     // The coordinator returns a retriable error until the abort is complete.
     let verdict = |response: &InitProducerIdResponse| response.error_code;
     let response = admin.call_until(Destination::Transaction(id.to_owned()), request, i16::MAX, verdict)?;
