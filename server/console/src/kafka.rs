@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use corelane_client::Destination;
+use corelane_client::{Destination, RequestError};
 use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use corelane_core::protocol::messages::{DescribeLogDirsRequest, ListOffsetsRequest};
-use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::protocol::{ErrorCode, KafkaString, Request};
 use corelane_tokio_client::Client;
-use tokio::time::sleep;
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 
 use crate::failure::{Failure, Result, check, only};
+use crate::limits::health::{ANSWER_TIME_MAX, LOOKUP_TIME_MAX};
 use crate::text::Text;
 
 /// The timestamps by which ListOffsets asks for the ends of a log.
@@ -37,6 +39,38 @@ pub(crate) async fn await_propagation() {
 /// The verdict for a request that is not to be repeated.
 pub(crate) fn no_retry<T>(_: &T) -> ErrorCode {
     ErrorCode::NONE
+}
+
+/// Sends a request that changes nothing, and gives up on a silent broker.
+pub(crate) async fn ask<R: Request + Send + 'static>(
+    client: &Client,
+    to: Destination,
+    request: R,
+) -> Result<R::Response> {
+    in_time(&to, client.call(to.clone(), request)).await
+}
+
+/// Sends each broker its request, all at the same time.
+pub(crate) fn ask_each<R: Request + Send + 'static>(
+    client: &Client,
+    requests: impl IntoIterator<Item = (NodeId, R)>,
+) -> impl Future<Output = Vec<(NodeId, Result<R::Response>)>> {
+    let one = |(node, request)| async move { (node, ask(client, Destination::Node(node), request).await) };
+    join_all(requests.into_iter().map(one))
+}
+
+/// Waits for a call for as long as [`ask`] does.
+pub(crate) async fn in_time<T>(to: &Destination, call: impl Future<Output = Result<T, RequestError>>) -> Result<T> {
+    Ok(timeout(ANSWER_TIME_MAX, call).await.map_err(|_| silence(to))??)
+}
+
+fn silence(of: &Destination) -> Failure {
+    match of {
+        Destination::Node(node) => Failure::unavailable(format!("Broker {node} does not answer.")),
+        Destination::Any => Failure::unavailable("No broker answers."),
+        Destination::Controller => Failure::unavailable("No controller answers. Check that most of the voters run."),
+        Destination::Group(_) | Destination::Transaction(_) => Failure::unavailable("The coordinator does not answer."),
+    }
 }
 
 pub(crate) struct Topic {
@@ -84,32 +118,55 @@ impl Topic {
 
     /// The same, optionally for a reader of committed records.
     pub(crate) async fn visible_offsets(&self, client: &Client, timestamp: i64, is_committed: bool) -> Offsets {
-        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for (&partition_index, partition) in
-            self.partitions.iter().filter(|(_, partition)| partition.leader_id >= NodeId(0))
-        {
-            let wanted = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
-            by_leader.entry(partition.leader_id).or_default().push(wanted);
+        offsets(client, &[self], timestamp, is_committed).await.pop().unwrap_or_default()
+    }
+}
+
+/// The partitions that each broker leads, by topic.
+pub(crate) fn by_leader<'a>(topics: &[&'a Topic]) -> BTreeMap<NodeId, BTreeMap<&'a str, Vec<i32>>> {
+    let mut leaders = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
+    for topic in topics {
+        for (&index, partition) in topic.partitions.iter().filter(|(_, it)| it.leader_id >= NodeId(0)) {
+            leaders.entry(partition.leader_id).or_default().entry(topic.name.raw()).or_default().push(index);
         }
-        let mut offsets = BTreeMap::new();
-        for (leader, partitions) in by_leader {
-            let request = ListOffsetsRequest {
-                replica_id: -1,
-                isolation_level: is_committed.into(),
-                topics: vec![ListOffsetsTopic { name: (&self.name).into(), partitions: partitions.clone() }],
-                ..Default::default()
-            };
-            match client.call(Destination::Node(leader), request).await.map_err(Failure::from) {
-                Ok(response) => {
-                    for found in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                        offsets.insert(found.partition_index, check(found.error_code, None).map(|()| found.offset.0));
+    }
+    leaders
+}
+
+/// [`Topic::visible_offsets`] for several topics, in their order. Each leader gets one request, all at the same time.
+pub(crate) async fn offsets(client: &Client, topics: &[&Topic], timestamp: i64, is_committed: bool) -> Vec<Offsets> {
+    let (leaders, mut calls) = (by_leader(topics), Vec::new());
+    let time_max = if timestamp < 0 { ANSWER_TIME_MAX } else { LOOKUP_TIME_MAX };
+    for (&leader, led) in &leaders {
+        let wanted = |&partition_index: &i32| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+        let topics = led.iter().map(|(name, indexes)| ListOffsetsTopic {
+            name: KafkaString::copied(name),
+            partitions: indexes.iter().map(wanted).collect(),
+        });
+        let (topics, isolation_level) = (topics.collect(), is_committed.into());
+        let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
+        calls.push(timeout(time_max, client.call(Destination::Node(leader), request)));
+    }
+    let mut found = BTreeMap::<String, Offsets>::new();
+    for (response, (leader, led)) in join_all(calls).await.into_iter().zip(leaders) {
+        match response.map_err(|_| silence(&Destination::Node(leader))).and_then(|response| Ok(response?)) {
+            Ok(response) => {
+                for topic in response.topics {
+                    let offsets = &mut found.entry(topic.name.to_string()).or_default().0;
+                    for it in topic.partitions {
+                        offsets.insert(it.partition_index, check(it.error_code, None).map(|()| it.offset.0));
                     }
                 }
-                Err(failure) => offsets.extend(partitions.iter().map(|it| (it.partition_index, Err(failure.clone())))),
+            }
+            Err(failure) => {
+                for (name, indexes) in led {
+                    let failures = indexes.into_iter().map(|index| (index, Err(failure.clone())));
+                    found.entry(name.to_owned()).or_default().0.extend(failures);
+                }
             }
         }
-        Offsets(offsets)
     }
+    topics.iter().map(|topic| found.remove(topic.name.raw()).unwrap_or_default()).collect()
 }
 
 /// An offset, or a failure, for each partition of a topic.
@@ -125,7 +182,7 @@ impl Offsets {
 
 /// The data directories of a broker, with the size of each partition.
 pub(crate) async fn directories(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>> {
-    let response = client.call(Destination::Node(NodeId(broker)), DescribeLogDirsRequest { topics: None }).await?;
+    let response = only(ask_each(client, [(NodeId(broker), DescribeLogDirsRequest { topics: None })]).await)?.1?;
     check(response.error_code, None)?;
     Ok(response.results)
 }

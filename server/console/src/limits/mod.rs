@@ -1,6 +1,7 @@
 //! Every bound of the console.
 
 pub(crate) mod connect;
+pub(crate) mod health;
 
 use std::time::Duration;
 
