@@ -1,4 +1,4 @@
-"""The first section of docs/operate/security.md works as it is typed. Only the port is another."""
+"""The first section of docs/operate/security.md works as it is typed. The port is another, and the console is on."""
 
 import os
 import re
@@ -8,11 +8,13 @@ import textwrap
 from harness.broker import Corelane, free_port
 from harness.paths import REPOSITORY
 from harness.waiting import until
+from harness.web import Registry, console_login
 
 
 def test_from_nothing_to_tls_users_and_acls(tmp_path):
     page = (REPOSITORY / "docs" / "operate" / "security.md").read_text()
-    section = page.split("\n## ")[1].replace("9093", str(free_port()))
+    port = free_port()
+    section = page.split("\n## ")[1].replace("9093", str(port))
     start, administer, use, denied = map(textwrap.dedent, re.findall(r"(?m)(?:^    .*\n)+", section))
     place = {"cwd": tmp_path, "env": os.environ | {"PATH": f"{Corelane.binary.parent}:{os.environ['PATH']}"}}
 
@@ -25,6 +27,8 @@ def test_from_nothing_to_tls_users_and_acls(tmp_path):
 
     *prepare, run = start.splitlines()
     shell("\n".join(prepare))
+    console, registry = (f"localhost:{free_port()}" for _ in range(2))
+    run += f" --override corelane.console.address={console} --override corelane.registry.address={registry}"
     log = tmp_path / "output"
     with log.open("w") as output:
         broker = subprocess.Popen(run.split(), **place, stdout=output, stderr=output)
@@ -35,6 +39,19 @@ def test_from_nothing_to_tls_users_and_acls(tmp_path):
         assert shell(use) == "hello\n"
         assert "authoriz" in shell(denied, status=1).lower()
         until("the denial is logged", lambda: "User:alice" in log.read_text())
+        assert Registry(f"http://{registry}", "admin:admin-secret").call("GET /subjects") == []
+        pages = Registry(f"http://{console}")
+        assert b"orders" in pages.send("GET /topics", **console_login(pages, "alice", "alice-secret"))[1]
+
+        # The console accepts a renewed certificate, but none that its key store does not hold.
+        renew = f"kafka/bin/kafka-configs.sh --bootstrap-server localhost:{port} --command-config admin.properties --alter"
+        renew += " --broker 1 --add-config listener.name.sasl_ssl.ssl.keystore.location=new/broker.pem"
+        shell("corelane kafka-home kafka")
+        shell(f"cp -r tls new; rm new/broker.pem; corelane certificates --host localhost new; {renew}")
+        form = b"user=alice&password=alice-secret"
+        until("it is refused", lambda: b"trust store" in pages.send("POST /login", form, Origin=pages.url)[1])
+        shell("cp new/broker.pem tls")
+        console_login(pages, "alice", "alice-secret")
         assert "-secret" not in log.read_text()
     finally:
         broker.kill()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use corelane_admin::{Web, WebEndpoints, WebOptions};
 use corelane_client::Address;
-use corelane_core::config::{BrokerConfig, Listener, WebAccess, WebConfig};
+use corelane_core::config::{BrokerConfig, Listener, ListenerSecurity, NodeKind, WebAccess, WebConfig};
 use corelane_server::metrics::queries::{MetricsClient, MetricsInbox, queries};
 use corelane_server::node::Ready;
 use corelane_server::sys::linux::block_signals;
@@ -18,6 +18,7 @@ use crate::commands::web::{listen, reach};
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 /// The console and the registry of a broker that is not ready yet.
 pub(super) struct OwnWeb {
@@ -51,9 +52,7 @@ impl OwnWeb {
         let ((cluster, mechanisms), advertised) = match web.access {
             WebAccess::Listener(index) => {
                 let security = &config.security[index];
-                let tls =
-                    security.protocol.has_tls().then(|| TlsConnector::open(security, &|path| std::fs::read(path)));
-                let tls = tls.transpose().map_err(|error| Failure::new(error.to_string()))?;
+                let tls = security.protocol.has_tls().then(|| own_connector(config, security)).transpose()?;
                 let cluster = Cluster { tls, ..Cluster::new(Vec::new()) };
                 ((cluster, security.password_mechanisms()), Some(config.advertised[index].clone()))
             }
@@ -91,6 +90,19 @@ impl OwnWeb {
         self.web.serve(self.cluster);
         endpoints
     }
+}
+
+fn own_connector(config: &BrokerConfig, security: &ListenerSecurity) -> Result<TlsConnector, Failure> {
+    let is_set = |name| security.value(name).is_some_and(|value| !value.is_empty());
+    if config.kind() != NodeKind::Single && !is_set("ssl.truststore.location") && !is_set("ssl.truststore.certificates")
+    {
+        note(
+            "corelane: the listener of the console and the registry has no trust store; they reach other brokers only \
+             if a public authority signed their certificates (set ssl.truststore.location)",
+        );
+    }
+    TlsConnector::for_own_listener(security, |path| std::fs::read(path))
+        .map_err(|error| Failure::new(error.to_string()))
 }
 
 /// The address that clients are told for an advertised listener, and the address of its socket.
