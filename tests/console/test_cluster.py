@@ -14,6 +14,11 @@ def setting(site, kind, resource, name):
     return result.result(WAIT_SECONDS_MAX)[name].value
 
 
+def first_setting(tab):
+    tab.page.reload()
+    return tab.table()[0][1:3]
+
+
 def test_brokers_and_shards(site, tab, topic):
     tab.open("/")
     tab.sees(site.admin.list_topics(timeout=WAIT_SECONDS_MAX).cluster_id)
@@ -49,12 +54,12 @@ def test_the_life_of_a_topic(site, tab):
     tab.sees("0 records · end reached")
 
     tab.follow("Settings")
-    tab.lists("retention.ms", "9000000", "topic", "log.retention.ms=-1")
+    until_equal(lambda: first_setting(tab), ["2 h 30 min 9000000", "topic overrides log.retention.ms=-1"])
     tab.button("Edit", row="9000000").click()
     tab.refused("Save", "soon", value="soon")
     tab.refused("Save", "is not a duration", value="1GiB")
     tab.submit("Save", value="8000 s")
-    tab.lists("retention.ms", "8000000")
+    until_equal(lambda: first_setting(tab)[0], "2 h 13 min 20 s 8000000")
     assert setting(site, "topic", "life", "retention.ms") == "8000000"
     tab.submit("Reset")
     until_equal(lambda: setting(site, "topic", "life", "retention.ms"), "-1")

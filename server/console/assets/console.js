@@ -96,11 +96,18 @@ document.addEventListener("input", ({ target }) => {
   for (const preview of document.querySelectorAll("[data-preview-of]")) {
     if (preview.dataset.previewOf === target.form?.id) preview.inert = true;
   }
-  if (!target.dataset.filter) return;
-  for (const row of document.querySelectorAll(`#${target.dataset.filter} tbody tr`)) {
-    row.hidden = !row.cells[0].textContent.includes(target.value.trim().toLowerCase());
-  }
+  if (target.dataset.filter) filterRows(document.getElementById(target.dataset.filter), target.value);
 });
+
+// data-filter names an element with tables. A row stays if its first cell has the text, and its section unfolds.
+function filterRows(element, text) {
+  for (const row of element.querySelectorAll("tbody tr")) {
+    row.hidden = !row.cells[0].textContent.toLowerCase().includes(text.trim().toLowerCase());
+  }
+  for (const section of element.querySelectorAll("details")) {
+    section.open = Boolean(section.querySelector("tbody tr:not([hidden])"));
+  }
+}
 
 // data-poll names the URL of an element's content.
 async function poll(element) {

@@ -1,9 +1,13 @@
-//! The settings of topics and brokers, each with its origin and the value that it overrides.
+//! The settings of topics and brokers, each with its meaning, its origin and the value that it overrides.
+
+mod help;
+mod units;
 
 use askama::Template;
 use axum::response::Response;
 use corelane_client::{Destination, plain_setting};
 use corelane_core::base::NodeId;
+use corelane_core::config;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -11,6 +15,7 @@ use corelane_core::protocol::messages::incremental_alter_configs_request::{Alter
 use corelane_core::protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use corelane_tokio_client::Client;
 
+use self::help::Help;
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
 use crate::kafka::await_propagation;
@@ -26,9 +31,37 @@ const FROM_FILE: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
+// The titles of the sections.
+const CHANGED: &str = "Changed";
+const DEFAULTS: &str = "Defaults";
+const UNUSED: &str = "Without effect in Corelane";
+
+/// A section with more settings starts folded.
+const UNFOLDED_SETTINGS_MAX: usize = 50;
+
+pub(super) struct Section<'a> {
+    pub(super) title: &'static str,
+    pub(super) is_open: bool,
+    pub(super) settings: Vec<&'a Setting>,
+}
+
+/// The sections that are not empty.
+pub(super) fn sections(all: &[Setting]) -> Vec<Section<'_>> {
+    let section = |title| {
+        let settings: Vec<_> = all.iter().filter(|setting| setting.section == title).collect();
+        let is_open = title == CHANGED || (title == DEFAULTS && settings.len() <= UNFOLDED_SETTINGS_MAX);
+        (!settings.is_empty()).then_some(Section { title, is_open, settings })
+    };
+    [CHANGED, DEFAULTS, UNUSED].into_iter().filter_map(section).collect()
+}
+
 pub(super) struct Setting {
+    section: &'static str,
     pub(super) name: Text,
     pub(super) value: Text,
+    /// The value with a unit.
+    pub(super) readable: Option<String>,
+    pub(super) help: Text,
     pub(super) origin: &'static str,
     /// The value that holds without this one.
     pub(super) fallback: Text,
@@ -62,7 +95,7 @@ impl Resource {
     pub(super) async fn describe(&self, client: &Client) -> Result<Vec<Setting>> {
         let (resource_type, resource_name) = (self.kind, (&self.name).into());
         let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
-        let request = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: false };
+        let request = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true };
         let mut result = only(client.call(self.destination.clone(), request).await?.results)?;
         check(result.error_code, result.error_message.as_ref())?;
         result.configs.sort_by_key(|config| (config.config_source, config.name.clone()));
@@ -73,7 +106,18 @@ impl Resource {
         // A synonym may have another unit, so its name belongs to its value.
         let fallback = config.synonyms.iter().find(|synonym| synonym.source > config.config_source);
         let fallback = fallback.and_then(|synonym| Some(format!("{}={}", synonym.name, synonym.value.as_ref()?)));
+        let help = match &config.documentation {
+            Some(html) => Help::of_kafka(html),
+            None => Help::of_corelane(if self.kind == TOPIC { config::TOPIC } else { config::BROKER }, &config.name),
+        };
         Setting {
+            section: match config.config_source {
+                FROM_TOPIC..=FROM_FILE => CHANGED,
+                _ if help.has_effect => DEFAULTS,
+                _ => UNUSED,
+            },
+            readable: config.value.as_ref().and_then(|value| units::readable(&config.name, value)),
+            help: Text::new(&help.text),
             name: Text::new(&config.name),
             value: Text::new(config.value.as_deref().unwrap_or_default()),
             origin: match config.config_source {
