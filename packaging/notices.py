@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import Any
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+CHART_LIBRARY = REPOSITORY / "server/console/assets/uplot"
 NOTICE_NAME = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 # Crates that bundle a C library also ship these folders of it. They are not compiled, and have other licences.
 UNUSED_FOLDERS = {"contrib", "examples", "programs", "tests"}
 # Zstandard offers the GPL as an alternative to the BSD licence.
 UNUSED_FILES = {Path("zstd/COPYING")}
 INTRODUCTION = """\
-Corelane contains the crates below, unchanged. Their source code is at the given addresses, and their licences follow
+Corelane contains the libraries below, unchanged. Their source code is at the given addresses, and their licences follow
 the list. LICENSE-RUST.html has the notices of Rust's standard library.
 
 """
@@ -75,6 +76,9 @@ def main(triple: str, folder: Path) -> None:
             file.write(f"{name} {version} ({crate['license']}) https://crates.io/crates/{name}/{version}\n")
             for text in shipped_notices(crate) or [standard_notice(crate, rust_documents / "licenses")]:
                 crates_by_text[text.strip()].append(f"{name} {version}")
+        entry = (CHART_LIBRARY / "README.md").read_text(encoding="utf-8").splitlines()[0]
+        file.write(f"{entry}\n")
+        crates_by_text[(CHART_LIBRARY / "LICENSE").read_text(encoding="utf-8").strip()].append(entry.split(" (")[0])
         for text, names in crates_by_text.items():
             file.write("\n".join(["", "=" * 80, *names, "=" * 80, "", text, ""]))
 

@@ -77,6 +77,7 @@ def test_both_files_have_the_notices_of_linked_code(release, environment):
     # Two bundled C libraries, a crate that ships no text, and one whose source must be offered.
     for expected in ("Yann Collet", "For Zstandard software", "Glauber Costa", "crates.io/crates/bitmaps/"):
         assert expected in text
+    assert "Leon Sorokin" in text and "npmjs.com/package/uplot/" in text
     assert "proptest" not in text and "GNU GENERAL PUBLIC LICENSE" not in text
 
 
