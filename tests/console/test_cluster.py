@@ -33,7 +33,6 @@ def test_brokers_and_shards(site, tab, topic):
         until_equal(lambda: any(re.fullmatch(r"[\d.]+ [µm]?s", row[5]) for row in tab.table("#shards")), True)
         assert {"Produce", "append"} <= {row[0] for row in tab.table("details")}
         assert tab.page.locator("details[open]").count() == 1
-        tab.sees(f"{topic}-2")
 
     tab.follow("Broker 1")
     tab.lists(str(site.broker.directory))

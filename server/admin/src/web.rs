@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use axum::Router;
-use corelane_console::{CallError, ConnectClusters, Login, Registry, Shards, random_password};
+use corelane_console::{CallError, ConnectClusters, LoadSource, Login, Registry, Shards, random_password};
 use corelane_core::config::{ConfigError, ListenerSecurity, Setting};
 use corelane_server::metrics::queries::MetricsClient;
 use corelane_tls::Parts;
@@ -24,7 +24,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use crate::connections::Endpoint;
-use crate::metrics::shard_totals;
+use crate::metrics::{shard_loads, shard_totals};
 use crate::panics;
 use crate::responses::{ErrorForm, PANICKED, plain_error};
 
@@ -172,18 +172,22 @@ impl Web {
             calls_on(server.serve(router.clone()), router)
         });
         if let Some(server) = self.console {
-            server.serve(corelane_console::router(corelane_console::Options {
+            let (router, sampling) = corelane_console::router(corelane_console::Options {
                 connect: cluster,
                 login: self.console_login,
                 kafka_connect: self.kafka_connect,
                 attempts,
                 registry,
+                load: shards
+                    .clone()
+                    .map(|client| -> LoadSource { Arc::new(move || Box::pin(shard_loads(client.clone()))) }),
                 shards: shards.map(|metrics_client| -> Shards {
                     Arc::new(move || Box::pin(shard_totals(metrics_client.clone())))
                 }),
                 search_bytes_per_second,
                 is_https: https.is_some(),
-            }));
+            });
+            server.serve(router).spawn(sampling);
         }
     }
 

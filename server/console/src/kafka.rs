@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelane_client::{Destination, RequestError};
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, TopicId};
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -75,13 +75,18 @@ fn silence(of: &Destination) -> Failure {
 
 pub(crate) struct Topic {
     pub(crate) name: Text,
+    pub(crate) id: TopicId,
     pub(crate) partitions: BTreeMap<i32, MetadataResponsePartition>,
 }
 
 impl From<MetadataResponseTopic> for Topic {
     fn from(topic: MetadataResponseTopic) -> Self {
         let partitions = topic.partitions.into_iter().map(|partition| (partition.partition_index.0, partition));
-        Self { name: Text::new(topic.name.as_deref().unwrap_or_default()), partitions: partitions.collect() }
+        Self {
+            name: Text::new(topic.name.as_deref().unwrap_or_default()),
+            id: topic.topic_id,
+            partitions: partitions.collect(),
+        }
     }
 }
 

@@ -15,7 +15,12 @@ use crate::input::Input;
 use crate::limits::PAGE_ROWS_MAX;
 use crate::text::Text;
 
-const ASSETS: [(&str, &str, &str); 6] = [
+const ASSETS: &[(&str, &str, &str)] = &[
+    ("/assets/charts.css", "text/css; charset=utf-8", include_str!("../assets/charts.css")),
+    ("/assets/charts.js", "text/javascript; charset=utf-8", include_str!("../assets/charts.js")),
+    ("/assets/plot.js", "text/javascript; charset=utf-8", include_str!("../assets/plot.js")),
+    ("/assets/uplot.css", "text/css; charset=utf-8", include_str!("../assets/uplot/uPlot.min.css")),
+    ("/assets/uplot.js", "text/javascript; charset=utf-8", include_str!("../assets/uplot/uPlot.iife.min.js")),
     ("/assets/connect.css", "text/css; charset=utf-8", include_str!("../assets/connect.css")),
     ("/assets/quotas.css", "text/css; charset=utf-8", include_str!("../assets/quotas.css")),
     ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
@@ -25,7 +30,7 @@ const ASSETS: [(&str, &str, &str); 6] = [
 ];
 
 pub(crate) fn assets() -> Router<Arc<Console>> {
-    ASSETS.into_iter().fold(Router::new(), |router, (path, content_type, text)| {
+    ASSETS.iter().copied().fold(Router::new(), |router, (path, content_type, text)| {
         router.route(path, get(move || async move { ([(CONTENT_TYPE, content_type)], text) }))
     })
 }

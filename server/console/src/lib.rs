@@ -13,6 +13,7 @@ mod context;
 mod failure;
 mod format;
 mod guard;
+mod history;
 mod input;
 mod kafka;
 mod layout;
@@ -39,6 +40,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 pub use self::connect::ConnectClusters;
 use self::failure::Failure;
+pub use self::history::{LoadSource, ShardLoad, Traffic};
 
 /// The configuration of a console.
 pub struct Options {
@@ -54,6 +56,8 @@ pub struct Options {
     pub registry: Option<Registry>,
     /// The shards, if the console runs inside a broker.
     pub shards: Option<Shards>,
+    /// The same shards, for the history.
+    pub load: Option<LoadSource>,
     /// The rate at which all users together may read records.
     pub search_bytes_per_second: u64,
     /// The console is served by HTTPS.
@@ -104,8 +108,8 @@ pub struct ShardTotals {
     pub bytes_in: u64,
     /// Bytes of records to consumers.
     pub bytes_out: u64,
-    /// Topic and index of each of its partitions.
-    pub partitions: Vec<(String, i32)>,
+    /// Topic, index and end offset of each of its partitions.
+    pub partitions: Vec<((Arc<str>, i32), i64)>,
     /// Nanoseconds spent in each stage of a request.
     pub stages: Vec<(&'static str, Histogram<u64>)>,
     /// Nanoseconds that the requests of each API took.
@@ -117,26 +121,31 @@ struct Console {
     options: Options,
     sessions: Mutex<session::Sessions>,
     samples: Mutex<pages::load::Samples>,
+    history: history::History,
     pacer: records::Pacer,
     readers: Semaphore,
 }
 
 /// All routes of the console. Requests should carry the peer's `SocketAddr` as an extension, to limit login attempts.
-pub fn router(options: Options) -> Router {
+///
+/// The future fills the history. It belongs on the thread that serves the routes.
+pub fn router(options: Options) -> (Router, impl Future<Output = ()> + Send) {
     let console = Arc::new(Console {
         sessions: Mutex::default(),
         samples: Mutex::default(),
+        history: history::History::default(),
         pacer: records::Pacer::new(options.search_bytes_per_second),
         readers: Semaphore::new(limits::READERS_MAX),
         options,
     });
-    pages::routes()
+    let router = pages::routes()
         .merge(layout::assets())
         .route("/login", get(login::form).post(login::log_in))
         .route("/logout", post(login::log_out))
         .fallback(|| async { Failure::not_found("The console has no such page.") })
         .layer(from_fn_with_state(Arc::clone(&console), guard::guard))
-        .with_state(console)
+        .with_state(Arc::clone(&console));
+    (router, history::sample(console))
 }
 
 /// A password for [`Login::Password`].

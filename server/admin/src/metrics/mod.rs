@@ -28,7 +28,7 @@ use corelane_server::metrics::queries::MetricsClient;
 pub(crate) use self::page::escape;
 use self::page::{Dialect, Page};
 use self::scrape::{Reports, Scraper};
-pub(crate) use self::shards::shard_totals;
+pub(crate) use self::shards::{shard_loads, shard_totals};
 use crate::health::Watch;
 
 /// The state of the `/metrics` handler.

@@ -2,6 +2,7 @@
 
 pub(crate) mod connect;
 pub(crate) mod health;
+pub(crate) mod history;
 
 use std::time::Duration;
 
@@ -25,8 +26,6 @@ pub(crate) const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Rows of one page of a list.
 pub(crate) const PAGE_ROWS_MAX: usize = 50;
-/// Partitions that are named for one shard.
-pub(crate) const SHARD_PARTITIONS_MAX: usize = 200;
 /// Groups whose offsets one request reads, in the search for a topic's groups.
 pub(crate) const GROUPS_PER_REQUEST_MAX: usize = 50;
 /// Memory for the assignment of a group. Clients make up those of classic groups, and the topologies of streams groups.

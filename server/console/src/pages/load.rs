@@ -1,19 +1,22 @@
 //! Load and latency of each shard, as the difference between two samples. Shards are asked only while somebody looks.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
 use corelane_core::protocol::messages::DescribeLogDirsRequest;
+use corelane_tokio_client::Client;
 use hdrhistogram::Histogram;
 use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::failure::{Failure, Result, check};
 use crate::format::{self, Count, Size, UNKNOWN};
-use crate::limits::SHARD_PARTITIONS_MAX;
+use crate::limits::history::{BUSIEST_PARTITIONS_MAX, BUSY_CANDIDATES_MAX};
+use crate::text::Text;
 use crate::{ShardTotals, Shards, layout};
 
 /// The least time between two samples, and the age at which one is dropped. Together they bound the number of samples.
@@ -45,6 +48,15 @@ impl Samples {
 struct Load {
     seconds: u64,
     shards: Vec<Shard>,
+    busiest: Vec<Partition>,
+}
+
+struct Partition {
+    topic: Text,
+    index: i32,
+    shard: usize,
+    records: Count,
+    per_second: String,
 }
 
 struct Shard {
@@ -54,8 +66,7 @@ struct Shard {
     bytes_out: Size,
     connections: usize,
     stalls: u64,
-    partitions: usize,
-    partition_names: String,
+    partitions: Count,
     produce_p99: String,
     /// By API and by stage, each with its heading.
     latencies: [(&'static str, Vec<Latency>); 2],
@@ -69,27 +80,61 @@ struct Latency {
     max: String,
 }
 
+/// The shards do not know the user, so a broker decides. DescribeLogDirs needs Describe on the cluster.
+pub(super) async fn check_describes_cluster(client: &Client) -> Result<()> {
+    let probe = DescribeLogDirsRequest { topics: Some(Vec::new()) };
+    check(client.call(Destination::Any, probe).await?.error_code, None)
+}
+
 pub(super) async fn fragment(context: Context) -> Result<Response> {
     let absent = || Failure::not_found("This console does not run inside a Corelane broker.");
     let shards = context.console.options.shards.as_ref().ok_or_else(absent)?;
-    // The shards do not know the user. DescribeLogDirs reveals the same names, so its permission decides.
-    let probe = DescribeLogDirsRequest { topics: Some(Vec::new()) };
-    check(context.client.call(Destination::Any, probe).await?.error_code, None)?;
+    check_describes_cluster(&context.client).await?;
 
     let mut samples = context.console.samples.lock().await;
     samples.refresh(shards).await?;
     let ((start, before), (end, now)) = samples.0.front().zip(samples.0.back()).ok_or_else(absent)?;
     let seconds = end.duration_since(*start).as_secs_f64();
     let shards = before.iter().zip(now).map(|(before, now)| difference(before, now, seconds)).collect();
-    layout::html(&Load { seconds: seconds.round() as u64, shards })
+    let candidates = busiest(before, now, seconds);
+    drop(samples);
+    let busiest = describable(&context.client, candidates).await?;
+    layout::html(&Load { seconds: seconds.round() as u64, shards, busiest })
+}
+
+/// The partitions whose logs grew most, busiest first.
+fn busiest(before: &[ShardTotals], now: &[ShardTotals], seconds: f64) -> Vec<Partition> {
+    let ends: HashMap<_, _> = before.iter().flat_map(|shard| &shard.partitions).map(|(key, end)| (key, end)).collect();
+    let mut grown = Vec::new();
+    for (shard, totals) in now.iter().enumerate() {
+        let growth = totals.partitions.iter().filter_map(|(key, end)| Some((end - *ends.get(key)?, key)));
+        grown.extend(growth.filter(|(records, _)| *records > 0).map(|(records, key)| (Reverse(records), key, shard)));
+    }
+    grown.sort_unstable();
+    let rows = grown.into_iter().take(BUSY_CANDIDATES_MAX).map(|(Reverse(records), (topic, index), shard)| {
+        let rate = records as f64 / seconds;
+        let per_second = if rate < 10.0 { format!("{rate:.1}") } else { Count(Some(rate.round() as i64)).to_string() };
+        Partition { topic: Text::new(topic), index: *index, shard, records: Count(Some(records)), per_second }
+    });
+    rows.collect()
+}
+
+/// The first few partitions whose topics the user may describe.
+async fn describable(client: &Client, mut partitions: Vec<Partition>) -> Result<Vec<Partition>> {
+    if partitions.is_empty() {
+        return Ok(partitions);
+    }
+    let names: BTreeSet<_> = partitions.iter().map(|partition| partition.topic.raw().to_owned()).collect();
+    let mut topics = client.metadata(Some(&Vec::from_iter(names))).await?.topics;
+    topics.retain(|topic| topic.error_code.is_none());
+    let visible: BTreeSet<_> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
+    partitions.retain(|partition| visible.contains(partition.topic.raw()));
+    partitions.truncate(BUSIEST_PARTITIONS_MAX);
+    Ok(partitions)
 }
 
 fn difference(before: &ShardTotals, now: &ShardTotals, seconds: f64) -> Shard {
     let rate = |counter: fn(&ShardTotals) -> u64| counter(now).saturating_sub(counter(before)) as f64 / seconds;
-    let mut partitions: Vec<_> = now.partitions.iter().collect();
-    partitions.sort_by_key(|partition| (partition.0.starts_with('_'), *partition));
-    let names = partitions.iter().take(SHARD_PARTITIONS_MAX).map(|(topic, index)| format!("{topic}-{index}"));
-    let more = (partitions.len() > SHARD_PARTITIONS_MAX).then(|| "…".to_owned());
     let apis = latencies(&before.apis, &now.apis);
     Shard {
         busy_percent: (rate(|totals| totals.work_ns) / 1e7).round().min(100.0) as u64,
@@ -98,8 +143,7 @@ fn difference(before: &ShardTotals, now: &ShardTotals, seconds: f64) -> Shard {
         bytes_out: Size(Some(rate(|totals| totals.bytes_out) as i64)),
         connections: now.connections,
         stalls: now.stalls.saturating_sub(before.stalls),
-        partitions: partitions.len(),
-        partition_names: format::list(names.chain(more)),
+        partitions: Count(now.partitions.len().try_into().ok()),
         produce_p99: apis.iter().find(|api| api.name == "Produce").map_or(UNKNOWN, |api| &api.p99).to_owned(),
         latencies: [("Request", apis), ("Stage", latencies(&before.stages, &now.stages))],
     }

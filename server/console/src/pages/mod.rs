@@ -2,6 +2,7 @@
 
 mod acls;
 mod brokers;
+mod charts;
 mod connect;
 mod diff;
 mod export;
@@ -29,6 +30,9 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         .route("/", get(brokers::overview))
         .route("/broker", get(brokers::show).post(settings::change_of_broker))
         .route("/load", get(load::fragment))
+        .route("/history", get(charts::of_cluster))
+        .route("/topic/rates", get(charts::rates))
+        .route("/topic/history", get(charts::of_topic))
         .route("/topics", get(topics::list).post(topics::create))
         .route("/topic/partitions", get(topics::partitions).post(topics::grow))
         .route("/topic/groups", get(groups::of_topic))

@@ -1,0 +1,20 @@
+//! The bounds of the history and its charts. docs/operate/console/charts.md adds up their memory.
+
+use std::time::Duration;
+
+/// Time for which a sample is kept.
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(3600);
+/// Time between two samples of the shards.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
+/// Samples of one ring.
+pub(crate) const SAMPLES_MAX: usize = (AGE_MAX.as_secs() / INTERVAL.as_secs()) as usize;
+/// Topics of one sample. It keeps the busiest; an idle topic needs no place.
+pub(crate) const SAMPLE_TOPICS_MAX: usize = 500;
+/// Topics whose last end offsets are remembered.
+pub(crate) const ENDS_MAX: usize = 50_000;
+/// Values in the chart of the shards. Beyond this, a value is the peak of several samples.
+pub(crate) const SHARD_VALUES_MAX: usize = 20_000;
+/// Partitions in the table of the busiest.
+pub(crate) const BUSIEST_PARTITIONS_MAX: usize = 10;
+/// Partitions among which the table looks for those that the viewer may describe.
+pub(crate) const BUSY_CANDIDATES_MAX: usize = 200;
