@@ -16,7 +16,8 @@ const [rows, problems] = [element("rows"), element("problems")];
 const listed = () => [...rows.querySelectorAll("[data-record]")];
 const query = new URLSearchParams(location.search);
 const isLive = query.get("from") === "live";
-const isSearch = Boolean(query.get("search"));
+const fields = (...names) => Object.fromEntries([...query].filter(([name, value]) => value && names.includes(name)));
+const isSearch = ["search", "where", "end_time"].some((name) => query.get(name));
 
 const scan = { cursor: "", found: 0, scanned: 0, remaining: null };
 const warnings = new Set();
@@ -109,12 +110,19 @@ async function run() {
   showState();
 }
 
+function scrollToMatch(box) {
+  const mark = box.querySelector("mark");
+  if (mark) box.scrollTop = mark.getBoundingClientRect().top - box.getBoundingClientRect().top - box.clientHeight / 2;
+}
+
 async function toggleDetail(row) {
   if (detailOf(row)) return detailOf(row).remove();
   const detail = Object.assign(rows.insertRow(row.sectionRowIndex + 1), { className: "detail" });
   const cell = Object.assign(detail.insertCell(), { colSpan: row.cells.length });
   try {
-    cell.innerHTML = await (await request(`${row.querySelector("a").href}&inline=1`)).text();
+    const more = new URLSearchParams({ ...fields("search", "where"), inline: 1 });
+    cell.innerHTML = await (await request(`${row.querySelector("a").href}&${more}`)).text();
+    cell.querySelectorAll("pre").forEach(scrollToMatch);
   } catch (error) {
     cell.append(banner("error", error.message));
   }
@@ -123,7 +131,8 @@ async function toggleDetail(row) {
 async function download(format) {
   const topic = query.get("topic");
   const records = listed().map((row) => row.dataset.record).join("\n");
-  const href = URL.createObjectURL(await (await request("/messages/export", { topic, format, records })).blob());
+  const form = { ...fields("key_decoder", "value_decoder"), topic, format, records };
+  const href = URL.createObjectURL(await (await request("/messages/export", form)).blob());
   Object.assign(document.createElement("a"), { href, download: `${topic}.${format}` }).click();
   URL.revokeObjectURL(href);
 }

@@ -25,6 +25,7 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/assets/quotas.css", "text/css; charset=utf-8", include_str!("../assets/quotas.css")),
     ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+    ("/assets/messages.css", "text/css; charset=utf-8", include_str!("../assets/messages.css")),
     ("/assets/messages.js", "text/javascript; charset=utf-8", include_str!("../assets/messages.js")),
     ("/assets/logo.svg", "image/svg+xml", include_str!("../assets/logo.svg")),
 ];

@@ -3,6 +3,7 @@
 pub(crate) mod connect;
 pub(crate) mod health;
 pub(crate) mod history;
+pub(crate) mod search;
 
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::format::{self, Size};
 use crate::limits::EXPORT_BYTES_MAX;
-use crate::records::{Content, Decoder, Part, Reader, headers};
+use crate::records::{Content, Decoder, Decoding, Part, Reader, headers};
 use crate::text::{Text, hex, is_invisible};
 
 const COLUMNS: [&str; 8] = ["partition", "offset", "time", "key", "key_format", "value", "value_format", "headers"];
@@ -78,10 +78,11 @@ async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Resul
         let position = line.split_once(':').and_then(|(left, right)| left.parse().ok().zip(right.parse().ok()));
         wanted.insert(position.ok_or_else(|| Failure::invalid("Name each record as partition:offset."))?, index);
     }
+    let decodings = Decoding::read(&context.input)?;
     let (mut reader, mut decoder) = (Reader::new(context).await?, Decoder::new(context));
     let (mut lines, mut bytes_left) = (BTreeMap::new(), EXPORT_BYTES_MAX);
     while let Some((&(partition, first), _)) = wanted.first_key_value() {
-        for batch in reader.fetch(partition, first).await?.batches {
+        for (batch, _) in reader.fetch(partition, first).await?.batches {
             let (base, last) = (batch.header().base_offset().0, batch.header().last_offset().0);
             if wanted.range((partition, base)..).next().is_none_or(|(next, _)| *next > (partition, last)) {
                 continue;
@@ -89,7 +90,7 @@ async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Resul
             for (offset, time, record) in reader.open(partition, batch, first)?.records() {
                 let Some(index) = wanted.remove(&(partition, offset.0)) else { continue };
                 reader.share_thread().await;
-                let parts = [decoder.decode(Part::Key, record).await, decoder.decode(Part::Value, record).await];
+                let parts = decoder.decode_both(record, decodings).await;
                 let mut line = Line { bytes: Vec::new(), bytes_max: bytes_left };
                 write(&mut line, &cells(partition, offset.0, time.0, &parts, record, bytes_left))
                     .map_err(|_| too_large())?;
@@ -119,7 +120,7 @@ fn cells<'a>(
 ) -> Vec<Cell<'a>> {
     let mut cells = vec![Cell::Number(partition.into()), Cell::Number(offset), Cell::Text(format::time(time).into())];
     for content in parts {
-        let text = |bytes| str::from_utf8(bytes).map_or(Cell::Hex(bytes), |text| Cell::Text(text.into()));
+        let text = |bytes| content.text().map_or(Cell::Hex(bytes), |text| Cell::Text(text.into()));
         cells.push(content.readable().map_or(Cell::Null, text));
         cells.push(Cell::Text(match content.label() {
             "" | "empty" => "text".into(),

@@ -11,8 +11,10 @@ use crate::format::{self, Size};
 use crate::input::Input;
 use crate::kafka::Topic;
 use crate::layout;
-use crate::limits::{PAGE_ROWS_MAX, SHOWN_BYTES_MAX, STEP_ROWS_MAX};
-use crate::records::{Content, Cursor, Decoder, Part, Reader, Row, Scan, Start, headers};
+use crate::limits::{PAGE_ROWS_MAX, STEP_ROWS_MAX};
+use crate::records::{
+    Content, Cursor, Decoder, Decoding, Marked, Matcher, Part, Query, Reader, Rows, Scan, Search, Start, State, View,
+};
 use crate::text::Text;
 
 #[derive(Template)]
@@ -23,44 +25,43 @@ struct List<'a> {
     input: &'a Input,
 }
 
+impl List<'_> {
+    /// The folded part of the form has a value, which must not act unseen.
+    fn has_options(&self) -> bool {
+        ["where", "end_time", "end_offset", "key_decoder", "value_decoder"].iter().any(|field| self.input.has(field))
+    }
+
+    fn replay_query(&self) -> Option<String> {
+        (self.input.get("from") != "live").then(|| Query::url(self.input))
+    }
+}
+
 pub(super) async fn list(context: Context) -> Result<Response> {
     let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
     let page = List { topic: &topic.name, partitions: topic.partitions.len(), input: &context.input };
     context.page("Topics", &topic.name, page).await
 }
 
-#[derive(Template)]
-#[template(path = "message_rows.html")]
-struct Rows {
-    topic: Text,
-    rows: Vec<Row>,
-}
-
 /// Continues a scan at the request's cursor, or begins one.
 pub(super) async fn step(context: Context) -> Result<Response> {
     let input = &context.input;
-    let start = Start::read(input)?;
+    let query = Query::read(input)?;
     let rows_max = input.optional_number("limit")?.unwrap_or(PAGE_ROWS_MAX);
     if !(1..=STEP_ROWS_MAX).contains(&rows_max) {
         return Err(Failure::invalid(format!("limit: choose a number from 1 to {STEP_ROWS_MAX}.")));
     }
     let mut reader = Reader::new(&context).await?;
-    if let Some(partition) = input.optional_number("partition")? {
-        reader.topic.leader(partition)?;
-        reader.topic.partitions.retain(|index, _| *index == partition);
-    }
     let mut cursor = match input.get("cursor") {
-        "" => Cursor::new(&mut reader, start).await?,
+        "" => Cursor::new(&mut reader, &query).await?,
         text => text.parse()?,
     };
-    if start == Start::Live {
-        cursor.extend(&mut reader).await;
+    if query.start == Start::Live {
+        cursor.extend(&mut reader, &query).await?;
     }
-    let (topic, unread) = (reader.topic.name.clone(), cursor.remaining());
-    let step =
-        Scan::new(reader, Decoder::new(&context), start, input.get("search"), rows_max).step(&mut cursor).await?;
+    let unread = cursor.remaining();
+    let step = Scan::new(Search::new(reader, Decoder::new(&context), &query), rows_max).step(&mut cursor).await?;
     let body = json!({
-        "rows": Rows { topic, rows: step.rows }.render()?,
+        "rows": Rows::new(input, step.rows)?.render()?,
         "cursor": cursor.to_string(),
         "scanned": unread - cursor.remaining(),
         "remaining": cursor.remaining(),
@@ -78,31 +79,58 @@ struct RecordPage<'a> {
     /// The query that names the record.
     query: String,
     time: String,
-    parts: Vec<(Part, Content<'a>, Size)>,
-    headers: String,
+    input: &'a Input,
+    state: State,
+    sections: Vec<Section<'a>>,
+    headers: Marked,
     /// The record unfolds inside the message list.
     is_inline: bool,
 }
 
+/// The key or the value on a record's page.
+struct Section<'a> {
+    part: Part,
+    content: Content<'a>,
+    size: Size,
+    is_cut: bool,
+    text: Marked,
+    with_numeric_times: Option<Marked>,
+}
+
+impl<'a> Section<'a> {
+    fn new(part: Part, mut content: Content<'a>, matcher: &Matcher) -> Self {
+        content.guess();
+        Self {
+            part,
+            size: Size(content.bytes.map(|bytes| bytes.len() as i64)),
+            is_cut: content.is_shown_in_part(),
+            text: Marked::of_content(&content, part, matcher, View::Page),
+            with_numeric_times: Marked::with_numeric_times(&content, part, matcher),
+            content,
+        }
+    }
+}
+
 pub(super) async fn record(context: Context) -> Result<Response> {
     let (partition, offset) = (context.input.number("partition")?, context.input.number("offset")?);
+    let (decodings, matcher) = (Decoding::read(&context.input)?, Matcher::read(&context.input)?);
     let (mut reader, mut decoder) = (Reader::new(&context).await?, Decoder::new(&context));
-    let batch = reader.batch_at(partition, offset).await?;
+    let (batch, state) = reader.batch_and_state_at(partition, offset).await?;
     let (_, time, record) = batch.records().next().ok_or_else(|| Reader::missing(partition, offset))?;
-    let mut parts = Vec::new();
-    for part in Part::ALL {
-        let size = Size(part.of(record).map(|bytes| bytes.len() as i64));
-        parts.push((part, decoder.decode(part, record).await, size));
-    }
+    let contents = decoder.decode_both(record, decodings).await;
+    let section = |(part, content)| Section::new(part, content, &matcher);
+    let sections = Part::ALL.into_iter().zip(contents).map(section).collect();
     let topic = &reader.topic.name;
     let page = RecordPage {
         topic,
         partition,
         offset,
-        query: format!("topic={}&partition={partition}&offset={offset}", topic.url()),
+        query: format!("{}&partition={partition}&offset={offset}", Query::record_url(&context.input)),
         time: format::time(time.0),
-        parts,
-        headers: headers::print(record.headers, SHOWN_BYTES_MAX),
+        input: &context.input,
+        state,
+        sections,
+        headers: Marked::of_headers(record, &matcher, View::Page),
         is_inline: context.input.has("inline"),
     };
     if page.is_inline { layout::html(&page) } else { context.page("Topics", topic, page).await }

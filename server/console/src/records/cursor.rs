@@ -5,40 +5,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
-use super::Reader;
+use futures_util::future::join;
+
+use super::{Query, Reader, Start};
 use crate::failure::{Failure, Result};
-use crate::format::parse_time;
-use crate::input::Input;
 use crate::kafka::{EARLIEST, LATEST};
 use crate::limits::{FIELDS_MAX, WINDOW_OFFSETS_MAX};
 
 /// The first window of a backward scan holds about one page of rows.
-const FIRST_WINDOW_OFFSETS: i64 = 64;
-
-/// Where a scan begins. Only `Newest` goes backward.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Start {
-    Newest,
-    Oldest,
-    Time(i64),
-    Offset(i64),
-    Live,
-}
-
-impl Start {
-    pub(crate) fn read(input: &Input) -> Result<Self> {
-        match input.get("from") {
-            "" | "newest" => Ok(Self::Newest),
-            "oldest" => Ok(Self::Oldest),
-            "time" => Ok(Self::Time(parse_time(input.required("time")?.raw())?)),
-            "offset" => Ok(Self::Offset(input.number("offset")?)),
-            "live" => Ok(Self::Live),
-            _ => Err(input.unknown("from", "newest, oldest, time, offset, live")),
-        }
-    }
-}
+pub(super) const FIRST_WINDOW_OFFSETS: i64 = 64;
 
 /// The unread offsets `low..high` of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +33,10 @@ impl Unread {
     fn new(low: i64, high: i64) -> Self {
         Self { low: low.min(high), high, rank: i64::MIN, window: FIRST_WINDOW_OFFSETS }
     }
+
+    pub(super) fn window_start(&self) -> i64 {
+        (self.high - self.window).max(self.low)
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -62,13 +44,16 @@ pub(crate) struct Cursor(pub(super) BTreeMap<i32, Unread>);
 
 impl Cursor {
     /// Covers the records that exist now.
-    pub(crate) async fn new(reader: &mut Reader<'_>, start: Start) -> Result<Self> {
+    pub(crate) async fn new(reader: &mut Reader<'_>, query: &Query) -> Result<Self> {
+        reader.restrict(query)?;
+        let (start, end) = (query.start, query.last_offset.saturating_add(1));
         let timestamp = if let Start::Time(time) = start { time } else { EARLIEST };
-        let lows = reader.topic.offsets(reader.client, timestamp).await;
-        let highs = reader.topic.visible_offsets(reader.client, LATEST, reader.is_committed).await;
+        let lows = reader.topic.offsets(reader.client, timestamp);
+        let highs = reader.topic.visible_offsets(reader.client, LATEST, reader.is_committed);
+        let (lows, highs) = join(lows, highs).await;
         let mut cursor = Self::default();
         for partition in reader.topic.partitions.keys().copied().collect::<Vec<_>>() {
-            let unread = match (start, lows.of(partition).and_then(|low| Ok((low, highs.of(partition)?)))) {
+            let unread = match (start, lows.of(partition).and_then(|low| Ok((low, highs.of(partition)?.min(end))))) {
                 (Start::Live, Ok((_, high))) | (_, Ok((..0, high))) => Unread::new(high, high),
                 (Start::Offset(offset), Ok((low, high))) => Unread::new(offset.max(low), high),
                 (_, Ok((low, high))) => Unread::new(low, high),
@@ -84,7 +69,8 @@ impl Cursor {
     }
 
     /// Adds the records and partitions that have appeared since the last step of a live tail.
-    pub(crate) async fn extend(&mut self, reader: &mut Reader<'_>) {
+    pub(crate) async fn extend(&mut self, reader: &mut Reader<'_>, query: &Query) -> Result<()> {
+        reader.restrict(query)?;
         let highs = reader.topic.visible_offsets(reader.client, LATEST, reader.is_committed).await;
         for partition in reader.topic.partitions.keys().copied().collect::<Vec<_>>() {
             let unread = self.0.entry(partition).or_insert(Unread::new(0, 0));
@@ -97,11 +83,17 @@ impl Cursor {
                 Err(failure) => reader.warn(format!("{failure} The tail keeps trying.")),
             }
         }
+        Ok(())
+    }
+
+    /// The partitions that have unread offsets.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = (i32, Range<i64>)> {
+        self.0.iter().map(|(partition, unread)| (*partition, unread.low..unread.high)).filter(|it| !it.1.is_empty())
     }
 
     /// The number of unread offsets.
     pub(crate) fn remaining(&self) -> i64 {
-        self.0.values().map(|unread| unread.high - unread.low).fold(0, i64::saturating_add)
+        self.ranges().map(|(_, range)| range.end - range.start).fold(0, i64::saturating_add)
     }
 }
 

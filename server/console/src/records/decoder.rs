@@ -1,17 +1,19 @@
-//! Turns keys and values into text: by their schema, else as UTF-8, else as hex.
+//! Decodes keys and values, and loads the schemas that they name.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use corelane_core::record::Record;
-use corelane_formats::wire::{KEY_HEADER, SchemaId, VALUE_HEADER, unframe};
-use corelane_formats::{Format, Schema, pretty_json};
+use corelane_formats::Schema;
+use corelane_formats::wire::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER, unframe};
 
+use super::Decoding;
+use super::content::{Content, Decoded};
 use crate::context::Context;
 use crate::failure::{Failure, Result};
-use crate::limits::{CACHED_SCHEMA_BYTES_MAX, CACHED_SCHEMAS_MAX, PREVIEW_BYTES_MAX, SHOWN_BYTES_MAX};
+use crate::limits::search::TIME_FIELDS_MAX;
+use crate::limits::{CACHED_SCHEMA_BYTES_MAX, CACHED_SCHEMAS_MAX};
 use crate::registry::Stored;
-use crate::text::{hex, shortened, visible_document};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
@@ -30,67 +32,13 @@ impl Part {
         if self == Self::Key { "Key" } else { "Value" }
     }
 
+    /// The field of a request that chooses the decoder.
+    pub(crate) fn decoder_field(self) -> &'static str {
+        if self == Self::Key { "key_decoder" } else { "value_decoder" }
+    }
+
     pub(crate) fn of(self, record: Record<'_>) -> Option<&[u8]> {
         if self == Self::Key { record.key } else { record.value }
-    }
-}
-
-/// A key or a value.
-pub(crate) struct Content<'a> {
-    pub(crate) bytes: Option<&'a [u8]>,
-    pub(crate) decoded: Option<Decoded>,
-    /// The reason why bytes that name a schema are not decoded.
-    pub(crate) failure: Option<Failure>,
-}
-
-pub(crate) struct Decoded {
-    pub(crate) id: SchemaId,
-    pub(crate) json: String,
-    /// The name of the Protobuf message.
-    pub(crate) message: Option<String>,
-    format: Format,
-}
-
-impl Content<'_> {
-    /// The decoded JSON, or else the bytes themselves.
-    pub(crate) fn readable(&self) -> Option<&[u8]> {
-        self.decoded.as_ref().map(|decoded| decoded.json.as_bytes()).or(self.bytes)
-    }
-
-    /// Says how the text was made. Plain text has no label.
-    pub(crate) fn label(&self) -> &'static str {
-        match (&self.decoded, self.bytes) {
-            (Some(decoded), _) => decoded.format.name(),
-            (None, None) => "null",
-            (None, Some([])) => "empty",
-            (None, Some(bytes)) if str::from_utf8(bytes).is_err() => "hex",
-            (None, Some(_)) => "",
-        }
-    }
-
-    /// The text, cut after so many bytes of the content.
-    pub(crate) fn text(&self, bytes_max: usize) -> String {
-        let bytes = self.readable().unwrap_or_default();
-        match (str::from_utf8(bytes), bytes.split_at_checked(bytes_max)) {
-            (Ok(text), _) => shortened(text, bytes_max),
-            (Err(_), Some((start, [_, ..]))) => format!("{}…", hex(start)),
-            (Err(_), _) => hex(bytes),
-        }
-    }
-
-    pub(crate) fn preview(&self) -> String {
-        visible_document(&self.text(PREVIEW_BYTES_MAX), false)
-    }
-
-    /// The text for a record's page, where JSON is indented.
-    pub(crate) fn shown(&self) -> String {
-        let text = self.text(SHOWN_BYTES_MAX);
-        let indented = text.starts_with(['{', '[']).then(|| pretty_json(&text)).flatten();
-        visible_document(&indented.filter(|indented| indented.len() <= 4 * SHOWN_BYTES_MAX).unwrap_or(text), true)
-    }
-
-    pub(crate) fn is_shown_in_part(&self) -> bool {
-        self.readable().is_some_and(|bytes| bytes.len() > SHOWN_BYTES_MAX)
     }
 }
 
@@ -107,22 +55,51 @@ impl<'a> Decoder<'a> {
     }
 
     pub(crate) async fn decode<'r>(&mut self, part: Part, record: Record<'r>) -> Content<'r> {
-        let mut content = Content { bytes: part.of(record), decoded: None, failure: None };
-        let name = if part == Part::Key { KEY_HEADER } else { VALUE_HEADER };
-        let header = record.headers.filter(|header| header.key == name.as_bytes()).last();
-        let framed = content.bytes.and_then(|bytes| unframe(bytes, header.and_then(|header| header.value)));
-        if let Some(framed) = framed.filter(|_| self.context.console.options.registry.is_some()) {
-            let decoded = self.schema(framed.id).await.and_then(|schema| {
-                let json = schema.decode(&framed.payload).map_err(Failure::invalid)?;
-                let message = schema.message_name(&framed.payload);
-                Ok(Decoded { id: framed.id, json, message, format: schema.format() })
-            });
-            match decoded {
-                Ok(decoded) => content.decoded = Some(decoded),
-                Err(failure) => content.failure = Some(failure),
-            }
+        let mut content = Content::new(part.of(record), Decoding::Auto);
+        if let Some(framed) = self.framed(part, record, &mut content) {
+            self.apply_schema(framed, &mut content).await;
         }
         content
+    }
+
+    /// Decodes the key and the value with the decoders that the user chose.
+    pub(crate) async fn decode_both<'r>(
+        &mut self,
+        record: Record<'r>,
+        [key, value]: [Decoding; 2],
+    ) -> [Content<'r>; 2] {
+        let mut parts = [Content::new(record.key, key), Content::new(record.value, value)];
+        for (part, content) in Part::ALL.into_iter().zip(&mut parts) {
+            if let Some(framed) = self.framed(part, record, content) {
+                self.apply_schema(framed, content).await;
+            }
+        }
+        parts
+    }
+
+    /// The schema and the payload, if a schema is to be used. The content fails if it needs one in vain.
+    fn framed<'r>(&self, part: Part, record: Record<'r>, content: &mut Content<'r>) -> Option<Framed<'r>> {
+        let bytes = content.bytes.filter(|_| matches!(content.chosen, Decoding::Auto | Decoding::Schema))?;
+        let name = if part == Part::Key { KEY_HEADER } else { VALUE_HEADER };
+        let header = record.headers.filter(|header| header.key == name.as_bytes()).last();
+        let reason = match unframe(bytes, header.and_then(|header| header.value)) {
+            Some(framed) if self.context.console.options.registry.is_some() => return Some(framed),
+            Some(_) => "the console has no schema registry.",
+            None => "neither its first bytes nor a header name a schema.",
+        };
+        content.failure = (content.chosen == Decoding::Schema).then(|| Failure::invalid(reason));
+        None
+    }
+
+    async fn apply_schema(&mut self, Framed { id, payload }: Framed<'_>, content: &mut Content<'_>) {
+        let decoded = self.schema(id).await.and_then(|schema| {
+            let (json, times) = schema.decode_with_times(&payload, TIME_FIELDS_MAX).map_err(Failure::invalid)?;
+            Ok(Decoded { id, json, message: schema.message_name(&payload), format: schema.format(), times })
+        });
+        match decoded {
+            Ok(decoded) => content.decoded = Some(decoded),
+            Err(failure) => content.failure = Some(failure),
+        }
     }
 
     pub(crate) async fn schema(&mut self, id: SchemaId) -> Result<Arc<Schema>> {

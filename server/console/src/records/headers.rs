@@ -7,7 +7,7 @@ use corelane_core::record::Header;
 use crate::failure::{Failure, Result};
 use crate::text::{from_hex, hex, is_invisible, shortened};
 
-const EMPTY_NAME: &str = r"\e";
+pub(super) const EMPTY_NAME: &str = r"\e";
 
 /// One line for each header, cut after `bytes_max`.
 pub(crate) fn print<'a>(headers: impl Iterator<Item = Header<'a>>, bytes_max: usize) -> String {
@@ -23,13 +23,31 @@ pub(crate) fn print<'a>(headers: impl Iterator<Item = Header<'a>>, bytes_max: us
         if header.key.is_empty() {
             text.push_str(EMPTY_NAME);
         }
-        escape(&mut text, start(header.key), bytes_max, |character| character == '=' || character.is_whitespace());
+        escape(&mut text, start(header.key), bytes_max, is_special_in_name);
         if let Some(value) = header.value {
             text.push('=');
             escape(&mut text, start(value), bytes_max, |_| false);
         }
     }
     shortened(&text, bytes_max)
+}
+
+/// A piece of a name.
+pub(super) fn print_name(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    escape(&mut text, bytes, usize::MAX, is_special_in_name);
+    text
+}
+
+/// A piece of a value.
+pub(super) fn print_value(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    escape(&mut text, bytes, usize::MAX, |_| false);
+    text
+}
+
+fn is_special_in_name(character: char) -> bool {
+    character == '=' || character.is_whitespace()
 }
 
 /// The name and the value of a line.

@@ -1,6 +1,7 @@
 //! Fetches records without disturbing other clients: one small fetch at a time, at a bounded rate.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
 use std::time::Duration;
 
 use corelane_client::{Aborted, FetchedBatch};
@@ -14,9 +15,11 @@ use corelane_tokio_client::Client;
 use tokio::sync::{Mutex, SemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::{Query, State};
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
 use crate::kafka::{EARLIEST, Topic, no_retry};
+use crate::limits::search::PREFETCHED_PARTITIONS_MAX;
 use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, TIME_SLICE_MAX, WARNINGS_MAX};
 
 /// The last version of Fetch that names topics.
@@ -52,7 +55,7 @@ impl Pacer {
 /// The result of one fetch.
 pub(crate) struct Fetched {
     /// The batches with records for the user: no markers, and nothing aborted if that was asked for.
-    pub(crate) batches: VecDeque<Batch>,
+    pub(crate) batches: VecDeque<(Batch, State)>,
     /// The offset to fetch next. It is always beyond the requested one.
     pub(crate) next: i64,
 }
@@ -62,7 +65,10 @@ pub(crate) struct Reader<'a> {
     pub(crate) topic: Topic,
     pub(super) client: &'a Client,
     pub(super) is_committed: bool,
-    pub(super) warnings: BTreeSet<String>,
+    pub(crate) warnings: BTreeSet<String>,
+    /// Partitions and offsets that are likely to be read soon. They fill the room that the next fetch has left.
+    pub(super) upcoming: Vec<(i32, i64)>,
+    prefetched: BTreeMap<(i32, i64), PartitionData>,
     pacer: &'a Pacer,
     slice_start: Instant,
     _permit: SemaphorePermit<'a>,
@@ -75,10 +81,21 @@ impl<'a> Reader<'a> {
             client: &context.client,
             is_committed: context.input.has("committed"),
             warnings: BTreeSet::new(),
+            upcoming: Vec::new(),
+            prefetched: BTreeMap::new(),
             pacer: &context.console.pacer,
             slice_start: Instant::now(),
             _permit: context.reader_permit().await?,
         })
+    }
+
+    /// Forgets the partitions that a query leaves out.
+    pub(super) fn restrict(&mut self, query: &Query) -> Result<()> {
+        if let Some(partition) = query.partition {
+            self.topic.leader(partition)?;
+            self.topic.partitions.retain(|index, _| *index == partition);
+        }
+        Ok(())
     }
 
     /// Tells the user that the result is not complete.
@@ -97,8 +114,12 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) async fn fetch(&mut self, partition: i32, offset: i64) -> Result<Fetched> {
-        let data = self.request(partition, offset).await?;
-        self.slice_start = Instant::now();
+        // Only a fetch of committed records lists the aborted transactions. It still has their batches.
+        let mut data = self.request_stable(partition, offset).await?;
+        let is_stable = self.is_committed || has_records(&data) || offset < data.last_stable_offset.0;
+        if !is_stable {
+            (data, _) = self.request(partition, offset, false, &[]).await?;
+        }
         let mut fetched = Fetched { batches: VecDeque::new(), next: offset };
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             fetched.next = self.topic.offsets(self.client, EARLIEST).await.of(partition)?;
@@ -106,10 +127,9 @@ impl<'a> Reader<'a> {
         } else {
             check(data.error_code, None)?;
             let records = data.records.clone().unwrap_or_default();
-            self.pacer.charge(records.len()).await;
             if records.is_empty() {
                 // Compaction has left nothing between the offset and the end.
-                fetched.next = if self.is_committed { data.last_stable_offset.0 } else { data.high_watermark.0 };
+                fetched.next = if is_stable { data.last_stable_offset.0 } else { data.high_watermark.0 };
             }
             let mut aborted = Aborted::new(&data);
             for batch in Batches::readable(records) {
@@ -119,10 +139,15 @@ impl<'a> Reader<'a> {
                     Err(error) => return Err(unreadable(partition, fetched.next, &error.to_string())),
                 };
                 fetched.next = batch.header().last_offset().0.saturating_add(1);
-                if aborted.admits(&batch) {
-                    fetched.batches.push_back(batch);
-                }
+                let state = if aborted.admits(&batch) { State::Committed } else { State::Aborted };
+                fetched.batches.push_back((batch, state));
             }
+            if !is_stable {
+                self.find_outcomes(partition, &mut fetched.batches, fetched.next, data.high_watermark.0).await?;
+            }
+            fetched.batches.retain(|(batch, state)| {
+                !batch.header().attributes().is_control() && (*state == State::Committed || !self.is_committed)
+            });
         }
         if fetched.next > offset { Ok(fetched) } else { Err(Self::missing(partition, offset)) }
     }
@@ -140,36 +165,92 @@ impl<'a> Reader<'a> {
 
     /// The batch whose first visible record is the one at an offset.
     pub(crate) async fn batch_at(&mut self, partition: i32, offset: i64) -> Result<FetchedBatch> {
-        let batch = self.fetch(partition, offset).await?.batches.pop_front();
-        let batch = batch.map(|batch| self.open(partition, batch, offset)).transpose()?;
-        let is_there = |batch: &FetchedBatch| batch.records().next().is_some_and(|(first, ..)| first.0 == offset);
-        batch.filter(is_there).ok_or_else(|| Self::missing(partition, offset))
+        Ok(self.batch_and_state_at(partition, offset).await?.0)
+    }
+
+    pub(crate) async fn batch_and_state_at(&mut self, partition: i32, offset: i64) -> Result<(FetchedBatch, State)> {
+        let missing = || Self::missing(partition, offset);
+        let (batch, state) = self.fetch(partition, offset).await?.batches.pop_front().ok_or_else(missing)?;
+        let batch = self.open(partition, batch, offset)?;
+        let is_there = batch.records().next().is_some_and(|(first, ..)| first.0 == offset);
+        is_there.then_some((batch, state)).ok_or_else(missing)
     }
 
     pub(crate) fn missing(partition: i32, offset: i64) -> Failure {
         Failure::not_found(format!("Partition {partition} has no record at offset {offset}. It may have been deleted."))
     }
 
-    async fn request(&self, partition: i32, fetch_offset: i64) -> Result<PartitionData> {
-        let wanted =
-            FetchPartition { partition, fetch_offset, partition_max_bytes: FETCH_BYTES_MAX, ..Default::default() };
-        let topic = FetchTopic { topic: (&self.topic.name).into(), partitions: vec![wanted], ..Default::default() };
-        let request =
-            FetchRequest { isolation_level: self.is_committed.into(), topics: vec![topic], ..Default::default() };
+    pub(super) fn has_prefetched(&self, position: (i32, i64)) -> bool {
+        self.prefetched.contains_key(&position)
+    }
+
+    /// The records below the last stable offset.
+    async fn request_stable(&mut self, partition: i32, offset: i64) -> Result<PartitionData> {
+        let mut upcoming = mem::take(&mut self.upcoming);
+        if let Some(data) = self.prefetched.remove(&(partition, offset)) {
+            return Ok(data);
+        }
+        let leader = |partition| self.topic.partitions.get(&partition).map(|it| it.leader_id);
+        upcoming.retain(|position| leader(position.0) == leader(partition) && !self.has_prefetched(*position));
+        upcoming.truncate(PREFETCHED_PARTITIONS_MAX.saturating_sub(self.prefetched.len()));
+        let (data, others) = self.request(partition, offset, true, &upcoming).await?;
+        self.slice_start = Instant::now();
+        if record_bytes(&data) + others.iter().map(record_bytes).sum::<usize>() <= FETCH_BYTES_MAX as usize {
+            for other in others {
+                // A partition that found no room has no batch, or only the beginning of one.
+                let first = Batches::readable(other.records.clone().unwrap_or_default()).next();
+                let position = upcoming.iter().find(|position| position.0 == other.partition_index.0);
+                if let (Some(Ok(_)), Some(position)) = (first, position) {
+                    self.prefetched.insert(*position, other);
+                }
+            }
+        }
+        Ok(data)
+    }
+
+    /// Returns the data of the partition, and that of the others. They must have the same leader.
+    pub(super) async fn request(
+        &self,
+        partition: i32,
+        offset: i64,
+        is_committed: bool,
+        others: &[(i32, i64)],
+    ) -> Result<(PartitionData, Vec<PartitionData>)> {
+        let wanted = |&(partition, fetch_offset): &(i32, i64)| FetchPartition {
+            partition,
+            fetch_offset,
+            partition_max_bytes: FETCH_BYTES_MAX,
+            ..Default::default()
+        };
+        let partitions = [(partition, offset)].iter().chain(others).map(wanted).collect();
+        let topics = vec![FetchTopic { topic: (&self.topic.name).into(), partitions, ..Default::default() }];
+        let isolation_level = is_committed.into();
+        let mut request = FetchRequest { isolation_level, max_bytes: FETCH_BYTES_MAX, topics, ..Default::default() };
         loop {
             self.pacer.wait().await;
             let leader = self.topic.leader(partition)?;
             let response = self.client.call_until(leader, request.clone(), FETCH_VERSION_MAX, no_retry).await?;
             check(response.error_code, None)?;
-            let data = only(response.responses).and_then(|topic| only(topic.partitions));
-            let has_records = data.as_ref().is_ok_and(|data| data.records.as_ref().is_some_and(|it| !it.is_empty()));
-            if has_records || response.throttle_time_ms <= 0 {
-                return data;
+            let all: Vec<_> = response.responses.into_iter().flat_map(|topic| topic.partitions).collect();
+            self.pacer.charge(all.iter().map(record_bytes).sum()).await;
+            let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|data| data.partition_index.0 == partition);
+            if own.iter().any(has_records) || (response.throttle_time_ms <= 0 && !others.iter().any(has_records)) {
+                return Ok((only(own)?, others));
             }
+            // The others may have taken the room.
+            request.topics.iter_mut().for_each(|topic| topic.partitions.truncate(1));
             // A user over their quota gets an empty response (KIP-219), which must not pass for the end of the log.
             sleep(Duration::from_millis(response.throttle_time_ms.unsigned_abs().into())).await;
         }
     }
+}
+
+fn record_bytes(data: &PartitionData) -> usize {
+    data.records.as_ref().map_or(0, |records| records.len())
+}
+
+fn has_records(data: &PartitionData) -> bool {
+    record_bytes(data) > 0
 }
 
 fn unreadable(partition: i32, offset: i64, reason: &str) -> Failure {

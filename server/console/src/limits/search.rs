@@ -1,0 +1,25 @@
+//! The bounds of searches, filters and decoders.
+
+/// Bytes of a search text. No longer one fits into a URL.
+pub(crate) const NEEDLE_BYTES_MAX: usize = 64 << 10;
+/// Words of a search text that are looked for before JSON is normalized.
+pub(crate) const NEEDLE_WORDS_MAX: usize = 4;
+/// Matches that are marked in one key, value or header.
+pub(crate) const MARKS_MAX: usize = 200;
+/// Bytes of a filter.
+pub(crate) const FILTER_BYTES_MAX: usize = 4096;
+/// Conditions, steps of paths, parentheses and negations of a filter. This bounds the recursion and the passes over a
+/// record.
+pub(crate) const FILTER_TERMS_MAX: usize = 64;
+/// Bytes that the decoders for JSON and text rewrite.
+pub(crate) const CONVERTED_BYTES_MAX: usize = 1 << 20;
+/// Times of one Avro record that become readable. Further ones stay numbers.
+pub(crate) const TIME_FIELDS_MAX: usize = 10_000;
+/// Fetches within which the marker of an ended transaction is looked for.
+pub(crate) const MARKER_FETCHES_MAX: usize = 8;
+/// Partitions that a scan reads one by one. With more, it asks for their order first, and they share fetches.
+pub(crate) const FEW_PARTITIONS_MAX: usize = 32;
+/// Further partitions that one fetch names.
+pub(crate) const UPCOMING_PARTITIONS_MAX: usize = 63;
+/// Partitions whose records wait for their turn. Each keeps at most one fetch of the usual size in memory.
+pub(crate) const PREFETCHED_PARTITIONS_MAX: usize = 128;

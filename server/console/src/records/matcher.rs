@@ -1,0 +1,74 @@
+//! The search text and the filter of a request. A record must match both.
+
+use std::ops::Range;
+
+use corelane_core::record::Record;
+
+use super::filter::{Document, Filter, Source};
+use super::needle::Needle;
+use super::{Content, Part};
+use crate::failure::{Failure, Result};
+use crate::input::Input;
+use crate::limits::search::NEEDLE_BYTES_MAX;
+
+#[derive(Clone, Default)]
+pub(crate) struct Matcher {
+    needle: Option<Needle>,
+    /// The search text could overlap a readable time, so times must be spelled out for it.
+    seeks_times: bool,
+    filter: Option<Filter>,
+}
+
+impl Matcher {
+    pub(crate) fn read(input: &Input) -> Result<Self> {
+        let search = input.get("search");
+        if search.len() > NEEDLE_BYTES_MAX {
+            return Err(Failure::invalid(format!("A search text may have {NEEDLE_BYTES_MAX} bytes. Shorten it.")));
+        }
+        let is_in_time = |character: char| character.is_ascii_digit() || "-:.TZtz".contains(character);
+        Ok(Self {
+            needle: (!search.is_empty()).then(|| Needle::new(search)),
+            seeks_times: search.split('"').any(|piece| piece.chars().all(is_in_time)),
+            filter: input.has("where").then(|| input.trimmed("where").parse()).transpose()?,
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.needle.is_none() && self.filter.is_none()
+    }
+
+    pub(super) fn admits(&self, parts: &[Content<'_>; 2], record: Record<'_>) -> bool {
+        let has_text = self.needle.as_ref().is_none_or(|needle| {
+            let mut of_headers = record.headers.flat_map(|header| [Some(header.key), header.value]).flatten();
+            parts.iter().any(|content| self.is_in(needle, content)) || of_headers.any(|bytes| needle.is_in(bytes))
+        });
+        has_text && self.filter.as_ref().is_none_or(|filter| passes(filter, parts, record))
+    }
+
+    fn is_in(&self, needle: &Needle, content: &Content<'_>) -> bool {
+        content.searched().is_some_and(|bytes| needle.is_in(&bytes))
+            || content.guessed.and(content.bytes).is_some_and(|bytes| needle.is_in(bytes))
+            || (self.seeks_times && content.with_times().is_some_and(|json| needle.is_in(json.as_bytes())))
+    }
+
+    /// The matches of the search text in ascending order, and then those of the filter if there is a source.
+    pub(super) fn spans(&self, source: Option<Source<'_>>, bytes: &[u8]) -> Vec<Range<usize>> {
+        let mut spans = self.needle.as_ref().map(|needle| needle.spans(bytes)).unwrap_or_default();
+        spans.sort_by_key(|span| span.start);
+        if let Some((filter, source)) = self.filter.as_ref().zip(source) {
+            spans.extend(filter.spans(Document { source, bytes: Some(bytes), times: &[] }));
+        }
+        spans.retain(|span| !span.is_empty());
+        spans
+    }
+}
+
+fn passes(filter: &Filter, [key, value]: &[Content<'_>; 2], record: Record<'_>) -> bool {
+    let (key_bytes, value_bytes) = (key.searched(), value.searched());
+    let parts = [
+        Document { source: Source::Part(Part::Key), bytes: key_bytes.as_deref(), times: key.times() },
+        Document { source: Source::Part(Part::Value), bytes: value_bytes.as_deref(), times: value.times() },
+    ];
+    let headers = record.headers.map(|it| Document { source: Source::Header(it.key), bytes: it.value, times: &[] });
+    filter.admits(&parts.into_iter().chain(headers))
+}

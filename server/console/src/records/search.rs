@@ -1,0 +1,81 @@
+//! Visits the records of a partition that match a query, in the order of their offsets.
+
+use std::ops::{ControlFlow, Range};
+
+use corelane_core::record::Record;
+
+use super::{Content, Decoder, Matcher, Query, Reader, State};
+use crate::failure::Result;
+
+/// A record that matches.
+pub(crate) struct Found<'a> {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) time: i64,
+    pub(crate) record: Record<'a>,
+    pub(crate) state: State,
+    pub(super) parts: &'a [Content<'a>; 2],
+    pub(super) matcher: &'a Matcher,
+}
+
+/// The timestamps of the first and the last record that a visit looked at, whether they matched or not.
+#[derive(Default)]
+pub(crate) struct Seen {
+    pub(super) first_time: Option<i64>,
+    pub(super) last_time: Option<i64>,
+}
+
+pub(crate) struct Search<'a> {
+    pub(crate) reader: Reader<'a>,
+    decoder: Decoder<'a>,
+    pub(super) query: &'a Query,
+}
+
+impl<'a> Search<'a> {
+    pub(crate) fn new(reader: Reader<'a>, decoder: Decoder<'a>, query: &'a Query) -> Self {
+        Self { reader, decoder, query }
+    }
+
+    /// Reads one fetch, and moves the start of the range past it. The record at which `accept` breaks stays unread.
+    pub(crate) async fn visit(
+        &mut self,
+        partition: i32,
+        range: &mut Range<i64>,
+        mut accept: impl FnMut(&Found<'_>) -> ControlFlow<()>,
+    ) -> Result<Seen> {
+        let fetched = self.reader.fetch(partition, range.start).await?;
+        let (matcher, mut seen) = (&self.query.matcher, Seen::default());
+        for (batch, state) in fetched.batches {
+            if batch.header().base_offset().0 >= range.end {
+                break;
+            }
+            // A batch that cannot be read is reported, and does not block the way to the others.
+            let batch = self.reader.open(partition, batch, range.start);
+            let Ok(batch) = batch.map_err(|failure| self.reader.warn(failure.to_string())) else { continue };
+            for (offset, time, record) in batch.records() {
+                let (offset, time) = (offset.0, time.0);
+                if offset >= range.end {
+                    break;
+                }
+                seen = Seen { first_time: seen.first_time.or(Some(time)), last_time: Some(time) };
+                self.reader.share_thread().await;
+                if !self.query.times.contains(&time) {
+                    continue;
+                }
+                let mut parts = self.decoder.decode_both(record, self.query.decodings).await;
+                parts.iter_mut().for_each(Content::guess);
+                for failure in parts.iter().filter_map(Content::registry_failure) {
+                    self.reader.warn(format!("Records are shown and searched without their schema: {failure}"));
+                }
+                if matcher.admits(&parts, record)
+                    && accept(&Found { partition, offset, time, record, state, parts: &parts, matcher }).is_break()
+                {
+                    range.start = offset;
+                    return Ok(seen);
+                }
+            }
+        }
+        range.start = fetched.next.min(range.end);
+        Ok(seen)
+    }
+}
