@@ -100,6 +100,11 @@ impl Topic {
         Ok(topic.into())
     }
 
+    /// All topics that the user may describe, by name.
+    pub(crate) async fn all(client: &Client) -> Result<Vec<Self>> {
+        Ok(client.metadata(None).await?.topics.into_iter().map(Self::from).collect())
+    }
+
     pub(crate) fn leader(&self, partition: i32) -> Result<Destination> {
         match self.partitions.get(&partition).map(|partition| partition.leader_id) {
             Some(leader @ NodeId(0..)) => Ok(Destination::Node(leader)),
@@ -110,10 +115,6 @@ impl Topic {
 
     pub(crate) fn offline(&self) -> usize {
         self.partitions.values().filter(|partition| partition.leader_id < NodeId(0)).count()
-    }
-
-    pub(crate) fn under_replicated(&self) -> usize {
-        self.partitions.values().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len()).count()
     }
 
     /// The first offset at or after a timestamp in each partition, or -1 if there is none.
@@ -187,7 +188,7 @@ impl Offsets {
 
 /// The data directories of a broker, with the size of each partition.
 pub(crate) async fn directories(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>> {
-    let response = only(ask_each(client, [(NodeId(broker), DescribeLogDirsRequest { topics: None })]).await)?.1?;
+    let response = ask(client, Destination::Node(NodeId(broker)), DescribeLogDirsRequest { topics: None }).await?;
     check(response.error_code, None)?;
     Ok(response.results)
 }

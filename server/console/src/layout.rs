@@ -24,6 +24,7 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/assets/connect.css", "text/css; charset=utf-8", include_str!("../assets/connect.css")),
     ("/assets/quotas.css", "text/css; charset=utf-8", include_str!("../assets/quotas.css")),
     ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
+    ("/assets/health.css", "text/css; charset=utf-8", include_str!("../assets/health.css")),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
     ("/assets/messages.css", "text/css; charset=utf-8", include_str!("../assets/messages.css")),
     ("/assets/messages.js", "text/javascript; charset=utf-8", include_str!("../assets/messages.js")),

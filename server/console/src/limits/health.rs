@@ -6,3 +6,11 @@ use std::time::Duration;
 pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 /// Time that a broker has to find a timestamp in its logs.
 pub(crate) const LOOKUP_TIME_MAX: Duration = Duration::from_secs(20);
+/// Time for which a page waits for an answer that it can do without.
+pub(crate) const GLANCE_TIME_MAX: Duration = Duration::from_millis(400);
+/// Brokers that the list of faults names one by one.
+pub(crate) const NAMED_BROKERS_MAX: usize = 5;
+/// Partitions whose producers one request reads.
+pub(crate) const PRODUCER_PARTITIONS_MAX: usize = 1_000;
+/// Open transactions that the list describes, and that a search keeps for each broker.
+pub(crate) const OPEN_TRANSACTIONS_MAX: usize = 20_000;

@@ -83,8 +83,8 @@ struct List<'a> {
     operations: Vec<Operation>,
 }
 
-pub(super) async fn list(context: Context) -> Result<Response> {
-    let request = DescribeAclsRequest {
+pub(super) fn all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest {
         resource_type_filter: ResourceType::ANY.0,
         resource_name_filter: None,
         pattern_type_filter: PatternType::ANY.0,
@@ -92,8 +92,11 @@ pub(super) async fn list(context: Context) -> Result<Response> {
         host_filter: None,
         operation: Operation::ANY.0,
         permission_type: Permission::ANY.0,
-    };
-    let response = context.client.call(Destination::Any, request).await?;
+    }
+}
+
+pub(super) async fn list(context: Context) -> Result<Response> {
+    let response = context.client.call(Destination::Any, all_acls()).await?;
     let has_authorizer = response.error_code != ErrorCode::SECURITY_DISABLED;
     if has_authorizer {
         check(response.error_code, response.error_message.as_ref())?;

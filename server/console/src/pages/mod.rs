@@ -7,14 +7,17 @@ mod connect;
 mod diff;
 mod export;
 mod groups;
+mod health;
 pub(crate) mod load;
 mod messages;
 mod produce;
 mod quorum;
 mod quotas;
+mod reassignments;
 mod schemas;
 mod settings;
 mod topics;
+mod transactions;
 mod users;
 
 use std::sync::Arc;
@@ -27,7 +30,11 @@ use crate::Console;
 
 pub(crate) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/", get(brokers::overview))
+        .route("/", get(health::overview))
+        .route("/health/cluster", get(health::fragment))
+        .route("/partitions", get(health::partitions::list))
+        .route("/reassignments", get(reassignments::page))
+        .route("/reassignments/rows", get(reassignments::fragment))
         .route("/broker", get(brokers::show).post(settings::change_of_broker))
         .route("/load", get(load::fragment))
         .route("/history", get(charts::of_cluster))
@@ -49,6 +56,10 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         .route("/group", get(groups::show))
         .route("/group/reset", get(offset_reset::preview).post(offset_reset::apply))
         .route("/group/delete", post(groups::delete))
+        .route("/transactions", get(transactions::list))
+        .route("/transactions/hanging", get(transactions::hanging::list).post(transactions::abort::hanging))
+        .route("/transaction", get(transactions::show))
+        .route("/transaction/abort", post(transactions::abort::open))
         .route("/schemas", get(schemas::list).post(schemas::create))
         .route("/schema", get(schemas::show).post(schemas::add_version))
         .route("/schema/compatibility", post(schemas::set_compatibility))

@@ -1,20 +1,16 @@
 //! The quorum of the controllers, as the overview shows it.
 
-use std::time::Duration;
-
 use corelane_client::Destination;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::DescribeQuorumRequest;
 use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use corelane_core::protocol::messages::describe_quorum_response::ReplicaState;
 use corelane_tokio_client::Client;
-use tokio::time::timeout;
 
-use crate::failure::{Failure, Result, check, only};
+use crate::failure::{Result, check, only};
 use crate::format::UNKNOWN;
+use crate::kafka::ask;
 
-/// A broker would look for a controller for longer, and the rest of the page must not wait for that.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A replica fetches twice a second. After this silence it counts as away, as in `corelane cluster status`.
 const AWAY_MS: i64 = 5_000;
 
@@ -42,9 +38,7 @@ impl Quorum {
             topic_name: KafkaString::from_static("__cluster_metadata"),
             partitions: vec![PartitionData { partition_index: 0 }],
         };
-        let call = client.call(Destination::Any, DescribeQuorumRequest { topics: vec![topic] });
-        let silent = |_| Failure::unavailable("No controller answers. Check that most of the voters run.");
-        let response = timeout(ANSWER_TIMEOUT, call).await.map_err(silent)??;
+        let response = ask(client, Destination::Controller, DescribeQuorumRequest { topics: vec![topic] }).await?;
         check(response.error_code, response.error_message.as_ref())?;
         let log = only(only(response.topics)?.partitions)?;
         check(log.error_code, log.error_message.as_ref())?;

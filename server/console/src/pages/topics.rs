@@ -6,20 +6,25 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
+use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use corelane_core::protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, MetadataResponse,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
 };
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_tokio_client::Client;
+use futures_util::future::{join, join_all};
+use tokio::sync::OnceCell;
 
+use super::health::roster::Roster;
+use super::reassignments::Reassignments;
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
-use crate::format::{self, Count, Size};
+use crate::format::{Count, Size};
 use crate::input::Input;
-use crate::kafka::{self, EARLIEST, LATEST, Topic, await_propagation, no_retry};
+use crate::kafka::{self, EARLIEST, LATEST, Offsets, Topic, await_propagation, no_retry};
 use crate::layout::Pager;
 use crate::limits::CHANGE_MS_MAX;
 use crate::text::Text;
@@ -38,43 +43,62 @@ struct List<'a> {
 
 struct Row {
     topic: Topic,
+    under_replicated: usize,
+    moving: usize,
     replicas: usize,
     size: Size,
     records: Count,
 }
 
+impl Row {
+    fn new(topic: Topic, reassignments: &Reassignments) -> Self {
+        let partitions = || topic.partitions.values();
+        Self {
+            under_replicated: partitions().filter(|it| !reassignments.out_of_sync(&topic, it).is_empty()).count(),
+            moving: reassignments.among([&topic]).len(),
+            replicas: partitions().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0),
+            size: Size(None),
+            records: Count(None),
+            topic,
+        }
+    }
+}
+
 pub(super) async fn list(context: Context) -> Result<Response> {
     let Context { client, input, .. } = &context;
-    let metadata = client.metadata(None).await?;
-    let sizes = sizes(client, &metadata).await;
-    let row = |topic: Topic| Row {
-        replicas: topic.partitions.values().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0),
-        size: Size(sizes.as_ref().ok().and_then(|sizes| sizes.get(&topic.name).copied())),
-        records: Count(None),
-        topic,
-    };
-    let mut rows: Vec<Row> = metadata.topics.into_iter().map(Topic::from).map(row).collect();
-    rows.retain(|row| input.admits(row.topic.name.raw()));
+    let mut topics = Topic::all(client).await?;
+    topics.retain(|topic| input.admits(topic.name.raw()));
+    let reassignments = Reassignments::explaining(client, &topics).await;
+    let mut rows: Vec<_> = topics.into_iter().map(|topic| Row::new(topic, &reassignments)).collect();
+    let known_sizes = OnceCell::new();
+    let sizes = || known_sizes.get_or_init(|| sizes(client));
     match input.get("sort") {
         "" | "name" => rows.sort_by_key(|row| row.topic.name.raw().starts_with('_')),
-        "size" => rows.sort_by_key(|row| Reverse(row.size)),
+        "size" => {
+            let sizes = sizes().await.as_ref().ok();
+            rows.sort_by_cached_key(|row| Reverse(sizes.and_then(|sizes| sizes.get(&row.topic.name))));
+        }
         "partitions" => rows.sort_by_key(|row| Reverse(row.topic.partitions.len())),
-        "health" => rows.sort_by_cached_key(|row| Reverse((row.topic.offline(), row.topic.under_replicated()))),
+        "health" => rows.sort_by_cached_key(|row| Reverse((row.topic.offline(), row.under_replicated, row.moving))),
         _ => return Err(input.unknown("sort", "name, size, partitions, health")),
     }
     let pager = Pager::paginate(input, &mut rows)?;
-    for row in &mut rows {
-        row.records = Count(describe(client, &row.topic).await.iter().map(|partition| partition.records.0).sum());
+    let shown: Vec<_> = rows.iter().map(|row| &row.topic).collect();
+    let (sizes, ranges) = join(sizes(), ranges(client, &shown)).await;
+    for (row, (starts, ends)) in rows.iter_mut().zip(ranges) {
+        let records = |&index: &i32| Some(ends.of(index).ok()? - starts.of(index).ok()?);
+        row.records = Count(row.topic.partitions.keys().map(records).sum());
+        row.size = Size(sizes.as_ref().ok().and_then(|sizes| sizes.get(&row.topic.name).copied()));
     }
-    context.page("Topics", "Topics", List { input, rows, pager, size_failure: sizes.err() }).await
+    context.page("Topics", "Topics", List { input, rows, pager, size_failure: sizes.as_ref().err().cloned() }).await
 }
 
-/// The bytes of each topic in all its replicas.
-async fn sizes(client: &Client, metadata: &MetadataResponse) -> Result<BTreeMap<Text, i64>> {
+/// The bytes of each topic in its replicas on running brokers.
+async fn sizes(client: &Client) -> Result<BTreeMap<Text, i64>> {
+    let brokers = Roster::describe(client).await?.running();
     let mut sizes = BTreeMap::new();
-    for broker in &metadata.brokers {
-        for topic in kafka::directories(client, broker.node_id.0).await?.iter().flat_map(|directory| &directory.topics)
-        {
+    for directories in join_all(brokers.into_iter().map(|id| kafka::directories(client, id.0))).await {
+        for topic in directories?.iter().flat_map(|directory| &directory.topics) {
             let bytes: i64 = topic.partitions.iter().map(|partition| partition.partition_size).sum();
             *sizes.entry(Text::new(&topic.name)).or_default() += bytes;
         }
@@ -82,46 +106,53 @@ async fn sizes(client: &Client, metadata: &MetadataResponse) -> Result<BTreeMap<
     Ok(sizes)
 }
 
+/// The start offsets and the end offsets of each topic.
+async fn ranges(client: &Client, topics: &[&Topic]) -> Vec<(Offsets, Offsets)> {
+    let offsets = |timestamp| kafka::offsets(client, topics, timestamp, false);
+    let (starts, ends) = join(offsets(EARLIEST), offsets(LATEST)).await;
+    starts.into_iter().zip(ends).collect()
+}
+
 #[derive(Template)]
 #[template(path = "partitions.html")]
 struct Partitions<'a> {
     topic: &'a Text,
-    rows: Vec<Partition>,
+    rows: Vec<Partition<'a>>,
     pager: Pager,
+    failure: Option<Failure>,
 }
 
-struct Partition {
+struct Partition<'a> {
     index: i32,
     leader: i32,
-    replicas: String,
-    in_sync: String,
+    replicas: &'a [NodeId],
+    in_sync: &'a [NodeId],
     start: Count,
     end: Count,
     records: Count,
 }
 
-async fn describe(client: &Client, topic: &Topic) -> Vec<Partition> {
-    let (starts, ends) = (topic.offsets(client, EARLIEST).await, topic.offsets(client, LATEST).await);
+pub(super) async fn partitions(context: Context) -> Result<Response> {
+    let mut topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
+    let mut shown = Vec::from_iter(topic.partitions);
+    let pager = Pager::paginate(&context.input, &mut shown)?;
+    topic.partitions = shown.into_iter().collect();
+    let (starts, ends) = only(ranges(&context.client, &[&topic]).await)?;
     let rows = topic.partitions.iter().map(|(&index, partition)| {
         let (start, end) = (starts.of(index).ok(), ends.of(index).ok());
         Partition {
             index,
             leader: partition.leader_id.0,
-            replicas: format::list(&partition.replica_nodes),
-            in_sync: format::list(&partition.isr_nodes),
+            replicas: &partition.replica_nodes,
+            in_sync: &partition.isr_nodes,
             start: Count(start),
             end: Count(end),
             records: Count(start.zip(end).map(|(start, end)| end - start)),
         }
     });
-    rows.collect()
-}
-
-pub(super) async fn partitions(context: Context) -> Result<Response> {
-    let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
-    let mut rows = describe(&context.client, &topic).await;
-    let pager = Pager::paginate(&context.input, &mut rows)?;
-    context.page("Topics", &topic.name, Partitions { topic: &topic.name, rows, pager }).await
+    let failure = topic.partitions.keys().find_map(|&index| ends.of(index).err());
+    let page = Partitions { topic: &topic.name, rows: rows.collect(), pager, failure };
+    context.page("Topics", &topic.name, page).await
 }
 
 pub(super) async fn create(context: Context) -> Result<Response> {

@@ -1,0 +1,140 @@
+//! The brokers of the cluster, dead or alive.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelane_client::{Destination, RequestError};
+use corelane_core::base::NodeId;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::messages::DescribeClusterRequest;
+use corelane_core::security::acl::Operation;
+use corelane_tokio_client::Client;
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use crate::failure::{Failure, Result, check};
+use crate::format::UNKNOWN;
+use crate::kafka::{Topic, ask, in_time};
+use crate::text::Text;
+
+#[derive(Clone)]
+pub(crate) enum State {
+    Up,
+    /// The page did not wait for its answer.
+    Pending,
+    /// The cluster lists it as running, but the console gets no answer. Without a quorum, nobody fences a dead broker.
+    Silent(Failure),
+    /// It is fenced, or known only from its replicas.
+    Down,
+}
+
+impl State {
+    pub(crate) async fn probe(client: &Client, id: NodeId) -> Self {
+        ask(client, Destination::Node(id), DescribeClusterRequest::default())
+            .await
+            .map_or_else(Self::Silent, |_| Self::Up)
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self, Self::Silent(_) | Self::Down)
+    }
+
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Up => "up",
+            Self::Pending => "no answer yet",
+            Self::Silent(_) => "no answer",
+            Self::Down => "down",
+        }
+    }
+
+    pub(crate) fn class(&self) -> &'static str {
+        match self {
+            Self::Up => "good",
+            Self::Pending => "caution",
+            Self::Silent(_) | Self::Down => "bad",
+        }
+    }
+}
+
+pub(crate) struct Broker {
+    pub(crate) address: Text,
+    pub(crate) rack: Text,
+    pub(crate) state: State,
+    pub(crate) leaders: usize,
+    pub(crate) replicas: usize,
+}
+
+impl Broker {
+    fn new(address: &str, rack: Option<&str>, state: State) -> Self {
+        Self { address: Text::new(address), rack: Text::new(rack.unwrap_or(UNKNOWN)), state, leaders: 0, replicas: 0 }
+    }
+}
+
+pub(crate) struct Roster {
+    pub(crate) cluster: Text,
+    pub(crate) brokers: BTreeMap<NodeId, Broker>,
+    /// The user's rights on the cluster, a bit for each operation.
+    operations: i32,
+}
+
+impl Roster {
+    pub(crate) async fn describe(client: &Client) -> Result<Self> {
+        let call = |include_fenced_brokers| {
+            let plain = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+            client.call(Destination::Any, DescribeClusterRequest { include_fenced_brokers, ..plain })
+        };
+        let calls = async {
+            match call(true).await {
+                // Kafka lists fenced brokers from 4.0 on (KIP-1073).
+                Err(RequestError::Unwritable(_)) => call(false).await,
+                result => result,
+            }
+        };
+        let response = in_time(&Destination::Any, calls).await?;
+        check(response.error_code, response.error_message.as_ref())?;
+        let brokers = response.brokers.iter().map(|it| {
+            let state = if it.is_fenced { State::Down } else { State::Pending };
+            (it.broker_id, Broker::new(&format!("{}:{}", it.host, it.port), it.rack.as_deref(), state))
+        });
+        let operations = response.cluster_authorized_operations;
+        Ok(Self { cluster: Text::new(&response.cluster_id), brokers: brokers.collect(), operations })
+    }
+
+    /// Fails unless the user has this right on the cluster.
+    pub(crate) fn require(&self, operation: Operation) -> Result<()> {
+        let is_allowed = self.operations & (1 << operation.0) != 0;
+        check(if is_allowed { ErrorCode::NONE } else { ErrorCode::CLUSTER_AUTHORIZATION_FAILED }, None)
+    }
+
+    /// The brokers that are not known to have failed.
+    pub(crate) fn running(&self) -> Vec<NodeId> {
+        self.brokers.iter().filter(|(_, broker)| !broker.state.has_failed()).map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn state(&self, id: NodeId) -> &State {
+        self.brokers.get(&id).map_or(&State::Down, |broker| &broker.state)
+    }
+
+    /// Finds out which of the running brokers answer.
+    pub(crate) async fn probe(&mut self, client: &Client, wait: Duration) {
+        let ids = self.running();
+        let probe = |id| timeout(wait, State::probe(client, id));
+        for (answer, id) in join_all(ids.clone().into_iter().map(probe)).await.into_iter().zip(ids) {
+            if let (Ok(answer), Some(broker)) = (answer, self.brokers.get_mut(&id)) {
+                broker.state = answer;
+            }
+        }
+    }
+
+    /// Counts the partitions of each broker, and adds the brokers that only the partitions name.
+    pub(crate) fn count(&mut self, topics: &[Topic]) {
+        for partition in topics.iter().flat_map(|topic| topic.partitions.values()) {
+            for &id in &partition.replica_nodes {
+                let broker = self.brokers.entry(id).or_insert_with(|| Broker::new(UNKNOWN, None, State::Down));
+                broker.replicas += 1;
+                broker.leaders += usize::from(partition.leader_id == id);
+            }
+        }
+    }
+}
