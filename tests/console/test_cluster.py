@@ -99,7 +99,7 @@ def test_lag_and_offset_reset(site, tab, topic):
     tab.open("/groups")
     tab.lists("billing", "classic", "Empty", topic, "0", "10")
     tab.follow("billing")
-    assert [row[2:] for row in tab.table()] == [["4", "10", "6"], ["1", "5", "4"], ["0", "0", "0"]]
+    assert [row[2:5] for row in tab.table(".positions")] == [["4", "10", "6"], ["1", "5", "4"], ["0", "0", "0"]]
 
     def planned():
         return [int(field.input_value()) for field in tab.page.get_by_label("New offset").all()]

@@ -21,7 +21,7 @@ def test_a_share_group_is_shown_reset_and_deleted(site, tab):
     tab.lists(group.name, "share", "Stable", "jobs", "2", "5")
     tab.follow(group.name)
     tab.sees("Start offset")
-    assert tab.table(".positions") == [["0", "raw, raw", "4", "10", "5"]]
+    assert [row[:5] for row in tab.table(".positions")] == [["0", "raw, raw", "4", "10", "5"]]
     assert [row[2:] for row in tab.table("#members")] == [["<b>first", "jobs-0"], ["second", "jobs-0"]]
     tab.refused("Delete group", "active members")
     tab.follow("Reset offsets")
@@ -83,7 +83,7 @@ def test_a_topic_lists_its_groups_on_several_pages(site, tab, topic):
     tab.open("/topic/partitions", topic=topic)
     with tab.page.expect_navigation():
         tab.page.get_by_label("Topic", exact=True).get_by_role("link", name="Groups").click()
-    assert [(*row[:2], row[-1]) for row in tab.table()[:2]] == [("both", "classic", "3"), ("queue-01", "share", "4")]
+    assert [(*row[:2], row[5]) for row in tab.table()[:2]] == [("both", "classic", "3"), ("queue-01", "share", "4")]
     tab.follow("Next")
     assert [row[0] for row in tab.table()] == [queue.name for queue in queues[50:]]
     assert {queue.delete() for queue in queues} == {0}

@@ -9,7 +9,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use axum::Router;
-use corelane_console::{CallError, ConnectClusters, LoadSource, Login, Registry, Shards, random_password};
+use corelane_console::{
+    CallError, ConnectClusters, LagSources, LoadSource, LocalBroker, Login, Registry, Shards, random_password,
+};
 use corelane_core::config::{ConfigError, ListenerSecurity, Setting};
 use corelane_server::metrics::queries::MetricsClient;
 use corelane_tls::Parts;
@@ -24,7 +26,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use crate::connections::Endpoint;
-use crate::metrics::{shard_loads, shard_totals};
+use crate::metrics::{Positions, shard_loads, shard_totals};
 use crate::panics;
 use crate::responses::{ErrorForm, PANICKED, plain_error};
 
@@ -55,6 +57,8 @@ pub struct WebOptions {
     pub https: Option<ListenerSecurity>,
     /// The shards of the broker in this process.
     pub shards: Option<MetricsClient>,
+    /// That broker is the whole cluster.
+    pub is_single_node: bool,
 }
 
 /// A console and a registry that listen. Their clients wait until [`serve`](Self::serve) is called.
@@ -162,8 +166,9 @@ impl Web {
         notices
     }
 
-    /// Begins to serve, as clients of this cluster. It returns at once.
-    pub fn serve(self, cluster: Cluster) {
+    /// Begins to serve, as clients of this cluster. It returns at once. With `inter_broker`, a console whose users
+    /// log in as themselves records lag while nobody looks.
+    pub fn serve(self, cluster: Cluster, inter_broker: Option<Cluster>) {
         let WebOptions { registry_topic: topic, mechanisms, search_bytes_per_second, https, shards, .. } = self.options;
         let attempts = Attempts::default();
         let registry = self.registry.map(|server| {
@@ -172,12 +177,14 @@ impl Web {
             calls_on(server.serve(router.clone()), router)
         });
         if let Some(server) = self.console {
+            let broker = shards.clone().map(|client| Box::new(Positions::new(client)) as Box<dyn LocalBroker>);
             let (router, sampling) = corelane_console::router(corelane_console::Options {
                 connect: cluster,
                 login: self.console_login,
                 kafka_connect: self.kafka_connect,
                 attempts,
                 registry,
+                lag: LagSources { broker, is_single_node: self.options.is_single_node, inter_broker },
                 load: shards
                     .clone()
                     .map(|client| -> LoadSource { Arc::new(move || Box::pin(shard_loads(client.clone()))) }),

@@ -18,6 +18,7 @@ use crate::text::Text;
 const ASSETS: &[(&str, &str, &str)] = &[
     ("/assets/charts.css", "text/css; charset=utf-8", include_str!("../assets/charts.css")),
     ("/assets/charts.js", "text/javascript; charset=utf-8", include_str!("../assets/charts.js")),
+    ("/assets/groups.css", "text/css; charset=utf-8", include_str!("../assets/groups.css")),
     ("/assets/plot.js", "text/javascript; charset=utf-8", include_str!("../assets/plot.js")),
     ("/assets/uplot.css", "text/css; charset=utf-8", include_str!("../assets/uplot/uPlot.min.css")),
     ("/assets/uplot.js", "text/javascript; charset=utf-8", include_str!("../assets/uplot/uPlot.iife.min.js")),

@@ -16,6 +16,7 @@ mod guard;
 mod history;
 mod input;
 mod kafka;
+mod lag;
 mod layout;
 mod limits;
 mod login;
@@ -35,12 +36,14 @@ use axum::middleware::from_fn_with_state;
 use axum::response::Response;
 use axum::routing::{get, post};
 use corelane_tokio_client::{Attempts, Cluster};
+use futures_util::future::join;
 use hdrhistogram::Histogram;
 use tokio::sync::{Mutex, Semaphore};
 
 pub use self::connect::ConnectClusters;
 use self::failure::Failure;
 pub use self::history::{LoadSource, ShardLoad, Traffic};
+pub use self::lag::{GroupOffsets, LagSources, LocalBroker, LogRange, RecordKey, StoredOffset, Survey, TopicLogs};
 
 /// The configuration of a console.
 pub struct Options {
@@ -58,6 +61,8 @@ pub struct Options {
     pub shards: Option<Shards>,
     /// The same shards, for the history.
     pub load: Option<LoadSource>,
+    /// The sources for the history of lag.
+    pub lag: LagSources,
     /// The rate at which all users together may read records.
     pub search_bytes_per_second: u64,
     /// The console is served by HTTPS.
@@ -122,6 +127,7 @@ struct Console {
     sessions: Mutex<session::Sessions>,
     samples: Mutex<pages::load::Samples>,
     history: history::History,
+    lag: lag::LagHistory,
     pacer: records::Pacer,
     readers: Semaphore,
 }
@@ -134,6 +140,7 @@ pub fn router(options: Options) -> (Router, impl Future<Output = ()> + Send) {
         sessions: Mutex::default(),
         samples: Mutex::default(),
         history: history::History::default(),
+        lag: lag::LagHistory::default(),
         pacer: records::Pacer::new(options.search_bytes_per_second),
         readers: Semaphore::new(limits::READERS_MAX),
         options,
@@ -145,7 +152,10 @@ pub fn router(options: Options) -> (Router, impl Future<Output = ()> + Send) {
         .fallback(|| async { Failure::not_found("The console has no such page.") })
         .layer(from_fn_with_state(Arc::clone(&console), guard::guard))
         .with_state(Arc::clone(&console));
-    (router, history::sample(console))
+    let sampling = async move {
+        join(history::sample(Arc::clone(&console)), lag::sample(&console)).await;
+    };
+    (router, sampling)
 }
 
 /// A password for [`Login::Password`].

@@ -103,7 +103,7 @@ impl ServerArguments {
         let https = self.https_config.as_deref().map(read_https_config).transpose()?;
         let web = listen(WebOptions { mechanisms, https, ..options }, PASSWORD_VARIABLE)?;
         writeln!(std::io::stdout().lock(), "ready: {}", web.locations())?;
-        web.serve(cluster);
+        web.serve(cluster, None);
         stop.forever().next();
         Ok(())
     }

@@ -7,6 +7,7 @@ mod groups;
 mod names;
 mod page;
 mod partitions;
+mod positions;
 mod process;
 mod recent;
 mod requests;
@@ -27,6 +28,7 @@ use corelane_server::metrics::queries::MetricsClient;
 
 pub(crate) use self::page::escape;
 use self::page::{Dialect, Page};
+pub(crate) use self::positions::Positions;
 use self::scrape::{Reports, Scraper};
 pub(crate) use self::shards::{shard_loads, shard_totals};
 use crate::health::Watch;

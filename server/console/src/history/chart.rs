@@ -11,7 +11,6 @@ use serde_json::{Map, Value, json};
 use super::Moment;
 
 #[derive(Clone, Copy, Serialize)]
-#[allow(dead_code)]
 pub(crate) enum Unit {
     Records,
     RecordsPerSecond,

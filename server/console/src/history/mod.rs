@@ -43,7 +43,6 @@ impl History {
     }
 
     /// Takes the sum of the end offsets of every topic of the cluster, or `None` where one offset is unknown.
-    #[allow(dead_code)]
     pub(crate) fn record_ends<'a>(&self, at: Moment, ends: impl IntoIterator<Item = (&'a str, TopicId, Option<i64>)>) {
         self.ends().record(at, ends.into_iter().map(|(name, id, end)| (TopicKey::new(id, name), end)));
     }

@@ -3,6 +3,7 @@
 pub(crate) mod connect;
 pub(crate) mod health;
 pub(crate) mod history;
+pub(crate) mod lag;
 pub(crate) mod search;
 
 use std::time::Duration;
@@ -27,8 +28,6 @@ pub(crate) const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Rows of one page of a list.
 pub(crate) const PAGE_ROWS_MAX: usize = 50;
-/// Groups whose offsets one request reads, in the search for a topic's groups.
-pub(crate) const GROUPS_PER_REQUEST_MAX: usize = 50;
 /// Memory for the assignment of a group. Clients make up those of classic groups, and the topologies of streams groups.
 pub(crate) const ASSIGNMENT_BYTES_MAX: usize = 16 << 20;
 /// Bytes of a key or value in a row of the message list.

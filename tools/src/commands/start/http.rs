@@ -26,6 +26,7 @@ pub(super) struct OwnWeb {
     cluster: Cluster,
     /// The advertised listener that they connect to. `None` if a client config file describes the connection.
     advertised: Option<Listener>,
+    inter_broker: Option<(Cluster, Listener)>,
 }
 
 /// Opens the configured ports. The shards must answer the metrics queries in the returned inbox.
@@ -64,6 +65,10 @@ impl OwnWeb {
                 (reach(properties, &ClusterArguments::of(Vec::new()))?, None)
             }
         };
+        // A client config file may name another cluster.
+        let (is_own, is_clustered) = (advertised.is_some(), config.is_broker && config.takes_members());
+        let needs_login = is_own && is_clustered && web.console_address.is_some() && !mechanisms.is_empty();
+        let inter_broker = needs_login.then(|| inter_broker(config)).transpose()?;
         let options = WebOptions {
             console_address: web.console_address,
             console_password: web.console_password,
@@ -74,20 +79,20 @@ impl OwnWeb {
             mechanisms,
             https: web.https,
             shards: Some(metrics_client),
+            is_single_node: is_own && !config.takes_members(),
         };
-        Ok(Self { web: listen(options, "corelane.console.password")?, cluster, advertised })
+        Ok(Self { web: listen(options, "corelane.console.password")?, cluster, advertised, inter_broker })
     }
 
     /// Starts serving once the broker is ready. A port that the system chose is not known earlier.
     pub(super) fn serve(mut self, ready: &Ready) -> WebEndpoints {
-        if let Some((address, local)) = self.advertised.and_then(|listener| locate(listener, ready)) {
-            self.cluster.config.bootstrap = vec![address.clone()];
-            self.cluster.shortcut = Some((address, connectable(local)));
+        if let Some(listener) = self.advertised {
+            self.cluster = through(self.cluster, listener, ready);
         }
         // A closed output must not stop the broker.
         let _ = writeln!(std::io::stdout().lock(), "{}", self.web.locations());
         let endpoints = self.web.endpoints();
-        self.web.serve(self.cluster);
+        self.web.serve(self.cluster, self.inter_broker.map(|(cluster, listener)| through(cluster, listener, ready)));
         endpoints
     }
 }
@@ -103,6 +108,26 @@ fn own_connector(config: &BrokerConfig, security: &ListenerSecurity) -> Result<T
     }
     TlsConnector::for_own_listener(security, |path| std::fs::read(path))
         .map_err(|error| Failure::new(error.to_string()))
+}
+
+/// The way in which this broker reaches the others, and the listener for that.
+fn inter_broker(config: &BrokerConfig) -> Result<(Cluster, Listener), Failure> {
+    let access = &config.cluster.brokers;
+    let open = || TlsConnector::open(&access.security, &|path| std::fs::read(path));
+    let tls = access.security.protocol.has_tls().then(open).transpose();
+    let mut cluster =
+        Cluster { tls: tls.map_err(|error| Failure::new(error.to_string()))?, ..Cluster::new(Vec::new()) };
+    cluster.config.credentials.clone_from(&access.credentials);
+    Ok((cluster, config.advertised[config.cluster.inter_broker_listener].clone()))
+}
+
+/// Makes clients begin at one of this broker's listeners.
+fn through(mut cluster: Cluster, listener: Listener, ready: &Ready) -> Cluster {
+    if let Some((address, local)) = locate(listener, ready) {
+        cluster.config.bootstrap = vec![address.clone()];
+        cluster.shortcut = Some((address, connectable(local)));
+    }
+    cluster
 }
 
 /// The address that clients are told for an advertised listener, and the address of its socket.

@@ -1,5 +1,7 @@
 //! Resets the offsets of a group in one topic. The user sees the new offsets first, and can edit each.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use axum::response::Response;
 
@@ -9,6 +11,7 @@ use crate::failure::{Failure, Result};
 use crate::format::{Count, parse_time};
 use crate::input::Input;
 use crate::kafka::{EARLIEST, LATEST, Offsets, Topic};
+use crate::lag::offsets;
 use crate::text::Text;
 
 #[derive(Template)]
@@ -54,11 +57,13 @@ async fn plan(context: &Context, group: &Text, is_share: bool, topic: &Topic) ->
         "shift" => Target::Shift(input.number("shift")?),
         _ => return Err(input.unknown("to", "latest, earliest, time, shift")),
     };
-    let current = requests::offsets(client, group, is_share).await?;
+    let stored = offsets::read(client, group.raw(), is_share).await?;
+    let stored = stored.into_iter().filter(|(name, _)| name == topic.name.raw()).flat_map(|(_, offsets)| offsets);
+    let current: BTreeMap<_, _> = stored.filter_map(|it| Some((it.partition, it.offset?))).collect();
     let (starts, ends) = (topic.offsets(client, EARLIEST).await, topic.offsets(client, LATEST).await);
     let rows = topic.partitions.keys().map(|&partition| {
         let (start, end) = (starts.of(partition)?, ends.of(partition)?);
-        let current = current.get(&(topic.name.clone(), partition)).and_then(|stored| stored.offset);
+        let current = current.get(&partition).copied();
         let new = match &target {
             Target::Earliest => Some(start),
             Target::Latest => Some(end),

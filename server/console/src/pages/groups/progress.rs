@@ -2,26 +2,28 @@
 
 use std::collections::BTreeMap;
 
+use askama::Template;
 use corelane_client::{Assignment, GroupDescription, GroupType, MemberDescription};
-use corelane_tokio_client::Client;
+use tokio::time::timeout;
 
-use super::requests::{self, TopicPartition};
+use super::{Order, requests};
+use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::format::{self, Count};
-use crate::kafka::{LATEST, Offsets, Topic};
+use crate::input::Input;
+use crate::lag::{GroupLag, Lag, OneGroup, Trend};
+use crate::layout::Pager;
 use crate::limits::ASSIGNMENT_BYTES_MAX;
-use crate::text::Text;
+use crate::limits::lag::{CELL_BYTES_MAX, MEMBERS_MAX, RESPONSE_TIME_MAX};
+use crate::text::{Text, shortened};
 
-/// The topics that a page has looked up, with their end offsets.
-pub(super) type Ends = BTreeMap<Text, Option<(Topic, Offsets)>>;
-
-pub(super) struct Member {
-    pub(super) id: Text,
-    pub(super) client: Text,
-    pub(super) host: Text,
+struct Member {
+    id: Text,
+    client: Text,
+    host: Text,
     /// Partitions, or active tasks.
-    pub(super) assignment: String,
-    pub(super) standby_tasks: String,
+    assignment: String,
+    standby_tasks: String,
 }
 
 impl Member {
@@ -31,8 +33,8 @@ impl Member {
             id: Text::new(&member.id),
             client: Text::new(&member.client_id),
             host: Text::new(member.host.trim_start_matches('/')),
-            assignment: format::list(names(&member.assignment, '-').chain(names(&tasks.active, '_'))),
-            standby_tasks: format::list(names(&tasks.standby, '_').chain(names(&tasks.warmup, '_'))),
+            assignment: cell(names(&member.assignment, '-').chain(names(&tasks.active, '_'))),
+            standby_tasks: cell(names(&tasks.standby, '_').chain(names(&tasks.warmup, '_'))),
         }
     }
 }
@@ -43,77 +45,105 @@ fn names(assignment: &Assignment, separator: char) -> impl Iterator<Item = Text>
     all.map(move |(name, index)| Text::new(&format!("{name}{separator}{index}")))
 }
 
+fn cell(items: impl IntoIterator<Item = Text>) -> String {
+    shortened(&format::list(items), CELL_BYTES_MAX)
+}
+
 /// The position of a group in one partition.
-pub(super) struct Position {
-    pub(super) partition: i32,
+struct Position {
+    topic: Text,
+    partition: i32,
     /// The committed offset, or the start offset of a share group.
-    pub(super) offset: Count,
-    pub(super) end: Count,
-    pub(super) lag: Count,
-    pub(super) clients: String,
-    counts_in_total: bool,
+    offset: Count,
+    /// Says that the offset is outside the log.
+    warning: Option<&'static str>,
+    end: Count,
+    lag: Lag,
+    clients: String,
 }
 
-/// A group with its positions by topic.
-pub(super) struct Progress {
-    pub(super) kind: GroupType,
-    pub(super) state: Text,
-    pub(super) members: Vec<Member>,
-    pub(super) topics: BTreeMap<Text, Vec<Position>>,
+/// The part of a group's page that refreshes.
+#[derive(Template)]
+#[template(path = "group_progress.html")]
+pub(super) struct Progress<'a> {
+    pub(super) input: &'a Input,
+    pub(super) group: GroupLag,
+    trend: Trend,
+    recording_note: String,
+    /// `None` if the brokers withhold them.
+    member_count: Option<usize>,
+    members: Vec<Member>,
+    /// The positions of this page, by topic.
+    topics: Vec<(Text, Vec<Position>)>,
+    pager: Pager,
 }
 
-impl Progress {
-    pub(super) async fn read(client: &Client, name: &Text, types: &[GroupType], ends: &mut Ends) -> Result<Self> {
-        let group = requests::describe(client, name, types).await?;
-        let group = group.ok_or_else(|| Failure::not_found(format!("There is no group \"{name}\".")))?;
-        let is_share = group.kind == GroupType::Share;
-        let offsets = requests::offsets(client, name, is_share).await?;
-        let mut owners: BTreeMap<_, _> = offsets.keys().map(|key| (key.clone(), Vec::new())).collect();
-        owners.extend(clients_by_partition(&group)?);
-        let mut topics = BTreeMap::<_, Vec<_>>::new();
-        for (key, clients) in owners {
-            let stored = offsets.get(&key).copied().unwrap_or_default();
-            let (topic, partition) = key;
-            if !ends.contains_key(&topic) {
-                ends.insert(topic.clone(), look_up(client, &topic).await);
+impl<'a> Progress<'a> {
+    pub(super) async fn read(context: &'a Context) -> Result<Self> {
+        let (input, history) = (&context.input, &context.console.lag);
+        let order = Order::read(input)?;
+        let (description, group) = measure(context).await?;
+        let mut positions = positions(&description, &group)?;
+        positions.sort_by_key(|position| order.key(position.lag));
+        let pager = Pager::paginate(input, &mut positions)?;
+        let mut topics: Vec<(Text, Vec<_>)> = Vec::new();
+        for position in positions {
+            match topics.iter_mut().find(|(topic, _)| *topic == position.topic) {
+                Some((_, positions)) => positions.push(position),
+                None => topics.push((position.topic.clone(), vec![position])),
             }
-            let found = ends.get(&topic).and_then(Option::as_ref);
-            // The topics of one task may differ in their number of partitions.
-            if group.kind == GroupType::Streams && found.is_some_and(|(it, _)| !it.partitions.contains_key(&partition))
-            {
-                continue;
-            }
-            let end = found.and_then(|(_, offsets)| offsets.of(partition).ok());
-            let unread = end.zip(stored.offset).map(|(end, offset)| end.saturating_sub(offset).max(0));
-            topics.entry(topic).or_default().push(Position {
-                partition,
-                offset: Count(stored.offset),
-                end: Count(end),
-                lag: Count(if is_share { stored.share_lag } else { unread }),
-                clients: format::list(clients),
-                counts_in_total: stored.offset.is_some() || stored.is_failed,
-            });
         }
-        let members = group.members.iter().map(Member::new).collect();
-        Ok(Self { kind: group.kind, state: Text::new(&group.state), members, topics })
+        Ok(Self {
+            input,
+            trend: history.trend(&group.total, None),
+            recording_note: history.recording_note(&group.total),
+            group: group.total,
+            member_count: (!requests::is_withheld(&description)).then_some(description.members.len()),
+            members: description.members.iter().take(MEMBERS_MAX).map(Member::new).collect(),
+            topics,
+            pager,
+        })
     }
 
-    pub(super) fn lag(&self) -> Count {
-        total_lag(self.topics.values().flatten())
-    }
-
-    pub(super) fn lag_in(&self, topic: &Text) -> Count {
-        total_lag(self.topics.get(topic).into_iter().flatten())
+    fn lag_in(&self, topic: &Text) -> Count {
+        self.group.lag(Some(topic)).records
     }
 }
 
-async fn look_up(client: &Client, name: &Text) -> Option<(Topic, Offsets)> {
-    let topic = Topic::find(client, name).await.ok()?;
-    let ends = topic.offsets(client, LATEST).await;
-    Some((topic, ends))
+/// Describes and measures the group that a request names.
+pub(super) async fn measure(context: &Context) -> Result<(GroupDescription, OneGroup)> {
+    let name = context.input.name("group")?;
+    let described = timeout(RESPONSE_TIME_MAX * 2, requests::describe(&context.client, &name, &GroupType::ALL)).await;
+    let described = described.map_err(|_| Failure::unavailable("The coordinator of this group does not answer."))??;
+    let mut description = described.ok_or_else(|| Failure::not_found(format!("There is no group \"{name}\".")))?;
+    let group = OneGroup::read(context, &name, &description).await?;
+    // Brokers do not filter the assignment of a classic group.
+    for member in &mut description.members {
+        member.assignment.retain(|topic, _| group.topics.contains_key(topic));
+    }
+    Ok((description, group))
 }
 
-fn clients_by_partition(group: &GroupDescription) -> Result<BTreeMap<TopicPartition, Vec<Text>>> {
+fn positions(description: &GroupDescription, group: &OneGroup) -> Result<Vec<Position>> {
+    let mut owners: BTreeMap<_, _> = group.partitions.keys().map(|key| (key.clone(), Vec::new())).collect();
+    owners.extend(clients_by_partition(description)?);
+    let positions = owners.into_iter().filter_map(|(key, clients)| {
+        let (offset, lag) = group.partitions.get(&key).copied().unwrap_or((None, Lag::UNKNOWN));
+        let (topic, partition) = key;
+        // The topics of one task may differ in their number of partitions.
+        let log = group.topics.get(topic.raw())?.log(partition)?;
+        let warning = match offset.zip(log.end) {
+            Some((offset, _)) if offset < log.start => Some("before the start"),
+            Some((offset, end)) if offset > end => Some("beyond the end"),
+            _ => None,
+        };
+        let (offset, end) = (Count(offset), Count(log.end));
+        Some(Position { topic, partition, offset, warning, end, lag, clients: cell(clients) })
+    });
+    Ok(positions.collect())
+}
+
+fn clients_by_partition(group: &GroupDescription) -> Result<BTreeMap<(Text, i32), Vec<Text>>> {
     let (mut clients, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
     for member in &group.members {
         let tasks = [&member.tasks.active, &member.tasks.standby, &member.tasks.warmup];
@@ -130,10 +160,4 @@ fn clients_by_partition(group: &GroupDescription) -> Result<BTreeMap<TopicPartit
         }
     }
     Ok(clients)
-}
-
-/// The lag in all partitions with an offset. It is unknown if that of one is.
-fn total_lag<'a>(positions: impl Iterator<Item = &'a Position>) -> Count {
-    let lags = positions.filter(|position| position.counts_in_total).map(|position| position.lag.0);
-    Count(lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?))).flatten())
 }

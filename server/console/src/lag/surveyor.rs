@@ -1,0 +1,225 @@
+//! Makes a survey by Kafka's protocol. It needs only Describe, and sends no FindCoordinator, which would create a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use axum::http::StatusCode;
+use corelane_client::{Destination, GroupType};
+use corelane_core::base::{NodeId, Uuid};
+use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
+use corelane_core::protocol::messages::{ListGroupsRequest, ListOffsetsRequest};
+use corelane_core::protocol::{KafkaString, Request};
+use corelane_tokio_client::Client;
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::offsets::{self, BY_NAME_VERSION_MAX, ONE_GROUP_VERSION_MAX};
+use super::survey::{GroupOffsets, LogRange, Survey, TopicLogs};
+use super::{hash, lock};
+use crate::failure::{Failure, Result, check};
+use crate::kafka::{EARLIEST, LATEST, no_retry};
+use crate::limits::lag::{
+    REQUEST_GROUPS_MAX, REQUEST_PARTITIONS_MAX, RESPONSE_TIME_MAX, SURVEY_GROUPS_MAX, SURVEY_OFFSETS_MAX,
+};
+
+/// A leader, a topic and a partition.
+pub(super) type Place<'a> = (NodeId, &'a str, i32);
+
+/// The requests of one survey.
+pub(super) struct Surveyor<'a> {
+    pub(super) client: &'a Client,
+    silent: Mutex<BTreeSet<NodeId>>,
+    offset_count: AtomicUsize,
+}
+
+impl<'a> Surveyor<'a> {
+    pub(super) fn new(client: &'a Client) -> Self {
+        Self { client, silent: Mutex::default(), offset_count: AtomicUsize::new(0) }
+    }
+
+    pub(super) async fn ask<R>(&self, broker: NodeId, request: R, version_max: i16) -> Result<R::Response>
+    where
+        R: Request + Send + 'static,
+    {
+        if !lock(&self.silent).contains(&broker) {
+            let call = self.client.call_until(Destination::Node(broker), request, version_max, no_retry);
+            if let Ok(response) = timeout(RESPONSE_TIME_MAX, call).await {
+                return Ok(response?);
+            }
+            lock(&self.silent).insert(broker);
+        }
+        Err(Failure::unavailable(format!("Broker {broker} does not answer.")))
+    }
+
+    /// All groups except the denied ones, and all topics without their ends. The failures name missing groups.
+    pub(super) async fn all(&self, is_denied: &(dyn Fn(&str) -> bool + Sync)) -> Result<(Survey, Vec<Failure>)> {
+        let metadata = self.client.metadata(None).await?;
+        let (mut groups, mut failures) = (Vec::new(), Vec::new());
+        let listings = join_all(metadata.brokers.iter().map(|it| self.groups_of(it.node_id, is_denied))).await;
+        for (broker, (found, outcome)) in metadata.brokers.iter().zip(listings) {
+            groups.extend(found);
+            failures
+                .extend(outcome.err().map(|it| it.about(format!("Groups of broker {} are missing", broker.node_id))));
+        }
+        // Two brokers may list a group while its coordinator moves.
+        groups.sort_by(|a, b| (&a.name, a.failure.is_some()).cmp(&(&b.name, b.failure.is_some())));
+        groups.dedup_by(|a, b| a.name == b.name);
+        Ok((Survey { groups, topics: metadata.topics.iter().filter_map(logs_of).collect() }, failures))
+    }
+
+    /// These topics, or all, without their ends.
+    pub(super) async fn topics(&self, names: Option<&[String]>) -> Result<BTreeMap<String, TopicLogs>> {
+        Ok(self.client.metadata(names).await?.topics.iter().filter_map(logs_of).collect())
+    }
+
+    async fn groups_of(
+        &self,
+        broker: NodeId,
+        is_denied: &(dyn Fn(&str) -> bool + Sync),
+    ) -> (Vec<GroupOffsets>, Result<()>) {
+        let listing = match self.ask(broker, ListGroupsRequest::default(), i16::MAX).await {
+            Ok(listing) => listing,
+            Err(failure) => return (Vec::new(), Err(failure)),
+        };
+        let listed = listing.groups.iter().take(SURVEY_GROUPS_MAX).filter(|it| !is_denied(&it.group_id));
+        let mut groups: Vec<_> =
+            listed.map(|it| GroupOffsets::new(&it.group_id, &it.group_type, &it.group_state)).collect();
+        // Abandoned groups must not crowd out those with members.
+        groups.sort_by_key(|group| (group.state == "Empty", group.kind == GroupType::Share));
+        for alike in groups.chunk_by_mut(are_alike) {
+            self.read_offsets(broker, alike).await;
+        }
+        if listing.groups.len() > SURVEY_GROUPS_MAX {
+            return (groups, Err(Failure::unavailable(format!("it has more than {SURVEY_GROUPS_MAX}."))));
+        }
+        (groups, check(listing.error_code, None))
+    }
+
+    /// The size of a group is not known beforehand, so each request is sized by the response before it.
+    async fn read_offsets(&self, broker: NodeId, mut rest: &mut [GroupOffsets]) {
+        let (mut count, mut count_max) = (1, REQUEST_GROUPS_MAX);
+        while !rest.is_empty() {
+            count = count.min(rest.len());
+            let batch = rest.split_at_mut(count).0;
+            match self.read_batch(broker, batch).await {
+                Ok(()) => {}
+                // Before Kafka 3.0, a request names one group.
+                Err(failure) if count > 1 && failure.status == StatusCode::BAD_REQUEST => {
+                    (count, count_max) = (1, 1);
+                    continue;
+                }
+                Err(failure) => batch.iter_mut().for_each(|group| group.failure = Some(failure.clone())),
+            }
+            let offsets: usize = batch.iter().map(GroupOffsets::offset_count).sum();
+            self.offset_count.fetch_add(offsets, Ordering::Relaxed);
+            rest = rest.split_at_mut(count).1;
+            count = (REQUEST_PARTITIONS_MAX * count / offsets.max(1)).clamp(1, count_max.min(count * 4));
+        }
+    }
+
+    async fn read_batch(&self, broker: NodeId, batch: &mut [GroupOffsets]) -> Result<()> {
+        if self.offset_count.load(Ordering::Relaxed) > SURVEY_OFFSETS_MAX {
+            return Err(Failure::unavailable("The groups have too many offsets for one list. Open this group."));
+        }
+        let names: Vec<&str> = batch.iter().map(|group| group.name.as_str()).collect();
+        let mut found = if batch.iter().any(|group| group.kind == GroupType::Share) {
+            offsets::of_share_groups(self.ask(broker, offsets::share_request(&names), i16::MAX).await?)
+        } else if let [name] = names.as_slice() {
+            let response = self.ask(broker, offsets::single_request(name), ONE_GROUP_VERSION_MAX).await?;
+            BTreeMap::from([((*name).to_owned(), offsets::of_single_group(&response))])
+        } else {
+            offsets::of_groups(self.ask(broker, offsets::request(&names), BY_NAME_VERSION_MAX).await?)
+        };
+        for group in batch {
+            match found.remove(&group.name).unwrap_or_else(|| Err(offsets::missing())) {
+                Ok(topics) => group.topics = topics,
+                Err(failure) => group.failure = Some(failure),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the ends of all logs, and the starts of those with lag. It follows the offsets, so that none of them has
+    /// overtaken its end.
+    pub(super) async fn read_ranges(&self, survey: &mut Survey) {
+        let names: Vec<String> = survey.topics.keys().cloned().collect();
+        let mut wanted = Vec::new();
+        for (name, topic) in names.iter().zip(survey.topics.values()) {
+            let logs = topic.logs.iter().zip(0..);
+            wanted.extend(logs.filter_map(|(log, index)| Some(((log.leader?, name.as_str(), index), LATEST))));
+        }
+        for ((_, name, index), end, _) in self.list_offsets(wanted).await {
+            if let Some(log) = survey.topics.get_mut(name).and_then(|topic| topic.log_mut(index)) {
+                log.end = Some(end).filter(|end| *end >= 0);
+            }
+        }
+        let mut wanted = Vec::new();
+        for (name, offsets) in survey.groups.iter().flat_map(|group| &group.topics) {
+            let Some(topic) = survey.topics.get(name) else { continue };
+            wanted.extend(offsets.iter().filter_map(|stored| {
+                let log = topic.log(stored.partition).filter(|log| stored.offset < log.end)?;
+                Some(((log.leader?, name.as_str(), stored.partition), EARLIEST))
+            }));
+        }
+        for ((_, name, index), start, _) in self.list_offsets(wanted).await {
+            if let Some(log) = survey.topics.get_mut(name).and_then(|topic| topic.log_mut(index)) {
+                log.start = start;
+            }
+        }
+    }
+
+    /// Asks each place for a timestamp, and returns offset and timestamp of each answer without an error.
+    pub(super) async fn list_offsets<'p>(&self, mut wanted: Vec<(Place<'p>, i64)>) -> Vec<(Place<'p>, i64, i64)> {
+        wanted.sort();
+        wanted.dedup_by_key(|(place, _)| *place);
+        let calls: Vec<_> = wanted.chunk_by(|a, b| a.0.0 == b.0.0).map(|part| self.list_at_leader(part)).collect();
+        join_all(calls).await.concat()
+    }
+
+    async fn list_at_leader<'p>(&self, wanted: &[(Place<'p>, i64)]) -> Vec<(Place<'p>, i64, i64)> {
+        let mut found = Vec::new();
+        for part in wanted.chunks(REQUEST_PARTITIONS_MAX) {
+            let Some(&((leader, ..), _)) = part.first() else { break };
+            let Ok(response) = self.ask(leader, list_request(part), i16::MAX).await else { break };
+            for topic in &response.topics {
+                let position = part.binary_search_by_key(&topic.name.as_str(), |((_, name, _), _)| name);
+                let Some(&((_, name, _), _)) = position.ok().and_then(|it| part.get(it)) else { continue };
+                let answers = topic.partitions.iter().filter(|it| it.error_code.is_none());
+                found.extend(answers.map(|it| ((leader, name, it.partition_index), it.offset.0, it.timestamp.0)));
+            }
+        }
+        found
+    }
+}
+
+/// Whether one request can read the offsets of both groups.
+fn are_alike(a: &GroupOffsets, b: &GroupOffsets) -> bool {
+    (a.kind == GroupType::Share) == (b.kind == GroupType::Share)
+}
+
+fn list_request(wanted: &[(Place<'_>, i64)]) -> ListOffsetsRequest {
+    let mut topics: Vec<ListOffsetsTopic> = Vec::new();
+    for &((_, name, partition_index), timestamp) in wanted {
+        let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+        match topics.last_mut().filter(|topic| topic.name == name) {
+            Some(topic) => topic.partitions.push(partition),
+            None => topics.push(ListOffsetsTopic { name: KafkaString::copied(name), partitions: vec![partition] }),
+        }
+    }
+    ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
+}
+
+fn logs_of(topic: &MetadataResponseTopic) -> Option<(String, TopicLogs)> {
+    let name = topic.name.as_deref().filter(|_| !topic.partitions.is_empty())?;
+    // Topics have no id before Kafka 2.8.
+    let id = if topic.topic_id == Uuid::ZERO { Uuid(u128::from(hash(name)).to_be_bytes()) } else { topic.topic_id };
+    let mut logs = TopicLogs { id, logs: vec![LogRange::default(); topic.partitions.len()] };
+    for partition in &topic.partitions {
+        if let Some(log) = logs.log_mut(partition.partition_index.0) {
+            log.leader = Some(partition.leader_id).filter(|leader| leader.0 >= 0);
+        }
+    }
+    Some((name.to_owned(), logs))
+}
