@@ -207,8 +207,8 @@ impl From<&str> for Json {
 /// The exact value of a JSON number with up to 38 significant digits. The mantissa has no trailing zeros.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Decimal {
-    mantissa: i128,
-    exponent: i64,
+    pub mantissa: i128,
+    pub exponent: i64,
 }
 
 impl Decimal {

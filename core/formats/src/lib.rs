@@ -15,6 +15,7 @@ mod json;
 mod json_schema;
 pub mod limits;
 mod protobuf;
+mod sample;
 pub mod wire;
 
 use std::fmt;

@@ -36,6 +36,10 @@ pub const PROTOBUF_DEFAULT_BYTES_MAX: usize = 512;
 pub const PATTERN_BYTES_MAX: usize = 4 << 10;
 /// A compiled regular expression.
 pub const COMPILED_PATTERN_BYTES_MAX: usize = 1 << 20;
+/// The names and values of a sample, with those that were tried and dropped.
+pub const SAMPLE_BYTES_MAX: usize = 128 << 10;
+/// Levels of a sample.
+pub const SAMPLE_DEPTH_MAX: usize = 32;
 /// Incompatibilities that one comparison reports.
 pub const FINDINGS_MAX: usize = 20;
 /// The length at which the message and the path of an error are cut.

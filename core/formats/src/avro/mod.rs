@@ -6,6 +6,7 @@ mod encode;
 mod identity;
 mod parse;
 mod print;
+mod sample;
 mod times;
 mod validate;
 

@@ -13,14 +13,13 @@ type Evaluated = HashSet<usize>;
 
 impl JsonSchema {
     pub(crate) fn check(&self, value: &Json) -> Result<()> {
-        let mut checker =
-            Checker { nodes: &self.nodes, patterns: Patterns::default(), budget: Budget::default(), undecided: None };
+        let mut checker = Checker::new(&self.nodes);
         let result = checker.check(ROOT, value);
         checker.undecided.map_or(result.map(drop), Err)
     }
 }
 
-struct Checker<'a> {
+pub(super) struct Checker<'a> {
     nodes: &'a [Node],
     patterns: Patterns,
     budget: Budget,
@@ -28,8 +27,12 @@ struct Checker<'a> {
     undecided: Option<Error>,
 }
 
-impl Checker<'_> {
-    fn check(&mut self, id: NodeId, value: &Json) -> Result<Evaluated> {
+impl<'a> Checker<'a> {
+    pub(super) fn new(nodes: &'a [Node]) -> Self {
+        Self { nodes, patterns: Patterns::default(), budget: Budget::default(), undecided: None }
+    }
+
+    pub(super) fn check(&mut self, id: NodeId, value: &Json) -> Result<Evaluated> {
         let mut evaluated = Evaluated::new();
         self.budget.enter()?;
         let result = self.apply(id, value, &mut evaluated);
@@ -188,10 +191,7 @@ impl Checker<'_> {
             if let Some(names) = object.names {
                 self.check(names, &name.as_str().into()).map_err(|error| error.within(name))?;
             }
-            let mut schemas = Vec::from_iter(object.properties.get(name).copied());
-            for (pattern, schema) in &object.patterns {
-                schemas.extend(self.matches(pattern, name)?.then_some(*schema));
-            }
+            let mut schemas = self.declared(object, name)?;
             if schemas.is_empty() {
                 schemas
                     .extend(object.rest.additional.or(object.rest.unevaluated.filter(|_| !evaluated.contains(&index))));
@@ -202,6 +202,15 @@ impl Checker<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The schemas that `properties` and `patternProperties` give a property.
+    pub(super) fn declared(&mut self, object: &Object, name: &str) -> Result<Vec<NodeId>> {
+        let mut schemas = Vec::from_iter(object.properties.get(name).copied());
+        for (pattern, schema) in &object.patterns {
+            schemas.extend(self.matches(pattern, name)?.then_some(*schema));
+        }
+        Ok(schemas)
     }
 
     fn matches(&mut self, pattern: &str, text: &str) -> Result<bool> {

@@ -6,6 +6,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::patterns::check_syntax;
 use super::resolve::Resolver;
+use super::sample_text::example;
 use super::{Array, BOUNDS, Bound, Combinator, JsonSchema, Node, NodeId, Object, Rest, Shape};
 use crate::Reference;
 use crate::error::{Error, Result, bail, ensure};
@@ -82,6 +83,7 @@ impl<'a> Compiler<'a> {
                 self.minor_flaw = locate(&error, json, document).or(Some(error));
             }
             node.has_default = json.get("default").is_some();
+            node.example = example(json);
             node.is_connect_bytes = json.get("connect.type").and_then(Json::as_str) == Some("bytes");
             self.nodes[id] = node;
         }

@@ -11,6 +11,8 @@ mod compile;
 mod look_around;
 mod patterns;
 mod resolve;
+mod sample;
+mod sample_text;
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -60,6 +62,8 @@ struct Node {
     /// There is no `type`: the shape was inferred from other keywords, and values of other types pass.
     is_inferred: bool,
     has_default: bool,
+    /// The JSON that a sample tries first.
+    example: Option<Box<str>>,
     /// `"connect.type": "bytes"`. Kafka Connect has written such decimals both as strings and as numbers.
     is_connect_bytes: bool,
 }

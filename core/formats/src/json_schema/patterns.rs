@@ -9,7 +9,7 @@ use regex_syntax::ast::parse::Parser;
 use regex_syntax::hir::Hir;
 
 use super::look_around::{self, LOOK_AROUNDS};
-use crate::error::{Result, bail, ensure};
+use crate::error::{Error, Result, bail, ensure};
 use crate::limits::{Budget, COMPILED_PATTERN_BYTES_MAX, PATTERN_BYTES_MAX};
 
 /// Most expressions compile to less than this.
@@ -71,13 +71,13 @@ pub(super) fn check_syntax(pattern: &str) -> Result<()> {
 fn compile(pattern: &str, budget: &mut Budget) -> Result<Compiled> {
     ensure!(pattern.len() <= PATTERN_BYTES_MAX, "a pattern exceeds the limit of {PATTERN_BYTES_MAX} bytes");
     // With a flag such as (?i), folding the case of a large class takes milliseconds.
-    if pattern.split("(?").skip(1).any(|group| group.starts_with(char::is_alphabetic)) {
+    if has_flags(pattern) {
         budget.spend(pattern.len() * CASE_FOLDING_STEPS)?;
     }
     let (translated, has_look_around) = translate(pattern);
     if has_look_around {
         budget.spend(pattern.len() * TREE_STEPS)?;
-        if let Ok(tree) = ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&translated) {
+        if let Ok(tree) = tree(pattern) {
             return Ok(Compiled::WithLookAround(tree));
         }
     } else {
@@ -90,6 +90,16 @@ fn compile(pattern: &str, budget: &mut Budget) -> Result<Compiled> {
         }
     }
     bail!("the pattern '{pattern:.80}' cannot be checked: it is invalid or too large, or has backreferences")
+}
+
+pub(super) fn has_flags(pattern: &str) -> bool {
+    pattern.split("(?").skip(1).any(|group| group.starts_with(char::is_alphabetic))
+}
+
+/// The syntax tree, in which each look-around is a named group.
+pub(super) fn tree(pattern: &str) -> Result<Hir> {
+    ensure!(pattern.len() <= PATTERN_BYTES_MAX, "a pattern exceeds the limit of {PATTERN_BYTES_MAX} bytes");
+    ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&translate(pattern).0).map_err(Error::new)
 }
 
 /// Translates from ECMAScript, where `\d` and `\w` match only ASCII. Also returns whether there is look-around.

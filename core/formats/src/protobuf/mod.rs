@@ -16,6 +16,7 @@ mod link;
 mod options;
 mod print;
 mod record;
+mod sample;
 mod source;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};

@@ -56,13 +56,19 @@ impl Protobuf {
         String::from_utf8(serializer.into_inner().0).map_err(Error::new)
     }
 
-    pub(crate) fn encode(&self, text: &str, json: &Json, name: Option<&str>) -> Result<Vec<u8>> {
+    /// The message of this name, or the first.
+    pub(super) fn chosen_message(&self, name: Option<&str>) -> Result<MessageDescriptor> {
         let found = name.map_or(self.messages().next(), |name| {
             self.own_message(name).or_else(|| self.own_message(&format!("{}.{name}", self.linked.package_name())))
         });
         let Some(descriptor) = found else {
             bail!("the schema has no such message; it has [{}]", self.message_names().join(", "))
         };
+        Ok(descriptor)
+    }
+
+    pub(crate) fn encode(&self, text: &str, json: &Json, name: Option<&str>) -> Result<Vec<u8>> {
+        let descriptor = self.chosen_message(name)?;
         // A descriptor's path alternates between field numbers and indexes.
         let indexes: Vec<i32> = descriptor.path().iter().skip(1).step_by(2).copied().collect();
         let indexes = if indexes == [0] { &[][..] } else { &indexes };

@@ -6,6 +6,7 @@ mod identity;
 mod json_schema;
 mod oracles;
 mod protobuf;
+mod samples;
 mod wire;
 
 use corelane_formats::{Direction, Error, Format, Policy, Reference, Schema};
