@@ -35,6 +35,12 @@ impl FromRequest<Arc<Console>> for Context {
 }
 
 impl Context {
+    /// The same user with other fields.
+    pub(crate) fn with_input(&self, input: Input) -> Self {
+        let (console, session) = (Arc::clone(&self.console), Arc::clone(&self.session));
+        Self { console, session, client: self.client.clone(), input }
+    }
+
     /// Waits for a permit to hold records or schemas in memory. A request must not take two.
     pub(crate) async fn reader_permit(&self) -> Result<SemaphorePermit<'_>> {
         self.console.readers.acquire().await.map_err(Failure::unavailable)

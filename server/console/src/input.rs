@@ -16,6 +16,7 @@ use crate::format::Size;
 use crate::limits::FIELDS_MAX;
 use crate::text::Text;
 
+#[derive(Clone)]
 pub(crate) struct Input(BTreeMap<String, String>);
 
 impl Input {
@@ -38,6 +39,17 @@ impl Input {
             }
         }
         Ok(Self(fields))
+    }
+
+    /// The last of repeated fields counts.
+    pub(crate) fn of<'a>(fields: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+        Self(fields.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    pub(crate) fn without(&self, name: &str) -> Self {
+        let mut others = self.clone();
+        others.0.remove(name);
+        others
     }
 
     /// A field exactly as it was sent. A missing field is empty.

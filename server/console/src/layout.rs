@@ -30,6 +30,9 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/assets/messages.css", "text/css; charset=utf-8", include_str!("../assets/messages.css")),
     ("/assets/messages.js", "text/javascript; charset=utf-8", include_str!("../assets/messages.js")),
     ("/assets/logo.svg", "image/svg+xml", include_str!("../assets/logo.svg")),
+    ("/assets/produce.js", "text/javascript; charset=utf-8", include_str!("../assets/produce.js")),
+    ("/assets/replay.css", "text/css; charset=utf-8", include_str!("../assets/replay.css")),
+    ("/assets/replay.js", "text/javascript; charset=utf-8", include_str!("../assets/replay.js")),
 ];
 
 pub(crate) fn assets() -> Router<Arc<Console>> {

@@ -21,8 +21,10 @@ mod layout;
 mod limits;
 mod login;
 mod pages;
+mod producing;
 mod records;
 mod registry;
+mod replay;
 mod session;
 mod text;
 
@@ -130,6 +132,7 @@ struct Console {
     lag: lag::LagHistory,
     pacer: records::Pacer,
     readers: Semaphore,
+    replays: replay::Jobs,
 }
 
 /// All routes of the console. Requests should carry the peer's `SocketAddr` as an extension, to limit login attempts.
@@ -143,6 +146,7 @@ pub fn router(options: Options) -> (Router, impl Future<Output = ()> + Send) {
         lag: lag::LagHistory::default(),
         pacer: records::Pacer::new(options.search_bytes_per_second),
         readers: Semaphore::new(limits::READERS_MAX),
+        replays: replay::Jobs::default(),
         options,
     });
     let router = pages::routes()

@@ -4,16 +4,20 @@ use std::collections::BTreeSet;
 
 use axum::body::{Body, to_bytes};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{Method, Request};
+use axum::http::{Method, Request, StatusCode};
 use corelane_formats::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
+use corelane_formats::wire::SchemaId;
 use corelane_formats::{Format, Reference, Schema};
 use corelane_tokio_client::SessionLogin;
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::Login;
 use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::limits::REGISTRY_BYTES_MAX;
+use crate::limits::replay::SUBJECT_TIME_MAX;
+use crate::records::Part;
 use crate::text::Text;
 
 pub(crate) async fn get(context: &Context, path: &str) -> Result<Value> {
@@ -38,6 +42,41 @@ pub(crate) async fn call(context: &Context, method: Method, path: &str, body: Op
     let unreadable = |_| Failure::unavailable(format!("The registry answered {} without JSON.", head.status));
     let body: Value = serde_json::from_slice(&body).map_err(unreadable)?;
     if head.status.is_success() { Ok(body) } else { Err(Failure::new(head.status, string(&body, "message"))) }
+}
+
+/// The subject that serializers use by default.
+pub(crate) fn subject_of(topic: &Text, part: Part) -> Text {
+    Text::new(&format!("{}-{}", topic.raw(), part.name()))
+}
+
+/// Whether a schema is a version of a subject, or was one before a soft deletion.
+pub(crate) async fn has_schema(context: &Context, subject: &Text, id: SchemaId) -> Result<bool> {
+    let ids = match id {
+        SchemaId::Id(id) => vec![id.into()],
+        SchemaId::Guid(_) => {
+            let ids = optional(get(context, &format!("/schemas/guids/{id}/ids")).await)?;
+            ids.iter().flat_map(elements).map(|entry| number(entry, "id")).collect()
+        }
+    };
+    for id in ids {
+        let subjects = optional(get(context, &format!("/schemas/ids/{id}/subjects?deleted=true")).await)?;
+        if subjects.iter().flat_map(elements).any(|name| name == subject.raw()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Bounds the calls of a page that also works without the registry.
+pub(crate) async fn in_time<T>(calls: impl Future<Output = Result<T>>) -> Result<T> {
+    timeout(SUBJECT_TIME_MAX, calls).await.map_err(|_| Failure::unavailable("The schema registry does not answer."))?
+}
+
+fn optional<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(failure) if failure.status == StatusCode::NOT_FOUND => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// A string member of a response. A missing one is empty.
@@ -77,6 +116,11 @@ impl Link {
 }
 
 impl Stored {
+    /// `None` if there is no such subject, or no registry.
+    pub(crate) async fn latest(context: &Context, subject: &Text) -> Result<Option<Self>> {
+        optional(Self::of_subject(context, subject, None).await)
+    }
+
     /// A version of a subject, or its latest.
     pub(crate) async fn of_subject(context: &Context, subject: &Text, version: Option<i64>) -> Result<Self> {
         let version = version.map_or_else(|| "latest".to_owned(), |version| version.to_string());

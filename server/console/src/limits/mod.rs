@@ -4,6 +4,7 @@ pub(crate) mod connect;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod lag;
+pub(crate) mod replay;
 pub(crate) mod search;
 
 use std::time::Duration;

@@ -14,6 +14,7 @@ mod produce;
 mod quorum;
 mod quotas;
 mod reassignments;
+mod replay;
 mod schemas;
 mod settings;
 mod topics;
@@ -52,6 +53,14 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         .route("/record", get(messages::record))
         .route("/record/download", get(export::bytes))
         .route("/produce", get(produce::form).post(produce::send))
+        .route("/produce/sample", get(produce::sample))
+        .route("/replays", get(replay::list))
+        .route("/replay", get(replay::preview::show).post(replay::start))
+        .route("/replay/targets", get(replay::preview::targets))
+        .route("/replay/job", get(replay::show))
+        .route("/replay/cancel", post(replay::cancel))
+        .route("/replay/continue", post(replay::resume))
+        .route("/replay/remove", post(replay::remove))
         .route("/groups", get(groups::list::all))
         .route("/groups/rows", get(groups::list::refresh))
         .route("/group", get(groups::show))

@@ -1,26 +1,24 @@
-//! Produces one record, which may begin as a copy of another.
+//! Produces one record, which begins as a sample of the topic's schema or as a copy of another record.
 
 use askama::Template;
 use axum::response::Response;
 use corelane_client::partition_of_key;
 use corelane_core::base::Timestamp;
-use corelane_core::protocol::messages::ProduceRequest;
-use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use corelane_core::protocol::messages::produce_request::PartitionProduceData;
 use corelane_core::record::{BatchBuilder, BatchOptions, Header};
+use corelane_formats::Format;
 use corelane_formats::wire::{SchemaId, frame};
 
 use crate::context::Context;
-use crate::failure::{Failure, Result, check, only};
-use crate::kafka::{Topic, no_retry};
-use crate::limits::{CHANGE_MS_MAX, COPIED_BYTES_MAX};
+use crate::failure::{Failure, Result, only};
+use crate::kafka::Topic;
+use crate::limits::COPIED_BYTES_MAX;
+use crate::limits::replay::MESSAGE_NAMES_MAX;
+use crate::producing;
 use crate::records::{Content, Decoder, Part, Reader, headers};
-use crate::registry::Stored;
+use crate::registry::{self, Stored};
 use crate::session::random;
 use crate::text::{Text, from_hex, hex, indented, visible};
-
-/// The last version of Produce that names topics.
-const PRODUCE_VERSION_MAX: i16 = 12;
-const ACKS_ALL: i16 = -1;
 
 #[derive(Template)]
 #[template(path = "produce.html")]
@@ -40,11 +38,54 @@ struct Field {
     text: String,
     id: String,
     message: String,
+    subject: Result<Option<Subject>>,
+}
+
+/// The topic's subject for keys or for values.
+struct Subject {
+    version: i64,
+    format: Format,
+    /// The schema ids that need no warning, with spaces between them.
+    ids: String,
+    messages: Vec<String>,
+    /// The reason why the form has no sample.
+    failure: Option<Failure>,
 }
 
 impl Field {
     fn new(part: Part, format: &'static str, text: String) -> Self {
-        Self { part, format, text, id: String::new(), message: String::new() }
+        Self { part, format, text, id: String::new(), message: String::new(), subject: Ok(None) }
+    }
+
+    /// Looks up the topic's subject. A field that is no copy then uses it, with a sample.
+    async fn adopt_subject(&mut self, context: &Context, topic: &Text) -> Result<Option<Subject>> {
+        if context.console.options.registry.is_none() {
+            return Ok(None);
+        }
+        let (name, _permit) = (registry::subject_of(topic, self.part), context.reader_permit().await?);
+        let Some(latest) = Stored::latest(context, &name).await? else { return Ok(None) };
+        let mut ids = latest.id.to_string();
+        if let Ok(id) = self.id.parse()
+            && registry::has_schema(context, &name, SchemaId::Id(id)).await?
+        {
+            ids += &format!(" {id}");
+        }
+        let schema = latest.resolve(context).await.map(|(schema, _)| schema);
+        let messages = schema.iter().flat_map(|schema| schema.message_names()).take(MESSAGE_NAMES_MAX).collect();
+        let mut failure = None;
+        if !context.input.has("offset") {
+            self.format = "subject";
+            match schema.and_then(|schema| schema.sample(None).map_err(Failure::invalid)) {
+                Ok(sample) => self.text = sample,
+                Err(reason) => failure = Some(reason),
+            }
+        }
+        Ok(Some(Subject { version: latest.version, format: latest.format, ids, messages, failure }))
+    }
+
+    /// The height of the text area.
+    fn rows(&self) -> usize {
+        self.text.lines().count().clamp(if self.part == Part::Key { 2 } else { 6 }, 24)
     }
 
     /// Chooses the most readable format that a text area leaves unchanged.
@@ -88,7 +129,20 @@ pub(super) async fn form(context: Context) -> Result<Response> {
             *field = Field::copy(field.part, decoder.decode(field.part, record).await);
         }
     }
+    for field in &mut form.fields {
+        field.subject = registry::in_time(field.adopt_subject(&context, &topic.name)).await;
+    }
     context.page("Topics", &topic.name, form).await
+}
+
+/// A sample for the schema that the form names.
+pub(super) async fn sample(context: Context) -> Result<String> {
+    let part = Part::ALL.into_iter().find(|part| part.name() == context.input.get("part"));
+    let part = part.ok_or_else(|| context.input.unknown("part", "key, value"))?;
+    let _permit = context.reader_permit().await?;
+    let (id, message) = chosen_schema(&context, part).await?;
+    let schema = Decoder::new(&context).schema(SchemaId::Id(id)).await?;
+    schema.sample(message).map_err(|error| Failure::invalid(error).about("There is no sample"))
 }
 
 pub(super) async fn send(context: Context) -> Result<Response> {
@@ -106,34 +160,40 @@ pub(super) async fn send(context: Context) -> Result<Response> {
     batch.append(Timestamp(jiff::Timestamp::now().as_millisecond()), key.as_deref(), value.as_deref(), &headers);
     let records = Some(batch.build().map_err(Failure::invalid)?.bytes().clone());
     let partition_data = vec![PartitionProduceData { index, records }];
-    let topic_data = vec![TopicProduceData { name: (&topic.name).into(), partition_data, ..Default::default() }];
-    let request = ProduceRequest { acks: ACKS_ALL, timeout_ms: CHANGE_MS_MAX, topic_data, transactional_id: None };
-    let response = context.client.call_until(topic.leader(index)?, request, PRODUCE_VERSION_MAX, no_retry).await?;
-    let result = only(only(response.responses)?.partition_responses)?;
-    let reason = result.record_errors.first().and_then(|error| error.batch_index_error_message.as_ref());
-    check(result.error_code, reason.or(result.error_message.as_ref()))?;
+    let (results, _) = producing::send(&context.client, topic.leader(index)?, &topic.name, partition_data).await?;
+    let result = only(results)?;
+    producing::check_result(&result)?;
     let notice = format!("Produced to {}, partition {index}, offset {}.", topic.name, result.base_offset);
     context.done(notice, &format!("/messages?topic={}", topic.name.url())).await
 }
 
 async fn encode(context: &Context, part: Part) -> Result<Option<Vec<u8>>> {
+    let (input, format) = (&context.input, format!("{}_format", part.name()));
+    let text = input.get(part.name());
+    match input.get(&format) {
+        "null" => Ok(None),
+        "text" if text.is_empty() && part == Part::Key => Ok(None),
+        "text" => Ok(Some(text.into())),
+        "hex" => from_hex(input.trimmed(part.name())).map(Some),
+        "id" | "subject" => {
+            let _permit = context.reader_permit().await?;
+            let (id, message) = chosen_schema(context, part).await?;
+            let schema = Decoder::new(context).schema(SchemaId::Id(id)).await?;
+            Ok(Some(frame(id, &schema.encode(input.trimmed(part.name()), message).map_err(Failure::invalid)?)))
+        }
+        _ => Err(input.unknown(&format, "text, hex, null, subject, id")),
+    }
+}
+
+/// The schema id and the Protobuf message that the form names.
+async fn chosen_schema(context: &Context, part: Part) -> Result<(i32, Option<&str>)> {
     let input = &context.input;
     let field = |suffix: &str| format!("{}_{suffix}", part.name());
-    let text = input.get(part.name());
-    let id = match input.get(&field("format")) {
-        "null" => return Ok(None),
-        "text" if text.is_empty() && part == Part::Key => return Ok(None),
-        "text" => return Ok(Some(text.into())),
-        "hex" => return from_hex(input.trimmed(part.name())).map(Some),
-        "id" => input.number(&field("id"))?,
-        "subject" => {
-            let latest = Stored::of_subject(context, &input.required(&field("subject"))?, None).await?;
-            i32::try_from(latest.id).map_err(Failure::unavailable)?
-        }
-        _ => return Err(input.unknown(&field("format"), "text, hex, null, subject, id")),
+    let id = if input.get(&field("format")) == "id" {
+        input.number(&field("id"))?
+    } else {
+        let latest = Stored::of_subject(context, &input.required(&field("subject"))?, None).await?;
+        i32::try_from(latest.id).map_err(Failure::unavailable)?
     };
-    let _permit = context.reader_permit().await?;
-    let schema = Decoder::new(context).schema(SchemaId::Id(id)).await?;
-    let message = Some(input.trimmed(&field("message"))).filter(|name| !name.is_empty());
-    Ok(Some(frame(id, &schema.encode(input.trimmed(part.name()), message).map_err(Failure::invalid)?)))
+    Ok((id, Some(input.trimmed(&field("message"))).filter(|name| !name.is_empty())))
 }

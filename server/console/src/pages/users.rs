@@ -75,6 +75,7 @@ async fn finish(context: &Context, user: &Text, notice: String) -> Result<Respon
     await_propagation().await;
     if matches!(context.console.options.login, Login::Sasl(_)) {
         context.console.sessions.lock().await.end_all_of(user);
+        context.console.replays.revoke(user);
     }
     context.done(notice, "/users").await
 }

@@ -40,6 +40,13 @@ impl Part {
     pub(crate) fn of(self, record: Record<'_>) -> Option<&[u8]> {
         if self == Self::Key { record.key } else { record.value }
     }
+
+    /// The schema that its first bytes or a header name.
+    pub(crate) fn framed(self, record: Record<'_>) -> Option<Framed<'_>> {
+        let name = if self == Self::Key { KEY_HEADER } else { VALUE_HEADER };
+        let header = record.headers.filter(|header| header.key == name.as_bytes()).last();
+        unframe(self.of(record)?, header.and_then(|header| header.value))
+    }
 }
 
 /// Decodes for one request. Its cache is not shared, so every user needs their own right to read schemas.
@@ -79,10 +86,8 @@ impl<'a> Decoder<'a> {
 
     /// The schema and the payload, if a schema is to be used. The content fails if it needs one in vain.
     fn framed<'r>(&self, part: Part, record: Record<'r>, content: &mut Content<'r>) -> Option<Framed<'r>> {
-        let bytes = content.bytes.filter(|_| matches!(content.chosen, Decoding::Auto | Decoding::Schema))?;
-        let name = if part == Part::Key { KEY_HEADER } else { VALUE_HEADER };
-        let header = record.headers.filter(|header| header.key == name.as_bytes()).last();
-        let reason = match unframe(bytes, header.and_then(|header| header.value)) {
+        content.bytes.filter(|_| matches!(content.chosen, Decoding::Auto | Decoding::Schema))?;
+        let reason = match part.framed(record) {
             Some(framed) if self.context.console.options.registry.is_some() => return Some(framed),
             Some(_) => "the console has no schema registry.",
             None => "neither its first bytes nor a header name a schema.",
