@@ -57,6 +57,8 @@ pub(super) async fn step(context: Context) -> Result<Response> {
     };
     if query.start == Start::Live {
         cursor.extend(&mut reader, &query).await?;
+    } else if !input.has("cursor") {
+        cursor.rank_partitions(&reader, query.start).await;
     }
     let unread = cursor.remaining();
     let step = Scan::new(Search::new(reader, Decoder::new(&context), &query), rows_max).step(&mut cursor).await?;

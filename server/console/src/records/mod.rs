@@ -16,6 +16,7 @@ mod outcome;
 #[cfg(test)]
 mod properties;
 mod query;
+mod ranks;
 mod reader;
 mod rows;
 mod scan;
