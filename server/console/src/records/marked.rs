@@ -123,15 +123,16 @@ impl Marked {
         if content.wants_hex() {
             spans.iter_mut().for_each(|digits| *digits = digits.start / 2..digits.end.div_ceil(2));
         }
-        // Each byte takes two digits.
-        let start = spans.first().filter(|_| view == View::Row).map_or(0, |it| it.start.saturating_sub(LEAD_BYTES / 2));
         let mut marked = Self::default();
-        marked.push(content.bytes.unwrap_or_default(), start..start + view.bytes_max(), spans, hex);
+        marked.push_excerpt(content.bytes.unwrap_or_default(), spans, view, hex);
         marked
     }
 
     fn push_excerpt(&mut self, bytes: &[u8], spans: Vec<Range<usize>>, view: View, print: fn(&[u8]) -> String) {
-        let start = spans.first().filter(|_| view == View::Row).map_or(0, |it| it.start.saturating_sub(LEAD_BYTES));
+        let first = spans.first().filter(|_| view == View::Row).map_or(0, |span| span.start);
+        // Escapes and hex digits are longer than their bytes.
+        let fits = |start: &usize| print(bytes.get(*start..first).unwrap_or_default()).len() <= LEAD_BYTES;
+        let start = (first.saturating_sub(LEAD_BYTES)..first).find(fits).unwrap_or(first);
         self.push(bytes, start..start + view.bytes_max(), spans, print);
     }
 
