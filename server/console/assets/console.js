@@ -109,18 +109,26 @@ function filterRows(element, text) {
   }
 }
 
-// data-poll names the URL of an element's content.
+// A refresh would drop the selected text, or the form that waits for its response.
+function isInUse(element) {
+  const selection = getSelection();
+  return (!selection.isCollapsed && element.contains(selection.anchorNode)) || element.querySelector("form[aria-busy]");
+}
+
+// data-poll names the URL of an element's content, and data-poll-ms the pause between two requests.
 async function poll(element) {
-  for (; ; await sleep(POLL_MS)) {
+  for (let shown; ; await sleep(Number(element.dataset.pollMs ?? POLL_MS))) {
     if (document.hidden) continue;
     try {
       const html = await (await request(element.dataset.poll)).text();
+      if (html === shown || isInUse(element)) continue;
       const unfolded = [...element.querySelectorAll("details[open]")].map((details) => details.id);
       const focused = document.activeElement.id;
-      element.innerHTML = html;
+      element.innerHTML = shown = html;
       for (const details of element.querySelectorAll("details")) details.open = unfolded.includes(details.id);
       if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
     } catch (error) {
+      shown = undefined;
       element.replaceChildren(banner("warning", error.message));
       if (error.status < 500) return;
     }
