@@ -79,8 +79,12 @@ impl Mask {
 impl Values {
     /// `None` if there is no room.
     fn add_setting(&mut self, name: &str, value: &str) -> Option<()> {
-        let has_secret = is_secret(name);
-        self.add(value, has_secret)?;
+        self.add(value, is_secret(name))?;
+        // The value of a parameter may itself contain separators.
+        for parameter in value.split(['?', '&', ';', ' ', '"', '\'']) {
+            let (name, value) = parameter.split_once('=').unwrap_or(("", parameter));
+            self.add(value, is_secret(name))?;
+        }
         let is_separator = |character| SEPARATORS.contains(character);
         for piece in value.split_inclusive(is_separator) {
             let part = piece.trim_end_matches(is_separator);
@@ -160,6 +164,7 @@ mod tests {
         for (name, value, line, expected) in [
             ("a", url, "Connection to DB.internal:5432 refused", "Connection to §:§ refused"),
             ("a", url, "password p@ss of user \"carol\" in shopping", "password § of user \"§\" in shopping"),
+            ("a", "jdbc:sqlserver://h;password=a@b:c;x=1", "login with a@b:c failed", "login with § failed"),
             ("db.password", "é1", "bad login é1.", "bad login §."),
             ("api.key", "a&b c", "sent xa%26b%20cx", "sent x§x"),
             ("a", "first-line\nsecond-line", "got first-line\\nsecond-line", "got §\\n§"),
