@@ -178,7 +178,7 @@ entries ?[]
     name ?string
   values []
     key string
-    value i64
+    value f64
 """)
 
 ACL_FILTER = """
