@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::failure::{Failure, Result, check, only};
-use crate::limits::health::{ANSWER_TIME_MAX, LOOKUP_TIME_MAX};
+use crate::limits::health::{ANSWER_TIME_MAX, LOOKUP_TIME_MAX, METADATA_TIME_MAX};
 use crate::text::Text;
 
 /// The timestamps by which ListOffsets asks for the ends of a log.
@@ -102,7 +102,8 @@ impl Topic {
 
     /// All topics that the user may describe, by name.
     pub(crate) async fn all(client: &Client) -> Result<Vec<Self>> {
-        Ok(client.metadata(None).await?.topics.into_iter().map(Self::from).collect())
+        let metadata = timeout(METADATA_TIME_MAX, client.metadata(None)).await;
+        Ok(metadata.map_err(|_| silence(&Destination::Any))??.topics.into_iter().map(Self::from).collect())
     }
 
     pub(crate) fn leader(&self, partition: i32) -> Result<Destination> {

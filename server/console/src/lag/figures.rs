@@ -47,7 +47,7 @@ impl fmt::Display for Age {
     }
 }
 
-pub(super) fn span(ms: i64) -> String {
+pub(crate) fn span(ms: i64) -> String {
     match ms.saturating_add(500) / 1000 {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),

@@ -5,7 +5,6 @@
 //! looks. Both add to the `samples`, from which the `trend` follows.
 
 mod figures;
-#[allow(dead_code)]
 mod health;
 pub(crate) mod offsets;
 mod record_times;
@@ -25,9 +24,8 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 
-pub(crate) use self::figures::{GroupLag, Lag};
-#[allow(unused_imports)]
-pub(crate) use self::health::behind;
+pub(crate) use self::figures::{GroupLag, Lag, span};
+pub(crate) use self::health::{Behind, behind};
 use self::record_times::RecordTimes;
 pub(crate) use self::sampler::sample;
 use self::samples::{HOUR, STEP, Samples};

@@ -20,7 +20,6 @@ use crate::text::Text;
 struct BrokerPage<'a> {
     id: i32,
     broker: &'a Broker,
-    state: State,
     /// The partitions that lack this broker.
     rows: Vec<Row<'a>>,
     pager: Pager,
@@ -42,10 +41,6 @@ pub(super) async fn show(context: Context) -> Result<Response> {
     let placement = Placement::read(&context.client).await?;
     let unknown = || Failure::not_found(format!("The cluster has no broker {id}."));
     let broker = placement.roster.brokers.get(&NodeId(id)).ok_or_else(unknown)?;
-    let state = match &broker.state {
-        State::Pending => State::probe(&context.client, NodeId(id)).await,
-        known => known.clone(),
-    };
     let mut rows = placement.faulty();
     rows.retain(|row| row.causes.iter().any(|(cause, _)| cause.0 == id));
     let pager = Pager::paginate(&context.input, &mut rows)?;
@@ -57,14 +52,14 @@ pub(super) async fn show(context: Context) -> Result<Response> {
         total: Size(Some(directory.total_bytes)),
     };
     let resource = settings::Resource::broker(id);
-    let (directories, settings) = if state.has_failed() {
+    let (directories, settings) = if broker.state.has_failed() {
         let failure = Failure::unavailable("Only a running broker can tell them.");
         (Err(failure.clone()), Err(failure))
     } else {
         (kafka::directories(&context.client, id).await, resource.describe(&context.client).await)
     };
     let directories = directories.map(|all| all.into_iter().map(directory).collect());
-    let page = BrokerPage { id, broker, state, rows, pager, directories, settings, action: resource.page };
+    let page = BrokerPage { id, broker, rows, pager, directories, settings, action: resource.page };
     context.page("Cluster", format!("Broker {id}"), page).await
 }
 

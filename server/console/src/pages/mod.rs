@@ -33,6 +33,7 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/", get(health::overview))
         .route("/health/cluster", get(health::fragment))
+        .route("/health/groups", get(health::groups))
         .route("/partitions", get(health::partitions::list))
         .route("/reassignments", get(reassignments::page))
         .route("/reassignments/rows", get(reassignments::fragment))

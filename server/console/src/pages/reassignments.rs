@@ -121,6 +121,10 @@ impl Progress {
         self.copied_bytes.saturating_mul(100).checked_div(self.total_bytes).unwrap_or(100)
     }
 
+    fn left(&self) -> Size {
+        Size(Some(self.total_bytes.saturating_sub(self.copied_bytes)))
+    }
+
     fn bytes(&self) -> String {
         format!("{} of {}", Size(Some(self.copied_bytes)), Size(Some(self.total_bytes)))
     }

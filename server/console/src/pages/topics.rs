@@ -88,7 +88,8 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     for (row, (starts, ends)) in rows.iter_mut().zip(ranges) {
         let records = |&index: &i32| Some(ends.of(index).ok()? - starts.of(index).ok()?);
         row.records = Count(row.topic.partitions.keys().map(records).sum());
-        row.size = Size(sizes.as_ref().ok().and_then(|sizes| sizes.get(&row.topic.name).copied()));
+        let sizes = sizes.as_ref().ok().filter(|_| row.topic.offline() == 0);
+        row.size = Size(sizes.and_then(|sizes| sizes.get(&row.topic.name).copied()));
     }
     context.page("Topics", "Topics", List { input, rows, pager, size_failure: sizes.as_ref().err().cloned() }).await
 }

@@ -11,6 +11,9 @@ use crate::format::{Count, UNKNOWN};
 use crate::limits::health::NAMED_BROKERS_MAX;
 use crate::pages::reassignments::Reassignments;
 
+/// Stands for a value that the next refresh brings.
+const PENDING: &str = "…";
+
 pub(super) struct Figure {
     pub(super) name: &'static str,
     pub(super) href: &'static str,
@@ -62,11 +65,13 @@ impl Summary {
         let brokers = &health.roster.brokers;
         let up = brokers.values().filter(|broker| matches!(broker.state, State::Up)).count();
         let failed: Vec<_> = brokers.iter().filter(|(_, broker)| broker.state.has_failed()).collect();
+        let is_complete = up + failed.len() == brokers.len();
         let class = match failed.len() {
-            0 if up == brokers.len() => "good",
+            0 if is_complete => "good",
             0 => "caution",
             _ => "bad",
         };
+        let up = if is_complete { number(up) } else { PENDING.to_owned() };
         self.figure("Brokers up", "#brokers", (format!("{up} of {}", brokers.len()), class));
         if failed.len() > NAMED_BROKERS_MAX {
             let title = format!("{} brokers are down or do not answer", failed.len());
@@ -169,7 +174,7 @@ fn is_quorum_lost(health: &Health) -> bool {
 }
 
 fn unknown<T>(part: &Part<T>) -> (String, &'static str) {
-    (if part.is_none() { "…" } else { UNKNOWN }.to_owned(), "hint")
+    (if part.is_none() { PENDING } else { UNKNOWN }.to_owned(), "hint")
 }
 
 fn number(count: usize) -> String {

@@ -28,9 +28,10 @@ use crate::context::Context;
 use crate::failure::Result;
 use crate::format::Size;
 use crate::kafka::{self, Topic};
+use crate::lag::{self, Behind};
 use crate::layout;
 use crate::limits::REQUEST_TIME_MAX;
-use crate::limits::health::GLANCE_TIME_MAX;
+use crate::limits::health::{GLANCE_TIME_MAX, NAMED_GROUPS_MAX};
 
 /// A part of the page. It is `None` if the page did not wait for it.
 type Part<T> = Option<Result<T>>;
@@ -109,4 +110,17 @@ pub(super) async fn overview(context: Context) -> Result<Response> {
 
 pub(super) async fn fragment(context: Context) -> Result<Response> {
     layout::html(&Fragment { report: report(&context, REQUEST_TIME_MAX).await? })
+}
+
+#[derive(Template)]
+#[template(path = "health_groups.html")]
+struct Groups {
+    behind: Behind,
+}
+
+/// The groups refresh on their own, so that a silent coordinator delays nothing else.
+pub(super) async fn groups(context: Context) -> Result<Response> {
+    let mut behind = lag::behind(&context).await?;
+    behind.groups.truncate(NAMED_GROUPS_MAX);
+    layout::html(&Groups { behind })
 }

@@ -13,8 +13,7 @@ use crate::failure::Result;
 use crate::input::Input;
 use crate::kafka::Topic;
 use crate::layout::Pager;
-use crate::limits::PAGE_ROWS_MAX;
-use crate::limits::health::GLANCE_TIME_MAX;
+use crate::limits::{PAGE_ROWS_MAX, REQUEST_TIME_MAX};
 use crate::pages::reassignments::Reassignments;
 use crate::text::Text;
 
@@ -50,7 +49,7 @@ impl Placement {
     pub(crate) async fn read(client: &Client) -> Result<Self> {
         let mut roster = Roster::describe(client).await?;
         let ((), reassignments, topics) =
-            join3(roster.probe(client, GLANCE_TIME_MAX), Reassignments::glance(client), Topic::all(client)).await;
+            join3(roster.probe(client, REQUEST_TIME_MAX), Reassignments::glance(client), Topic::all(client)).await;
         let topics = topics?;
         roster.count(&topics);
         Ok(Self { roster, topics, reassignments })

@@ -17,7 +17,6 @@ use crate::format::UNKNOWN;
 use crate::kafka::{Topic, ask, in_time};
 use crate::text::Text;
 
-#[derive(Clone)]
 pub(crate) enum State {
     Up,
     /// The page did not wait for its answer.
@@ -29,7 +28,7 @@ pub(crate) enum State {
 }
 
 impl State {
-    pub(crate) async fn probe(client: &Client, id: NodeId) -> Self {
+    async fn probe(client: &Client, id: NodeId) -> Self {
         ask(client, Destination::Node(id), DescribeClusterRequest::default())
             .await
             .map_or_else(Self::Silent, |_| Self::Up)

@@ -21,6 +21,7 @@ use crate::failure::{Failure, Result};
 use crate::format::{self, Count, UNKNOWN};
 use crate::input::Input;
 use crate::kafka::{Topic, in_time};
+use crate::lag;
 use crate::layout::Pager;
 use crate::limits::health::OPEN_TRANSACTIONS_MAX;
 use crate::text::Text;
@@ -40,12 +41,7 @@ fn age_ms(state: &TransactionState) -> Option<i64> {
 }
 
 fn span(ms: Option<i64>) -> String {
-    match ms.map(|ms| ms / 1000) {
-        None => UNKNOWN.to_owned(),
-        Some(seconds @ ..120) => format!("{seconds} s"),
-        Some(seconds @ 120..7200) => format!("{} min", seconds / 60),
-        Some(seconds) => format!("{} h", seconds / 3600),
-    }
+    ms.map_or_else(|| UNKNOWN.to_owned(), lag::span)
 }
 
 #[derive(Template)]
