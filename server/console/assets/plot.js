@@ -23,7 +23,7 @@ const UNITS = {
   RecordsPerSecond: { text: (value) => `${number(value)} records/s`, tick: compact, steps: [0.5, ...WHOLE_STEPS], top: 1 },
   BytesPerSecond: { text: bytes, steps: BINARY_STEPS, top: 128 },
   Seconds: { text: duration, steps: TIME_STEPS, top: 4 },
-  Latency: { text: duration, isLogarithmic: true, blank: "No requests in this time." },
+  Latency: { text: duration, isLogarithmic: true, blank: "No request was answered in this time." },
   Percent: { text: (value) => `${number(value)} %`, steps: [5, 10, 25, 50], top: 10, limit: 100 },
 };
 
@@ -127,7 +127,7 @@ export class Plot {
     const filter = (_, ticks) => ticks.map((tick) => (this.isBlank ? null : tick));
     const grid = { show: !this.isHeatMap, width: 1, stroke: () => this.color("line"), filter };
     const values = (_, ticks) => ticks.map((tick) => (tick == null ? "" : label(tick)));
-    const y = { ...style, size: 64, space: 24, grid, filter, values };
+    const y = { ...style, size: 70, space: 24, grid, filter, values };
     if (this.unit.isLogarithmic) y.splits = (_, axis, min, max) => decades(min, max);
     else y.incrs = this.isHeatMap ? BINARY_STEPS : this.unit.steps;
     return [x, y];

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::topics::TopicRates;
 use super::{Chart, Moment, Ring, Selection, TopicKey, Unit};
-use crate::limits::history::ENDS_MAX;
+use crate::limits::history::{ENDS_MAX, INTERVAL};
 
 /// Offsets are sampled less often in a large cluster. No line joins samples that are further apart than this.
 const GAP: Duration = Duration::from_secs(300);
@@ -14,6 +14,9 @@ pub(crate) struct Ends {
     /// The topics of the last sample, sorted by key.
     topics: Box<[End]>,
     samples: Ring<TopicRates<1>>,
+    /// The time between the last two samples.
+    interval: Option<Duration>,
+    keeps_only_total: bool,
 }
 
 struct End {
@@ -23,24 +26,45 @@ struct End {
 }
 
 impl Ends {
-    pub(super) fn record(&mut self, at: Moment, mut ends: impl Iterator<Item = (TopicKey, Option<i64>)>) {
-        let seconds = self.samples.last().map(|(last, _)| at.since(*last).as_secs_f32());
+    pub(super) fn of_total() -> Self {
+        Self { keeps_only_total: true, ..Self::default() }
+    }
+
+    pub(crate) fn is_older_than(&self, age: Duration) -> bool {
+        self.samples.last().is_none_or(|(at, _)| Moment::now().since(*at) > age)
+    }
+
+    /// How many of these topics are being sampled.
+    pub(crate) fn covered(&self, keys: impl Iterator<Item = TopicKey>) -> usize {
+        if self.is_older_than(GAP) { 0 } else { keys.filter_map(|key| self.find(key)).count() }
+    }
+
+    pub(crate) fn record(&mut self, at: Moment, mut ends: impl Iterator<Item = (TopicKey, Option<i64>)>) {
+        let interval = self.samples.last().map(|(last, _)| at.since(*last));
+        // Two tabs may sample at once.
+        if interval.is_some_and(|interval| interval < Duration::from_secs(1)) {
+            return;
+        }
+        let was_interrupted = interval.zip(self.interval).is_some_and(|(now, usual)| now > usual.max(INTERVAL) * 4);
+        self.interval = interval;
         let (mut topics, mut rates) = (Vec::new(), Vec::new());
         for (key, offset) in ends.by_ref().take(ENDS_MAX) {
             let before = self.find(key);
             topics.push(End { key, first_seen: before.map_or(at, |end| end.first_seen), offset });
             // A topic counts from its first sample on: it may be old, and only have become visible.
-            let Some((before, seconds)) = before.zip(seconds) else { continue };
+            let Some((before, interval)) = before.zip(interval) else { continue };
             match offset.zip(before.offset).and_then(|(now, before)| now.checked_sub(before)) {
                 Some(0) => {}
-                Some(records @ 1..) => rates.push((key, [records as f32 / seconds])),
+                Some(records @ 1..) => rates.push((key, [records as f32 / interval.as_secs_f32()])),
                 // A leader is missing, or an unclean election has cut a log.
                 _ => rates.push((key, [f32::NAN])),
             }
         }
-        let has_total = !self.topics.is_empty() && !topics.is_empty() && ends.next().is_none();
+        let has_total = (topics.is_empty() || !self.topics.is_empty()) && ends.next().is_none();
         let total = if has_total { rates.iter().map(|(_, [rate])| rate).sum() } else { f32::NAN };
-        self.samples.push(at, TopicRates::new([total], rates));
+        let sample =
+            if self.keeps_only_total { TopicRates::of_total([total]) } else { TopicRates::new([total], rates) };
+        self.samples.push(at, if was_interrupted { TopicRates::unknown() } else { sample });
         topics.sort_unstable_by_key(|end| end.key);
         self.topics = topics.into();
     }

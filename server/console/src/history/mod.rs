@@ -7,6 +7,7 @@ mod ends;
 mod load;
 mod ring;
 mod topics;
+mod watched;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,6 +21,7 @@ pub(crate) use self::load::Load;
 pub use self::load::{LoadSource, ShardLoad, Traffic};
 pub(crate) use self::ring::{Moment, Ring};
 pub(crate) use self::topics::{Selection, TopicKey};
+use self::watched::Watched;
 use crate::Console;
 use crate::limits::history::INTERVAL;
 
@@ -31,11 +33,16 @@ const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct History {
     load: Mutex<Load>,
     ends: Mutex<Ends>,
+    watched: Mutex<Watched>,
 }
 
 impl History {
     pub(crate) fn load(&self) -> MutexGuard<'_, Load> {
         self.load.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn watched(&self) -> MutexGuard<'_, Watched> {
+        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn ends(&self) -> MutexGuard<'_, Ends> {

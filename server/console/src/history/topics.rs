@@ -49,7 +49,11 @@ impl<const N: usize> TopicRates<N> {
     }
 
     pub(super) fn unknown() -> Self {
-        Self { total: [f32::NAN; N], busiest: Box::default(), is_complete: false }
+        Self::of_total([f32::NAN; N])
+    }
+
+    pub(super) fn of_total(total: [f32; N]) -> Self {
+        Self { total, busiest: Box::default(), is_complete: false }
     }
 
     pub(crate) fn sum(&self, selection: &Selection) -> Option<[f64; N]> {

@@ -11,7 +11,9 @@ pub(crate) const SAMPLES_MAX: usize = (AGE_MAX.as_secs() / INTERVAL.as_secs()) a
 /// Topics of one sample. It keeps the busiest; an idle topic needs no place.
 pub(crate) const SAMPLE_TOPICS_MAX: usize = 500;
 /// Topics whose last end offsets are remembered.
-pub(crate) const ENDS_MAX: usize = 50_000;
+pub(crate) const ENDS_MAX: usize = 20_000;
+/// Charts that are sampled as their viewer. One more replaces the one that nobody has seen for longest.
+pub(crate) const WATCHED_MAX: usize = 16;
 /// Values in the chart of the shards. Beyond this, a value is the peak of several samples.
 pub(crate) const SHARD_VALUES_MAX: usize = 20_000;
 /// Partitions in the table of the busiest.

@@ -5,18 +5,22 @@ use std::time::Duration;
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
+use corelane_client::Destination;
 
 use super::load::check_describes_cluster;
 use crate::context::Context;
 use crate::failure::Result;
-use crate::history::{Chart, Load, Selection, TopicKey, Unit, charts};
+use crate::history::{Chart, Load, Moment, Selection, TopicKey, Unit, charts};
 use crate::input::Input;
-use crate::kafka::Topic;
+use crate::kafka::{LATEST, Topic, in_time, offsets};
 use crate::limits::history::{AGE_MAX, INTERVAL, SHARD_VALUES_MAX};
 use crate::text::Text;
 
 /// Samples that are further apart were interrupted.
 const GAP: Duration = INTERVAL.saturating_mul(3);
+/// The pause between two samples of offsets that a viewer causes: this much, and more for each partition.
+const PAUSE: Duration = Duration::from_millis(1500);
+const PAUSE_PER_PARTITION: Duration = Duration::from_millis(2);
 
 #[derive(Template)]
 #[template(path = "topic_rates.html")]
@@ -33,26 +37,41 @@ pub(super) async fn rates(context: Context) -> Result<Response> {
 pub(super) async fn of_topic(context: Context) -> Result<Response> {
     let span = span(&context.input)?;
     let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
-    Ok(charts(throughput(&context, &Selection::Only([key(&topic)].into()), span, "")))
+    let key = key(&topic);
+    let view = View {
+        context: &context,
+        span,
+        selection: Selection::Only([key].into()),
+        topics: vec![topic],
+        page: Some(key),
+    };
+    Ok(charts(view.throughput().await))
 }
 
 pub(super) async fn of_cluster(context: Context) -> Result<Response> {
     let span = span(&context.input)?;
-    match check_describes_cluster(&context.client).await {
-        Ok(()) => {
-            let mut all = throughput(&context, &Selection::All, span, "");
-            let load = context.console.history.load();
-            if context.console.options.load.is_some() {
-                all.extend([("latency", latency(&load, span)), ("shards", shards(&load, span))]);
-            }
-            Ok(charts(all))
-        }
-        Err(failure) if failure.status == StatusCode::FORBIDDEN => {
-            let visible = context.client.metadata(None).await?.topics.into_iter().map(|topic| key(&topic.into()));
-            Ok(charts(throughput(&context, &Selection::Only(visible.collect()), span, ", your topics")))
-        }
-        Err(failure) => Err(failure),
+    let describes_cluster = match check_describes_cluster(&context.client).await {
+        Ok(()) => true,
+        Err(failure) if failure.status == StatusCode::FORBIDDEN => false,
+        Err(failure) => return Err(failure),
+    };
+    let mut topics = Vec::new();
+    if !describes_cluster || !is_only_broker(&context) {
+        topics.extend(
+            in_time(&Destination::Any, context.client.metadata(None)).await?.topics.into_iter().map(Topic::from),
+        );
     }
+    let selection = if describes_cluster { Selection::All } else { Selection::Only(topics.iter().map(key).collect()) };
+    let mut all = View { context: &context, span, selection, topics, page: None }.throughput().await;
+    if describes_cluster && context.console.options.load.is_some() {
+        let load = context.console.history.load();
+        all.extend([("latency", latency(&load, span)), ("shards", shards(&load, span))]);
+    }
+    Ok(charts(all))
+}
+
+fn is_only_broker(context: &Context) -> bool {
+    context.console.history.load().latest().is_some_and(|shard| shard.is_only_broker)
 }
 
 fn key(topic: &Topic) -> TopicKey {
@@ -76,24 +95,74 @@ fn scope(load: &Load) -> String {
     }
 }
 
-/// `restriction` is added to the scope of each chart.
-fn throughput(context: &Context, topics: &Selection, span: Duration, restriction: &str) -> Vec<(&'static str, Chart)> {
-    let history = &context.console.history;
-    let of_cluster = || history.ends().chart(topics, span).scope(&format!("whole cluster{restriction}"));
-    if context.console.options.load.is_none() {
-        return vec![("records", of_cluster())];
+/// The part of the traffic that one page shows to one viewer.
+struct View<'a> {
+    context: &'a Context,
+    span: Duration,
+    selection: Selection,
+    /// The page's topics that the viewer may describe. Only the rate of a cluster needs them.
+    topics: Vec<Topic>,
+    /// The topic, on the page of a topic.
+    page: Option<TopicKey>,
+}
+
+impl View<'_> {
+    async fn throughput(&self) -> Vec<(&'static str, Chart)> {
+        if self.context.console.options.load.is_none() {
+            return vec![("records", self.of_cluster().await)];
+        }
+        // The broker's counters are finer than the samples of offsets.
+        let (records, bytes) = self.of_broker();
+        let records = if is_only_broker(self.context) { records } else { self.of_cluster().await };
+        vec![("records", records), ("bytes", bytes)]
     }
-    let load = history.load();
-    let sums: Vec<_> = load.samples.recent(span).map(|(at, sample)| (*at, sample.traffic.sum(topics))).collect();
-    let [records_in, bytes_in, bytes_out] = columns(sums.iter().map(|(_, sum)| *sum));
-    let chart = |unit| Chart::new(unit, sums.iter().map(|(at, _)| *at), GAP).scope(&(scope(&load) + restriction));
-    // The broker's counters are finer than the samples of offsets.
-    let records = if load.latest().is_some_and(|shard| shard.is_only_broker) {
-        chart(Unit::RecordsPerSecond).line("In", records_in)
-    } else {
-        of_cluster()
-    };
-    vec![("records", records), ("bytes", chart(Unit::BytesPerSecond).line("In", bytes_in).line("Out", bytes_out))]
+
+    fn scope(&self, place: &str) -> String {
+        match (&self.selection, self.page) {
+            (Selection::Only(_), None) => format!("your topics, {place}"),
+            _ => place.to_owned(),
+        }
+    }
+
+    /// Records and bytes.
+    fn of_broker(&self) -> (Chart, Chart) {
+        let load = self.context.console.history.load();
+        let samples = load.samples.recent(self.span);
+        let sums: Vec<_> = samples.map(|(at, sample)| (*at, sample.traffic.sum(&self.selection))).collect();
+        let [records_in, bytes_in, bytes_out] = columns(sums.iter().map(|(_, sum)| *sum));
+        let chart = |unit| Chart::new(unit, sums.iter().map(|(at, _)| *at), GAP).scope(&self.scope(&scope(&load)));
+        let records = chart(Unit::RecordsPerSecond).line("In", records_in);
+        (records, chart(Unit::BytesPerSecond).line("In", bytes_in).line("Out", bytes_out))
+    }
+
+    async fn of_cluster(&self) -> Chart {
+        let history = &self.context.console.history;
+        let covered = history.ends().covered(self.topics.iter().map(key));
+        let place = match (covered, self.topics.len()) {
+            (0, _) => return self.watched().await.scope(&self.scope("whole cluster, while this page is open")),
+            (covered, all) if covered < all => format!("whole cluster, {covered} of {all} topics"),
+            _ => "whole cluster".to_owned(),
+        };
+        history.ends().chart(&self.selection, self.span).scope(&self.scope(&place))
+    }
+
+    /// Samples the offsets as the viewer.
+    async fn watched(&self) -> Chart {
+        let (history, page) = (&self.context.console.history, (self.context.session.user.clone(), self.page));
+        let partitions: usize = self.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let pause = PAUSE + PAUSE_PER_PARTITION * partitions as u32;
+        if history.watched().with(&page, |ends| ends.is_older_than(pause)) {
+            let at = Moment::now();
+            let found = offsets(&self.context.client, &Vec::from_iter(&self.topics), LATEST, false).await;
+            let sums = self
+                .topics
+                .iter()
+                .zip(found)
+                .map(|(topic, ends)| (key(topic), topic.partitions.keys().map(|index| ends.of(*index).ok()).sum()));
+            history.watched().with(&page, |ends| ends.record(at, sums));
+        }
+        history.watched().with(&page, |ends| ends.chart(&Selection::All, self.span))
+    }
 }
 
 fn latency(load: &Load, span: Duration) -> Chart {

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use crate::context::Context;
 use crate::failure::{Failure, Result, check};
 use crate::format::{self, Count, Size, UNKNOWN};
+use crate::kafka::{ask, in_time};
 use crate::limits::history::{BUSIEST_PARTITIONS_MAX, BUSY_CANDIDATES_MAX};
 use crate::text::Text;
 use crate::{ShardTotals, Shards, layout};
@@ -36,7 +37,8 @@ impl Samples {
             if self.0.len() >= 2 && !wait.is_zero() {
                 return Ok(());
             }
-            sleep(wait).await;
+            // A page that has just been opened waits for its second sample.
+            sleep(wait / 2).await;
             let totals = shards().await.map_err(Failure::unavailable)?;
             self.0.push_back((Instant::now(), totals));
         }
@@ -83,7 +85,7 @@ struct Latency {
 /// The shards do not know the user, so a broker decides. DescribeLogDirs needs Describe on the cluster.
 pub(super) async fn check_describes_cluster(client: &Client) -> Result<()> {
     let probe = DescribeLogDirsRequest { topics: Some(Vec::new()) };
-    check(client.call(Destination::Any, probe).await?.error_code, None)
+    check(ask(client, Destination::Any, probe).await?.error_code, None)
 }
 
 pub(super) async fn fragment(context: Context) -> Result<Response> {
@@ -96,15 +98,19 @@ pub(super) async fn fragment(context: Context) -> Result<Response> {
     let ((start, before), (end, now)) = samples.0.front().zip(samples.0.back()).ok_or_else(absent)?;
     let seconds = end.duration_since(*start).as_secs_f64();
     let shards = before.iter().zip(now).map(|(before, now)| difference(before, now, seconds)).collect();
-    let candidates = busiest(before, now, seconds);
+    let candidates = busiest(&samples, now, seconds);
     drop(samples);
     let busiest = describable(&context.client, candidates).await?;
-    layout::html(&Load { seconds: seconds.round() as u64, shards, busiest })
+    layout::html(&Load { seconds: seconds.round().max(1.0) as u64, shards, busiest })
 }
 
 /// The partitions whose logs grew most, busiest first.
-fn busiest(before: &[ShardTotals], now: &[ShardTotals], seconds: f64) -> Vec<Partition> {
-    let ends: HashMap<_, _> = before.iter().flat_map(|shard| &shard.partitions).map(|(key, end)| (key, end)).collect();
+fn busiest(samples: &Samples, now: &[ShardTotals], seconds: f64) -> Vec<Partition> {
+    // A new partition counts from the first sample that has it.
+    let mut firsts: Vec<_> = samples.0.iter().map(|(_, shards)| shards).collect();
+    firsts.dedup_by_key(|shards| shards.iter().map(|shard| shard.partitions.len()).sum::<usize>());
+    let partitions = firsts.into_iter().rev().flatten().flat_map(|shard| &shard.partitions);
+    let ends: HashMap<_, _> = partitions.map(|(key, end)| (key, end)).collect();
     let mut grown = Vec::new();
     for (shard, totals) in now.iter().enumerate() {
         let growth = totals.partitions.iter().filter_map(|(key, end)| Some((end - *ends.get(key)?, key)));
@@ -125,7 +131,7 @@ async fn describable(client: &Client, mut partitions: Vec<Partition>) -> Result<
         return Ok(partitions);
     }
     let names: BTreeSet<_> = partitions.iter().map(|partition| partition.topic.raw().to_owned()).collect();
-    let mut topics = client.metadata(Some(&Vec::from_iter(names))).await?.topics;
+    let mut topics = in_time(&Destination::Any, client.metadata(Some(&Vec::from_iter(names)))).await?.topics;
     topics.retain(|topic| topic.error_code.is_none());
     let visible: BTreeSet<_> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
     partitions.retain(|partition| visible.contains(partition.topic.raw()));
