@@ -80,7 +80,7 @@ def test_traffic_is_charted_for_those_who_may_describe_it(site, tab, new_tab, to
     assert "5, 15 and 60" in tab.page.request.get("/history?minutes=7").text()
     cleo.open("/")
     cleo.sees("your topics", "[data-chart=records]")
-    tab.open("/messages", topic=topic)
+    tab.open("/topic/partitions", topic=topic)
     tab.follow("Rates")
     tab.sees("records/s", "[data-chart=records] .legend")
     if site.broker.is_reference:

@@ -97,7 +97,7 @@ export class Plot {
     const describe = (plot) => this.describe(plot);
     const options = {
       ...this.size(),
-      padding: [12, 22, 0, 0],
+      padding: [12, 27, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, sync: { key: "page" }, ...(this.isHeatMap && { points: { show: false } }) },
       scales: { x: { time: false, range: () => this.range }, y: this.scale() },
