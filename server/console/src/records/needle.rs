@@ -51,6 +51,9 @@ impl Needle {
     }
 
     pub(super) fn is_in(&self, bytes: &[u8]) -> bool {
+        if self.is_ascii && self.readings.iter().all(|reading| bytes.len() < reading.finder.needle().len()) {
+            return false;
+        }
         let lowered = self.lowered_in_place(bytes).unwrap_or_else(|| {
             // A needle may end in the middle of a word, so there is one form of sigma.
             String::from_utf8_lossy(bytes).to_lowercase().replace('ς', "σ").into_bytes()
@@ -92,19 +95,24 @@ impl Needle {
 
     /// The JSON at the end of the bytes, if its spelling could hide a match. This keeps most searches fast.
     fn candidate<'a>(&self, bytes: &'a [u8], lowered: &[u8]) -> Option<&'a [u8]> {
-        let mut backslashes = memchr::memchr_iter(b'\\', bytes).peekable();
-        let has_escapes = backslashes.peek().is_some();
-        let has_words = |reading: &Reading| reading.words.iter().all(|word| word.find(lowered).is_some());
-        let hides_word = |at: usize| match bytes.get(at..) {
-            Some(rest @ [_, b'u', b'0', b'0', b'3'..=b'7', ..]) => {
-                escape(rest).is_some_and(|it| it.0.is_alphanumeric())
+        let (mut has_escapes, mut hides_words) = (false, false);
+        for at in memchr::memchr_iter(b'\\', bytes) {
+            match bytes.split_at(at).1 {
+                rest @ [_, b'u', b'0', b'0', b'0'..=b'7', ..] => {
+                    has_escapes = true;
+                    hides_words |= escape(rest).is_some_and(|(character, _)| character.is_alphanumeric());
+                }
+                // These are İ and the Kelvin sign, whose lower case has an ASCII letter.
+                [_, b'u', b'0', b'1', b'3', b'0', ..] | [_, b'u', b'2', b'1', b'2', b'a' | b'A', ..] => {
+                    hides_words = true
+                }
+                [_, b'u', ..] if self.is_ascii => {}
+                _ => has_escapes = true,
             }
-            // These are İ and the Kelvin sign, whose lower case has an ASCII letter.
-            Some([_, b'u', b'0', b'1', b'3', b'0', ..] | [_, b'u', b'2', b'1', b'2', b'a' | b'A', ..]) => true,
-            _ => false,
-        };
-        let may_match = self.readings.iter().any(|it| (has_escapes || it.has_punctuation) && has_words(it))
-            || backslashes.any(hides_word);
+        }
+        let has_words = |reading: &Reading| reading.words.iter().all(|word| word.find(lowered).is_some());
+        let may_match =
+            hides_words || self.readings.iter().any(|it| (has_escapes || it.has_punctuation) && has_words(it));
         bytes.get(may_match.then(|| json_start(bytes))??..)
     }
 }
