@@ -8,6 +8,7 @@ import uuid
 
 import pytest
 from confluent_kafka import Producer
+from confluent_kafka.admin import AclBinding
 from playwright.sync_api import expect
 
 from console.site import WAIT_SECONDS_MAX
@@ -90,6 +91,24 @@ def test_filters_see_records_through_their_schema(site, tab, topic, schema):
     assert offsets(tab, topic, where=f"value.id < {LARGE}", value_decoder="schema") == [0, 2]
 
 
+def test_a_filter_uses_no_schema_that_its_user_may_not_read(site, tab, new_tab, topic):
+    fill(site, topic, {"value": b"\0" + site.registry.register(topic, avro(id="long")).to_bytes(4) + b"\2"})
+    site.add_user("searcher")
+    own, query = new_tab(site.url).log_in("searcher"), {"topic": topic, "where": "value.id = 1"}
+    assert offsets(tab, **query) == [0]
+    assert own.post("/messages/step", **query).status == 403
+    acl = AclBinding("TOPIC", topic, "LITERAL", "User:searcher", "*", "ALL", "ALLOW")
+    site.admin.create_acls([acl])[acl].result(WAIT_SECONDS_MAX)
+    until_equal(lambda: own.post("/messages/step", **query).status, 200)
+    own.open("/messages", **query)
+    assert own.values() == []
+    own.sees("searched without their schema")
+    # A replay must not pass over the record that it cannot judge.
+    own.open("/replay", target=topic, **query | {"where": "not value.id = 1"})
+    own.submit("Start replay")
+    own.sees("The search needs a schema")
+
+
 def test_a_range_holds_when_timestamps_are_out_of_order(site, tab, topic):
     fill(site, topic, *({"value": str(second), "timestamp": second * 1000} for second in (1, 9, 3, 2, 6, 5, 8, 4)))
     start, end = "1970-01-01 00:00:03", "1970-01-01 00:00:05"
@@ -111,7 +130,7 @@ def test_a_range_holds_when_timestamps_are_out_of_order(site, tab, topic):
 
 def test_a_match_deep_in_a_record_is_on_the_screen_at_every_width(site, new_tab, topic):
     deep = "é" * 40_000 + "\0" * 21 + MARKUP + "." * 500
-    headers = [*((f"h{n}", "." * 50) for n in range(9)), ("long" * 20, deep)]
+    headers = [*((f"h{n}", "." * 50) for n in range(9)), ("long" * 20, deep.encode())]
     lines = json.dumps([*range(200), MARKUP])
     fill(site, topic, {"key": deep, "value": lines, "headers": headers}, {"value": b"\xff" + deep.encode()})
     tab = new_tab(site.url).log_in()

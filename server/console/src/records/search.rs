@@ -4,7 +4,7 @@ use std::ops::{ControlFlow, Range};
 
 use corelane_core::record::Record;
 
-use super::{Content, Decoder, Matcher, Query, Reader, State};
+use super::{Content, Decoder, Decoding, Matcher, Query, Reader, State};
 use crate::failure::Result;
 
 /// A record that matches.
@@ -29,11 +29,20 @@ pub(crate) struct Search<'a> {
     pub(crate) reader: Reader<'a>,
     decoder: Decoder<'a>,
     pub(super) query: &'a Query,
+    decodings: [Decoding; 2],
+    is_strict: bool,
 }
 
 impl<'a> Search<'a> {
     pub(crate) fn new(reader: Reader<'a>, decoder: Decoder<'a>, query: &'a Query) -> Self {
-        Self { reader, decoder, query }
+        Self { reader, decoder, query, decodings: query.decodings, is_strict: false }
+    }
+
+    /// A search whose records are copied, not shown. It reads schemas only if it needs them to select records, and then
+    /// fails without the registry, where a list would warn and miss matches.
+    pub(crate) fn strict(self) -> Self {
+        let decodings = if self.query.matcher.is_empty() { [Decoding::Hex; 2] } else { self.decodings };
+        Self { decodings, is_strict: true, ..self }
     }
 
     /// Reads one fetch, and moves the start of the range past it. The record at which `accept` breaks stays unread.
@@ -62,9 +71,12 @@ impl<'a> Search<'a> {
                 if !self.query.times.contains(&time) {
                     continue;
                 }
-                let mut parts = self.decoder.decode_both(record, self.query.decodings).await;
+                let mut parts = self.decoder.decode_both(record, self.decodings).await;
                 parts.iter_mut().for_each(Content::guess);
                 for failure in parts.iter().filter_map(Content::registry_failure) {
+                    if self.is_strict {
+                        return Err(failure.clone().about("The search needs a schema"));
+                    }
                     self.reader.warn(format!("Records are shown and searched without their schema: {failure}"));
                 }
                 if matcher.admits(&parts, record)

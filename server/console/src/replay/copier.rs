@@ -128,7 +128,7 @@ impl Copier {
         let Self { plan, unread, staged, skips, .. } = self;
         let reader = Reader::new(context).await?;
         check_is_same(&reader.topic, &plan.extent.source_id)?;
-        let mut search = Search::new(reader, Decoder::new(context), &plan.choices.query);
+        let mut search = Search::new(reader, Decoder::new(context), &plan.choices.query).strict();
         let count_max = plan.choices.records_per_second.map_or(u32::MAX, |rate| rate.get().div_ceil(ROUNDS_PER_SECOND));
         let is_full = |count: usize, bytes: usize| count >= count_max as usize || bytes >= ROUND_BYTES_MAX;
         let (start, mut bytes) = (Instant::now(), 0);

@@ -14,7 +14,7 @@ use crate::failure::{Failure, Result};
 use crate::input::Input;
 use crate::kafka::Topic;
 use crate::limits::replay::QUERY_BYTES_MAX;
-use crate::records::{Part, Query, Start};
+use crate::records::{Query, Start};
 use crate::text::Text;
 
 /// The query and the options of the form.
@@ -96,13 +96,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) async fn read(context: &Context) -> Result<Self> {
-        let mut choices = Choices::read(&context.input)?;
-        if ["search", "where"].iter().all(|name| choices.input.get(name).is_empty()) {
-            // Only a search needs the schemas, and the right to read them.
-            let fields = Query::FIELDS.map(|name| (name, choices.input.get(name)));
-            let undecoded = Part::ALL.map(|part| (part.decoder_field(), "text"));
-            choices.query = Query::read(&Input::of(fields.into_iter().chain(undecoded)))?;
-        }
+        let choices = Choices::read(&context.input)?;
         let source = Topic::find(&context.client, &choices.source).await?;
         let invalid = || Failure::invalid("This preview is not valid. Press Preview again.");
         let extent: Extent = serde_json::from_str(context.input.get("extent")).map_err(|_| invalid())?;
