@@ -50,7 +50,8 @@ impl fmt::Display for Age {
 pub(crate) fn span(ms: i64) -> String {
     match ms.saturating_add(500) / 1000 {
         seconds @ ..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 120..600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        seconds @ 600..7_200 => format!("{} min", seconds / 60),
         seconds @ 7_200..172_800 => format!("{:.1} h", seconds as f64 / 3_600.0),
         seconds => format!("{} d", Count(Some(seconds / 86_400))),
     }

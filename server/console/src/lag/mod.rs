@@ -72,7 +72,7 @@ impl LagHistory {
         let records = samples.iter().map(|(_, sample)| Some(sample.as_ref()?.records));
         let seconds = samples.iter().map(|(_, sample)| Some(sample.as_ref()?.age_ms? as f64 / 1e3));
         [
-            ("records", chart(Unit::Records).line("Unread records", records)),
+            ("records", chart(Unit::Records).line("Unread", records)),
             ("age", chart(Unit::Seconds).line("Age of the oldest unread record", seconds)),
         ]
     }

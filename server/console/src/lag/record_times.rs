@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
@@ -14,12 +15,14 @@ use super::surveyor::{Place, Surveyor};
 use super::time_search::TimeSearch;
 use super::{lock, now_ms};
 use crate::limits::lag::{
-    RECORD_TIMES_MAX, REQUEST_PARTITIONS_MAX, RESPONSE_TIME_MAX, SEARCH_ROUNDS_MAX, SURVEY_RECORD_TIMES_MAX,
-    TAIL_OFFSETS_MAX,
+    RECORD_TIMES_MAX, REQUEST_PARTITIONS_MAX, RESPONSE_TIME_MAX, SEARCH_ROUNDS_MAX, SEARCHES_MAX,
+    SURVEY_RECORD_TIMES_MAX, TAIL_OFFSETS_MAX,
 };
 
 /// A group that reads has usually left an offset after this time.
 const RESTING_MS: i64 = 8_000;
+/// The usual CPU time of one lookup in a log.
+const LOOKUP_COST: Duration = Duration::from_micros(20);
 
 /// The offsets of a partition that a group has not read.
 #[derive(Clone, Copy)]
@@ -136,25 +139,31 @@ pub(super) struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    /// Looks up times while `may_continue` allows it for the lookups so far. Returns their number.
-    pub(super) async fn run(&self, survey: &Survey, may_continue: &(dyn Fn(usize) -> bool + Sync)) -> usize {
+    /// Looks up times while `may_continue` allows it for the estimated CPU time so far. Returns that time.
+    pub(super) async fn run(&self, survey: &Survey, may_continue: &(dyn Fn(Duration) -> bool + Sync)) -> Duration {
         let open = lock(self.times).plan(survey, now_ms());
-        let mut lookups = 0;
+        let mut cost = Duration::ZERO;
         for part in open.chunks(REQUEST_PARTITIONS_MAX) {
             if let Some(broker) = self.broker {
-                lookups += self.read_locally(broker, part).await;
+                self.read_locally(broker, part).await;
+                cost += LOOKUP_COST * part.len() as u32;
             }
-            if let Some(surveyor) = self.surveyor {
-                lookups += self.search(surveyor, part.to_vec()).await;
-            }
-            if !may_continue(lookups) {
-                break;
+            for searches in part.chunks(SEARCHES_MAX) {
+                if let Some(surveyor) = self.surveyor {
+                    let start = Instant::now();
+                    let least = LOOKUP_COST * self.search(surveyor, searches.to_vec()).await as u32;
+                    // A lookup in a large compressed batch costs far more, and only the elapsed time shows that.
+                    cost += start.elapsed().clamp(least, least * 20);
+                }
+                if !may_continue(cost) {
+                    return cost;
+                }
             }
         }
-        lookups
+        cost
     }
 
-    async fn read_locally(&self, broker: &dyn LocalBroker, part: &[Unread<'_>]) -> usize {
+    async fn read_locally(&self, broker: &dyn LocalBroker, part: &[Unread<'_>]) {
         let call = broker.record_times(part.iter().map(|unread| unread.first).collect());
         if let Ok(Ok(found)) = timeout(RESPONSE_TIME_MAX, call).await {
             let mut times = lock(self.times);
@@ -163,7 +172,6 @@ impl Lookup<'_> {
                 times.0.entry(unread.first).and_modify(|entry| entry.search = TimeSearch::Found(time_ms));
             }
         }
-        part.len()
     }
 
     /// A request may name a partition once. Its answer serves all searches in that partition.

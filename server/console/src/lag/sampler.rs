@@ -12,7 +12,7 @@ use super::surveyor::Surveyor;
 use super::{GroupLag, LagHistory, lock};
 use crate::failure::{Failure, Result};
 use crate::history::{Moment, repeat};
-use crate::limits::lag::{SAMPLE_LOOKUPS_MAX, SAMPLE_POINTS_MAX, SAMPLING_LOAD_MAX};
+use crate::limits::lag::{SAMPLE_LOOKUP_TIME_MAX, SAMPLE_POINTS_MAX, SAMPLING_LOAD_MAX};
 use crate::{Console, Login};
 
 /// The longest pause after a failed sample. Brokers log each refused login.
@@ -83,10 +83,10 @@ async fn sample_once(console: &Console, client: Option<&Client>) -> Result<Recor
     let ends = survey.topics.iter().map(|(name, it)| (name.as_str(), it.id, it.logs.iter().map(|log| log.end).sum()));
     console.history.record_ends(at, ends);
     let lookup = Lookup { times: &history.times, broker, surveyor: surveyor.as_ref() };
-    let lookups = lookup.run(&survey, &|lookups| lookups < SAMPLE_LOOKUPS_MAX).await;
+    let lookup_cost = lookup.run(&survey, &|cost| cost < SAMPLE_LOOKUP_TIME_MAX).await;
     let groups = history.record(&survey, at, true);
     let series = groups.iter().flat_map(|group| group.series(None)).map(|(series, _)| series).take(SAMPLE_POINTS_MAX);
     // The shards' reports need no encoding.
-    let cost = survey.cost(lookups) / if client.is_some() { 1 } else { 2 };
+    let cost = lookup_cost + survey.cost() / if client.is_some() { 1 } else { 2 };
     Ok(Recording { pause: cost.div_f64(SAMPLING_LOAD_MAX).max(STEP), obstacle: None, series: series.collect() })
 }

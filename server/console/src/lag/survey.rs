@@ -107,12 +107,12 @@ impl TopicLogs {
 impl Survey {
     /// The estimated CPU time of the console and the brokers, if the survey is made by requests. The elapsed time
     /// would not do: it is mostly waiting, and one silent broker would stop the history for minutes.
-    pub(super) fn cost(&self, lookups: usize) -> Duration {
+    pub(super) fn cost(&self) -> Duration {
         let partitions = self.topics.values().map(|topic| topic.logs.len()).sum();
         let pairs = self.groups.iter().map(|group| group.topics.len()).sum();
         let offsets = self.groups.iter().map(GroupOffsets::offset_count).sum();
         let counts_and_us =
-            [(self.topics.len(), 8), (partitions, 6), (self.groups.len(), 15), (pairs, 3), (offsets, 3), (lookups, 30)];
+            [(self.topics.len(), 8), (partitions, 6), (self.groups.len(), 15), (pairs, 3), (offsets, 3)];
         Duration::from_micros(counts_and_us.iter().map(|&(count, us)| count as u64 * us).sum())
     }
 }

@@ -63,6 +63,10 @@ impl<'a> Surveyor<'a> {
             failures
                 .extend(outcome.err().map(|it| it.about(format!("Groups of broker {} are missing", broker.node_id))));
         }
+        let offsets_topic = metadata.topics.iter().find(|topic| topic.name.as_deref() == Some("__consumer_offsets"));
+        if offsets_topic.is_some_and(|topic| topic.partitions.iter().any(|partition| partition.leader_id.0 < 0)) {
+            failures.push(Failure::unavailable("Groups may be missing: a partition of __consumer_offsets is offline."));
+        }
         // Two brokers may list a group while its coordinator moves.
         groups.sort_by(|a, b| (&a.name, a.failure.is_some()).cmp(&(&b.name, b.failure.is_some())));
         groups.dedup_by(|a, b| a.name == b.name);

@@ -22,6 +22,8 @@ pub(super) const BEHIND_MS: i64 = 300_000;
 const STOPPED_MS: i64 = 8_000;
 /// The samples after commits that a verdict needs.
 const COMMITS_MIN: usize = 4;
+/// A jump of the lag is this many times larger than the commits and the other rises around it.
+const JUMP_FACTOR: f64 = 3.0;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Trend {
@@ -66,7 +68,7 @@ impl Trend {
             let per_second = slope(since, now);
             return if per_second > 0.0 { Self::FallingBehind { per_second } } else { Self::Stalled { for_ms } };
         }
-        match Self::of_commits(&commits) {
+        match Self::of_commits(since_jump(&commits)) {
             // One partition may stand still while the others move.
             Self::KeepingUp if since.records > 0.0 && now.age_ms >= Some(BEHIND_MS) => Self::Steady,
             trend => trend,
@@ -113,7 +115,7 @@ impl Trend {
             Self::Unknown | Self::KeepingUp => String::new(),
             Self::Measuring => "The trend needs a few commits.".to_owned(),
             Self::CatchingUp { per_second, remaining_ms } => {
-                format!("Done in about {}. The lag shrinks by {}.", span(remaining_ms), rate(per_second))
+                format!("Done in about {}, gaining {}.", span(remaining_ms), rate(per_second))
             }
             Self::Steady => "The backlog stays about the same.".to_owned(),
             Self::FallingBehind { per_second } => format!("The lag grows by {}.", rate(per_second)),
@@ -149,6 +151,22 @@ fn slope(from: &Sample, to: &Sample) -> f64 {
     (to.records - from.records) * 1e3 / (to.at_ms - from.at_ms).max(1) as f64
 }
 
+/// Leaves out the time before a burst of records, a stop or a reset. It says nothing about the work on that backlog.
+fn since_jump(commits: &[Sample]) -> &[Sample] {
+    let steps: Vec<_> = commits.iter().zip(commits.iter().skip(1)).collect();
+    let rise = |(from, to): &(&Sample, &Sample)| to.records - from.records;
+    let jump = steps.iter().enumerate().rposition(|(index, step)| {
+        let mut nearby = steps.iter().enumerate().skip(index.saturating_sub(COMMITS_MIN)).take(COMMITS_MIN * 2 + 1);
+        let limit = rise(step) / JUMP_FACTOR;
+        nearby.all(|(other, it)| read(it.0, it.1).max(0.0) < limit && (other == index || rise(it) < limit))
+    });
+    commits.split_at(jump.map_or(0, |index| index + 1)).1
+}
+
+fn read(from: &Sample, to: &Sample) -> f64 {
+    to.committed.wrapping_sub(from.committed) as f64
+}
+
 /// The change of the lag per second, if the timing of commits cannot explain it.
 fn change(commits: &[Sample]) -> Option<f64> {
     let (first, last) = commits.first().zip(commits.last())?;
@@ -158,7 +176,6 @@ fn change(commits: &[Sample]) -> Option<f64> {
 /// The most records by which the timing of commits can change the lag.
 fn tooth(commits: &[Sample]) -> f64 {
     let Some((first, last)) = commits.first().zip(commits.last()) else { return 0.0 };
-    let read = |from: &Sample, to: &Sample| to.committed.wrapping_sub(from.committed) as f64;
     let arrived_per_ms = (read(first, last) + last.records - first.records) / (last.at_ms - first.at_ms).max(1) as f64;
     // The members of a group commit at different times, so one tooth may span several samples.
     let (mut largest_commit, mut longest_pause_ms) = (0.0_f64, 0);
@@ -214,6 +231,19 @@ mod tests {
         let Trend::CatchingUp { remaining_ms, .. } = Trend::of(&samples, true) else { panic!() };
         let error_ms = samples.last().unwrap().at_ms + remaining_ms - 5_000_000;
         assert!(error_ms.abs() < 400_000, "{error_ms}");
+    }
+
+    #[test]
+    fn a_group_that_works_on_a_burst_catches_up() {
+        let mut samples = history(0, 1_000, 5_000, 0, 5_000);
+        let last = *samples.last().unwrap();
+        samples.extend((1..=4).map(|step| Sample {
+            at_ms: last.at_ms + step * 5_000,
+            records: (100_000 - step * 5_000) as f64,
+            age_ms: Some(step * 5_000),
+            committed: last.committed + step * 5_500,
+        }));
+        assert_eq!(Trend::of(&samples, true), Trend::CatchingUp { per_second: 1_000.0, remaining_ms: 80_000 });
     }
 
     #[test]

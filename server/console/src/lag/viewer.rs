@@ -39,7 +39,7 @@ impl AllGroups {
         let surveyor = Surveyor::new(&context.client);
         let (mut survey, failures) = history.survey(&surveyor, Some(user.raw()), is_refresh).await?;
         let topics = survey.topics.keys().cloned().collect();
-        let lifetime = survey.cost(0).div_f64(REFRESH_LOAD_MAX).min(CACHED_SURVEY_TIME_MAX);
+        let lifetime = survey.cost().div_f64(REFRESH_LOAD_MAX).min(CACHED_SURVEY_TIME_MAX);
         let read: BTreeSet<_> = survey.groups.iter().flat_map(|group| &group.topics).map(|(name, _)| name).collect();
         survey.topics.retain(|name, _| read.contains(name));
         let all = Arc::new(Self { groups: measure(context, &surveyor, &mut survey).await, topics, failures });

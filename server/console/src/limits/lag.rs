@@ -19,8 +19,10 @@ pub(crate) const DENIALS_MAX: usize = 100_000;
 pub(crate) const RECORD_TIMES_MAX: usize = 40_000;
 /// Offsets that one survey adds to them.
 pub(crate) const SURVEY_RECORD_TIMES_MAX: usize = RECORD_TIMES_MAX / 2;
-/// Lookups in logs after which a background sample begins no further one.
-pub(crate) const SAMPLE_LOOKUPS_MAX: usize = 2_000;
+/// Estimated CPU time after which a background sample begins no further lookup of a record's time.
+pub(crate) const SAMPLE_LOOKUP_TIME_MAX: Duration = Duration::from_millis(50);
+/// Searches for such times that share their requests.
+pub(crate) const SEARCHES_MAX: usize = 100;
 /// Time after which a page begins no further lookup. Its next refresh continues.
 pub(crate) const PAGE_LOOKUP_TIME_MAX: Duration = Duration::from_millis(250);
 /// Requests in the search for one record's time. A search needs about twelve.
