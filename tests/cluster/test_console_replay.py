@@ -44,7 +44,7 @@ def values(cluster, topic):
     return [message.value() for message in messages(cluster.address, topic)]
 
 
-def test_a_batch_that_a_killed_leader_has_not_confirmed_is_stored_once(cluster, topic, target, tab):
+def kill_leader_before_its_answer(cluster, tab, topic, target):
     tab.open("/replay", topic=topic, target=target, rate=500)
     # The first batch reaches the next leader, and waits for the third replica.
     cluster.links.silence(1, 3)
@@ -52,6 +52,10 @@ def test_a_batch_that_a_killed_leader_has_not_confirmed_is_stored_once(cluster, 
     until("the batch is on broker 2", lambda: cluster.log(2, target))
     cluster.kill(1)
     cluster.links.heal()
+
+
+def test_a_batch_that_a_killed_leader_has_not_confirmed_is_stored_once(cluster, topic, target, tab):
+    kill_leader_before_its_answer(cluster, tab, topic, target)
     assert ends(tab) == len(VALUES)
     assert values(cluster, target) == VALUES
 
@@ -74,3 +78,16 @@ def test_a_killed_console_leaves_at_least_the_copies_that_it_showed(cluster, top
     found = values(cluster, target)
     assert copied(tab) <= len(found)
     assert found == VALUES[: len(found)]
+
+
+def test_a_cancel_without_an_answer_counts_unconfirmed_records_and_continue_settles_them(cluster, topic, target, tab):
+    strict = f"{target}-strict"
+    cluster.create_topic(strict, [1, 2, 3], min_insync_replicas=3)
+    kill_leader_before_its_answer(cluster, tab, topic, strict)
+    tab.submit("Cancel")
+    assert ends(tab, "cancelled") == 0
+    assert int(tab.page.locator("#unconfirmed").inner_text()) > 0
+    cluster.start_broker(1)
+    tab.submit("Continue")
+    assert ends(tab) == len(VALUES)
+    assert values(cluster, strict) == VALUES

@@ -36,7 +36,10 @@ pub(crate) const SHORT_RETRY_TIME_MAX: Duration = Duration::from_secs(5);
 pub(crate) const SKIPS_MAX: usize = 100;
 
 /// Time after which a preview begins no further read.
-pub(crate) const SURVEY_TIME_MAX: Duration = Duration::from_millis(500);
+pub(crate) const SURVEY_TIME_MAX: Duration = Duration::from_millis(300);
+/// Reads and matches of a preview, however slow they are.
+pub(crate) const SURVEY_READS_MIN: usize = 3;
+pub(crate) const SURVEY_MATCHES_MIN: i64 = 50;
 /// Records that a preview shows, and topics of origin that it suggests.
 pub(crate) const SURVEY_ROWS_MAX: usize = 10;
 /// Schemas of keys, and of values, that a preview looks up.

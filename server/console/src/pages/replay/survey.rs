@@ -9,7 +9,9 @@ use corelane_formats::wire::SchemaId;
 use crate::context::Context;
 use crate::failure::Result;
 use crate::format::{Count, Size};
-use crate::limits::replay::{SURVEY_ROWS_MAX, SURVEY_SCHEMAS_MAX, SURVEY_TIME_MAX};
+use crate::limits::replay::{
+    SURVEY_MATCHES_MIN, SURVEY_READS_MIN, SURVEY_ROWS_MAX, SURVEY_SCHEMAS_MAX, SURVEY_TIME_MAX,
+};
 use crate::records::{Decoder, Found, Part, Query, Reader, Row, Rows, Search, State};
 use crate::registry::{self, Stored};
 use crate::replay::{Choices, Extent, Rules, Target, attempt, content_bytes, dead_letter};
@@ -45,19 +47,20 @@ impl Survey {
     ) -> Result<Self> {
         let mut search = Search::new(reader, Decoder::new(context), &choices.query);
         let mut unread: VecDeque<_> = extent.ranges.clone().into_iter().collect();
-        let (mut survey, start) = (Self::default(), Instant::now());
+        let (mut survey, mut reads, start) = (Self::default(), 0, Instant::now());
         let is_late = || start.elapsed() > SURVEY_TIME_MAX;
-        while !is_late()
+        while (reads < SURVEY_READS_MIN || !is_late())
             && let Some((partition, mut range)) = unread.pop_front()
         {
             let note = |found: &Found<'_>| {
-                if survey.rows.len() >= SURVEY_ROWS_MAX && is_late() {
+                if survey.matches >= SURVEY_MATCHES_MIN && is_late() {
                     return ControlFlow::Break(());
                 }
                 survey.note_match(choices, found);
                 ControlFlow::Continue(())
             };
             attempt(search.visit(partition, &mut range, note)).await?;
+            reads += 1;
             unread.extend((!range.is_empty()).then_some((partition, range)));
         }
         survey.unread_offsets = unread.iter().map(|(_, range)| range.end - range.start).fold(0, i64::saturating_add);
@@ -88,7 +91,7 @@ impl Survey {
     fn note_copy(&mut self, found: &Found<'_>) {
         let record = found.record;
         self.empty_letters += i64::from(dead_letter::is_empty(record));
-        self.uncommitted += i64::from(found.state != State::Committed);
+        self.uncommitted += i64::from(matches!(found.state, State::Aborted | State::Open));
         self.without_key += i64::from(record.key.is_none());
         self.bytes_max = self.bytes_max.max(content_bytes(record));
         self.oldest_ms = self.oldest_ms.into_iter().chain([found.time]).filter(|time| *time >= 0).min();
@@ -141,6 +144,11 @@ impl Survey {
         let name = &target.topic.name;
         if self.only_origin().is_none() && self.origins.keys().any(|(topic, _)| topic == name) {
             self.warnings.push(format!("The dead letters come from several topics. All of them will go to {name}."));
+        } else if self.unread_offsets > 0
+            && self.origins.keys().any(|(topic, header)| topic == name && !choices.input.get("where").contains(header))
+        {
+            let advice = format!("Click {name} above to copy only its own.");
+            self.warnings.push(format!("The letters that were not checked may come from other topics. {advice}"));
         }
         if *name == choices.source {
             self.warnings.push("The target is the source. Its consumers will get these records again.".to_owned());
