@@ -81,7 +81,7 @@ def test_a_user_can_do_what_the_acls_allow(site, tab, new_tab, topic):
     ann.follow("Cluster")
     ann.sees("Broker 1")
     if not site.broker.is_reference:
-        ann.sees("not allowed", "[data-poll]")
+        ann.sees("not allowed", "#load")
     for path in ("/acls", "/users", "/schemas", f"/record?topic={topic}&partition=0&offset=0"):
         assert ann.page.request.get(path).status == 403, path
 

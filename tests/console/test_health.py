@@ -23,3 +23,4 @@ def test_a_group_that_is_behind_is_named_only_to_users_who_may_see_it(site, tab,
     expect(nina.page.locator(".charts > :visible").first).to_be_in_viewport(ratio=1)
     nina.open("/reassignments")
     nina.sees("not allowed")
+    assert tab.post("/group/delete", group=group).ok
