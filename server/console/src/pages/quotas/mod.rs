@@ -18,7 +18,7 @@ use self::field::{FIELDS, Field};
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
 use crate::input::Input;
-use crate::kafka::await_propagation;
+use crate::kafka::{ask, await_propagation};
 use crate::layout::Pager;
 
 const SECTION: &str = "Quotas";
@@ -126,7 +126,7 @@ async fn linked(context: &Context) -> Result<Row> {
 
 async fn describe(client: &Client) -> Result<Vec<Row>> {
     let request = DescribeClientQuotasRequest { components: Vec::new(), strict: false };
-    let response = client.call(Destination::Any, request).await?;
+    let response = ask(client, Destination::Any, request).await?;
     check(response.error_code, response.error_message.as_ref())?;
     let rows = response.entries.iter().flatten().map(|entry| {
         let entity = QuotaEntity::new(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)));
