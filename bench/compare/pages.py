@@ -1,0 +1,169 @@
+#!/usr/bin/env python3
+"""Measures the console with 10,000 partitions and 1,000 groups: the CPU of its history, and the time of its pages.
+
+    CORELANE=target/release/corelane tests/.work/venv/bin/python bench/compare/pages.py
+
+Two nodes hold the same data, and only one has a console. The history's cost is the difference of their CPU times while
+nobody is logged in. Before each round every partition gets records, and every group moves but stays behind.
+A page's time runs in Chromium, from its request until the parts that its scripts fetch have arrived too.
+The exit status is 1 if a median misses its goal.
+"""
+
+import argparse
+import os
+import statistics
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests"))
+
+from console.browser import Tab, chromium
+from console.site import PASSWORD
+from harness.batch import Batch
+from harness.broker import Corelane, free_port
+from harness.paths import WORK
+from harness.session import Session, until_ready
+
+ROUNDS = 5
+PARTITIONS = 10_000
+GROUPS = 1_000
+PERCENT_MAX = 1.0
+PAGE_MS_MAX = 1_000
+# Each page, with a text that shows that it has its content.
+PAGES = {
+    "/": "Shard 0",
+    "/topics": "topic-0",
+    "/topic/partitions?topic=topic-0": "Leader",
+    "/topic/rates?topic=topic-0": "Records",
+    "/topic/groups?topic=topic-0": "group-",
+    "/messages?topic=topic-0": "some value",
+    "/produce?topic=topic-0": "Headers",
+    "/replay?topic=topic-0&target=topic-1": "Start replay",
+    "/groups?sort=lag": "mirror",
+    "/group?group=mirror": "topic-0",
+    "/broker?id=1": "log.dirs",
+    "/reassignments": "Reassignments",
+    "/transactions": "Transactions",
+    "/transactions/hanging": "partitions",
+}
+# Gives the time since the request, once the page has the text and a response for each part that it fetches.
+LOADED = """text => {
+  const fetched = performance.getEntriesByType("resource").map((entry) => new URL(entry.name).pathname);
+  const parts = [...document.querySelectorAll("[data-poll], [data-charts]")];
+  const paths = parts.map((part) => new URL(part.dataset.poll ?? part.dataset.charts, location).pathname);
+  const hasText = document.querySelector("main").textContent.includes(text);
+  return hasText && paths.every((path) => fetched.includes(path)) && performance.now();
+}"""
+
+
+class Node:
+    """Each group reads ten partitions, and the group `mirror` reads all."""
+
+    def __init__(self, broker: Corelane, topics: int):
+        self.broker = broker
+        self.partitions_each = PARTITIONS // topics
+        wanted = {"num_partitions": self.partitions_each, "replication_factor": 1}
+        with Session(broker.address) as session:
+            asked = [{"name": f"topic-{number}", **wanted} for number in range(topics)]
+            # The controller takes at most 10,000 records at once.
+            for part in range(min(topics, 10)):
+                created = session.call("CreateTopics", 7, topics=asked[part::10], timeout_ms=60_000).topics
+                assert not any(topic.error for topic in created), created[0]
+            until_ready(lambda: session.call("FindCoordinator", 4, key_type=0, keys=["mirror"]).coordinators[0])
+
+    def by_topic(self, partitions: range, **fields: object) -> list[dict[str, Any]]:
+        topics: dict[int, list[dict[str, object]]] = {}
+        for number in partitions:
+            topic, index = divmod(number, self.partitions_each)
+            topics.setdefault(topic, []).append({"index": index, **fields})
+        return [{"name": f"topic-{topic}", "partitions": entries} for topic, entries in topics.items()]
+
+    def commit(self, session: Session, group: str, partitions: range, offset: int) -> None:
+        asked = self.by_topic(partitions, offset=offset)
+        first = until_ready(
+            lambda: session.call("OffsetCommit", 8, group_id=group, topics=asked).topics[0].partitions[0]
+        )
+        assert first.error == 0, first
+
+    def advance(self, offset: int) -> None:
+        records, share = Batch([(b"key", b"some value")] * 2).encode(), PARTITIONS // GROUPS
+        with Session(self.broker.address) as session:
+            for group in range(GROUPS):
+                own = range(group * share, (group + 1) * share)
+                written = session.call("Produce", 9, acks=-1, topics=self.by_topic(own, records=records)).topics
+                assert not any(it.error for topic in written for it in topic.partitions), written
+                for name in (f"group-{group}", "mirror"):
+                    self.commit(session, name, own, offset)
+
+    def cpu_seconds(self) -> float:
+        """The time of all threads, from the clock that clock_getcpuclockid(3) names."""
+        assert self.broker.process is not None
+        return time.clock_gettime(~self.broker.process.pid << 3 | 2)
+
+
+def history_percent(nodes: list[Node], offset: int, seconds: int) -> float:
+    for node in nodes:
+        node.advance(offset)
+    before = [node.cpu_seconds() for node in nodes]
+    time.sleep(seconds)
+    with_console, without = (node.cpu_seconds() - start for node, start in zip(nodes, before, strict=True))
+    return (with_console - without) / seconds * 100
+
+
+def page_ms(url: str) -> dict[str, list[float]]:
+    times: dict[str, list[float]] = {path: [] for path in PAGES}
+    with chromium() as browser:
+        for _ in range(ROUNDS):
+            for path, text in PAGES.items():
+                # A new session finds nothing in its caches.
+                tab = Tab(browser, url)
+                assert tab.post("/login", user="admin", password=PASSWORD).ok
+                tab.open("/login")
+                tab.open(path)
+                times[path].append(tab.page.wait_for_function(LOADED, arg=text).json_value())
+                assert tab.problems + tab.page.locator("main .error:visible").all_inner_texts() == [], path
+                tab.page.close()
+    return times
+
+
+def report(name: str, figures: list[float], goal: float) -> bool:
+    median = statistics.median(figures)
+    print(f"  {name:38} {median:8.2f} ({min(figures):.2f} to {max(figures):.2f})", flush=True)
+    return median < goal
+
+
+def measure(topics: int, shards: int, seconds: int) -> bool:
+    print(f"{PARTITIONS} partitions in {topics} topics, {shards} shards", flush=True)
+    address = f"127.0.0.1:{free_port()}"
+    console: dict[str, object] = {"corelane.console.address": address, "corelane.console.password": PASSWORD}
+    with ExitStack() as stack:
+        directory, nodes = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=WORK))), []
+        for name, settings in (("with", console), ("without", {})):
+            broker = Corelane(directory / name, shards, settings)
+            stack.callback(broker.end)
+            broker.start()
+            nodes.append(Node(broker, topics))
+        costs = [history_percent(nodes, offset, seconds) for offset in range(ROUNDS)]
+        verdicts = [report("history, % of a core", costs, PERCENT_MAX)]
+        verdicts += [report(f"{path}, ms", ms, PAGE_MS_MAX) for path, ms in page_ms(f"http://{address}").items()]
+    return all(verdicts)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--topics", type=int, default=1_000, choices=[2, 100, 1_000, 10_000], help="default: 1000")
+    parser.add_argument("--shards", type=int, default=4, help="default: 4")
+    parser.add_argument("--seconds", type=int, default=60, help="length of a round of the history (default: 60)")
+    options = parser.parse_args()
+    if "CORELANE" not in os.environ:
+        parser.error("set CORELANE to the program to measure, such as target/release/corelane")
+    if not measure(options.topics, options.shards, options.seconds):
+        raise SystemExit("a goal is missed")
+
+
+if __name__ == "__main__":
+    main()
