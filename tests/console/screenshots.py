@@ -1,81 +1,74 @@
-"""Makes the pictures of docs/operate/console.md. Run it in tests/: .work/venv/bin/python -m console.screenshots"""
+"""Makes the pictures of docs/operate/console/. That takes five minutes, so that the charts are full. Run it in tests/:
+
+CORELANE=../target/release/corelane .work/venv/bin/python -m console.screenshots
+"""
 
 import io
-import json
-import random
-import subprocess
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from threading import Event
 
-import fastavro
 from PIL import Image
 
 from console.browser import Tab, chromium
-from console.site import Site, running
-from harness.broker import Corelane
+from console.shop import Shop
+from console.site import running
 from harness.paths import REPOSITORY
-from harness.topics import create_topic
-from harness.web import avro
 
 PICTURES = REPOSITORY / "docs" / "operate" / "console"
+CHART_SECONDS = 320
 COLOURS = 256
+WIDE_PIXELS = 1200
+NARROW_PIXELS = 390
+HEIGHT_PIXELS = 870
+PAGES = {
+    "cluster": "/",
+    "group": "/group?group=billing",
+    "messages": '/messages?topic=orders&search="city": "lisbon"&where=value.cents > 20000',
+    "replay": "/replay?topic=dlq.orders&target=orders",
+    "schema": "/schema?subject=orders-value",
+}
 
 
-def fill(site: Site) -> None:
-    for name, partitions in (("orders", 3), ("payments", 6), ("page-views", 8)):
-        create_topic(site.broker, name, partitions)
-    site.registry.register("orders-value", avro("Order", item="string", city="string", cents="int"))
-    body = avro("Order", item="string", city="string", cents="long")
-    prefix = b"\0" + site.registry.register("orders-value", body).to_bytes(4)
-    schema = fastavro.parse_schema(json.loads(body["schema"]))
-    draw, now_ms = random.Random(1), int(time.time() * 1000)
-
-    def order(number: int) -> dict[str, Any]:
-        item, city = draw.choice(["lamp", "desk", "chair"]), draw.choices(["Oslo", "Lisbon"], [100, 1])[0]
-        value = io.BytesIO()
-        fastavro.schemaless_writer(value, schema, {"item": item, "city": city, "cents": draw.randrange(900, 40_000)})
-        return {
-            "key": f"order-{number}",
-            "value": prefix + value.getvalue(),
-            "headers": {"source": draw.choice(["web", "app"])},
-            "timestamp": now_ms - (12_000 - number) * 137,
-        }
-
-    site.produce("orders", map(order, range(12_000)))
-    site.commit("billing", "orders", [3890, 2710, 3902])
-
-
-def save(tab: Tab, name: str, height: int) -> None:
+def photograph(tab: Tab, path: str, width: int) -> Image.Image:
+    tab.page.set_viewport_size({"width": width, "height": HEIGHT_PIXELS})
+    tab.page.goto(path, wait_until="networkidle")
+    if path == PAGES["messages"] and width == WIDE_PIXELS:
+        tab.page.locator("[data-record]").nth(1).click()
+        tab.sees("Send again")
     tab.page.mouse.move(0, 0)
-    picture = Image.open(io.BytesIO(tab.page.screenshot())).convert("RGB")
-    picture = picture.crop((0, 0, picture.width, height)).quantize(COLOURS)
-    picture.save(PICTURES / f"{name}.png", optimize=True)
+    return Image.open(io.BytesIO(tab.page.screenshot())).convert("RGB")
 
 
-def photograph(site: Site, tab: Tab) -> None:
-    tab.open("/messages", topic="orders", search="lisbon")
-    tab.sees("50 matches")
-    tab.page.locator("[data-record]").nth(1).click()
-    tab.sees("Send again")
-    save(tab, "messages", 720)
-    tab.open("/group", group="billing")
-    save(tab, "group", 430)
-    tab.open("/schema", subject="orders-value")
-    save(tab, "schema", 640)
+def save(name: str, picture: Image.Image) -> None:
+    picture.quantize(COLOURS, Image.Quantize.MAXCOVERAGE, kmeans=1).save(PICTURES / f"{name}.png", optimize=True)
+
+
+def save_all(tab: Tab) -> None:
     tab.open("/")
-    tab.sees("Shard 0")
-    load = "perf producer -t page-views --num-records 8000 --record-size 500 --throughput 2000"
-    subprocess.run([Corelane.binary, *load.split(), "-b", site.broker.address], check=True, capture_output=True)
-    save(tab, "cluster", 720)
+    tab.button("5 min").click()
+    for name, path in PAGES.items():
+        save(name, photograph(tab, path, WIDE_PIXELS))
+    tab.page.emulate_media(color_scheme="dark")
+    row = Image.new("RGB", (WIDE_PIXELS, HEIGHT_PIXELS), "grey")
+    for index, path in enumerate(("/", PAGES["group"], "/messages?topic=orders&search=lisbon")):
+        row.paste(photograph(tab, path, NARROW_PIXELS), (index * (WIDE_PIXELS - NARROW_PIXELS) // 2, 0))
+    save("narrow", row)
 
 
 def main() -> None:
-    PICTURES.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory() as data, running("corelane-2", Path(data)) as site, chromium() as browser:
-        fill(site)
-        photograph(site, Tab(browser, site.url).log_in())
+    with tempfile.TemporaryDirectory() as data, running("corelane-2", Path(data)) as site, ThreadPoolExecutor() as pool:
+        stop = Event()
+        traffic = pool.submit(Shop(site).run, stop)
+        try:
+            time.sleep(CHART_SECONDS)
+            with chromium() as browser:
+                save_all(Tab(browser, site.url).log_in())
+        finally:
+            stop.set()
+        traffic.result()
 
 
 if __name__ == "__main__":

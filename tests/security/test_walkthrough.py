@@ -44,8 +44,8 @@ def test_from_nothing_to_tls_users_and_acls(tmp_path):
         assert b"orders" in pages.send("GET /topics", **console_login(pages, "alice", "alice-secret"))[1]
 
         # The console accepts a renewed certificate, but none that its key store does not hold.
-        renew = f"kafka/bin/kafka-configs.sh --bootstrap-server localhost:{port} --command-config admin.properties --alter"
-        renew += " --broker 1 --add-config listener.name.sasl_ssl.ssl.keystore.location=new/broker.pem"
+        renew = f"kafka/bin/kafka-configs.sh --bootstrap-server localhost:{port} --command-config admin.properties"
+        renew += " --alter --broker 1 --add-config listener.name.sasl_ssl.ssl.keystore.location=new/broker.pem"
         shell("corelane kafka-home kafka")
         shell(f"cp -r tls new; rm new/broker.pem; corelane certificates --host localhost new; {renew}")
         form = b"user=alice&password=alice-secret"
