@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use axum::http::StatusCode;
 use corelane_client::{Destination, GroupType};
@@ -21,7 +22,8 @@ use super::{hash, lock};
 use crate::failure::{Failure, Result, check};
 use crate::kafka::{EARLIEST, LATEST, no_retry};
 use crate::limits::lag::{
-    REQUEST_GROUPS_MAX, REQUEST_PARTITIONS_MAX, RESPONSE_TIME_MAX, SURVEY_GROUPS_MAX, SURVEY_OFFSETS_MAX,
+    REQUEST_GROUPS_MAX, REQUEST_PARTITIONS_MAX, REQUEST_SHARE_GROUPS_MAX, RESPONSE_TIME_MAX, SURVEY_GROUPS_MAX,
+    SURVEY_OFFSETS_MAX, SURVEY_TIME_MAX,
 };
 
 /// A leader, a topic and a partition.
@@ -32,11 +34,12 @@ pub(super) struct Surveyor<'a> {
     pub(super) client: &'a Client,
     silent: Mutex<BTreeSet<NodeId>>,
     offset_count: AtomicUsize,
+    start: Instant,
 }
 
 impl<'a> Surveyor<'a> {
     pub(super) fn new(client: &'a Client) -> Self {
-        Self { client, silent: Mutex::default(), offset_count: AtomicUsize::new(0) }
+        Self { client, silent: Mutex::default(), offset_count: AtomicUsize::new(0), start: Instant::now() }
     }
 
     pub(super) async fn ask<R>(&self, broker: NodeId, request: R, version_max: i16) -> Result<R::Response>
@@ -103,7 +106,8 @@ impl<'a> Surveyor<'a> {
 
     /// The size of a group is not known beforehand, so each request is sized by the response before it.
     async fn read_offsets(&self, broker: NodeId, mut rest: &mut [GroupOffsets]) {
-        let (mut count, mut count_max) = (1, REQUEST_GROUPS_MAX);
+        let is_share = rest.iter().any(|group| group.kind == GroupType::Share);
+        let (mut count, mut count_max) = (1, if is_share { REQUEST_SHARE_GROUPS_MAX } else { REQUEST_GROUPS_MAX });
         while !rest.is_empty() {
             count = count.min(rest.len());
             let batch = rest.split_at_mut(count).0;
@@ -124,8 +128,8 @@ impl<'a> Surveyor<'a> {
     }
 
     async fn read_batch(&self, broker: NodeId, batch: &mut [GroupOffsets]) -> Result<()> {
-        if self.offset_count.load(Ordering::Relaxed) > SURVEY_OFFSETS_MAX {
-            return Err(Failure::unavailable("The groups have too many offsets for one list. Open this group."));
+        if self.offset_count.load(Ordering::Relaxed) > SURVEY_OFFSETS_MAX || self.start.elapsed() > SURVEY_TIME_MAX {
+            return Err(Failure::unavailable("The groups have too many offsets for one list."));
         }
         let names: Vec<&str> = batch.iter().map(|group| group.name.as_str()).collect();
         let mut found = if batch.iter().any(|group| group.kind == GroupType::Share) {

@@ -8,8 +8,12 @@ pub(crate) const RESPONSE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(crate) const SURVEY_GROUPS_MAX: usize = 50_000;
 /// Offsets after which a survey reads no further group.
 pub(crate) const SURVEY_OFFSETS_MAX: usize = 250_000;
+/// Time after which it reads no further group.
+pub(crate) const SURVEY_TIME_MAX: Duration = Duration::from_secs(15);
 /// Groups whose offsets one request reads.
 pub(crate) const REQUEST_GROUPS_MAX: usize = 50;
+/// The same for share groups. Apache Kafka can take 100 ms for each, and must not pass for silent.
+pub(crate) const REQUEST_SHARE_GROUPS_MAX: usize = 4;
 /// Partitions of one request, so that it occupies a shard only briefly.
 pub(crate) const REQUEST_PARTITIONS_MAX: usize = 400;
 /// Remembered denials of a group to a user.

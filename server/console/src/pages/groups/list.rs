@@ -33,7 +33,7 @@ struct List<'a> {
     of_topic: Option<Text>,
     rows: Vec<Row<'a>>,
     pager: Pager,
-    failures: &'a [Failure],
+    failures: Vec<Failure>,
 }
 
 struct Row<'a> {
@@ -66,16 +66,19 @@ impl<'a> List<'a> {
         let input = &context.input;
         let (order, of_topic) = (Order::read(input)?, input.name("topic").ok());
         let mut rows: Vec<_> = all.groups.iter().map(|group| Row::new(group, of_topic.as_ref())).collect();
+        let mut failures = all.failures.clone();
         if of_topic.is_some() || input.has("filter") {
+            let unread = all.groups.iter().find_map(|group| group.failure.clone());
+            failures.extend(unread.map(|failure| failure.about("The topics of some groups are not known")));
             // Only its assignment tells the topics of a group that has never committed.
             let uncommitted = rows.iter_mut().filter(|row| row.topics.is_empty() && row.members.0.is_none());
             let uncommitted = uncommitted.take(UNCOMMITTED_GROUPS_MAX).collect();
             describe(context, all, uncommitted).await;
         }
         rows.retain(|row| {
-            let may_read = |topic| row.topics.contains(topic) || row.group.failure.is_some();
             let mut names = [&row.group.name].into_iter().chain(&row.topics);
-            of_topic.as_ref().is_none_or(may_read) && names.any(|name| input.admits(name.raw()))
+            of_topic.as_ref().is_none_or(|topic| row.topics.contains(topic))
+                && names.any(|name| input.admits(name.raw()))
         });
         rows.sort_by_key(|row| (order.key(row.lag), &row.group.name));
         let pager = Pager::paginate(input, &mut rows)?;
@@ -84,7 +87,7 @@ impl<'a> List<'a> {
         for row in &mut rows {
             row.trend = context.console.lag.trend(row.group, of_topic.as_ref());
         }
-        Ok(Self { input, of_topic, rows, pager, failures: &all.failures })
+        Ok(Self { input, of_topic, rows, pager, failures })
     }
 }
 
