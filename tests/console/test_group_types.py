@@ -83,6 +83,7 @@ def test_a_topic_lists_its_groups_on_several_pages(site, tab, topic):
     tab.open("/topic/partitions", topic=topic)
     with tab.page.expect_navigation():
         tab.page.get_by_label("Topic", exact=True).get_by_role("link", name="Groups").click()
+    assert tab.page.locator(".warning").all_inner_texts() == []
     assert [(*row[:2], row[5]) for row in tab.table()[:2]] == [("both", "classic", "3"), ("queue-01", "share", "4")]
     tab.follow("Next")
     assert [row[0] for row in tab.table()] == [queue.name for queue in queues[50:]]

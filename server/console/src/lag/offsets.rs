@@ -1,4 +1,4 @@
-//! The requests for the offsets of groups, and their responses. Brokers leave out topics that the user may not describe.
+//! Reads the offsets of groups. Brokers leave out the topics that the user may not describe.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Makes a survey by Kafka's protocol. It needs only Describe, and sends no FindCoordinator, which would create a topic.
+//! Makes a survey by Kafka's protocol. It needs only Describe. It avoids FindCoordinator, which can create a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
