@@ -105,7 +105,10 @@ impl Resource {
     fn setting(&self, config: &DescribeConfigsResourceResult) -> Setting {
         // A synonym may have another unit, so its name belongs to its value.
         let fallback = config.synonyms.iter().find(|synonym| synonym.source > config.config_source);
-        let fallback = fallback.and_then(|synonym| Some(format!("{}={}", synonym.name, synonym.value.as_ref()?)));
+        let fallback = fallback.and_then(|synonym| {
+            let value = synonym.value.as_ref()?;
+            Some(if synonym.name == config.name { value.to_string() } else { format!("{}={value}", synonym.name) })
+        });
         let help = match &config.documentation {
             Some(html) => Help::of_kafka(html),
             None => Help::of_corelane(if self.kind == TOPIC { config::TOPIC } else { config::BROKER }, &config.name),
