@@ -1,5 +1,7 @@
 """The Connect pages in front of mock workers: lists, rights, secrets, odd names and faults."""
 
+import html
+import re
 from contextlib import closing
 from urllib.parse import quote
 
@@ -118,9 +120,10 @@ def test_every_request_needs_alter_on_the_cluster(site, tab, new_tab, worker):
     assert set(statuses()) == {403}
     assert not any("/a/" in line for line in worker.requests)
     add_acl("ALTER")
-    # The user may not describe the group.
-    until_equal(statuses, [200] * 8 + [403])
-    assert tab.page.request.get("/connect/group", params=fields).url.endswith("/group?group=chosen-group")
+    until_equal(statuses, [200] * 8 + [404])
+    group = tab.page.request.get("/connect/group", params=fields)
+    assert "A setting names the group" in group.text()
+    assert "chosen-group" not in group.url + group.text()
     add_acl("ALTER", "DENY")
     until_equal(lambda: set(statuses()), {403})
 
@@ -129,7 +132,7 @@ def test_errors_do_not_show_settings(tab, worker):
     worker.add("a", "FAILED", state="FAILED", trace=TRACE, connection_user="carol", connection_password=SECRET)
     tab.open("/connect/connector", cluster="main", connector="a")
     tab.sees("Error of the connector")
-    tab.sees("java.sql.SQLException: Access denied for '[hidden]' with [hidden]", "tr.failed")
+    tab.sees("java.sql.SQLException: Access denied for [hidden] with [hidden]", "tr.failed")
     tab.page.get_by_text("Stack trace").last.click()
     expect(tab.page.get_by_text("SinkTask.java:88").last).to_be_visible()
     assert not any(it in tab.page.content() for it in (SECRET, "carol", "db.internal", "connection.password"))
@@ -144,14 +147,59 @@ def test_errors_do_not_show_settings(tab, worker):
         assert SECRET not in response.text()
 
 
+def shown_message(tab, worker, message, **config):
+    worker.add("a", "FAILED", trace=f"a.BException: {message}", **config)
+    return html.unescape(re.search("a.BException: ([^<]*)", tasks(tab).text())[1]).replace("[hidden]", "§")
+
+
+@pytest.mark.parametrize(
+    ("value", "message", "shown"),
+    [
+        ("carol:pw", "Rejected header Y2Fyb2w6cHc=", "Rejected header §"),
+        ("db.internal", "Connection to /192.0.2.7:5432 refused", "Connection to § refused"),
+        ("changed", "Login with old-Secret1! on database.internal failed", "Login with § on § failed"),
+        ("sa", "Invalid value sa for configuration some.setting", "Invalid value § for configuration some.setting"),
+        ("true", "Expected 17 but got true", "Expected § but got §"),
+        ("x", "Can't write Struct{name=Zoë Ng,card=4111}", "Can't write §"),
+        ("x", "Login='open the big table' isn't valid", "§ isn't valid"),
+        ("x", "Bad password: open the table", "Bad password: §"),
+        ("Open table!", "Login with Open table! failed", "Login with § failed"),
+        ("jdbc:x://h/events?user=worker", "No user WORKER in events.", "No user § in §"),
+        ("404,a.CError", "Status 404 or a.CError", "Status § or §"),
+        ("${topic}-x:y", "No table", "No table"),
+    ],
+)
+def test_a_message_hides_all_that_may_be_a_value(tab, worker, value, message, shown):
+    assert shown_message(tab, worker, message, some_setting=value) == shown
+
+
+def test_common_messages_stay_readable(tab, worker):
+    config = {"connector_class": "io.confluent.connect.jdbc.JdbcSinkConnector", "topics": "orders", "tasks_max": "1"}
+    messages = [
+        "Tolerance exceeded in error handler",
+        "Unknown magic byte!",
+        "Subject not found.; error code: 40401",
+        "java.net.ConnectException: Connection refused (Connection refused)",
+        "ERROR: duplicate key value violates unique constraint",
+        "FATAL: remaining connection slots are reserved",
+        "ORA-00942: table or view does not exist",
+        "PKIX path building failed: unable to find valid certification path to requested target",
+        "The specified bucket does not exist (Status Code: 404)",
+        "Communications link failure",
+        "No space left on device",
+    ]
+    assert [shown_message(tab, worker, message, **config) for message in messages] == messages
+
+
 def test_names_stay_text_and_stay_in_their_path(tab, worker):
     markup = MARKUP.replace("/", "")
-    worker.add(markup + "\u202e", "FAILED", trace=MARKUP + "\x1b")
+    worker.add(markup + "\u202e", "FAILED", trace=MARKUP + "\n<b>\x1b", **{"<b>\x1b": "1"})
     tab.open("/connect/cluster", cluster="main")
     assert_is_text(tab, markup)
     tab.follow(markup + r"\u{202e}")
     tab.submit("Restart task")
-    assert_is_text(tab, MARKUP + r"\u{1b}")
+    tab.sees(r"<b>\u{1b}", "tr.failed")
+    assert_is_text(tab, markup)
 
     for name in ("a.b", "a b+c", "a?x=1#", "é\r\nX: y", "%2e%2e", "a;b", "{a}"):
         worker.add(name, "RUNNING")

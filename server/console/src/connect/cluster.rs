@@ -94,10 +94,11 @@ impl ConnectCluster {
         }
     }
 
-    /// The consumer group of a sink. It may come from a setting, so only users who may describe it must learn it.
-    pub(crate) async fn group(&self, connector: &Text) -> Result<Text> {
+    /// The consumer group of a sink. `None` if a setting names another than the usual one.
+    pub(crate) async fn group(&self, connector: &Text) -> Result<Option<Text>> {
+        let usual = format!("connect-{}", connector.raw());
         let chosen = self.config(connector).await?.remove("consumer.override.group.id").flatten();
-        Ok(Text::new(chosen.unwrap_or_else(|| format!("connect-{}", connector.raw())).trim()))
+        Ok(chosen.is_none_or(|chosen| chosen.trim() == usual).then(|| Text::new(&usual)))
     }
 
     /// Sends a change to the worker that answered the last read. It is repeated only after a refusal.

@@ -29,7 +29,7 @@ pub(crate) const TRACE_BYTES_MAX: usize = 32 << 10;
 pub(crate) const TRACE_LINE_BYTES_MAX: usize = 2 << 10;
 /// Lines that are kept of each exception in a trace, so that its causes fit too.
 pub(crate) const EXCEPTION_LINES_MAX: usize = 30;
-/// Lines of a trace that are no stack frames. Each is searched for every masked text.
+/// Lines of a trace that are no stack frames.
 pub(crate) const MESSAGE_LINES_MAX: usize = 64;
-/// Texts that are masked for one connector. With more, its messages are hidden.
-pub(crate) const MASKED_TEXTS_MAX: usize = 4096;
+/// Distinct words in the settings of one connector. With more, its messages are hidden.
+pub(crate) const SETTING_WORDS_MAX: usize = 50_000;

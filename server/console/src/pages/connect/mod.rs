@@ -7,20 +7,16 @@ pub(super) mod actions;
 
 use askama::Template;
 use axum::response::{IntoResponse, Redirect, Response};
-use corelane_client::Destination;
-use corelane_core::protocol::messages::FindCoordinatorRequest;
 
 use self::access::Authorized;
 use self::actions::view;
 use crate::connect::{ConnectCluster, Instance, Kind, Mask, MaskedTrace, State, Summary, Trace, is_addressable};
-use crate::failure::{Result, check};
+use crate::failure::{Failure, Result};
 use crate::input::Input;
 use crate::layout::{Pager, html};
 use crate::text::Text;
 
 const SECTION: &str = "Connect";
-/// The last version of FindCoordinator that asks for a single key.
-const SINGLE_KEY_VERSION: i16 = 3;
 
 #[derive(Template)]
 #[template(path = "connect/clusters.html")]
@@ -141,12 +137,11 @@ pub(super) async fn tasks(request: Authorized) -> Result<Response> {
     html(&Tasks { query, connector, instance, tasks, mask, pager })
 }
 
-/// Leads to the group of a sink. FindCoordinator checks that the user may describe it.
+/// Leads to the group of a sink.
 pub(super) async fn group(request: Authorized) -> Result<Response> {
     let group = request.cluster()?.group(&request.context.input.name("connector")?).await?;
-    let find = FindCoordinatorRequest { key: (&group).into(), ..Default::default() };
-    let client = &request.context.client;
-    let response = client.call_until(Destination::Any, find, SINGLE_KEY_VERSION, |it| it.error_code).await?;
-    check(response.error_code, None)?;
+    let message =
+        "A setting names the group of this sink, and the console shows no settings. Look for it under Groups.";
+    let group = group.ok_or_else(|| Failure::not_found(message))?;
     Ok(Redirect::to(&format!("/group?group={}", group.url())).into_response())
 }
