@@ -108,7 +108,8 @@ impl Client {
         let mut known = ClusterMetadata::default();
         known.update(&response);
         let Cluster { contacts, config, .. } = &self.0.cluster;
-        contacts.update(&config.bootstrap, address.clone(), known.brokers.values().cloned());
+        let listed = known.brokers.values().cloned();
+        contacts.update(&config.bootstrap, address.clone(), response.cluster_id.as_deref(), listed)?;
         let current = self.contacts();
         lock(&self.0.routes).retain(|address, _| current.contains(address));
         *lock(&self.0.brokers) = known.brokers;
