@@ -37,6 +37,13 @@ pub(crate) async fn open(context: Context) -> Result<Response> {
     let request = InitProducerIdRequest { producer_id, producer_epoch, ..fence_request(id.raw()) };
     match client.call(Destination::Transaction(id.raw().to_owned()), request).await?.error_code {
         ErrorCode::CONCURRENT_TRANSACTIONS => {}
+        // The coordinator grants a new epoch only if no transaction is open.
+        ErrorCode::NONE => {
+            tracing::info!(user = %context.session.user, "console: Fenced the producer of {id}.");
+            return Err(conflict(
+                "This transaction ended just before the abort. Its producer was fenced all the same.",
+            ));
+        }
         ErrorCode::PRODUCER_FENCED => return Err(ended()),
         code => check(code, None)?,
     }
@@ -49,7 +56,8 @@ pub(crate) async fn open(context: Context) -> Result<Response> {
             return Err(conflict("The coordinator was busy, and the transaction is still open. Try again."));
         }
         _ => format!(
-            "Asked the coordinator to abort the transaction of {id}. It has ended, and the producer has moved on."
+            "Asked the coordinator to abort the transaction of {id}, but a later one has begun. The abort may have hit \
+             either, or none. Check the producer's log."
         ),
     };
     context.done(notice, &format!("/transaction?id={}", id.url())).await

@@ -32,13 +32,15 @@ pub(super) struct Listing {
     /// Each id with its coordinator.
     pub(super) ids: Vec<(NodeId, Listed)>,
     pub(super) failures: Vec<Failure>,
+    /// The brokers that were asked.
+    pub(super) brokers: Vec<NodeId>,
 }
 
 /// The transactional ids of these producers, or of all if there are none.
 pub(super) async fn list(client: &Client, producer_id_filters: Vec<i64>) -> Result<Listing> {
     let request = ListTransactionsRequest { producer_id_filters, ..Default::default() };
     let brokers = Roster::describe(client).await?.running();
-    let mut listing = Listing::default();
+    let mut listing = Listing { brokers: brokers.clone(), ..Listing::default() };
     for (id, response) in ask_each(client, brokers.into_iter().map(|id| (id, request.clone()))).await {
         match response.and_then(|it| check(it.error_code, None).map(|()| it.transaction_states)) {
             Ok(states) => listing.ids.extend(states.into_iter().map(|state| (id, state))),
@@ -96,6 +98,11 @@ impl Coverage {
             Err(failure) if failure.status == StatusCode::NOT_FOUND => Ok(Self::default()),
             Err(failure) => Err(failure),
         }
+    }
+
+    /// The list of brokers may come from another broker than the coordinators did, and be older.
+    pub(super) fn is_among(&self, brokers: &[NodeId]) -> bool {
+        self.0.iter().all(|(coordinator, _)| brokers.contains(coordinator))
     }
 
     pub(super) async fn read(client: &Client) -> Result<Self> {

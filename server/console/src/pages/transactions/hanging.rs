@@ -141,7 +141,8 @@ impl Owners {
         let proof = async {
             coordinators::require_all_ids(client).await?;
             listing.failures.into_iter().next().map_or(Ok(()), Err)?;
-            if before? == Coverage::read(client).await? { Ok(()) } else { Err(coordinators::moving()) }
+            let after = Coverage::read(client).await?;
+            if before? == after && after.is_among(&listing.brokers) { Ok(()) } else { Err(coordinators::moving()) }
         };
         let complete = if producers.iter().all(|id| states.contains_key(id)) { Ok(()) } else { proof.await };
         Ok(Self { states, complete })

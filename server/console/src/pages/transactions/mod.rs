@@ -86,7 +86,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
         return Err(input.unknown("state", &format::list(STATES)));
     }
     let (listing, coverage) = join(coordinators::list(client, Vec::new()), Coverage::of_metadata(client)).await;
-    let Listing { mut ids, mut failures } = listing?;
+    let Listing { mut ids, mut failures, .. } = listing?;
     failures.extend(coverage.err().filter(|failure| failure.status != StatusCode::FORBIDDEN));
     let producer = input.trimmed("filter").parse().ok();
     ids.retain(|(_, it)| input.admits(&it.transactional_id) || producer == Some(it.producer_id));
