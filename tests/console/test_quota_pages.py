@@ -100,3 +100,13 @@ def test_mistakes_and_missing_rights_change_nothing(site, tab, new_tab):
     own = valid | {"user": "taken"}
     assert {user.post(path, **own).status for path in ("/quotas", "/quota", "/quota/delete")} == {403}
     assert stored(site) == rows
+
+
+def test_another_spelling_of_an_address_gets_no_second_quota(tab):
+    def add(ip):
+        return tab.post("/quotas", entity="ip", ip=ip, connection_creation_rate=5)
+
+    assert add("2001:DB8::53").ok
+    until_equal(lambda: "2001:DB8::53" in tab.page.request.get("/quotas").text(), True)
+    assert "2001:DB8::53 already" in add("2001:db8:0::53").text()
+    assert tab.post("/quota/delete", entity="ip", ip="2001:DB8::53").ok

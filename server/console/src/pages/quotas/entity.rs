@@ -69,6 +69,12 @@ impl Entity {
         self.0.ip.is_some()
     }
 
+    /// An IPv6 address has many spellings.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let address = |it: &Self| it.0.parts().next()?.1?.parse::<IpAddr>().ok().filter(|_| it.is_address());
+        self == other || address(self).is_some_and(|own| address(other) == Some(own))
+    }
+
     /// The type of each part in words, and its name unless it is the default.
     pub(super) fn labels(&self) -> Vec<(&'static str, Option<Text>)> {
         let label = |kind: &str| match kind {

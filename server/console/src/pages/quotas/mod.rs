@@ -83,7 +83,7 @@ pub(super) async fn create(context: Context) -> Result<Response> {
     let entity = Entity::typed(&context.input)?;
     let mut changes = changes(&context.input, &entity)?;
     changes.retain(|change| !change.remove);
-    if describe(&context.client).await?.iter().any(|row| row.entity == entity) {
+    if let Some(Row { entity, .. }) = describe(&context.client).await?.iter().find(|row| row.entity.is_same(&entity)) {
         return Err(Failure::invalid(format!("There are quotas for {entity} already. Edit them in the list.")));
     }
     alter(&context, &entity, changes, "Set").await
