@@ -27,7 +27,7 @@ impl Contacts {
     }
 
     /// Notes that the broker at `answered` has listed these brokers. It fails for a broker of another cluster than that
-    /// of the bootstrap list: addresses get reused, and an advertised `localhost` means another machine behind a tunnel.
+    /// of the bootstrap list: addresses get reused, and behind a tunnel `localhost` is another machine.
     pub(crate) fn update(
         &self,
         bootstrap: &[Address],
