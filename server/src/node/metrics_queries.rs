@@ -33,8 +33,10 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
                 MetricsQuery::Load(reply) => shard.sys.spawn("load", async move { reply(load(&this.shard).await) }),
                 MetricsQuery::RecordTimes(records, reply) => shard.sys.spawn("record times", async move {
                     let mut times = Vec::with_capacity(records.len());
+                    let mut pauses = Pauses { sys: &this.shard.sys, since: this.shard.sys.now() };
                     for (partition, offset) in records {
                         times.push(record_time(&this.shard, partition, offset).await);
+                        pauses.pause_if_due().await;
                     }
                     reply((this.shard.sys.wall(), times));
                 }),
