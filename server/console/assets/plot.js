@@ -160,9 +160,14 @@ export class Plot {
     ctx.save();
     ctx.fillStyle = this.color("series-0");
     rows.forEach((values, row) => {
+      let highest = 0;
       values.forEach((value, index) => {
         if (value == null || !index) return;
-        ctx.globalAlpha = 0.08 + (0.92 * value) / this.peak;
+        // An hour has more samples than pixels, and a pixel shows the highest of its samples.
+        highest = Math.max(highest, value);
+        if (edges[index] === edges[index - 1]) return;
+        ctx.globalAlpha = 0.08 + (0.92 * highest) / this.peak;
+        highest = 0;
         ctx.fillRect(edges[index - 1], top(row), edges[index] - edges[index - 1], Math.max(1, top(row + 1) - top(row)));
       });
     });
