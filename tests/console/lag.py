@@ -8,6 +8,7 @@ from harness.batch import Batch
 from harness.session import Session, until_ready
 
 TOPIC, GROUP, CLUSTER = 2, 3, 4
+DENY, ALLOW = 2, 3
 
 
 def produce(address: str, topic: str, ages_seconds: list[int], partition: int = 0) -> None:
@@ -31,7 +32,12 @@ def commit(address: str, group: str, topic: str, *offsets: int) -> int:
 
 
 def allow_describe(address: str, user: str, *resources: tuple[int, str]) -> None:
-    right = {"resource_pattern_type": 3, "principal": f"User:{user}", "host": "*", "operation": 8, "permission_type": 3}
+    set_describe(address, user, ALLOW, *resources)
+
+
+def set_describe(address: str, user: str, verdict: int, *resources: tuple[int, str]) -> None:
+    right = {"resource_pattern_type": 3, "principal": f"User:{user}", "host": "*", "operation": 8}
+    right["permission_type"] = verdict
     creations = [right | {"resource_type": kind, "resource_name": name} for kind, name in resources]
     with Session(address) as session:
         assert {result.error for result in session.call("CreateAcls", 3, creations=creations).results} == {0}

@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from playwright.sync_api import expect
 
-from console.lag import CLUSTER, GROUP, TOPIC, allow_describe, await_sample, chart, commit, produce
+from console.lag import CLUSTER, DENY, GROUP, TOPIC, allow_describe, await_sample, chart, commit, produce, set_describe
 from console.site import WAIT_SECONDS_MAX
 from harness.broker import free_port
 from harness.secure_cluster import PASSWORDS, SecureCluster
@@ -174,6 +174,18 @@ def test_a_secure_cluster_records_the_groups_of_other_brokers(tmp_path, toolbox,
         tab.sees("only while a page shows it")
         log = cluster.brokers[1].log_path.read_text()
         assert len(re.findall(rf"Denied.*Group:LITERAL:{groups[1]}\b", log)) == 1
+
+        # A sample that lacks one of a group's topics is not its lag.
+        set_describe(address, "nodes", DENY, (TOPIC, "private"))
+        allow_describe(address, "nodes", (GROUP, "partly"), (GROUP, "second"), (GROUP, "third"))
+        cluster.create_topic("private", [2])
+        produce(cluster.await_leader("private", 2).address, "private", [HOUR])
+        for name in ("private", "remote"):
+            commit(address, "partly", name, 0)
+        # Looking completes the newest sample, so the test needs two.
+        for witness in ("second", "third"):
+            await_sample(tab, address, witness, "remote")
+        assert set(chart(tab, "partly")) == {30}
 
         cluster.pause(2)
         tab.open("/groups")

@@ -28,7 +28,7 @@ pub(crate) use self::figures::{GroupLag, Lag, span};
 pub(crate) use self::health::{Behind, behind};
 use self::record_times::RecordTimes;
 pub(crate) use self::sampler::sample;
-use self::samples::{HOUR, STEP, Samples};
+use self::samples::{HOUR, STEP, Sample, Samples};
 pub use self::survey::{GroupOffsets, LagSources, LocalBroker, LogRange, RecordKey, StoredOffset, Survey, TopicLogs};
 use self::surveyor::Surveyor;
 pub(crate) use self::trend::Trend;
@@ -59,14 +59,14 @@ impl LagHistory {
         if group.lag(only).records.0.is_none() {
             return Trend::Unknown;
         }
-        let samples = lock(&self.samples).of(group, only, trend::LOOKBACK);
+        let samples = self.samples_of(group, only, trend::LOOKBACK);
         let known: Vec<_> = samples.into_iter().filter_map(|(_, sample)| sample).collect();
         Trend::of(&known, group.state.raw() != "Empty")
     }
 
     /// The charts of the lag in records and in seconds.
     pub(crate) fn charts(&self, group: &GroupLag) -> [(&'static str, Chart); 2] {
-        let samples = lock(&self.samples).of(group, None, HOUR);
+        let samples = self.samples_of(group, None, HOUR);
         let gap = lock(&self.recording).pause.max(STEP * 4).max(lock(&self.samples).thinned_step()) * 3;
         let chart = |unit| Chart::new(unit, samples.iter().map(|(at, _)| *at), gap);
         let records = samples.iter().map(|(_, sample)| Some(sample.as_ref()?.records));
@@ -75,6 +75,11 @@ impl LagHistory {
             ("records", chart(Unit::Records).line("Unread", records)),
             ("age", chart(Unit::Seconds).line("Age of the oldest unread record", seconds)),
         ]
+    }
+
+    fn samples_of(&self, group: &GroupLag, only: Option<&Text>, period: Duration) -> Vec<(Moment, Option<Sample>)> {
+        let needs_all_topics = lock(&self.recording).may_hide_part_of(group);
+        lock(&self.samples).of(group, only, period, needs_all_topics)
     }
 
     /// Surveys the groups that a user may describe. A user who may describe the cluster lists the others too.

@@ -25,15 +25,27 @@ pub(super) struct Recording {
     /// The reason why there is none.
     obstacle: Option<&'static str>,
     series: HashSet<u64>,
+    /// The samples use the inter-broker login, which may see less than a viewer.
+    has_other_rights: bool,
+}
+
+impl Recording {
+    fn covers(&self, group: &GroupLag) -> bool {
+        group.series(None).all(|(series, _)| self.series.contains(&series))
+    }
+
+    /// Whether background samples may lack a topic of the group because their login may not describe it.
+    pub(super) fn may_hide_part_of(&self, group: &GroupLag) -> bool {
+        self.has_other_rights && !self.covers(group)
+    }
 }
 
 impl LagHistory {
     /// Tells the viewer how the history of a group is recorded.
     pub(crate) fn recording_note(&self, group: &GroupLag) -> String {
         let recording = lock(&self.recording);
-        let is_covered = group.series(None).all(|(series, _)| recording.series.contains(&series));
         let uncovered = "This group is new, or the background samples do not include it.";
-        match recording.obstacle.or((!is_covered).then_some(uncovered)) {
+        match recording.obstacle.or((!recording.covers(group)).then_some(uncovered)) {
             Some(reason) => format!("{reason} Lag is recorded only while a page shows it."),
             None => format!("Lag is recorded every {} s, also while nobody looks.", recording.pause.as_secs()),
         }
@@ -62,7 +74,7 @@ async fn round(console: Arc<Console>, client: Option<Client>) -> Duration {
     *recording = outcome.unwrap_or_else(|failure| {
         tracing::debug!("console: lag was not sampled: {failure}");
         let pause = (recording.pause * 2).clamp(STEP, RETRY_PAUSE);
-        Recording { pause, obstacle: Some("The last background sample failed."), series: HashSet::new() }
+        Recording { pause, obstacle: Some("The last background sample failed."), series: HashSet::new(), ..*recording }
     });
     recording.pause
 }
@@ -88,5 +100,10 @@ async fn sample_once(console: &Console, client: Option<&Client>) -> Result<Recor
     let series = groups.iter().flat_map(|group| group.series(None)).map(|(series, _)| series).take(SAMPLE_POINTS_MAX);
     // The shards' reports need no encoding.
     let cost = lookup_cost + survey.cost() / if client.is_some() { 1 } else { 2 };
-    Ok(Recording { pause: cost.div_f64(SAMPLING_LOAD_MAX).max(STEP), obstacle: None, series: series.collect() })
+    Ok(Recording {
+        pause: cost.div_f64(SAMPLING_LOAD_MAX).max(STEP),
+        obstacle: None,
+        series: series.collect(),
+        has_other_rights: console.options.lag.inter_broker.is_some(),
+    })
 }

@@ -109,16 +109,26 @@ impl Samples {
     }
 
     /// The lag of a group in one topic or in all, up to its survey. `None` is an unknown lag.
-    pub(super) fn of(&self, group: &GroupLag, only: Option<&Text>, period: Duration) -> Vec<(Moment, Option<Sample>)> {
+    pub(super) fn of(
+        &self,
+        group: &GroupLag,
+        only: Option<&Text>,
+        period: Duration,
+        needs_all_topics: bool,
+    ) -> Vec<(Moment, Option<Sample>)> {
         let present: Vec<_> = group.series(only).map(Point::new).collect();
         let (mut samples, mut points, mut count_max) = (Vec::new(), Vec::new(), 1);
         let first = self.0.partition_point(|slot| group.at.since(slot.at) > period);
         for slot in self.0.range(first..).take_while(|slot| slot.at < group.at) {
+            // The group may have begun to read a topic later. Any other partial sum would be too small.
+            let count_min = if slot.is_complete && !needs_all_topics { count_max } else { present.len().max(1) };
+            if slot.points.len() < count_min {
+                continue;
+            }
             points.clear();
             points.extend(present.iter().filter_map(|point| slot.find(point.series)));
-            count_max = count_max.max(points.len());
-            // The group may have begun to read a topic later. Any other partial sum would be too small.
-            if points.len() == count_max && (slot.is_complete || points.len() == present.len()) {
+            if points.len() >= count_min {
+                count_max = points.len();
                 samples.push((slot.at, sum(-(group.at.since(slot.at).as_millis() as i64), &points)));
             }
         }

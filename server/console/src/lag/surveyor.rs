@@ -10,7 +10,7 @@ use corelane_client::{Destination, GroupType};
 use corelane_core::base::{NodeId, Uuid};
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
-use corelane_core::protocol::messages::{ListGroupsRequest, ListOffsetsRequest};
+use corelane_core::protocol::messages::{ListGroupsRequest, ListOffsetsRequest, MetadataResponse};
 use corelane_core::protocol::{KafkaString, Request};
 use corelane_tokio_client::Client;
 use futures_util::future::join_all;
@@ -21,6 +21,7 @@ use super::survey::{GroupOffsets, LogRange, Survey, TopicLogs};
 use super::{hash, lock};
 use crate::failure::{Failure, Result, check};
 use crate::kafka::{EARLIEST, LATEST, no_retry};
+use crate::limits::health::METADATA_TIME_MAX;
 use crate::limits::lag::{
     REQUEST_GROUPS_MAX, REQUEST_PARTITIONS_MAX, REQUEST_SHARE_GROUPS_MAX, RESPONSE_TIME_MAX, SURVEY_GROUPS_MAX,
     SURVEY_OFFSETS_MAX, SURVEY_TIME_MAX,
@@ -58,7 +59,7 @@ impl<'a> Surveyor<'a> {
 
     /// All groups except the denied ones, and all topics without their ends. The failures name missing groups.
     pub(super) async fn all(&self, is_denied: &(dyn Fn(&str) -> bool + Sync)) -> Result<(Survey, Vec<Failure>)> {
-        let metadata = self.client.metadata(None).await?;
+        let metadata = self.metadata(None).await?;
         let (mut groups, mut failures) = (Vec::new(), Vec::new());
         let listings = join_all(metadata.brokers.iter().map(|it| self.groups_of(it.node_id, is_denied))).await;
         for (broker, (found, outcome)) in metadata.brokers.iter().zip(listings) {
@@ -78,7 +79,12 @@ impl<'a> Surveyor<'a> {
 
     /// These topics, or all, without their ends.
     pub(super) async fn topics(&self, names: Option<&[String]>) -> Result<BTreeMap<String, TopicLogs>> {
-        Ok(self.client.metadata(names).await?.topics.iter().filter_map(logs_of).collect())
+        Ok(self.metadata(names).await?.topics.iter().filter_map(logs_of).collect())
+    }
+
+    async fn metadata(&self, names: Option<&[String]>) -> Result<MetadataResponse> {
+        let response = timeout(METADATA_TIME_MAX, self.client.metadata(names)).await;
+        Ok(response.map_err(|_| Failure::unavailable("No broker answers."))??)
     }
 
     async fn groups_of(
