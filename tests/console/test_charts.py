@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import Producer
 from playwright.sync_api import expect
 
+from console.lag import CLUSTER, DENY, TOPIC, allow_describe, set_describe
 from console.site import PASSWORD, WAIT_SECONDS_MAX
 from harness.broker import free_port
 from harness.cluster import Cluster
@@ -57,17 +58,15 @@ def console_settings():
     return {"corelane.console.address": f"127.0.0.1:{free_port()}", "corelane.console.password": PASSWORD}
 
 
-def allow_describe(tab, user, kind, name):
-    tab.open("/acls")
-    tab.button("New ACL").click()
-    tab.submit("Add", principal=f"User:{user}", operation="DESCRIBE", resource=kind, name=name)
+def denials(site, user, topic):
+    return re.findall(rf"User:{user} is Denied.*Topic:LITERAL:{topic}", site.broker.log_path.read_text())
 
 
 def test_traffic_is_charted_for_those_who_may_describe_it(site, tab, new_tab, topic):
     hidden = f"{topic}-hidden"
     create_topic(site.broker, hidden)
     site.add_user("cleo")
-    allow_describe(tab, "cleo", "TOPIC", topic)
+    allow_describe(site.broker.address, "cleo", (TOPIC, topic))
     cleo = new_tab(site.url).log_in("cleo")
     await_samples(cleo)
     await_samples(tab, topic)
@@ -99,19 +98,50 @@ def test_traffic_is_charted_for_those_who_may_describe_it(site, tab, new_tab, to
     assert total(history(tab, topic)["records"]) == 0
 
 
+def test_totals_need_describe_on_every_topic_in_them_also_on_deleted_ones(site, new_tab, topic):
+    if site.broker.is_reference:
+        pytest.skip("Kafka has no shards")
+    address = site.broker.address
+    for user in ("ada", "bert"):
+        site.add_user(user)
+        allow_describe(address, user, (TOPIC, "*"))
+    allow_describe(address, "bert", (CLUSTER, "kafka-cluster"))
+    set_describe(address, "bert", DENY, (TOPIC, topic))
+    ada, bert = (new_tab(site.url).log_in(user) for user in ("ada", "bert"))
+    await_samples(ada)
+
+    def shows(tab, rate):
+        """Whether a sample since the start has this rate. Earlier ones have the traffic of other tests."""
+        chart = history(tab)["records"]
+        samples, seconds = zip(chart["ages"], values(chart), strict=True), time.monotonic() - start
+        return any((value or 0) >= rate for age, value in samples if age < seconds)
+
+    until_equal(lambda: values(history(ada)["records"])[-1], 0)
+    start = time.monotonic()
+    send(address, topic, 3000)
+    until_equal(lambda: total(history(ada, topic)["records"]), about(3000))
+    peak = max(filter(None, values(history(ada, topic)["records"])))
+    assert [shows(tab, peak * 0.99) for tab in (ada, bert)] == [True, False]
+    site.admin.delete_topics([topic])[topic].result(WAIT_SECONDS_MAX)
+    assert [shows(tab, peak * 0.99) for tab in (ada, bert)] == [True, False]
+    assert len(denials(site, "bert", topic)) == 1
+    assert not shows(new_tab(site.url).log_in("bert"), peak * 0.99)
+
+
 def test_only_the_busiest_partitions_are_named(site, tab, new_tab, topic):
     if site.broker.is_reference:
         pytest.skip("Kafka has no shards")
     wide = f"{topic}-wide"
     create_topic(site.broker, wide, 14)
     site.add_user("otto")
-    allow_describe(tab, "otto", "CLUSTER", "kafka-cluster")
+    allow_describe(site.broker.address, "otto", (CLUSTER, "kafka-cluster"))
     otto = new_tab(site.url).log_in("otto")
     tab.open("/")
     tab.sees("Busiest partitions")
     site.produce(wide, [{"value": "x", "partition": index} for index in range(14) for _ in range(4000 + index)])
     until_equal(lambda: [row[:2] for row in tab.table("#busiest")], [[wide, str(it)] for it in range(13, 3, -1)])
     assert "No new records" in otto.page.request.get("/load").text()
+    assert not denials(site, "otto", wide)
 
 
 def known_charts():
@@ -175,6 +205,25 @@ def test_a_chart_follows_pointer_range_theme_and_window(site, new_tab):
     expect(page.locator("[data-charts] .warning")).to_have_count(0)
 
 
+def test_the_heat_map_shows_peaks_that_are_narrower_than_a_pixel(site, new_tab):
+    if site.broker.is_reference:
+        pytest.skip("Kafka has no shards")
+    tab, ages = new_tab(site.url).log_in(), list(range(3600, -1, -5))
+    lines = [{"name": str(row), "values": [100 * (age == 900 + row * 5) for age in ages]} for row in range(16)]
+    shards = {"unit": "Percent", "ages": ages, "gap": 15, "scope": "", "lines": lines}
+    tab.page.route("**/history?*", lambda route: route.fulfill(json={"now": NOW, "charts": {"shards": shards}}))
+    tab.open("/")
+    tab.sees("Busiest", "[data-chart=shards] .legend")
+    # It counts the dark pixels outside the axes. Each row has one peak.
+    script = """(canvas) => {
+      const { data } = canvas.getContext("2d").getImageData(100, 0, canvas.width, canvas.height - 26);
+      return data.filter((alpha, at) => at % 4 === 3 && alpha > 250 && data[at - 1] - data[at - 3] > 80).length;
+    }"""
+    figure = tab.page.locator("[data-chart=shards]")
+    height = figure.locator(".u-over").bounding_box()["height"]
+    assert figure.locator("canvas").evaluate(script) == pytest.approx(height, abs=2)
+
+
 @pytest.mark.full_only
 def test_sampling_begins_unwatched_and_goes_on_after_a_pause(brokers, new_tab):
     settings = console_settings()
@@ -201,6 +250,7 @@ def test_a_console_without_its_own_login_samples_as_the_viewer(site, new_tab, to
         tab.open("/topic/rates", topic=topic)
         tab.sees("whole cluster, while this page is open")
         await_samples(tab, topic)
+        tab.sees("In 0 records/s", ".legend")
         send(site.broker.address, topic, 300)
         until_equal(lambda: total(history(tab, topic)["records"]), about(300))
 

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use crate::failure::Result;
 use crate::guard::header;
+use crate::history::TopicKey;
 use crate::limits::{CONNECTION_TIME_MAX, SESSION_TIME_MAX, SESSIONS_MAX};
 use crate::text::{Text, hex};
 use crate::{Login, Options};
@@ -24,6 +25,8 @@ pub(crate) struct Session {
     pub(crate) password: String,
     /// The result of the last action, which the next page shows.
     pub(crate) notice: Mutex<String>,
+    /// A topic of the history that the user may not describe.
+    pub(crate) hidden_topic: Mutex<Option<TopicKey>>,
     client: Arc<Mutex<Option<Client>>>,
     expires: Instant,
 }
@@ -31,7 +34,14 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(user: Text, password: String) -> Self {
         let expires = Instant::now() + SESSION_TIME_MAX;
-        Self { user, password, notice: Mutex::default(), client: Arc::default(), expires }
+        Self {
+            user,
+            password,
+            notice: Mutex::default(),
+            hidden_topic: Mutex::default(),
+            client: Arc::default(),
+            expires,
+        }
     }
 
     /// A client that acts as the user. A timer drops it, so an idle session has no connections, and a revoked password

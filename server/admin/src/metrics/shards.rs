@@ -37,6 +37,10 @@ pub(crate) async fn shard_loads(client: MetricsClient) -> Vec<Option<ShardLoad>>
 fn load(at: Instant, report: LoadReport) -> ShardLoad {
     let LoadReport { activity, produce_times, traffic, topics, catalog } = report;
     let node = catalog.broker.node_id;
+    let topics = topics.into_iter().filter_map(|it| {
+        let name = Arc::clone(&catalog.image.topic_by_id(it.topic)?.name);
+        Some((it.topic, name, [it.messages_in, it.bytes_in, it.bytes_out]))
+    });
     ShardLoad {
         at,
         node,
@@ -44,7 +48,7 @@ fn load(at: Instant, report: LoadReport) -> ShardLoad {
         work_ns: work_ns(&activity),
         produce_times,
         traffic: [traffic.messages_in, traffic.bytes_in, traffic.bytes_out],
-        topics: topics.into_iter().map(|it| (it.topic, [it.messages_in, it.bytes_in, it.bytes_out])).collect(),
+        topics: topics.collect(),
     }
 }
 

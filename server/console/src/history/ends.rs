@@ -61,7 +61,8 @@ impl Ends {
             }
         }
         let has_total = (topics.is_empty() || !self.topics.is_empty()) && ends.next().is_none();
-        let total = if has_total { rates.iter().map(|(_, [rate])| rate).sum() } else { f32::NAN };
+        // `sum` of no floats is -0, and a browser shows that sign.
+        let total = if has_total { rates.iter().fold(0.0, |sum, (_, [rate])| sum + rate) } else { f32::NAN };
         let sample =
             if self.keeps_only_total { TopicRates::of_total([total]) } else { TopicRates::new([total], rates) };
         self.samples.push(at, if was_interrupted { TopicRates::unknown() } else { sample });

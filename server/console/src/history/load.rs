@@ -30,7 +30,7 @@ pub struct ShardLoad {
     pub produce_times: Option<Histogram<u64>>,
     pub traffic: Traffic,
     /// The topics with traffic since the shard was last asked.
-    pub topics: Vec<(TopicId, Traffic)>,
+    pub topics: Vec<(TopicId, Arc<str>, Traffic)>,
 }
 
 #[derive(Default)]
@@ -105,7 +105,7 @@ fn traffic(intervals: &[Interval<'_>]) -> TopicRates<3> {
         for ((total, now), before) in total.iter_mut().zip(interval.now.traffic).zip(interval.before.traffic) {
             *total += interval.rate(now.saturating_sub(before));
         }
-        for (id, counts) in &interval.now.topics {
+        for (id, _, counts) in &interval.now.topics {
             add(topics.entry(*id).or_default(), counts.map(|count| interval.rate(count)));
         }
     }

@@ -5,6 +5,8 @@
 mod chart;
 mod ends;
 mod load;
+mod names;
+mod rights;
 mod ring;
 mod topics;
 mod watched;
@@ -19,6 +21,7 @@ pub(crate) use self::chart::{Chart, Unit, charts};
 use self::ends::Ends;
 pub(crate) use self::load::Load;
 pub use self::load::{LoadSource, ShardLoad, Traffic};
+use self::names::Names;
 pub(crate) use self::ring::{Moment, Ring};
 pub(crate) use self::topics::{Selection, TopicKey};
 use self::watched::Watched;
@@ -33,6 +36,7 @@ const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct History {
     load: Mutex<Load>,
     ends: Mutex<Ends>,
+    names: Mutex<Names>,
     watched: Mutex<Watched>,
 }
 
@@ -49,9 +53,15 @@ impl History {
         self.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn names(&self) -> MutexGuard<'_, Names> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Takes the sum of the end offsets of every topic of the cluster, or `None` where one offset is unknown.
     pub(crate) fn record_ends<'a>(&self, at: Moment, ends: impl IntoIterator<Item = (&'a str, TopicId, Option<i64>)>) {
-        self.ends().record(at, ends.into_iter().map(|(name, id, end)| (TopicKey::new(id, name), end)));
+        let ends: Vec<_> = ends.into_iter().map(|(name, id, end)| (TopicKey::new(id, name), name, end)).collect();
+        self.names().record(at, ends.iter().map(|&(key, name, _)| (key, name)));
+        self.ends().record(at, ends.into_iter().map(|(key, _, end)| (key, end)));
     }
 }
 
@@ -64,6 +74,8 @@ pub(crate) async fn sample(console: Arc<Console>) {
 
 async fn sample_load(console: Arc<Console>, source: LoadSource) -> Duration {
     let shards = source().await;
+    let topics = shards.iter().flatten().flat_map(|shard| &shard.topics);
+    console.history.names().record(Moment::now(), topics.map(|(id, name, _)| (TopicKey::new(*id, name), &**name)));
     let mut load = console.history.load();
     load.record(Moment::now(), shards);
     if load.samples.iter().len() < FIRST_SAMPLES { FIRST_INTERVAL } else { INTERVAL }

@@ -12,11 +12,13 @@ pub(crate) const SAMPLES_MAX: usize = (AGE_MAX.as_secs() / INTERVAL.as_secs()) a
 pub(crate) const SAMPLE_TOPICS_MAX: usize = 500;
 /// Topics whose last end offsets are remembered.
 pub(crate) const ENDS_MAX: usize = 20_000;
+/// Topics of the last hour whose names are remembered. Beyond this, nobody sees the totals.
+pub(crate) const NAMES_MAX: usize = 50_000;
+/// Names in one request that checks a viewer's rights.
+pub(crate) const REQUEST_NAMES_MAX: usize = 400;
 /// Charts that are sampled as their viewer. One more replaces the one that nobody has seen for longest.
 pub(crate) const WATCHED_MAX: usize = 16;
 /// Values in the chart of the shards. Beyond this, a value is the peak of several samples.
 pub(crate) const SHARD_VALUES_MAX: usize = 20_000;
 /// Partitions in the table of the busiest.
 pub(crate) const BUSIEST_PARTITIONS_MAX: usize = 10;
-/// Partitions among which the table looks for those that the viewer may describe.
-pub(crate) const BUSY_CANDIDATES_MAX: usize = 200;

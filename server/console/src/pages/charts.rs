@@ -5,14 +5,13 @@ use std::time::Duration;
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
-use corelane_client::Destination;
 
 use super::load::check_describes_cluster;
 use crate::context::Context;
 use crate::failure::Result;
 use crate::history::{Chart, Load, Moment, Selection, TopicKey, Unit, charts};
 use crate::input::Input;
-use crate::kafka::{LATEST, Topic, in_time, offsets};
+use crate::kafka::{LATEST, Topic, offsets};
 use crate::limits::history::{AGE_MAX, INTERVAL, SHARD_VALUES_MAX};
 use crate::text::Text;
 
@@ -55,13 +54,8 @@ pub(super) async fn of_cluster(context: Context) -> Result<Response> {
         Err(failure) if failure.status == StatusCode::FORBIDDEN => false,
         Err(failure) => return Err(failure),
     };
-    let mut topics = Vec::new();
-    if !describes_cluster || !is_only_broker(&context) {
-        topics.extend(
-            in_time(&Destination::Any, context.client.metadata(None)).await?.topics.into_iter().map(Topic::from),
-        );
-    }
-    let selection = if describes_cluster { Selection::All } else { Selection::Only(topics.iter().map(key).collect()) };
+    let topics = Topic::all(&context.client).await?;
+    let selection = Selection::of_viewer(&context, topics.iter().map(key).collect()).await?;
     let mut all = View { context: &context, span, selection, topics, page: None }.throughput().await;
     if describes_cluster && context.console.options.load.is_some() {
         let load = context.console.history.load();
@@ -100,7 +94,7 @@ struct View<'a> {
     context: &'a Context,
     span: Duration,
     selection: Selection,
-    /// The page's topics that the viewer may describe. Only the rate of a cluster needs them.
+    /// The page's topics that the viewer may describe.
     topics: Vec<Topic>,
     /// The topic, on the page of a topic.
     page: Option<TopicKey>,
@@ -139,7 +133,7 @@ impl View<'_> {
         let history = &self.context.console.history;
         let covered = history.ends().covered(self.topics.iter().map(key));
         let place = match (covered, self.topics.len()) {
-            (0, _) => return self.watched().await.scope(&self.scope("whole cluster, while this page is open")),
+            (0, _) => return self.watched().await,
             (covered, all) if covered < all => format!("whole cluster, {covered} of {all} topics"),
             _ => "whole cluster".to_owned(),
         };
@@ -161,7 +155,10 @@ impl View<'_> {
                 .map(|(topic, ends)| (key(topic), topic.partitions.keys().map(|index| ends.of(*index).ok()).sum()));
             history.watched().with(&page, |ends| ends.record(at, sums));
         }
-        history.watched().with(&page, |ends| ends.chart(&Selection::All, self.span))
+        // The console cannot tell whether the cluster has topics that the viewer does not see.
+        let whose = if self.page.is_none() { "your topics, " } else { "" };
+        let chart = history.watched().with(&page, |ends| ends.chart(&Selection::All, self.span));
+        chart.scope(&format!("{whose}whole cluster, while this page is open"))
     }
 }
 

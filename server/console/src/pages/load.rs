@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use askama::Template;
@@ -15,8 +16,8 @@ use tokio::time::sleep;
 use crate::context::Context;
 use crate::failure::{Failure, Result, check};
 use crate::format::{self, Count, Size, UNKNOWN};
-use crate::kafka::{ask, in_time};
-use crate::limits::history::{BUSIEST_PARTITIONS_MAX, BUSY_CANDIDATES_MAX};
+use crate::kafka::{Topic, ask};
+use crate::limits::history::BUSIEST_PARTITIONS_MAX;
 use crate::text::Text;
 use crate::{ShardTotals, Shards, layout};
 
@@ -98,14 +99,16 @@ pub(super) async fn fragment(context: Context) -> Result<Response> {
     let ((start, before), (end, now)) = samples.0.front().zip(samples.0.back()).ok_or_else(absent)?;
     let seconds = end.duration_since(*start).as_secs_f64();
     let shards = before.iter().zip(now).map(|(before, now)| difference(before, now, seconds)).collect();
-    let candidates = busiest(&samples, now, seconds);
+    let grown = grown(&samples, now);
     drop(samples);
-    let busiest = describable(&context.client, candidates).await?;
+    let busiest = busiest(&context.client, grown, seconds).await?;
     layout::html(&Load { seconds: seconds.round().max(1.0) as u64, shards, busiest })
 }
 
-/// The partitions whose logs grew most, busiest first.
-fn busiest(samples: &Samples, now: &[ShardTotals], seconds: f64) -> Vec<Partition> {
+/// The new records of a partition, its topic and index, and its shard.
+type Growth = (Reverse<i64>, (Arc<str>, i32), usize);
+
+fn grown(samples: &Samples, now: &[ShardTotals]) -> Vec<Growth> {
     // A new partition counts from the first sample that has it.
     let mut firsts: Vec<_> = samples.0.iter().map(|(_, shards)| shards).collect();
     firsts.dedup_by_key(|shards| shards.iter().map(|shard| shard.partitions.len()).sum::<usize>());
@@ -114,29 +117,25 @@ fn busiest(samples: &Samples, now: &[ShardTotals], seconds: f64) -> Vec<Partitio
     let mut grown = Vec::new();
     for (shard, totals) in now.iter().enumerate() {
         let growth = totals.partitions.iter().filter_map(|(key, end)| Some((end - *ends.get(key)?, key)));
-        grown.extend(growth.filter(|(records, _)| *records > 0).map(|(records, key)| (Reverse(records), key, shard)));
+        let growth = growth.filter(|(records, _)| *records > 0);
+        grown.extend(growth.map(|(records, key)| (Reverse(records), key.clone(), shard)));
     }
-    grown.sort_unstable();
-    let rows = grown.into_iter().take(BUSY_CANDIDATES_MAX).map(|(Reverse(records), (topic, index), shard)| {
-        let rate = records as f64 / seconds;
-        let per_second = if rate < 10.0 { format!("{rate:.1}") } else { Count(Some(rate.round() as i64)).to_string() };
-        Partition { topic: Text::new(topic), index: *index, shard, records: Count(Some(records)), per_second }
-    });
-    rows.collect()
+    grown
 }
 
-/// The first few partitions whose topics the user may describe.
-async fn describable(client: &Client, mut partitions: Vec<Partition>) -> Result<Vec<Partition>> {
-    if partitions.is_empty() {
-        return Ok(partitions);
-    }
-    let names: BTreeSet<_> = partitions.iter().map(|partition| partition.topic.raw().to_owned()).collect();
-    let mut topics = in_time(&Destination::Any, client.metadata(Some(&Vec::from_iter(names)))).await?.topics;
-    topics.retain(|topic| topic.error_code.is_none());
-    let visible: BTreeSet<_> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
-    partitions.retain(|partition| visible.contains(partition.topic.raw()));
-    partitions.truncate(BUSIEST_PARTITIONS_MAX);
-    Ok(partitions)
+/// The busiest partitions of the topics that the user may describe.
+async fn busiest(client: &Client, mut grown: Vec<Growth>, seconds: f64) -> Result<Vec<Partition>> {
+    // Asking for hidden topics by name would log a denial for each of them, at each refresh.
+    let topics = if grown.is_empty() { Vec::new() } else { Topic::all(client).await? };
+    let visible: BTreeSet<_> = topics.iter().map(|topic| topic.name.raw()).collect();
+    grown.retain(|(_, (topic, _), _)| visible.contains(&**topic));
+    grown.sort_unstable();
+    let rows = grown.into_iter().take(BUSIEST_PARTITIONS_MAX).map(|(Reverse(records), (topic, index), shard)| {
+        let rate = records as f64 / seconds;
+        let per_second = if rate < 10.0 { format!("{rate:.1}") } else { Count(Some(rate.round() as i64)).to_string() };
+        Partition { topic: Text::new(&topic), index, shard, records: Count(Some(records)), per_second }
+    });
+    Ok(rows.collect())
 }
 
 fn difference(before: &ShardTotals, now: &ShardTotals, seconds: f64) -> Shard {
