@@ -134,8 +134,11 @@ impl<'a> Surveyor<'a> {
     }
 
     async fn read_batch(&self, broker: NodeId, batch: &mut [GroupOffsets]) -> Result<()> {
-        if self.offset_count.load(Ordering::Relaxed) > SURVEY_OFFSETS_MAX || self.start.elapsed() > SURVEY_TIME_MAX {
+        if self.offset_count.load(Ordering::Relaxed) > SURVEY_OFFSETS_MAX {
             return Err(Failure::unavailable("The groups have too many offsets for one list."));
+        }
+        if self.start.elapsed() > SURVEY_TIME_MAX {
+            return Err(Failure::unavailable("The brokers answer too slowly for one list of all groups."));
         }
         let names: Vec<&str> = batch.iter().map(|group| group.name.as_str()).collect();
         let mut found = if batch.iter().any(|group| group.kind == GroupType::Share) {
