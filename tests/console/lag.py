@@ -1,6 +1,7 @@
 """Backlogs of a known age, and the lag that the console shows for them."""
 
 import time
+from types import SimpleNamespace
 from typing import Any
 
 from console.browser import Tab
@@ -26,30 +27,19 @@ def produce(
 def commit(address: str, group: str, topic: str, *offsets: int) -> int:
     """Returns the id of the group's coordinator."""
     ready: Any = until_ready
-    with Session(address) as session:
-        found = ready(
-            lambda: session.call(
-                "FindCoordinator", 4, key_type=0, keys=[group]
-            ).coordinators[0]
-        )
-    topics = [
-        {
-            "name": topic,
-            "partitions": [
-                {"index": index, "offset": at} for index, at in enumerate(offsets)
-            ],
-        }
-    ]
-    with Session(f"{found.host}:{found.port}") as session:
-        answer = ready(
-            lambda: (
-                session.call("OffsetCommit", 8, group_id=group, topics=topics)
-                .topics[0]
-                .partitions[0]
-            )
-        )
-    assert answer.error == 0
-    return int(found.node_id)
+    topics = [{"name": topic, "partitions": [{"index": index, "offset": at} for index, at in enumerate(offsets)]}]
+
+    # The coordinator may move between two attempts.
+    def attempt() -> SimpleNamespace:
+        with Session(address) as session:
+            found = ready(lambda: session.call("FindCoordinator", 4, key_type=0, keys=[group]).coordinators[0])
+        with Session(f"{found.host}:{found.port}") as session:
+            answer = session.call("OffsetCommit", 8, group_id=group, topics=topics).topics[0].partitions[0]
+        return SimpleNamespace(error=answer.error, coordinator=found.node_id)
+
+    outcome = ready(attempt)
+    assert outcome.error == 0
+    return int(outcome.coordinator)
 
 
 def allow_describe(address: str, user: str, *resources: tuple[int, str]) -> None:
