@@ -108,6 +108,19 @@ def test_a_copy_into_its_source_has_only_the_previewed_records_and_starts_once(s
     assert ends(tab) == 3
     assert tab.post("/replay", topic=topic, **form).ok
     assert values(site, topic) == [*written, b"late", *written]
+    tab.submit("Remove")
+    assert tab.post("/replay", topic=topic, **form).status == 409
+
+
+def test_after_back_the_forms_show_what_would_be_copied(site, tab, topic):
+    fill(site, topic, 1)
+    for path, button, field, value in [("/messages", "Show", "search", "x"), ("/replay", "Preview", "times", "keep")]:
+        tab.open(path, topic=topic, target=topic)
+        tab.submit(button, **{field: value})
+        tab.page.go_back()
+        # The browser restores fields after the page has loaded.
+        tab.page.evaluate("new Promise(done => requestAnimationFrame(() => setTimeout(done)))")
+        assert tab.page.locator(f"[name={field}]:visible").input_value() == ""
 
 
 def test_cancel_counts_exactly_and_continue_repeats_nothing(site, tab, topic, make):
@@ -209,6 +222,7 @@ def test_aborted_and_open_records_are_copied_only_on_request(site, tab, topic, m
         target = make(f"copy{choice}")
         tab.open("/replay", topic=topic, target=target, transactions=choice)
         tab.sees(warning)
+        assert ("1 aborted record will be left out" in tab.page.content()) == (not choice)
         tab.submit("Start replay")
         ends(tab)
         assert values(site, target) == expected

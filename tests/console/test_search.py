@@ -11,6 +11,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AclBinding
 from playwright.sync_api import expect
 
+from console import replaying
 from console.site import WAIT_SECONDS_MAX
 from console.test_hostile import MARKUP, assert_is_text
 from console.test_messages import scan
@@ -105,8 +106,50 @@ def test_a_filter_uses_no_schema_that_its_user_may_not_read(site, tab, new_tab, 
     own.sees("searched without their schema")
     # A replay must not pass over the record that it cannot judge.
     own.open("/replay", target=topic, **query | {"where": "not value.id = 1"})
+    own.sees("The replay will stop")
     own.submit("Start replay")
-    own.sees("The search needs a schema")
+    own.sees("The search needs a schema", "#problem")
+
+
+def test_a_replay_needs_no_schema_that_its_filter_does_not_read(site, new_tab, topic):
+    fill(site, topic, *({"key": "k", "value": b"\0\0\0\0\1\2", "headers": {"origin": name}} for name in "ab"))
+    site.add_user("sorter")
+    acl = AclBinding("TOPIC", topic, "LITERAL", "User:sorter", "*", "ALL", "ALLOW")
+    site.admin.create_acls([acl])[acl].result(WAIT_SECONDS_MAX)
+    own = new_tab(site.url).log_in("sorter")
+    until_equal(lambda: own.post("/messages/step", topic=topic).status, 200)
+    replaying.start(own, topic, topic, where="headers.origin = a and key = k")
+    assert replaying.ends(own) == 1
+
+
+def test_a_filter_warns_of_a_schema_that_does_not_exist(site, tab, topic):
+    fill(site, topic, {"value": b'\0\7\7\7\7{"id":1}'})
+    [warning] = tab.post("/messages/step", topic=topic, where="value.id = 1").json()["warnings"]
+    assert "may miss their fields" in warning
+    for query in ({"where": "key.id = 1"}, {"where": "value.id = 1", "value_decoder": "json"}):
+        assert tab.post("/messages/step", topic=topic, **query).json()["warnings"] == []
+
+
+def test_a_key_is_found_by_the_text_that_the_list_shows(site, tab, topic):
+    keys = ['["eu", 7]', '"quoted"', " 12"]
+    fill(site, topic, *({"key": key} for key in [*keys, b"\xff\1\2\3\xab"]))
+    assert [offsets(tab, topic, where=f"key = '{key}'") for key in keys] == [[0], [1], [2]]
+    assert offsets(tab, topic, where=f"key != '{keys[0]}'") == [1, 2, 3]
+
+
+def test_hex_digits_find_binary_data(site, tab, topic):
+    fill(site, topic, {"key": b"\xff\1\2\3\xab"}, {"value": "text"})
+    tab.open("/messages", topic=topic, search="010203AB")
+    assert marks(tab) == ["010203ab"]
+    assert offsets(tab, topic, search="ab") == offsets(tab, topic, search=b"text".hex()) == []
+
+
+def test_the_last_day_of_the_calendar_is_a_time(site, tab, topic):
+    fill(site, topic, *({"value": json.dumps({"until": it})} for it in ("9999-12-31", "9999-12-31T23:59:59Z")))
+    schema = site.registry.register(topic, avro(until={"type": "long", "logicalType": "timestamp-millis"}))
+    form = {"topic": topic, "partition": 0, "key_format": "null", "value_format": "id", "value_id": schema}
+    assert tab.post("/produce", value='{"until":253402300799000}', **form).ok
+    assert offsets(tab, topic, where="value.until > 2026-01-31") == [0, 1, 2]
 
 
 def test_a_range_holds_when_timestamps_are_out_of_order(site, tab, topic):
@@ -201,6 +244,7 @@ def test_avro_times_are_readable_and_stay_numbers_for_programs(site, tab, topic)
         assert offsets(tab, topic, search=search) == [0], search
     for where in ("value.at = 1769868309120", "value.at > 2026-01-31T15:00+01:00", "value.days = 2026-01-31"):
         assert offsets(tab, topic, where=where) == [0], where
+    assert offsets(tab, topic, where="value.at contains 1769868309") == [0]
     assert exported(tab, topic, "0:0") == [("AVRO", numeric)]
     tab.open("/messages", topic=topic, end_offset=0)
     assert tab.values() == ['AVRO {"at":"2026-01-31T14:05:09.120Z","days":["2026-01-31"],"n":5}']

@@ -88,6 +88,8 @@ class Links(NoLinks):
     def __init__(self) -> None:
         # The cluster keeps `process_ids` up to date.
         super().__init__()
+        # Changes each piece that passes.
+        self.rewrite: Callable[[bytes], bytes] = bytes
         self._listeners: list[socket.socket] = []
         self._silent: dict[Way, asyncio.Event] = {}
         self._delays: dict[int | None, float] = {}
@@ -243,7 +245,7 @@ class Links(NoLinks):
             await self._passage(way)
             if strandings != [self._strandings[node] for node in way]:
                 await asyncio.Event().wait()
-            await self._loop.sock_sendall(target, data)
+            await self._loop.sock_sendall(target, self.rewrite(data))
 
     async def _passage(self, way: Way) -> None:
         while (silent := self._silent.get(way)) is not None:

@@ -11,6 +11,8 @@ pub(crate) const MESSAGE_NAMES_MAX: usize = 200;
 
 /// Replays that are listed, of all users.
 pub(crate) const JOBS_MAX: usize = 64;
+/// Previews that are known to have started their replay, even after its removal.
+pub(crate) const USED_PREVIEWS_MAX: usize = 4096;
 /// Replays that run, of all users.
 pub(crate) const RUNNING_MAX: usize = 8;
 /// Replays that run, of one user.

@@ -61,6 +61,10 @@ impl<'a> Content<'a> {
             .filter(|failure| !matches!(failure.status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST))
     }
 
+    pub(super) fn is_undecoded(&self) -> bool {
+        self.decoded.is_none() && self.converted.is_none()
+    }
+
     /// The decoder's output, or else the bytes themselves.
     pub(crate) fn readable(&self) -> Option<&[u8]> {
         let text = self.decoded.as_ref().map(|decoded| &decoded.json).or(self.converted.as_ref());

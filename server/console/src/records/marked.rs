@@ -123,6 +123,7 @@ impl Marked {
         if content.wants_hex() {
             spans.iter_mut().for_each(|digits| *digits = digits.start / 2..digits.end.div_ceil(2));
         }
+        spans.extend(matcher.binary_span(content));
         let mut marked = Self::default();
         marked.push_excerpt(content.bytes.unwrap_or_default(), spans, view, hex);
         marked

@@ -3,17 +3,21 @@
 use std::ops::Range;
 
 use corelane_core::record::Record;
+use memchr::memmem;
 
 use super::filter::{Document, Filter, Source};
 use super::needle::Needle;
 use super::{Content, Part};
 use crate::failure::{Failure, Result};
 use crate::input::Input;
-use crate::limits::search::NEEDLE_BYTES_MAX;
+use crate::limits::search::{HEX_NEEDLE_BYTES_MIN, NEEDLE_BYTES_MAX};
+use crate::text::from_hex;
 
 #[derive(Clone, Default)]
 pub(crate) struct Matcher {
     needle: Option<Needle>,
+    /// The bytes that the search text spells in hex.
+    binary: Option<Vec<u8>>,
     /// The search text could overlap a readable time, so times must be spelled out for it.
     seeks_times: bool,
     filter: Option<Filter>,
@@ -28,6 +32,7 @@ impl Matcher {
         let is_in_time = |character: char| character.is_ascii_digit() || "-:.TZtz".contains(character);
         Ok(Self {
             needle: (!search.is_empty()).then(|| Needle::new(search)),
+            binary: from_hex(search).ok().filter(|bytes| bytes.len() >= HEX_NEEDLE_BYTES_MIN),
             seeks_times: search.split('"').any(|piece| piece.chars().all(is_in_time)),
             filter: input.has("where").then(|| input.trimmed("where").parse()).transpose()?,
         })
@@ -35,6 +40,21 @@ impl Matcher {
 
     pub(super) fn is_empty(&self) -> bool {
         self.needle.is_none() && self.filter.is_none()
+    }
+
+    /// Whether a match depends on the key, or on the value.
+    pub(super) fn reads(&self, part: Part) -> bool {
+        self.needle.is_some() || self.filter.as_ref().is_some_and(|filter| filter.depth(part).is_some())
+    }
+
+    pub(super) fn reads_fields(&self, part: Part) -> bool {
+        self.filter.as_ref().is_some_and(|filter| filter.depth(part) > Some(0))
+    }
+
+    /// The first bytes that are shown as the hex digits of the search text.
+    pub(super) fn binary_span(&self, content: &Content<'_>) -> Option<Range<usize>> {
+        let wanted = self.binary.as_ref().filter(|_| content.text().is_none())?;
+        memmem::find(content.bytes?, wanted).map(|start| start..start + wanted.len())
     }
 
     pub(super) fn admits(&self, parts: &[Content<'_>; 2], record: Record<'_>) -> bool {
@@ -48,6 +68,7 @@ impl Matcher {
     fn is_in(&self, needle: &Needle, content: &Content<'_>) -> bool {
         content.searched().is_some_and(|bytes| needle.is_in(&bytes))
             || content.guessed.and(content.bytes).is_some_and(|bytes| needle.is_in(bytes))
+            || self.binary_span(content).is_some()
             || (self.seeks_times && content.with_times().is_some_and(|json| needle.is_in(json.as_bytes())))
     }
 

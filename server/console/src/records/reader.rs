@@ -19,13 +19,14 @@ use super::{Query, State};
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
 use crate::kafka::{EARLIEST, Topic, no_retry};
-use crate::limits::search::PREFETCHED_PARTITIONS_MAX;
+use crate::limits::search::{EMPTY_FETCH_RETRIES_MAX, PREFETCHED_PARTITIONS_MAX};
 use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, TIME_SLICE_MAX, WARNINGS_MAX};
 
 /// The last version of Fetch that names topics.
 const FETCH_VERSION_MAX: i16 = 12;
 /// Timers fire up to this much late. The pacer makes up for that, and for no longer pause.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
+const EMPTY_FETCH_PAUSE: Duration = Duration::from_millis(100);
 
 /// Spreads the fetches of all users evenly over time.
 pub(crate) struct Pacer {
@@ -64,7 +65,7 @@ pub(crate) struct Fetched {
 pub(crate) struct Reader<'a> {
     pub(crate) topic: Topic,
     pub(super) client: &'a Client,
-    pub(super) is_committed: bool,
+    pub(crate) is_committed: bool,
     pub(crate) warnings: BTreeSet<String>,
     /// Partitions and offsets that are likely to be read soon. They fill the room that the next fetch has left.
     pub(super) upcoming: Vec<(i32, i64)>,
@@ -127,9 +128,12 @@ impl<'a> Reader<'a> {
         } else {
             check(data.error_code, None)?;
             let records = data.records.clone().unwrap_or_default();
-            if records.is_empty() {
-                // Compaction has left nothing between the offset and the end.
-                fetched.next = if is_stable { data.last_stable_offset.0 } else { data.high_watermark.0 };
+            if let Some(end) = withheld_until(&data, offset, is_stable) {
+                fetched.next = end;
+                self.warn(format!(
+                    "The broker sends no records of partition {partition} from offset {offset} on. \
+                     Its storage may be slow, or compaction has removed them."
+                ));
             }
             let mut aborted = Aborted::new(&data);
             for batch in Batches::readable(records) {
@@ -226,6 +230,7 @@ impl<'a> Reader<'a> {
         let topics = vec![FetchTopic { topic: (&self.topic.name).into(), partitions, ..Default::default() }];
         let isolation_level = is_committed.into();
         let mut request = FetchRequest { isolation_level, max_bytes: FETCH_BYTES_MAX, topics, ..Default::default() };
+        let mut retries = 0..EMPTY_FETCH_RETRIES_MAX;
         loop {
             self.pacer.wait().await;
             let leader = self.topic.leader(partition)?;
@@ -235,7 +240,11 @@ impl<'a> Reader<'a> {
             self.pacer.charge(all.iter().map(record_bytes).sum()).await;
             let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|data| data.partition_index.0 == partition);
             if own.iter().any(has_records) || (response.throttle_time_ms <= 0 && !others.iter().any(has_records)) {
-                return Ok((only(own)?, others));
+                let own = only(own)?;
+                if withheld_until(&own, offset, is_committed).is_none() || retries.next().is_none() {
+                    return Ok((own, others));
+                }
+                sleep(EMPTY_FETCH_PAUSE).await;
             }
             // The others may have taken the room.
             request.topics.iter_mut().for_each(|topic| topic.partitions.truncate(1));
@@ -251,6 +260,13 @@ fn record_bytes(data: &PartitionData) -> usize {
 
 fn has_records(data: &PartitionData) -> bool {
     record_bytes(data) > 0
+}
+
+/// The end of the log, if a fetch before it has no records. Kafka answers so when its tiered storage is slow, and older
+/// versions also after they have compacted the last records away.
+fn withheld_until(data: &PartitionData, offset: i64, is_committed: bool) -> Option<i64> {
+    let end = if is_committed { data.last_stable_offset.0 } else { data.high_watermark.0 };
+    (data.error_code.is_none() && !has_records(data) && offset < end).then_some(end)
 }
 
 fn unreadable(partition: i32, offset: i64, reason: &str) -> Failure {

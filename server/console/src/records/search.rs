@@ -4,8 +4,8 @@ use std::ops::{ControlFlow, Range};
 
 use corelane_core::record::Record;
 
-use super::{Content, Decoder, Decoding, Matcher, Query, Reader, State};
-use crate::failure::Result;
+use super::{Content, Decoder, Decoding, Matcher, Part, Query, Reader, State};
+use crate::failure::{Failure, Result};
 
 /// A record that matches.
 pub(crate) struct Found<'a> {
@@ -31,18 +31,24 @@ pub(crate) struct Search<'a> {
     pub(super) query: &'a Query,
     decodings: [Decoding; 2],
     is_strict: bool,
+    /// The failure at which a strict search would have ended.
+    pub(crate) missing_schema: Option<Failure>,
 }
 
 impl<'a> Search<'a> {
     pub(crate) fn new(reader: Reader<'a>, decoder: Decoder<'a>, query: &'a Query) -> Self {
-        Self { reader, decoder, query, decodings: query.decodings, is_strict: false }
+        Self { reader, decoder, query, decodings: query.decodings, is_strict: false, missing_schema: None }
     }
 
     /// A search whose records are copied, not shown. It reads schemas only if it needs them to select records, and then
     /// fails without the registry, where a list would warn and miss matches.
-    pub(crate) fn strict(self) -> Self {
-        let decodings = if self.query.matcher.is_empty() { [Decoding::Hex; 2] } else { self.decodings };
-        Self { decodings, is_strict: true, ..self }
+    pub(crate) fn strict(mut self) -> Self {
+        for (part, decoding) in Part::ALL.into_iter().zip(&mut self.decodings) {
+            if !self.query.matcher.reads(part) {
+                *decoding = Decoding::Hex;
+            }
+        }
+        Self { is_strict: true, ..self }
     }
 
     /// Reads one fetch, and moves the start of the range past it. The record at which `accept` breaks stays unread.
@@ -73,11 +79,8 @@ impl<'a> Search<'a> {
                 }
                 let mut parts = self.decoder.decode_both(record, self.decodings).await;
                 parts.iter_mut().for_each(Content::guess);
-                for failure in parts.iter().filter_map(Content::registry_failure) {
-                    if self.is_strict {
-                        return Err(failure.clone().about("The search needs a schema"));
-                    }
-                    self.reader.warn(format!("Records are shown and searched without their schema: {failure}"));
+                for (part, content) in Part::ALL.into_iter().zip(&parts) {
+                    self.check_schema(part, content, record)?;
                 }
                 if matcher.admits(&parts, record)
                     && accept(&Found { partition, offset, time, record, state, parts: &parts, matcher }).is_break()
@@ -89,5 +92,28 @@ impl<'a> Search<'a> {
         }
         range.start = fetched.next.min(range.end);
         Ok(seen)
+    }
+
+    /// Reports a key or value that names a schema and is not decoded, since it may hide a match.
+    fn check_schema(&mut self, part: Part, content: &Content<'_>, record: Record<'_>) -> Result<()> {
+        let (matcher, name) = (&self.query.matcher, part.name());
+        if let Some(failure) = content.registry_failure() {
+            let about = format!("The search needs a schema, or another decoder for {name}s");
+            if self.is_strict {
+                return Err(failure.clone().about(about));
+            }
+            if matcher.reads(part) {
+                self.missing_schema.get_or_insert_with(|| failure.clone().about(about));
+            }
+            self.reader.warn(format!("Records are shown and searched without their schema: {failure}"));
+        } else if !self.is_strict
+            && content.is_undecoded()
+            && matcher.reads_fields(part)
+            && part.framed(record).is_some()
+        {
+            self.reader
+                .warn(format!("Some {name}s name a schema and are not decoded, so the filter may miss their fields."));
+        }
+        Ok(())
     }
 }

@@ -1,10 +1,12 @@
 //! The dates and times inside records, in the notation of ISO 8601.
 
 use corelane_formats::{TimeField, TimeKind};
-use jiff::Timestamp;
-use jiff::tz::Offset;
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+use jiff::fmt::temporal::Pieces;
 
-const DAY_SECONDS: i64 = 86_400;
+/// Times count from here. A `jiff::Timestamp` ends before 9999-12-31, which databases use for "never".
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Replaces the numbers that are times by strings. A number that is out of range stays.
 pub(super) fn spell_out(json: &str, fields: &[TimeField]) -> String {
@@ -20,28 +22,29 @@ pub(super) fn spell_out(json: &str, fields: &[TimeField]) -> String {
 
 pub(super) fn print(json: &str, field: &TimeField) -> Option<String> {
     let number: i64 = json.get(field.span.clone())?.parse().ok()?;
-    let instant = |places: u8| {
+    let civil = |places: u8| {
         let per_second = 10_i64.pow(places.into());
         let ns = number.rem_euclid(per_second) * (1_000_000_000 / per_second);
-        Timestamp::new(number.div_euclid(per_second), ns as i32).ok()
+        EPOCH.checked_add(SignedDuration::new(number.div_euclid(per_second), ns as i32)).ok()
     };
-    let civil = |places| Some(Offset::UTC.to_datetime(instant(places)?));
     Some(match field.kind {
         TimeKind::Date => {
             let days = jiff::Span::new().try_days(number).ok()?;
-            jiff::civil::date(1970, 1, 1).checked_add(days).ok()?.to_string()
+            EPOCH.date().checked_add(days).ok()?.to_string()
         }
-        TimeKind::TimeOfDay(places) if number < 0 || instant(places)?.as_second() >= DAY_SECONDS => return None,
+        TimeKind::TimeOfDay(places) if civil(places)?.date() != EPOCH.date() => return None,
         TimeKind::TimeOfDay(places) => format!("{:.*}", usize::from(places), civil(places)?.time()),
         TimeKind::Timestamp(places) => format!("{:.*}Z", usize::from(places), civil(places)?),
         TimeKind::LocalTimestamp(places) => format!("{:.*}", usize::from(places), civil(places)?),
     })
 }
 
-/// Reads a date with dashes, and perhaps a time. It is in UTC unless it names an offset.
-pub(super) fn parse(text: &str) -> Option<Timestamp> {
+/// Reads a date with dashes, and perhaps a time, as the time since 1970. It is in UTC unless it names an offset.
+pub(super) fn parse(text: &str) -> Option<SignedDuration> {
     text.as_bytes().get(4).filter(|byte| **byte == b'-')?;
-    text.parse().or_else(|_| Offset::UTC.to_timestamp(text.parse()?)).ok()
+    let pieces = Pieces::parse(text).ok()?;
+    let offset = SignedDuration::from_secs(pieces.to_numeric_offset().map_or(0, |offset| offset.seconds().into()));
+    pieces.date().to_datetime(pieces.time().unwrap_or_default()).duration_since(EPOCH).checked_sub(offset)
 }
 
 #[cfg(test)]

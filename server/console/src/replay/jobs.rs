@@ -1,6 +1,6 @@
 //! The list of replays, and the task that runs one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::limits::replay::{
     HELD_BYTES_MAX, JOBS_MAX, READING_MAX, RETRY_TIME_MAX, RUNNING_MAX, RUNNING_OF_USER_MAX, SHORT_RETRY_TIME_MAX,
+    USED_PREVIEWS_MAX,
 };
 use crate::session::Session;
 use crate::text::Text;
@@ -25,6 +26,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) struct Jobs {
     /// Oldest first.
     list: Mutex<Vec<Arc<Job>>>,
+    /// Newest first. A page may still show a preview whose job has left the list.
+    used_previews: Mutex<VecDeque<u64>>,
     pub(super) reading: Semaphore,
 }
 
@@ -64,7 +67,7 @@ impl Phase {
 
 impl Default for Jobs {
     fn default() -> Self {
-        Self { list: Mutex::default(), reading: Semaphore::new(READING_MAX) }
+        Self { list: Mutex::default(), used_previews: Mutex::default(), reading: Semaphore::new(READING_MAX) }
     }
 }
 
@@ -80,7 +83,14 @@ impl Jobs {
         if list.iter().any(|job| job.owner == owner && job.plan.extent.id == plan.extent.id) {
             return Ok(false);
         }
+        let mut used = lock(&self.used_previews);
+        if used.contains(&plan.extent.id) {
+            let message = "This preview has started its replay already. Press Preview to copy the records again.";
+            return Err(Failure::new(StatusCode::CONFLICT, message));
+        }
         check_capacity(&list, &owner)?;
+        used.truncate(USED_PREVIEWS_MAX - 1);
+        used.push_front(plan.extent.id);
         let plan = Arc::new(plan);
         let copier = Copier::new(Arc::clone(&plan));
         let status = Status { phase: Phase::Running, progress: copier.progress(), problem: None, run: 0 };

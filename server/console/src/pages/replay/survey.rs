@@ -1,6 +1,7 @@
 //! Reads the first records of a replay, and finds what would go wrong in the target.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::mem;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
@@ -41,10 +42,12 @@ pub(super) struct Survey {
 impl Survey {
     pub(super) async fn read(
         context: &Context,
-        reader: Reader<'_>,
+        mut reader: Reader<'_>,
         choices: &Choices,
         extent: &Extent,
     ) -> Result<Self> {
+        // The message list shows aborted records, so the preview reads them too, and says that they are left out.
+        let (skips_aborted, mut aborted) = (mem::take(&mut reader.is_committed), 0);
         let mut search = Search::new(reader, Decoder::new(context), &choices.query);
         let mut unread: VecDeque<_> = extent.ranges.clone().into_iter().collect();
         let (mut survey, mut reads, start) = (Self::default(), 0, Instant::now());
@@ -56,7 +59,11 @@ impl Survey {
                 if survey.matches >= SURVEY_MATCHES_MIN && is_late() {
                     return ControlFlow::Break(());
                 }
-                survey.note_match(choices, found);
+                if skips_aborted && found.state == State::Aborted {
+                    aborted += 1;
+                } else {
+                    survey.note_match(choices, found);
+                }
                 ControlFlow::Continue(())
             };
             attempt(search.visit(partition, &mut range, note)).await?;
@@ -65,6 +72,8 @@ impl Survey {
         }
         survey.unread_offsets = unread.iter().map(|(_, range)| range.end - range.start).fold(0, i64::saturating_add);
         survey.warnings.extend(search.reader.warnings.iter().cloned());
+        survey.warnings.extend(search.missing_schema.map(|failure| format!("The replay will stop. {failure}")));
+        survey.warn(aborted, "aborted record", "will be left out. The option Transactions changes that.");
         Ok(survey)
     }
 

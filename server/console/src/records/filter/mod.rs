@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use corelane_formats::TimeField;
-use jiff::Timestamp;
+use jiff::SignedDuration;
 use serde_json::value::RawValue;
 
 use self::number::Number;
@@ -67,7 +67,7 @@ enum Test {
 enum Operand {
     Null,
     Number(Number),
-    Time(Timestamp),
+    Time(SignedDuration),
     Text(String),
 }
 
@@ -78,6 +78,15 @@ impl Filter {
             Self::All(filters) => filters.iter().all(|filter| filter.admits(documents)),
             Self::Not(filter) => !filter.admits(documents),
             Self::Condition(condition) => documents.clone().any(|document| condition.find(document).is_some()),
+        }
+    }
+
+    /// The steps of the longest path into a key or value, if a condition looks at it.
+    pub(super) fn depth(&self, part: Part) -> Option<usize> {
+        match self {
+            Self::Any(filters) | Self::All(filters) => filters.iter().filter_map(|filter| filter.depth(part)).max(),
+            Self::Not(filter) => filter.depth(part),
+            Self::Condition(condition) => (condition.part == Some(part)).then_some(condition.path.len()),
         }
     }
 
@@ -106,7 +115,8 @@ impl Condition {
             return (path.is_empty() && self.test.passes_binary(bytes)).then_some(0..bytes.len());
         };
         let json = text.trim_start_matches('\u{feff}').trim_ascii();
-        if path.is_empty() && (json == "null" || serde_json::from_str::<&RawValue>(json).is_err()) {
+        let is_plain = || json == "null" || serde_json::from_str::<&RawValue>(json).is_err();
+        if path.is_empty() && (self.test.names(text) || is_plain()) {
             return self.test.passes(Some(text)).then_some(0..bytes.len());
         }
         let start = |field: &str| field.as_ptr().addr() - text.as_ptr().addr();
@@ -115,7 +125,7 @@ impl Condition {
             self.test.passes_json(field, index.and_then(|index| times::print(text, document.times.get(index)?)))
         };
         let field = find(json, path, &|field| {
-            if field.starts_with('[') && self.test.applies_to_elements() {
+            if field.starts_with('[') && self.test.applies_to_elements() && !self.test.names(field) {
                 find_element(field, |_, element| passes(element).then_some(element))
             } else {
                 passes(field).then_some(field)
@@ -149,6 +159,11 @@ impl Test {
         }
     }
 
+    /// Whether the operand is this very text, with its brackets, quotes and spaces.
+    fn names(&self, text: &str) -> bool {
+        matches!(self.operand(), Some(Operand::Text(operand)) if operand == text)
+    }
+
     fn applies_to_elements(&self) -> bool {
         !matches!(self.operand(), None | Some(Operand::Null))
     }
@@ -156,7 +171,7 @@ impl Test {
     /// `time` is the readable form of a number that is an Avro time.
     fn passes_json(&self, json: &str, time: Option<String>) -> bool {
         if time.is_some() && !matches!(self.operand(), Some(Operand::Number(_))) {
-            return self.passes(time.as_deref());
+            return self.passes(time.as_deref()) || (matches!(self, Self::Contains(_)) && self.passes(Some(json)));
         }
         match (unquote(json), self) {
             (Some(text), _) => self.passes(Some(&text)),
