@@ -287,7 +287,8 @@ impl fmt::Display for Progress {
 /// Prints progress until all moves are complete.
 fn wait(admin: &mut Admin) -> Result<(), Failure> {
     let mut last_report: Option<Instant> = None;
-    while let Some(progress) = progress(admin)? {
+    let advice = "The moves go on, and their throttles stay. `corelane cluster moves --wait` watches them again.";
+    while let Some(progress) = progress(admin).map_err(|failure| failure.remedy(advice))? {
         if last_report.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             last_report = Some(Instant::now());
             line(progress.to_string())?;
