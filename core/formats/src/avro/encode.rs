@@ -57,7 +57,10 @@ impl<'a> Encoder<'a> {
 
     fn scalar(&mut self, this: &Type, value: &Json) -> Result<()> {
         self.budget.spend_bytes(value.text_bytes())?;
-        let mismatch = || mismatch(this.label(), value);
+        let mismatch = || match this.time_kind() {
+            Some(kind) => mismatch(&format!("{} ({kind})", this.label()), value),
+            None => mismatch(this.label(), value),
+        };
         match (&this.kind, value) {
             (Kind::Null, Json::Null) => {}
             (Kind::Boolean, Json::Bool(flag)) => self.out.push(u8::from(*flag)),

@@ -1,5 +1,6 @@
 //! Avro's logical types for dates and times.
 
+use std::fmt;
 use std::ops::Range;
 
 use super::{Kind, Type};
@@ -24,6 +25,23 @@ pub enum TimeKind {
     Timestamp(u8),
     /// The time since 1970 in an unknown zone.
     LocalTimestamp(u8),
+}
+
+/// The unit and the origin of the number.
+impl fmt::Display for TimeKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (places, origin) = match *self {
+            Self::Date => return f.write_str("days since 1970"),
+            Self::TimeOfDay(places) => (places, "midnight"),
+            Self::Timestamp(places) | Self::LocalTimestamp(places) => (places, "1970"),
+        };
+        let unit = match places {
+            3 => "milliseconds",
+            6 => "microseconds",
+            _ => "nanoseconds",
+        };
+        write!(f, "{unit} since {origin}")
+    }
 }
 
 impl Type {
