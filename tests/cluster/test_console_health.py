@@ -63,6 +63,7 @@ def test_a_reassignment_and_a_killed_broker(pair):
         tab.follow("Broker 2")
         tab.sees("Statedown")
         assert [row[0] for row in tab.table()] == ["sole-0", "copied-0", "moved-0"]
+        tab.sees("move is blocked")
         tab.follow("sole-0")
         tab.lists("0", "offline")
         tab.open("/reassignments")

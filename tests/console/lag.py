@@ -12,15 +12,11 @@ TOPIC, GROUP, CLUSTER = 2, 3, 4
 DENY, ALLOW = 2, 3
 
 
-def produce(
-    address: str, topic: str, ages_seconds: list[int], partition: int = 0
-) -> None:
+def produce(address: str, topic: str, ages_seconds: list[int], partition: int = 0) -> None:
     """Writes a batch of ten records for each age."""
     with Session(address) as session:
         for age in ages_seconds:
-            batch = Batch(
-                [(None, b"value")] * 10, base_timestamp=int((time.time() - age) * 1000)
-            )
+            batch = Batch([(None, b"value")] * 10, base_timestamp=int((time.time() - age) * 1000))
             assert session.produce(topic, batch, partition=partition).error == 0
 
 
@@ -46,36 +42,19 @@ def allow_describe(address: str, user: str, *resources: tuple[int, str]) -> None
     set_describe(address, user, ALLOW, *resources)
 
 
-def set_describe(
-    address: str, user: str, verdict: int, *resources: tuple[int, str]
-) -> None:
-    right = {
-        "resource_pattern_type": 3,
-        "principal": f"User:{user}",
-        "host": "*",
-        "operation": 8,
-    }
+def set_describe(address: str, user: str, verdict: int, *resources: tuple[int, str]) -> None:
+    right = {"resource_pattern_type": 3, "principal": f"User:{user}", "host": "*", "operation": 8}
     right["permission_type"] = verdict
-    creations = [
-        right | {"resource_type": kind, "resource_name": name}
-        for kind, name in resources
-    ]
+    creations = [right | {"resource_type": kind, "resource_name": name} for kind, name in resources]
     with Session(address) as session:
-        assert {
-            result.error
-            for result in session.call("CreateAcls", 3, creations=creations).results
-        } == {0}
+        assert {result.error for result in session.call("CreateAcls", 3, creations=creations).results} == {0}
 
 
 def chart(tab: Tab, group: str, name: str = "records") -> list[float]:
     """The known values of a chart. The last one is the present."""
     response = tab.page.request.get("/group/history", params={"group": group})
     assert response.ok, response.text()
-    return [
-        value
-        for value in response.json()["charts"][name]["lines"][0]["values"]
-        if value is not None
-    ]
+    return [value for value in response.json()["charts"][name]["lines"][0]["values"] if value is not None]
 
 
 def await_sample(tab: Tab, address: str, group: str, topic: str) -> None:

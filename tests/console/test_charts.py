@@ -23,9 +23,7 @@ NOW = 1_769_868_300
 
 
 def history(tab, topic=None):
-    response = tab.page.request.get(
-        f"/topic/history?topic={topic}" if topic else "/history"
-    )
+    response = tab.page.request.get(f"/topic/history?topic={topic}" if topic else "/history")
     assert response.ok, response.text()
     return response.json()["charts"]
 
@@ -37,10 +35,7 @@ def values(chart, line=0):
 def total(chart, line=0):
     """The area under a line."""
     ages, rates = chart["ages"], values(chart, line)
-    return sum(
-        (ages[index - 1] - ages[index]) * (rates[index] or 0)
-        for index in range(1, len(ages))
-    )
+    return sum((ages[index - 1] - ages[index]) * (rates[index] or 0) for index in range(1, len(ages)))
 
 
 def about(count):
@@ -60,17 +55,11 @@ def send(address, topic, count):
 
 
 def console_settings():
-    return {
-        "corelane.console.address": f"127.0.0.1:{free_port()}",
-        "corelane.console.password": PASSWORD,
-    }
+    return {"corelane.console.address": f"127.0.0.1:{free_port()}", "corelane.console.password": PASSWORD}
 
 
 def denials(site, user, topic):
-    return re.findall(
-        rf"User:{user} is Denied.*Topic:LITERAL:{topic}",
-        site.broker.log_path.read_text(),
-    )
+    return re.findall(rf"User:{user} is Denied.*Topic:LITERAL:{topic}", site.broker.log_path.read_text())
 
 
 def test_traffic_is_charted_for_those_who_may_describe_it(site, tab, new_tab, topic):
@@ -86,10 +75,7 @@ def test_traffic_is_charted_for_those_who_may_describe_it(site, tab, new_tab, to
     site.read(topic, 300)
     until_equal(lambda: total(history(tab, topic)["records"]), about(300))
     until_equal(lambda: total(history(cleo)["records"]), about(300))
-    assert {
-        cleo.page.request.get(f"/topic/{it}?topic={hidden}").status
-        for it in ("rates", "history")
-    } == {403}
+    assert {cleo.page.request.get(f"/topic/{it}?topic={hidden}").status for it in ("rates", "history")} == {403}
     assert "5, 15 and 60" in tab.page.request.get("/history?minutes=7").text()
     cleo.open("/")
     cleo.sees("your topics", "[data-chart=records]")
@@ -101,15 +87,10 @@ def test_traffic_is_charted_for_those_who_may_describe_it(site, tab, new_tab, to
 
     cleo.sees("need Describe on the cluster", "[data-without]:visible")
     assert set(history(cleo)) == {"records", "bytes"}
-    until_equal(
-        lambda: [total(history(tab, topic)["bytes"], line) for line in (0, 1)],
-        about([300_000] * 2),
-    )
+    until_equal(lambda: [total(history(tab, topic)["bytes"], line) for line in (0, 1)], about([300_000] * 2))
     charts = history(tab)
     assert len(charts["shards"]["lines"]) == site.broker.shards
-    p50, p99, p999 = (
-        max(filter(None, values(charts["latency"], line))) for line in range(3)
-    )
+    p50, p99, p999 = (max(filter(None, values(charts["latency"], line))) for line in range(3))
     assert 0 < p50 <= p99 <= p999
 
     site.admin.delete_topics([topic])[topic].result(WAIT_SECONDS_MAX)
@@ -117,9 +98,7 @@ def test_traffic_is_charted_for_those_who_may_describe_it(site, tab, new_tab, to
     assert total(history(tab, topic)["records"]) == 0
 
 
-def test_totals_need_describe_on_every_topic_in_them_also_on_deleted_ones(
-    site, new_tab, topic
-):
+def test_totals_need_describe_on_every_topic_in_them_also_on_deleted_ones(site, new_tab, topic):
     if site.broker.is_reference:
         pytest.skip("Kafka has no shards")
     address = site.broker.address
@@ -134,10 +113,7 @@ def test_totals_need_describe_on_every_topic_in_them_also_on_deleted_ones(
     def shows(tab, rate):
         """Whether a sample since the start has this rate. Earlier ones have the traffic of other tests."""
         chart = history(tab)["records"]
-        samples, seconds = (
-            zip(chart["ages"], values(chart), strict=True),
-            time.monotonic() - start,
-        )
+        samples, seconds = (zip(chart["ages"], values(chart), strict=True), time.monotonic() - start)
         return any((value or 0) >= rate for age, value in samples if age < seconds)
 
     until_equal(lambda: values(history(ada)["records"])[-1], 0)
@@ -162,18 +138,8 @@ def test_only_the_busiest_partitions_are_named(site, tab, new_tab, topic):
     otto = new_tab(site.url).log_in("otto")
     tab.open("/")
     tab.sees("Busiest partitions")
-    site.produce(
-        wide,
-        [
-            {"value": "x", "partition": index}
-            for index in range(14)
-            for _ in range(4000 + index)
-        ],
-    )
-    until_equal(
-        lambda: [row[:2] for row in tab.table("#busiest")],
-        [[wide, str(it)] for it in range(13, 3, -1)],
-    )
+    site.produce(wide, [{"value": "x", "partition": index} for index in range(14) for _ in range(4000 + index)])
+    until_equal(lambda: [row[:2] for row in tab.table("#busiest")], [[wide, str(it)] for it in range(13, 3, -1)])
     assert "No new records" in otto.page.request.get("/load").text()
     assert not denials(site, "otto", wide)
 
@@ -183,25 +149,14 @@ def known_charts():
     ages = [age for age in range(3600, -1, -30) if not 1200 < age < 2400]
 
     def chart(unit, lines):
-        lines = [
-            {"name": name, "values": [old] * (len(ages) - 1) + [new]}
-            for name, (old, new) in lines.items()
-        ]
-        return {
-            "unit": unit,
-            "ages": ages,
-            "gap": 60,
-            "scope": "<b>here</b>",
-            "lines": lines,
-        }
+        lines = [{"name": name, "values": [old] * (len(ages) - 1) + [new]} for name, (old, new) in lines.items()]
+        return {"unit": unit, "ages": ages, "gap": 60, "scope": "<b>here</b>", "lines": lines}
 
     return {
         "records": chart("RecordsPerSecond", {"In": (1500, 20)}),
         "bytes": chart("BytesPerSecond", {"In": (3 << 19, 0), "Out": (2048, None)}),
         "latency": chart("Latency", {"p50": (0.00004, 0.002)}),
-        "shards": chart(
-            "Percent", {f"Shard {index}": (index, index) for index in range(64)}
-        ),
+        "shards": chart("Percent", {f"Shard {index}": (index, index) for index in range(64)}),
     }
 
 
@@ -222,38 +177,16 @@ def test_a_chart_follows_pointer_range_theme_and_window(site, new_tab):
     tab = new_tab(site.url).log_in()
     page, charts = tab.page, known_charts()
     page.clock.install()
-    page.route(
-        "**/history?*", lambda route: route.fulfill(json={"now": NOW, "charts": charts})
-    )
+    page.route("**/history?*", lambda route: route.fulfill(json={"now": NOW, "charts": charts}))
     tab.open("/")
-    records, shards = (
-        page.locator(f"[data-chart={name}]") for name in ("records", "shards")
-    )
+    records, shards = (page.locator(f"[data-chart={name}]") for name in ("records", "shards"))
     legends = page.locator(".legend")
-    expect(legends).to_contain_text(
-        [
-            "20 records/s",
-            "In 0 B/sOut \N{EN DASH}",
-            "p50 2 ms",
-            "Busiest: Shard 63 63 %",
-        ]
-    )
+    expect(legends).to_contain_text(["20 records/s", "In 0 B/sOut \N{EN DASH}", "p50 2 ms", "Busiest: Shard 63 63 %"])
     expect(records).to_contain_text("<b>here</b>14:05:00 UTC")
     shards.locator(".u-over").hover(position={"x": 20, "y": 70})
-    expect(legends).to_contain_text(
-        [
-            "1,500 records/s",
-            "1.5 MiB/sOut 2 KiB/s",
-            "40 µs",
-            re.compile(r"d (3\d) \1 %"),
-        ]
-    )
+    expect(legends).to_contain_text(["1,500 records/s", "1.5 MiB/sOut 2 KiB/s", "40 µs", re.compile(r"d (3\d) \1 %")])
 
-    assert [bool(line_color(records, fraction)) for fraction in (0.2, 0.5, 0.8)] == [
-        True,
-        False,
-        True,
-    ]
+    assert [bool(line_color(records, fraction)) for fraction in (0.2, 0.5, 0.8)] == [True, False, True]
     tab.button("15 min").click()
     light = until("the gap is out of range", lambda: line_color(records, 0.5))
     page.emulate_media(color_scheme="dark")
@@ -261,10 +194,7 @@ def test_a_chart_follows_pointer_range_theme_and_window(site, new_tab):
     records.get_by_role("button").click()
     until_equal(lambda: line_color(records, 0.5), None)
     page.set_viewport_size({"width": 390, "height": 800})
-    until(
-        "a narrow chart",
-        lambda: records.locator("canvas").bounding_box()["width"] < 390,
-    )
+    until("a narrow chart", lambda: records.locator("canvas").bounding_box()["width"] < 390)
 
     page.route("**/history?*", lambda route: route.abort(), times=1)
     page.clock.fast_forward(5000)
@@ -279,15 +209,9 @@ def test_the_heat_map_shows_peaks_that_are_narrower_than_a_pixel(site, new_tab):
     if site.broker.is_reference:
         pytest.skip("Kafka has no shards")
     tab, ages = new_tab(site.url).log_in(), list(range(3600, -1, -5))
-    lines = [
-        {"name": str(row), "values": [100 * (age == 900 + row * 5) for age in ages]}
-        for row in range(16)
-    ]
+    lines = [{"name": str(row), "values": [100 * (age == 900 + row * 5) for age in ages]} for row in range(16)]
     shards = {"unit": "Percent", "ages": ages, "gap": 15, "scope": "", "lines": lines}
-    tab.page.route(
-        "**/history?*",
-        lambda route: route.fulfill(json={"now": NOW, "charts": {"shards": shards}}),
-    )
+    tab.page.route("**/history?*", lambda route: route.fulfill(json={"now": NOW, "charts": {"shards": shards}}))
     tab.page.set_viewport_size({"width": 390, "height": 800})
     tab.open("/")
     tab.sees("Busiest", "[data-chart=shards] .legend")
@@ -317,18 +241,12 @@ def test_sampling_begins_unwatched_and_goes_on_after_a_pause(brokers, new_tab):
 
 
 @pytest.mark.full_only
-def test_a_console_without_its_own_login_samples_as_the_viewer(
-    site, new_tab, topic, tmp_path
-):
+def test_a_console_without_its_own_login_samples_as_the_viewer(site, new_tab, topic, tmp_path):
     config = tmp_path / "client.properties"
-    config.write_text(
-        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n"
-    )
+    config.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n")
     sasl = re.search(r"SASL_PLAINTEXT://([^,]+)", site.broker.settings["listeners"])[1]
     address = f"127.0.0.1:{free_port()}"
-    with served(
-        "console", "-b", sasl, "--command-config", config, "--address", address
-    ):
+    with served("console", "-b", sasl, "--command-config", config, "--address", address):
         tab = new_tab(f"http://{address}").log_in()
         tab.open("/topic/rates", topic=topic)
         tab.sees("whole cluster, while this page is open")
@@ -340,10 +258,7 @@ def test_a_console_without_its_own_login_samples_as_the_viewer(
 
 @pytest.mark.full_only
 def test_a_cluster_counts_the_records_of_other_brokers(toolbox, new_tab, tmp_path):
-    cluster, settings = (
-        Cluster(tmp_path, ["corelane"] * 2, toolbox, controller="corelane"),
-        console_settings(),
-    )
+    cluster, settings = (Cluster(tmp_path, ["corelane"] * 2, toolbox, controller="corelane"), console_settings())
     cluster.brokers[1].settings |= settings
     try:
         cluster.start().create_topic("remote", [2])
@@ -352,10 +267,7 @@ def test_a_cluster_counts_the_records_of_other_brokers(toolbox, new_tab, tmp_pat
         until_equal(lambda: history(tab, "remote")["records"]["scope"], "whole cluster")
         await_samples(tab, "remote")
         send(address, "remote", 300)
-        until_equal(
-            lambda: [total(history(tab, it)["records"]) for it in ("remote", None)],
-            about([300] * 2),
-        )
+        until_equal(lambda: [total(history(tab, it)["records"]) for it in ("remote", None)], about([300] * 2))
         local = history(tab, "remote")["bytes"]
         assert (local["scope"], total(local)) == ("broker 1 only", 0)
         cluster.pause(2)
@@ -366,8 +278,4 @@ def test_a_cluster_counts_the_records_of_other_brokers(toolbox, new_tab, tmp_pat
 
 
 def test_the_chart_library_is_unchanged():
-    subprocess.run(
-        ["sha256sum", "--check", "SHA256SUMS"],
-        cwd=REPOSITORY / "server/console/assets/uplot",
-        check=True,
-    )
+    subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=REPOSITORY / "server/console/assets/uplot", check=True)

@@ -8,18 +8,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from playwright.sync_api import expect
 
-from console.lag import (
-    CLUSTER,
-    DENY,
-    GROUP,
-    TOPIC,
-    allow_describe,
-    await_sample,
-    chart,
-    commit,
-    produce,
-    set_describe,
-)
+from console.lag import CLUSTER, DENY, GROUP, TOPIC, allow_describe, await_sample, chart, commit, produce, set_describe
 from console.site import WAIT_SECONDS_MAX
 from harness.broker import free_port
 from harness.secure_cluster import PASSWORDS, SecureCluster
@@ -32,9 +21,7 @@ from harness.web import CONSOLE_PASSWORD, served, web_broker
 HOUR = 3600
 
 
-def test_groups_are_sorted_over_all_pages_found_by_topic_and_refreshed(
-    site, tab, topic
-):
+def test_groups_are_sorted_over_all_pages_found_by_topic_and_refreshed(site, tab, topic):
     address = site.broker.address
     produce(address, topic, [3 * HOUR] * 10)
     produce(address, topic, [9 * HOUR], partition=1)
@@ -67,9 +54,7 @@ def test_markers_and_offsets_outside_the_log_are_no_backlog(site, tab, topic):
     producer.init_transactions(WAIT_SECONDS_MAX)
     for end in (producer.commit_transaction, producer.abort_transaction):
         producer.begin_transaction()
-        producer.produce(
-            topic, b"old", partition=0, timestamp=int((time.time() - 9 * HOUR) * 1000)
-        )
+        producer.produce(topic, b"old", partition=0, timestamp=int((time.time() - 9 * HOUR) * 1000))
         producer.flush(WAIT_SECONDS_MAX)
         end(WAIT_SECONDS_MAX)
     for partition in (1, 2):
@@ -78,11 +63,7 @@ def test_markers_and_offsets_outside_the_log_are_no_backlog(site, tab, topic):
     deleted.result(WAIT_SECONDS_MAX)
     commit(address, "edges", topic, 2, 3, 99)
     tab.open("/group", group="edges")
-    rows = [
-        ["2", "4", "2", "0 s"],
-        ["3 before the start", "10", "0", "0 s"],
-        ["99 beyond the end", "10", "0", "0 s"],
-    ]
+    rows = [["2", "4", "2", "0 s"], ["3 before the start", "10", "0", "0 s"], ["99 beyond the end", "10", "0", "0 s"]]
     until_equal(lambda: [row[2:] for row in tab.table(".positions")], rows)
     tab.sees("Keeping up", "#trend")
     commit(address, "edges", topic, 3)
@@ -94,9 +75,7 @@ def test_markers_and_offsets_outside_the_log_are_no_backlog(site, tab, topic):
     tab.sees("9.0 h", "#lag-age")
 
 
-def test_the_history_grows_unwatched_and_hides_what_the_viewer_may_not_describe(
-    site, tab, new_tab, topic
-):
+def test_the_history_grows_unwatched_and_hides_what_the_viewer_may_not_describe(site, tab, new_tab, topic):
     address = site.broker.address
     tab.open("/topics")
     create_topic(site.broker, "salaries")
@@ -107,9 +86,7 @@ def test_the_history_grows_unwatched_and_hides_what_the_viewer_may_not_describe(
     queue = ShareGroup(address, "unwatched-queue")
     assert queue.reset("salaries", {0: 10}).error == 0
     site.add_user("watcher")
-    allow_describe(
-        address, "watcher", (GROUP, "mixed"), (TOPIC, topic), (CLUSTER, "kafka-cluster")
-    )
+    allow_describe(address, "watcher", (GROUP, "mixed"), (TOPIC, topic), (CLUSTER, "kafka-cluster"))
     if site.broker.is_reference:
         tab.open("/groups")
         tab.open("/group", group="mixed")
@@ -132,43 +109,26 @@ def test_the_history_grows_unwatched_and_hides_what_the_viewer_may_not_describe(
     for path in ("/groups", "/group?group=mixed"):
         watcher.open(path)
         for text in ("^6$", "3.0 h$"):
-            expect(
-                watcher.page.get_by_role("cell", name=re.compile(text))
-            ).to_be_in_viewport(ratio=0.99)
+            expect(watcher.page.get_by_role("cell", name=re.compile(text))).to_be_in_viewport(ratio=0.99)
     expect(watcher.page.locator("canvas")).to_have_count(2)
 
 
-def test_lag_in_time_agrees_with_the_metric_inside_and_outside_the_broker(
-    brokers, new_tab
-):
+def test_lag_in_time_agrees_with_the_metric_inside_and_outside_the_broker(brokers, new_tab):
     web = web_broker(brokers, **{"offsets.topic.num.partitions": 1})
     address = web.broker.address
     create_topic(web.broker, "events", 2)
     produce(address, "events", list(range(5 * HOUR, 0, -600)))
     produce(address, "events", [HOUR] * 40, partition=1)
     password = {"CORELANE_CONSOLE_PASSWORD": CONSOLE_PASSWORD}
-    with served(
-        "console", "-b", address, "--address", "127.0.0.1:0", env=password
-    ) as command:
-        tabs = [
-            new_tab(url).log_in(password=CONSOLE_PASSWORD)
-            for url in (web.console.url, command.urls["console"])
-        ]
-        assert all(
-            "No groups" in tab.page.request.get("/groups").text() for tab in tabs
-        )
+    with served("console", "-b", address, "--address", "127.0.0.1:0", env=password) as command:
+        tabs = [new_tab(url).log_in(password=CONSOLE_PASSWORD) for url in (web.console.url, command.urls["console"])]
+        assert all("No groups" in tab.page.request.get("/groups").text() for tab in tabs)
         with Session(address) as session:
-            assert [
-                it.name for it in session.call("Metadata", 12, topics=None).topics
-            ] == ["events"]
+            assert [it.name for it in session.call("Metadata", 12, topics=None).topics] == ["events"]
         commit(address, "late", "events", 75, 0)
-        metric = re.search(
-            rb"consumergroup_lag_seconds\{.*\} (\S+)", web.admin.send("GET /metrics")[1]
-        )
+        metric = re.search(rb"consumergroup_lag_seconds\{.*\} (\S+)", web.admin.send("GET /metrics")[1])
         for tab in tabs:
-            assert chart(tab, "late", "age")[-1] == pytest.approx(
-                float(metric[1]), rel=0.02
-            )
+            assert chart(tab, "late", "age")[-1] == pytest.approx(float(metric[1]), rel=0.02)
             tab.open("/group", group="late")
         assert [tab.page.inner_text("#lag-age") for tab in tabs] == ["3.8 h", "≈ 3.8 h"]
 
@@ -182,13 +142,8 @@ def test_a_cached_list_serves_only_its_user(site, tab, new_tab):
     create_topic(site.broker, "costly", 100)
     for name in names:
         commit(address, name, "costly", *[0] * 100)
-    requests = [
-        (tab, "/groups?filter=cached"),
-        (outsider, "/groups/rows?filter=cached"),
-    ]
-    shown = [
-        "cached-0" in viewer.page.request.get(path).text() for viewer, path in requests
-    ]
+    requests = [(tab, "/groups?filter=cached"), (outsider, "/groups/rows?filter=cached")]
+    shown = ["cached-0" in viewer.page.request.get(path).text() for viewer, path in requests]
     with Session(address) as session:
         session.call("DeleteGroups", 2, groups=names)
     site.admin.delete_topics(["costly"])["costly"].result(WAIT_SECONDS_MAX)
@@ -217,45 +172,29 @@ def test_the_trend_follows_a_group(site, tab, topic):
 
 
 @pytest.mark.full_only
-def test_a_secure_cluster_records_the_groups_of_other_brokers(
-    tmp_path, toolbox, new_tab
-):
+def test_a_secure_cluster_records_the_groups_of_other_brokers(tmp_path, toolbox, new_tab):
     cluster = SecureCluster(tmp_path, ["corelane"] * 2, toolbox, controller="corelane")
     console = f"127.0.0.1:{free_port()}"
-    cluster.brokers[1].settings |= {
-        "corelane.console.address": console,
-        "corelane.web.listener.name": "CLIENTS",
-    }
+    cluster.brokers[1].settings |= {"corelane.console.address": console, "corelane.web.listener.name": "CLIENTS"}
     try:
         cluster.start().create_topic("remote", [2])
         address = cluster.await_leader("remote", 2).address
         produce(address, "remote", [9 * HOUR, 3 * HOUR])
         groups = {commit(address, name, "remote", 15): name for name in "abcdefgh"}
         tab = new_tab(f"http://{console}").log_in(password=PASSWORDS["admin"])
-        allow_describe(
-            address,
-            "nodes",
-            (GROUP, groups[2]),
-            (GROUP, "witness"),
-            (CLUSTER, "kafka-cluster"),
-        )
+        allow_describe(address, "nodes", (GROUP, groups[2]), (GROUP, "witness"), (CLUSTER, "kafka-cluster"))
         await_sample(tab, address, "witness", "remote")
         commit(address, groups[2], "remote", 20)
         assert set(chart(tab, groups[2])) == {5, 0}
         assert max(chart(tab, groups[2], "age")) == pytest.approx(3 * HOUR, rel=0.02)
         tab.open("/group", group=groups[1])
         tab.sees("only while a page shows it")
-        log, denial = (
-            cluster.brokers[1].log_path,
-            rf"Denied.*Group:LITERAL:{groups[1]}\b",
-        )
+        log, denial = (cluster.brokers[1].log_path, rf"Denied.*Group:LITERAL:{groups[1]}\b")
         until("the denial is logged", lambda: re.search(denial, log.read_text()))
 
         # A sample that lacks one of a group's topics is not its lag.
         set_describe(address, "nodes", DENY, (TOPIC, "private"))
-        allow_describe(
-            address, "nodes", (GROUP, "partly"), (GROUP, "second"), (GROUP, "third")
-        )
+        allow_describe(address, "nodes", (GROUP, "partly"), (GROUP, "second"), (GROUP, "third"))
         cluster.create_topic("private", [2])
         produce(cluster.await_leader("private", 2).address, "private", [HOUR])
         for name in ("private", "remote"):
@@ -269,5 +208,7 @@ def test_a_secure_cluster_records_the_groups_of_other_brokers(
         cluster.pause(2)
         tab.open("/groups")
         tab.lists(groups[1], "classic", "Empty", "remote", "0", *"\N{EN DASH}" * 3)
+        tab.follow(groups[1])
+        tab.sees("not known in 1 partition, because no leader answers")
     finally:
         cluster.end()

@@ -96,7 +96,7 @@ def test_mistakes_and_missing_rights_change_nothing(site, tab, new_tab):
     site.add_user("taken")
     user = new_tab(site.url).log_in("taken")
     user.follow("Quotas")
-    user.sees("not allowed")
+    user.sees("It needs DescribeConfigs on the cluster")
     own = valid | {"user": "taken"}
     assert {user.post(path, **own).status for path in ("/quotas", "/quota", "/quota/delete")} == {403}
     assert stored(site) == rows

@@ -152,6 +152,16 @@ def test_the_last_day_of_the_calendar_is_a_time(site, tab, topic):
     assert offsets(tab, topic, where="value.until > 2026-01-31") == [0, 1, 2]
 
 
+def test_times_and_headers_are_found_as_people_type_them(site, tab, topic):
+    fill(site, topic, {"value": "old", "timestamp": 5_490, "headers": {"src": "web"}}, {"value": "new"})
+    assert offsets(tab, topic, search="src=web") == [0]
+    for end in ("1970-01-01", "1970-01-01 0:00:05 UTC"):
+        assert offsets(tab, topic, end_time=end) == [0], end
+    tab.open("/messages", topic=topic)
+    tab.submit("Show", **{"from": "time"}, time="-1h")
+    assert tab.values() == ["new"]
+
+
 def test_a_range_holds_when_timestamps_are_out_of_order(site, tab, topic):
     fill(site, topic, *({"value": str(second), "timestamp": second * 1000} for second in (1, 9, 3, 2, 6, 5, 8, 4)))
     start, end = "1970-01-01 00:00:03", "1970-01-01 00:00:05"
@@ -245,6 +255,8 @@ def test_avro_times_are_readable_and_stay_numbers_for_programs(site, tab, topic)
     for where in ("value.at = 1769868309120", "value.at > 2026-01-31T15:00+01:00", "value.days = 2026-01-31"):
         assert offsets(tab, topic, where=where) == [0], where
     assert offsets(tab, topic, where="value.at contains 1769868309") == [0]
+    refusal = tab.post("/produce", value='{"at":"2026-01-31T14:05:09Z","days":[],"n":0}', **form)
+    assert "milliseconds since 1970" in refusal.text()
     assert exported(tab, topic, "0:0") == [("AVRO", numeric)]
     tab.open("/messages", topic=topic, end_offset=0)
     assert tab.values() == ['AVRO {"at":"2026-01-31T14:05:09.120Z","days":["2026-01-31"],"n":5}']

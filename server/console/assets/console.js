@@ -48,6 +48,14 @@ async function post(form, fields) {
   form.ariaBusy = null;
 }
 
+// A time such as -15m is fixed here, so that each step of a search, and its replay, have the same range.
+function absoluteTime(text) {
+  const [, count, unit] = text.trim().match(/^-(\d{1,6}) ?(s|m|min|h|d)$/) ?? [];
+  if (!unit) return text;
+  const seconds = count * { s: 1, m: 60, min: 60, h: 3600, d: 86400 }[unit];
+  return new Date(Math.max(0, Date.now() - seconds * 1000)).toISOString().slice(0, 19).replace("T", " ");
+}
+
 document.addEventListener("submit", (event) => {
   event.preventDefault();
   const form = event.target;
@@ -57,7 +65,7 @@ document.addEventListener("submit", (event) => {
   const url = new URL(form.action);
   url.searchParams.delete("page");
   for (const [name, value] of fields) {
-    if (value) url.searchParams.set(name, value);
+    if (value) url.searchParams.set(name, name.endsWith("time") ? absoluteTime(value) : value);
     else url.searchParams.delete(name);
   }
   location.assign(url);

@@ -66,6 +66,14 @@ pub(crate) fn check(code: ErrorCode, message: Option<&KafkaString>) -> Result<()
     if code.is_none() { Ok(()) } else { Err(Failure::of_broker(code, message.map_or("", KafkaString::as_str))) }
 }
 
+/// Adds the missing right to a refusal. Brokers do not name it.
+pub(crate) fn needs(right: &str) -> impl FnOnce(Failure) -> Failure {
+    move |failure| match failure.status {
+        StatusCode::FORBIDDEN => Failure::new(failure.status, format!("{failure} It needs {right}.")),
+        _ => failure,
+    }
+}
+
 /// The result for the one item of a request.
 pub(crate) fn only<T>(results: Vec<T>) -> Result<T> {
     results.into_iter().next().ok_or_else(|| Failure::unavailable("The broker's response is empty."))

@@ -3,10 +3,6 @@
 use std::fmt;
 
 use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::Offset;
-
-use crate::failure::{Failure, Result};
 
 /// Stands for a value that is not known.
 pub(crate) const UNKNOWN: &str = "–";
@@ -55,14 +51,10 @@ pub(crate) fn time(ms: i64) -> String {
     }
 }
 
-/// Reads a time as milliseconds since 1970. A time without an offset is in UTC.
-pub(crate) fn parse_time(text: &str) -> Result<i64> {
-    let in_utc = |_| Offset::UTC.to_timestamp(text.parse::<DateTime>()?);
-    let time = text.parse::<Timestamp>().or_else(in_utc);
-    // Negative timestamps have special meanings in ListOffsets.
-    time.map(|time| time.as_millisecond().max(0)).map_err(|_| {
-        Failure::invalid(format!("\"{text}\" is not a time. Write it as 2026-01-31 14:05:09, which is in UTC."))
-    })
+/// A number with its noun, such as `1 record` or `1,200 records`.
+pub(crate) fn counted(count: impl TryInto<i64>, noun: &str) -> String {
+    let count = count.try_into().ok();
+    format!("{} {noun}{}", Count(count), if count == Some(1) { "" } else { "s" })
 }
 
 pub(crate) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
@@ -80,12 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_in_utc_unless_they_name_an_offset() {
-        for text in ["1970-01-02", "1970-01-02 00:00", "1970-01-02T00:00:00Z", "1970-01-02 02:00:00+02:00"] {
-            assert_eq!(parse_time(text).unwrap(), 86_400_000, "{text}");
-        }
-        assert_eq!(parse_time(&time(1_234_567)).unwrap(), 1_234_567);
-        assert_eq!(parse_time("1969-12-31 23:59:59.999").unwrap(), 0);
+    fn a_timestamp_that_is_no_date_stays_a_number() {
         assert_eq!(time(i64::MAX), i64::MAX.to_string());
     }
 }

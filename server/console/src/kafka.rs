@@ -14,7 +14,7 @@ use corelane_tokio_client::Client;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use crate::failure::{Failure, Result, check, only};
+use crate::failure::{Failure, Result, check, needs, only};
 use crate::limits::health::{ANSWER_TIME_MAX, LOOKUP_TIME_MAX, METADATA_TIME_MAX};
 use crate::text::Text;
 
@@ -190,6 +190,6 @@ impl Offsets {
 /// The data directories of a broker, with the size of each partition.
 pub(crate) async fn directories(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>> {
     let response = ask(client, Destination::Node(NodeId(broker)), DescribeLogDirsRequest { topics: None }).await?;
-    check(response.error_code, None)?;
+    check(response.error_code, None).map_err(needs("Describe on the cluster"))?;
     Ok(response.results)
 }

@@ -27,6 +27,7 @@ mod registry;
 mod replay;
 mod session;
 mod text;
+mod typed_time;
 
 use std::io;
 use std::pin::Pin;

@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::{CreateAclsRequest, DeleteAclsRequest, De
 use corelane_core::security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::context::Context;
-use crate::failure::{Failure, Result, check, only};
+use crate::failure::{Failure, Result, check, needs, only};
 use crate::format;
 use crate::input::Input;
 use crate::kafka::await_propagation;
@@ -99,7 +99,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let response = context.client.call(Destination::Any, all_acls()).await?;
     let has_authorizer = response.error_code != ErrorCode::SECURITY_DISABLED;
     if has_authorizer {
-        check(response.error_code, response.error_message.as_ref())?;
+        check(response.error_code, response.error_message.as_ref()).map_err(needs("Describe on the cluster"))?;
     }
     let mut rows = Vec::new();
     for resource in response.resources {
@@ -136,7 +136,7 @@ pub(super) async fn create(context: Context) -> Result<Response> {
         permission_type: entry.permission.0,
     }];
     let result = only(context.client.call(Destination::Any, CreateAclsRequest { creations }).await?.results)?;
-    check(result.error_code, result.error_message.as_ref())?;
+    check(result.error_code, result.error_message.as_ref()).map_err(needs("Alter on the cluster"))?;
     await_propagation().await;
     context.done(format!("Added ACL: {entry}."), "/acls").await
 }
@@ -153,7 +153,7 @@ pub(super) async fn delete(context: Context) -> Result<Response> {
         permission_type: entry.permission.0,
     }];
     let result = only(context.client.call(Destination::Any, DeleteAclsRequest { filters }).await?.filter_results)?;
-    check(result.error_code, result.error_message.as_ref())?;
+    check(result.error_code, result.error_message.as_ref()).map_err(needs("Alter on the cluster"))?;
     let deleted = result.matching_acls.first().ok_or_else(|| Failure::not_found("This ACL no longer exists."))?;
     check(deleted.error_code, deleted.error_message.as_ref())?;
     await_propagation().await;

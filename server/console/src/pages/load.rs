@@ -14,7 +14,7 @@ use hdrhistogram::Histogram;
 use tokio::time::sleep;
 
 use crate::context::Context;
-use crate::failure::{Failure, Result, check};
+use crate::failure::{Failure, Result, check, needs};
 use crate::format::{self, Count, Size, UNKNOWN};
 use crate::kafka::{Topic, ask};
 use crate::limits::history::BUSIEST_PARTITIONS_MAX;
@@ -86,7 +86,7 @@ struct Latency {
 /// The shards do not know the user, so a broker decides. DescribeLogDirs needs Describe on the cluster.
 pub(super) async fn check_describes_cluster(client: &Client) -> Result<()> {
     let probe = DescribeLogDirsRequest { topics: Some(Vec::new()) };
-    check(ask(client, Destination::Any, probe).await?.error_code, None)
+    check(ask(client, Destination::Any, probe).await?.error_code, None).map_err(needs("Describe on the cluster"))
 }
 
 pub(super) async fn fragment(context: Context) -> Result<Response> {

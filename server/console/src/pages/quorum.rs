@@ -7,7 +7,7 @@ use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, 
 use corelane_core::protocol::messages::describe_quorum_response::ReplicaState;
 use corelane_tokio_client::Client;
 
-use crate::failure::{Result, check, only};
+use crate::failure::{Result, check, needs, only};
 use crate::format::UNKNOWN;
 use crate::kafka::ask;
 
@@ -39,7 +39,7 @@ impl Quorum {
             partitions: vec![PartitionData { partition_index: 0 }],
         };
         let response = ask(client, Destination::Controller, DescribeQuorumRequest { topics: vec![topic] }).await?;
-        check(response.error_code, response.error_message.as_ref())?;
+        check(response.error_code, response.error_message.as_ref()).map_err(needs("Describe on the cluster"))?;
         let log = only(only(response.topics)?.partitions)?;
         check(log.error_code, log.error_message.as_ref())?;
 

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::health::partitions::partition_page;
 use crate::context::Context;
-use crate::failure::{Result, check};
+use crate::failure::{Result, check, needs};
 use crate::format::Size;
 use crate::input::Input;
 use crate::kafka::{Topic, ask, ask_each};
@@ -37,7 +37,7 @@ pub(super) struct Reassignment<'a> {
 impl Reassignments {
     pub(super) async fn list(client: &Client) -> Result<Self> {
         let response = ask(client, Destination::Controller, ListPartitionReassignmentsRequest::default()).await?;
-        check(response.error_code, response.error_message.as_ref())?;
+        check(response.error_code, response.error_message.as_ref()).map_err(needs("Describe on the cluster"))?;
         let topics = response.topics.into_iter().map(|topic| {
             (Text::new(&topic.name), topic.partitions.into_iter().map(|it| (it.partition_index, it)).collect())
         });

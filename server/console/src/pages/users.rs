@@ -16,7 +16,7 @@ use corelane_tokio_client::Client;
 
 use crate::Login;
 use crate::context::Context;
-use crate::failure::{Failure, Result, check, only};
+use crate::failure::{Failure, Result, check, needs, only};
 use crate::input::Input;
 use crate::kafka::await_propagation;
 use crate::layout::Pager;
@@ -84,7 +84,7 @@ async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
     // An empty list means all users, as null does. Apache Kafka cannot make its refusal for null.
     let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
     let response = client.call(Destination::Any, request).await?;
-    check(response.error_code, response.error_message.as_ref())?;
+    check(response.error_code, response.error_message.as_ref()).map_err(needs("Describe on the cluster"))?;
     let users = response.results.iter().map(|result| {
         check(result.error_code, result.error_message.as_ref())?;
         let infos = result.credential_infos.iter();
@@ -98,5 +98,5 @@ async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
 
 async fn alter(client: &Client, request: AlterUserScramCredentialsRequest) -> Result<()> {
     let result = only(client.call(Destination::Any, request).await?.results)?;
-    check(result.error_code, result.error_message.as_ref())
+    check(result.error_code, result.error_message.as_ref()).map_err(needs("Alter on the cluster"))
 }

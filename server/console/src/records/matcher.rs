@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use corelane_core::record::Record;
+use corelane_core::record::{Header, Record};
 use memchr::memmem;
 
 use super::filter::{Document, Filter, Source};
@@ -20,6 +20,8 @@ pub(crate) struct Matcher {
     binary: Option<Vec<u8>>,
     /// The search text could overlap a readable time, so times must be spelled out for it.
     seeks_times: bool,
+    /// The search text could span the name and the value of a header.
+    has_equals_sign: bool,
     filter: Option<Filter>,
 }
 
@@ -34,6 +36,7 @@ impl Matcher {
             needle: (!search.is_empty()).then(|| Needle::new(search)),
             binary: from_hex(search).ok().filter(|bytes| bytes.len() >= HEX_NEEDLE_BYTES_MIN),
             seeks_times: search.split('"').any(|piece| piece.chars().all(is_in_time)),
+            has_equals_sign: search.contains('='),
             filter: input.has("where").then(|| input.trimmed("where").parse()).transpose()?,
         })
     }
@@ -59,10 +62,15 @@ impl Matcher {
 
     pub(super) fn admits(&self, parts: &[Content<'_>; 2], record: Record<'_>) -> bool {
         let has_text = self.needle.as_ref().is_none_or(|needle| {
-            let mut of_headers = record.headers.flat_map(|header| [Some(header.key), header.value]).flatten();
-            parts.iter().any(|content| self.is_in(needle, content)) || of_headers.any(|bytes| needle.is_in(bytes))
+            parts.iter().any(|content| self.is_in(needle, content))
+                || record.headers.into_iter().any(|header| self.is_in_header(needle, header))
         });
         has_text && self.filter.as_ref().is_none_or(|filter| passes(filter, parts, record))
+    }
+
+    fn is_in_header(&self, needle: &Needle, Header { key, value }: Header<'_>) -> bool {
+        let is_in_line = |value| self.has_equals_sign && needle.is_in(&[key, b"=", value].concat());
+        needle.is_in(key) || value.is_some_and(|value| needle.is_in(value) || is_in_line(value))
     }
 
     fn is_in(&self, needle: &Needle, content: &Content<'_>) -> bool {

@@ -4,9 +4,9 @@ use std::ops::RangeInclusive;
 
 use super::{Decoding, Matcher};
 use crate::failure::{Failure, Result};
-use crate::format::parse_time;
 use crate::input::Input;
 use crate::text::Text;
+use crate::typed_time;
 
 /// Where a scan begins. Only `Newest` goes backward.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,12 +50,12 @@ impl Query {
         let start = match input.get("from") {
             "" | "newest" => Start::Newest,
             "oldest" => Start::Oldest,
-            "time" => Start::Time(parse_time(input.required("time")?.raw())?),
+            "time" => Start::Time(typed_time::first_ms(input.required("time")?.raw())?),
             "offset" => Start::Offset(input.number("offset")?),
             "live" => Start::Live,
             _ => return Err(input.unknown("from", "newest, oldest, time, offset, live")),
         };
-        let end_time = input.has("end_time").then(|| parse_time(input.trimmed("end_time"))).transpose();
+        let end_time = input.has("end_time").then(|| typed_time::last_ms(input.trimmed("end_time"))).transpose();
         let end_time = end_time.map_err(|failure| failure.about("End time"))?;
         let end_offset = input.optional_number("end_offset")?;
         check_ends(start, end_time, end_offset)?;

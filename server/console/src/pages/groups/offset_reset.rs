@@ -8,11 +8,12 @@ use axum::response::Response;
 use super::requests;
 use crate::context::Context;
 use crate::failure::{Failure, Result};
-use crate::format::{Count, parse_time};
+use crate::format::Count;
 use crate::input::Input;
 use crate::kafka::{EARLIEST, LATEST, Offsets, Topic};
 use crate::lag::offsets;
 use crate::text::Text;
+use crate::typed_time;
 
 #[derive(Template)]
 #[template(path = "offset_reset.html")]
@@ -53,7 +54,7 @@ async fn plan(context: &Context, group: &Text, is_share: bool, topic: &Topic) ->
     let target = match input.get("to") {
         "" | "latest" => Target::Latest,
         "earliest" => Target::Earliest,
-        "time" => Target::Time(topic.offsets(client, parse_time(input.required("time")?.raw())?).await),
+        "time" => Target::Time(topic.offsets(client, typed_time::first_ms(input.required("time")?.raw())?).await),
         "shift" => Target::Shift(input.number("shift")?),
         _ => return Err(input.unknown("to", "latest, earliest, time, shift")),
     };

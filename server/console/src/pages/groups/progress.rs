@@ -70,6 +70,8 @@ pub(super) struct Progress<'a> {
     pub(super) group: GroupLag,
     trend: Trend,
     recording_note: String,
+    /// Partitions whose end offset is not known.
+    unreached: usize,
     /// `None` if the brokers withhold them.
     member_count: Option<usize>,
     members: Vec<Member>,
@@ -85,6 +87,7 @@ impl<'a> Progress<'a> {
         let (description, group) = measure(context).await?;
         let mut positions = positions(&description, &group)?;
         positions.sort_by_key(|position| order.key(position.lag));
+        let unreached = positions.iter().filter(|position| position.end.0.is_none()).count();
         let pager = Pager::paginate(input, &mut positions)?;
         let mut topics: Vec<(Text, Vec<_>)> = Vec::new();
         for position in positions {
@@ -97,6 +100,7 @@ impl<'a> Progress<'a> {
             input,
             trend: history.trend(&group.total, None),
             recording_note: history.recording_note(&group.total),
+            unreached,
             group: group.total,
             member_count: (!requests::is_withheld(&description)).then_some(description.members.len()),
             members: description.members.iter().take(MEMBERS_MAX).map(Member::new).collect(),

@@ -7,7 +7,7 @@ use corelane_core::base::NodeId;
 
 use super::roster::State;
 use super::{Health, Part};
-use crate::format::{Count, UNKNOWN};
+use crate::format::{Count, UNKNOWN, counted};
 use crate::limits::health::NAMED_BROKERS_MAX;
 use crate::pages::reassignments::Reassignments;
 
@@ -179,8 +179,4 @@ fn unknown<T>(part: &Part<T>) -> (String, &'static str) {
 
 fn number(count: usize) -> String {
     Count(i64::try_from(count).ok()).to_string()
-}
-
-fn counted(count: usize, noun: &str) -> String {
-    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
 }

@@ -76,6 +76,9 @@ impl Placement {
         let causes: Vec<_> = partition.replica_nodes.iter().filter_map(cause).collect();
         let (has_leader, state) = match self.roster.state(partition.leader_id) {
             _ if is_offline => (false, "offline"),
+            State::Up if out_of_sync.is_empty() && !causes.iter().any(|(id, _)| partition.isr_nodes.contains(id)) => {
+                (true, "move is blocked")
+            }
             State::Up if out_of_sync.is_empty() => (true, "replica is silent"),
             State::Up => (true, "under-replicated"),
             _ => (false, "leader is silent"),

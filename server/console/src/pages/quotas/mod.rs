@@ -16,7 +16,7 @@ use corelane_tokio_client::Client;
 use self::entity::{Entity, SHAPES};
 use self::field::{FIELDS, Field};
 use crate::context::Context;
-use crate::failure::{Failure, Result, check, only};
+use crate::failure::{Failure, Result, check, needs, only};
 use crate::input::Input;
 use crate::kafka::{ask, await_propagation};
 use crate::layout::Pager;
@@ -127,7 +127,7 @@ async fn linked(context: &Context) -> Result<Row> {
 async fn describe(client: &Client) -> Result<Vec<Row>> {
     let request = DescribeClientQuotasRequest { components: Vec::new(), strict: false };
     let response = ask(client, Destination::Any, request).await?;
-    check(response.error_code, response.error_message.as_ref())?;
+    check(response.error_code, response.error_message.as_ref()).map_err(needs("DescribeConfigs on the cluster"))?;
     let rows = response.entries.iter().flatten().map(|entry| {
         let entity = QuotaEntity::new(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)));
         let values = entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect();
@@ -141,7 +141,7 @@ async fn alter(context: &Context, entity: &Entity, ops: Vec<OpData>, verb: &str)
     let entries = vec![EntryData { entity: parts.collect(), ops }];
     let response = context.client.call(Destination::Any, AlterClientQuotasRequest { entries, validate_only: false });
     let result = only(response.await?.entries)?;
-    check(result.error_code, result.error_message.as_ref())?;
+    check(result.error_code, result.error_message.as_ref()).map_err(needs("AlterConfigs on the cluster"))?;
     await_propagation().await;
     context.done(format!("{verb} the quotas of {entity}."), "/quotas").await
 }

@@ -3,10 +3,11 @@
 use askama::Template;
 use axum::response::Response;
 
-use super::survey::{Survey, counted};
+use super::survey::Survey;
 use super::{SECTION, Selection};
 use crate::context::Context;
 use crate::failure::{Failure, Result};
+use crate::format::counted;
 use crate::input::Input;
 use crate::kafka::LATEST;
 use crate::limits::PAGE_ROWS_MAX;

@@ -9,7 +9,7 @@ use corelane_formats::wire::SchemaId;
 
 use crate::context::Context;
 use crate::failure::Result;
-use crate::format::{Count, Size};
+use crate::format::{Count, Size, counted};
 use crate::limits::replay::{
     SURVEY_MATCHES_MIN, SURVEY_READS_MIN, SURVEY_ROWS_MAX, SURVEY_SCHEMAS_MAX, SURVEY_TIME_MAX,
 };
@@ -239,8 +239,4 @@ async fn misfits(context: &Context, subject: &Text, counts: HashMap<Option<Schem
         }
     }
     Ok(misfits)
-}
-
-pub(super) fn counted(count: i64, noun: &str) -> String {
-    format!("{} {noun}{}", Count(Some(count)), if count == 1 { "" } else { "s" })
 }

@@ -17,7 +17,7 @@ use corelane_tokio_client::Client;
 
 use self::help::Help;
 use crate::context::Context;
-use crate::failure::{Failure, Result, check, only};
+use crate::failure::{Failure, Result, check, needs, only};
 use crate::kafka::await_propagation;
 use crate::text::Text;
 
@@ -97,7 +97,7 @@ impl Resource {
         let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
         let request = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true };
         let mut result = only(client.call(self.destination.clone(), request).await?.results)?;
-        check(result.error_code, result.error_message.as_ref())?;
+        check(result.error_code, result.error_message.as_ref()).map_err(needs("DescribeConfigs"))?;
         result.configs.sort_by_key(|config| (config.config_source, config.name.clone()));
         Ok(result.configs.iter().map(|config| self.setting(config)).collect())
     }
@@ -127,7 +127,7 @@ impl Resource {
                 FROM_TOPIC => "topic",
                 FROM_BROKER => "broker",
                 FROM_CLUSTER => "cluster",
-                FROM_FILE => "settings file",
+                FROM_FILE => "set at start",
                 _ => "default",
             },
             fallback: Text::new(&fallback.unwrap_or_default()),
@@ -148,7 +148,7 @@ impl Resource {
         let resource = AlterConfigsResource { resource_type: self.kind, resource_name: (&self.name).into(), configs };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         let result = only(context.client.call(self.destination, request).await?.responses)?;
-        check(result.error_code, result.error_message.as_ref())?;
+        check(result.error_code, result.error_message.as_ref()).map_err(needs("AlterConfigs"))?;
         await_propagation().await;
         let kind = if self.kind == TOPIC { "topic" } else { "broker" };
         context.done(format!("{verb} {name} of {kind} {}.", self.name), &self.page).await

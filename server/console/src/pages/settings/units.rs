@@ -14,6 +14,9 @@ pub(super) fn readable(name: &str, value: &str) -> Option<String> {
     }
     let count = u128::try_from(number).ok().filter(|count| *count > 0)?;
     match Unit::of_setting(name)? {
+        Unit::Bytes if name.ends_with(".rate") || name.ends_with(".per.second") => {
+            Some(format!("{}/s", Size(Some(number))))
+        }
         Unit::Bytes => Some(Size(Some(number)).to_string()),
         unit => Some(exact_duration(count * u128::from(unit.size_and_name().0))),
     }

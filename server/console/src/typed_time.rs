@@ -1,0 +1,79 @@
+//! Times as people type them into a form.
+
+use std::ops::RangeInclusive;
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
+
+use crate::failure::{Failure, Result};
+
+/// The first millisecond since 1970 that a text names. A time without an offset is in UTC.
+pub(crate) fn first_ms(text: &str) -> Result<i64> {
+    // Negative timestamps have special meanings in ListOffsets.
+    Ok((*period(text)?.start()).max(0))
+}
+
+/// The last millisecond of the day, hour, minute or second that a text names.
+pub(crate) fn last_ms(text: &str) -> Result<i64> {
+    Ok(*period(text)?.end())
+}
+
+fn period(text: &str) -> Result<RangeInclusive<i64>> {
+    let parsed = match (text.parse::<u64>(), text.len()) {
+        (Ok(seconds), 10) => Some((seconds.cast_signed() * 1_000, 1_000)),
+        (Ok(ms), 13) => Some((ms.cast_signed(), 1)),
+        _ => of_calendar(text),
+    };
+    parsed.map(|(start, length_ms)| start..=start + length_ms - 1).ok_or_else(|| {
+        Failure::invalid(format!("\"{text}\" is not a time. Write it as 2026-01-31 14:05:09, which is in UTC."))
+    })
+}
+
+/// The start and the length of a period.
+fn of_calendar(text: &str) -> Option<(i64, i64)> {
+    let text = text.strip_suffix("UTC").or(text.strip_suffix("utc")).unwrap_or(text).trim_end();
+    let (date, time) = text.split_once([' ', 'T', 't']).unwrap_or((text, ""));
+    let mut time = time.trim_start().replace(" +", "+").replace(" -", "-");
+    if time.find(':') == Some(1) {
+        time.insert(0, '0');
+    }
+    let digits = time.split(['+', '-', '[']).next()?.bytes().filter(u8::is_ascii_digit).count();
+    let length_ms = match digits {
+        0 => 86_400_000,
+        2 => 3_600_000,
+        4 => 60_000,
+        6 => 1_000,
+        _ => 1,
+    };
+    let text = if time.is_empty() { date.to_owned() } else { format!("{date}T{time}") };
+    let start = text.parse::<Timestamp>().or_else(|_| Offset::UTC.to_timestamp(text.parse::<DateTime>()?));
+    Some((start.ok()?.as_millisecond(), length_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format;
+
+    #[test]
+    fn a_text_names_a_period_in_utc_unless_it_has_an_offset() {
+        for (text, length_ms) in [
+            ("2026-01-31", 86_400_000),
+            ("2026-01-31 0:00 UTC", 60_000),
+            ("2026-01-31T00:00:00Z", 1_000),
+            ("2026-01-31 02:00:00+02:00", 1_000),
+            ("2026-01-30 23:00 -0100", 60_000),
+            ("2026-01-31 00:00:00.000", 1),
+            ("1769817600", 1_000),
+            ("1769817600000", 1),
+        ] {
+            assert_eq!(period(text).unwrap(), 1_769_817_600_000..=1_769_817_599_999 + length_ms, "{text}");
+        }
+        assert_eq!(first_ms(&format::time(1_234_567)).unwrap(), 1_234_567);
+        assert_eq!(first_ms("1969-12-31 23:59:59.999").unwrap(), 0);
+        for text in ["", "17:00", "2026-01-31 7:00 PM", "2026-01-31 07:00 CET", "31.1.2026"] {
+            assert!(period(text).is_err(), "{text}");
+        }
+    }
+}
