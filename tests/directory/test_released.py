@@ -19,7 +19,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaExcepti
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from harness.broker import ApacheKafka, Corelane, free_port
-from harness.waiting import until
+from harness.waiting import NotYet, until
 from harness.web import registry_for
 
 pytestmark = pytest.mark.in_turn
@@ -50,7 +50,15 @@ SCHEMAS_2 = {1: ("orders-value", 1), 2: ("orders-value", 2), 3: ("people-value",
 
 def groups(address):
     admin = AdminClient({"bootstrap.servers": address})
-    listed = [group.group_id for group in admin.list_consumer_groups().result().valid]
+
+    def whole_list():
+        # After a start, the response has an error until each coordinator has read its log.
+        result = admin.list_consumer_groups().result()
+        if result.errors:
+            raise NotYet(result.errors)
+        return result
+
+    listed = [group.group_id for group in until("the groups are loaded", whole_list).valid]
     assert len(listed) == len(set(listed)), "each group is coordinated by one partition"
     found = {}
     for group in listed:
