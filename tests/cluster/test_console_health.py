@@ -49,6 +49,8 @@ def test_a_reassignment_and_a_killed_broker(pair):
         tab.open("/")
         tab.sees("Brokers up2 of 2")
         tab.sees("Under-replicated0")
+        moving = tab.page.locator(".finding", has_text="being reassigned")
+        expect(moving).to_contain_text(re.compile(r"\b[1-9]\d? % copied, [\d.]+ [KM]iB left"))
         tab.follow("1 partition being reassigned")
         expect(tab.page.locator("tbody")).to_contain_text(re.compile(r"moved-0\s+1\s+2\s+[1-9]\d? %.*of 5.7 MiB", re.S))
 
@@ -58,6 +60,7 @@ def test_a_reassignment_and_a_killed_broker(pair):
         tab.sees("Brokers up1 of 2")
         tab.sees("Broker 2", "#brokers .failed")
         tab.sees("1 partition out of sync")
+        expect(moving).to_contain_text("Waiting for Broker 2")
         tab.follow("1 partition without a leader")
         assert [(row[0], row[1], row[4]) for row in tab.table()] == [("sole-0", "offline", "Broker 2: down")]
         tab.follow("Broker 2")

@@ -7,6 +7,7 @@ use axum::response::Response;
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use corelane_core::protocol::messages::metadata_response::MetadataResponsePartition;
 use corelane_core::protocol::messages::{DescribeLogDirsRequest, ListPartitionReassignmentsRequest};
@@ -92,18 +93,33 @@ async fn sizes(client: &Client, reassignments: &[Reassignment<'_>]) -> Sizes {
     let mut sizes = Sizes::new();
     for (id, response) in ask_each(client, requests).await {
         let Some(response) = response.ok().filter(|response| response.error_code.is_none()) else { continue };
-        let of_broker = sizes.entry(id).or_default();
-        for topic in response.results.iter().flat_map(|directory| &directory.topics) {
-            for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
-                of_broker.insert((Text::new(&topic.name), log.partition_index.0), log.partition_size);
-            }
+        sizes.insert(id, log_sizes(&response.results));
+    }
+    sizes
+}
+
+fn log_sizes(directories: &[DescribeLogDirsResult]) -> BTreeMap<(Text, i32), i64> {
+    let mut sizes = BTreeMap::new();
+    for topic in directories.iter().flat_map(|directory| &directory.topics) {
+        for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
+            sizes.insert((Text::new(&topic.name), log.partition_index.0), log.partition_size);
         }
     }
     sizes
 }
 
+/// Returns the progress of all these reassignments, and the brokers that they need and that have not answered.
+pub(super) fn summarize(
+    reassignments: &[Reassignment<'_>],
+    directories: &BTreeMap<NodeId, Vec<DescribeLogDirsResult>>,
+) -> (Option<Progress>, BTreeSet<NodeId>) {
+    let sizes = directories.iter().map(|(id, directories)| (*id, log_sizes(directories))).collect();
+    let rows: Vec<_> = reassignments.iter().map(|reassignment| Row::new(reassignment, &sizes)).collect();
+    (Progress::sum(rows.iter().map(|row| row.progress)), rows.into_iter().flat_map(|row| row.awaited).collect())
+}
+
 #[derive(Clone, Copy, Default)]
-struct Progress {
+pub(super) struct Progress {
     copied_bytes: i64,
     total_bytes: i64,
 }
@@ -117,11 +133,11 @@ impl Progress {
         })
     }
 
-    fn percent(&self) -> i64 {
+    pub(super) fn percent(&self) -> i64 {
         self.copied_bytes.saturating_mul(100).checked_div(self.total_bytes).unwrap_or(100)
     }
 
-    fn left(&self) -> Size {
+    pub(super) fn left(&self) -> Size {
         Size(Some(self.total_bytes.saturating_sub(self.copied_bytes)))
     }
 

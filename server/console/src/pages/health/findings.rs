@@ -9,7 +9,7 @@ use super::roster::State;
 use super::{Health, Part};
 use crate::format::{Count, UNKNOWN, counted};
 use crate::limits::health::NAMED_BROKERS_MAX;
-use crate::pages::reassignments::Reassignments;
+use crate::pages::reassignments::{self, Reassignment, Reassignments};
 
 /// Stands for a value that the next refresh brings.
 const PENDING: &str = "…";
@@ -134,26 +134,19 @@ impl Summary {
                 continue;
             }
             self.figure(name, href, (number(faulty.count), if is_severe { "bad" } else { "caution" }));
-            let detail = match faulty.brokers.len() {
-                ..=NAMED_BROKERS_MAX => "Waiting for".to_owned(),
-                count => format!("Waiting for {count} brokers, such as"),
-            };
-            let finding = Finding::new(format!("{} {fault}", counted(faulty.count, "partition")), href, &detail);
-            let brokers = faulty.brokers.into_iter().take(NAMED_BROKERS_MAX).collect();
-            self.findings.push(Finding { is_severe, brokers, ..finding });
+            let title = format!("{} {fault}", counted(faulty.count, "partition"));
+            self.findings.push(Finding { is_severe, ..Finding::waiting(title, href, faulty.brokers) });
         }
     }
 
     fn add_reassignments(&mut self, health: &Health) {
         let value = match &health.reassignments {
             Some(Ok(reassignments)) => {
-                let count = reassignments.among(&health.topics).len();
-                if count > 0 {
-                    let title = format!("{} being reassigned", counted(count, "partition"));
-                    let finding = Finding::new(title, "/reassignments", "The new replicas are not all in sync yet.");
-                    self.findings.push(Finding { is_severe: false, ..finding });
+                let moving = reassignments.among(&health.topics);
+                if !moving.is_empty() {
+                    self.findings.push(Finding { is_severe: false, ..Finding::of_moves(health, &moving) });
                 }
-                (number(count), if count > 0 { "caution" } else { "" })
+                (number(moving.len()), if moving.is_empty() { "" } else { "caution" })
             }
             other => unknown(other),
         };
@@ -164,6 +157,26 @@ impl Summary {
 impl Finding {
     fn new(title: String, href: &str, detail: &str) -> Self {
         Self { is_severe: true, title, href: href.to_owned(), detail: detail.to_owned(), brokers: Vec::new() }
+    }
+
+    fn waiting(title: String, href: &str, brokers: BTreeSet<NodeId>) -> Self {
+        let detail = match brokers.len() {
+            ..=NAMED_BROKERS_MAX => "Waiting for".to_owned(),
+            count => format!("Waiting for {count} brokers, such as"),
+        };
+        Self { brokers: brokers.into_iter().take(NAMED_BROKERS_MAX).collect(), ..Self::new(title, href, &detail) }
+    }
+
+    fn of_moves(health: &Health, moving: &[Reassignment<'_>]) -> Self {
+        let (title, href) = (format!("{} being reassigned", counted(moving.len(), "partition")), "/reassignments");
+        let (progress, mut awaited) = reassignments::summarize(moving, &health.directories);
+        // The sizes of a sound broker may only be late.
+        awaited.retain(|id| health.roster.state(*id).has_failed() || health.directories.contains_key(id));
+        match progress {
+            _ if !awaited.is_empty() => Self::waiting(title, href, awaited),
+            Some(it) => Self::new(title, href, &format!("{} % copied, {} left.", it.percent(), it.left())),
+            None => Self::new(title, href, "The new replicas are not all in sync yet."),
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
 use corelane_core::base::NodeId;
+use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::security::acl::Operation;
 use corelane_tokio_client::Client;
 use futures_util::future::{join_all, join5};
@@ -41,28 +42,28 @@ struct Health {
     topics: Vec<Topic>,
     quorum: Part<Quorum>,
     reassignments: Part<Reassignments>,
-    sizes: BTreeMap<NodeId, i64>,
+    directories: BTreeMap<NodeId, Vec<DescribeLogDirsResult>>,
 }
 
 impl Health {
     async fn read(client: &Client, wait: Duration) -> Result<Self> {
         let mut roster = Roster::describe(client).await?;
         let (running, allowed) = (roster.running(), &roster.require(Operation::DESCRIBE));
-        let size = |id: NodeId| async move {
+        let directories_of = |id: NodeId| async move {
             let directories = part(allowed, wait, kafka::directories(client, id.0)).await?.ok()?;
-            Some((id, directories.iter().map(log_bytes).sum::<i64>()))
+            Some((id, directories))
         };
-        let ((), quorum, reassignments, sizes, topics) = join5(
+        let ((), quorum, reassignments, directories, topics) = join5(
             roster.probe(client, wait),
             part(allowed, wait, Quorum::describe(client)),
             part(allowed, wait, Reassignments::list(client)),
-            join_all(running.into_iter().map(size)),
+            join_all(running.into_iter().map(directories_of)),
             Topic::all(client),
         )
         .await;
         let topics = topics?;
         roster.count(&topics);
-        Ok(Self { roster, topics, quorum, reassignments, sizes: sizes.into_iter().flatten().collect() })
+        Ok(Self { roster, topics, quorum, reassignments, directories: directories.into_iter().flatten().collect() })
     }
 
     fn may_describe(&self) -> bool {
@@ -70,7 +71,7 @@ impl Health {
     }
 
     fn size(&self, broker: &NodeId) -> Size {
-        Size(self.sizes.get(broker).copied())
+        Size(self.directories.get(broker).map(|directories| directories.iter().map(log_bytes).sum()))
     }
 }
 
