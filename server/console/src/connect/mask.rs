@@ -98,9 +98,16 @@ fn without_punctuation(token: &str) -> &str {
 
 /// The quote that is open after a token.
 fn open_quote(before: Option<char>, token: &str) -> Option<char> {
-    token.chars().filter(|it| QUOTES.contains(it)).fold(before, |open, quote| match open {
-        None => Some(quote),
-        Some(_) => open.filter(|open| *open != quote),
+    let token = without_punctuation(token).replace(['“', '”'], "\"").replace(['‘', '’'], "'");
+    token.char_indices().filter(|(_, it)| QUOTES.contains(it)).fold(before, |open, (at, quote)| {
+        let (left, right) = (token.split_at(at).0, token.split_at(at + 1).1);
+        let is_in_word = left.ends_with(char::is_alphanumeric) && right.starts_with(char::is_alphanumeric);
+        match open {
+            None if is_in_word && right == "s" => None,
+            None => Some(quote),
+            Some(_) if is_in_word || left.ends_with('\\') => open,
+            Some(_) => open.filter(|open| *open != quote),
+        }
     })
 }
 
@@ -111,7 +118,17 @@ fn is_separator(character: char) -> bool {
 /// The parts of a value, except the names of a login's parameters, as in `?user=`.
 fn words_of(value: &str) -> impl Iterator<Item = &str> {
     let parts = value.split_inclusive(is_separator).filter(|part| !matches!(*part, "user=" | "password="));
-    parts.map(|part| part.trim_end_matches(is_separator)).chain(value.split_whitespace()).map(without_punctuation)
+    let parts = parts.map(|part| part.trim_end_matches(is_separator));
+    // A message may name the table `events` of the value `public.events`.
+    let pieces = parts.clone().filter(|part| !is_class(part)).flat_map(|it| it.split(|it: char| !it.is_alphanumeric()));
+    let pieces = pieces.filter(|piece| is_ordinary(&piece.to_ascii_lowercase()));
+    parts.chain(pieces).chain(value.split_whitespace()).map(without_punctuation)
+}
+
+/// The packages of a plugin, such as `connect`, are in the stack frames anyway.
+fn is_class(part: &str) -> bool {
+    ["org.", "io.", "com."].iter().any(|domain| part.starts_with(domain))
+        && part.rsplit_once('.').is_some_and(|(_, name)| name.starts_with(char::is_uppercase))
 }
 
 /// Whether a value has a `${provider:key}`. Workers return the reference, but messages quote its result.
