@@ -47,8 +47,13 @@ fn of_calendar(text: &str) -> Option<(i64, i64)> {
         _ => 1,
     };
     let text = if time.is_empty() { date.to_owned() } else { format!("{date}T{time}") };
-    let start = text.parse::<Timestamp>().or_else(|_| Offset::UTC.to_timestamp(text.parse::<DateTime>()?));
-    Some((start.ok()?.as_millisecond(), length_ms))
+    if let Ok(start) = text.parse::<Timestamp>() {
+        return Some((start.as_millisecond(), length_ms));
+    }
+    // This parser would drop a zone.
+    let start = text.parse::<DateTime>().ok().filter(|_| !text.contains('[') && !time.contains(['+', '-']))?;
+    let since_1970 = start.duration_since(Offset::UTC.to_datetime(Timestamp::UNIX_EPOCH));
+    Some((since_1970.as_millis().try_into().ok()?, length_ms))
 }
 
 #[cfg(test)]
@@ -72,7 +77,8 @@ mod tests {
         }
         assert_eq!(first_ms(&format::time(1_234_567)).unwrap(), 1_234_567);
         assert_eq!(first_ms("1969-12-31 23:59:59.999").unwrap(), 0);
-        for text in ["", "17:00", "2026-01-31 7:00 PM", "2026-01-31 07:00 CET", "31.1.2026"] {
+        assert_eq!(last_ms("9999-12-31").unwrap(), 253_402_300_799_999);
+        for text in ["", "17:00", "2026-01-31 7:00 PM", "2026-01-31 07:00 CET", "31.1.2026", "2026-01-31 07:00[CET]"] {
             assert!(period(text).is_err(), "{text}");
         }
     }
