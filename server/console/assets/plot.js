@@ -11,6 +11,13 @@ const scaled = (units) => (value) => {
   return `${number(value / size)} ${name}`;
 };
 const duration = scaled({ "µs": 1e-6, ms: 1e-3, s: 1, min: 60, h: 3600, d: 86400 });
+// Like the lag in the tables, it has seconds in place of a fraction of a minute.
+function lagTime(value) {
+  const seconds = Math.round(value);
+  if (seconds < 120) return `${number(value)} s`;
+  if (seconds >= 7200) return duration(value);
+  return `${Math.floor(seconds / 60)} min${seconds < 600 && seconds % 60 ? ` ${seconds % 60} s` : ""}`;
+}
 const bytes = scaled({ "B/s": 1, "KiB/s": 2 ** 10, "MiB/s": 2 ** 20, "GiB/s": 2 ** 30 });
 
 const WHOLE_STEPS = Array.from({ length: 19 }, (_, power) => [1, 2, 5].map((it) => it * 10 ** power)).flat();
@@ -22,7 +29,7 @@ const UNITS = {
   Records: { text: (value) => `${number(value)} ${value === 1 ? "record" : "records"}`, tick: compact, steps: WHOLE_STEPS, top: 4 },
   RecordsPerSecond: { text: (value) => `${number(value)} records/s`, tick: compact, steps: [0.5, ...WHOLE_STEPS], top: 1 },
   BytesPerSecond: { text: bytes, steps: BINARY_STEPS, top: 128 },
-  Seconds: { text: duration, steps: TIME_STEPS, top: 4 },
+  Seconds: { text: lagTime, tick: duration, steps: TIME_STEPS, top: 4 },
   Latency: { text: duration, isLogarithmic: true, blank: "No request was answered in this time." },
   Percent: { text: (value) => `${number(value)} %`, steps: [5, 10, 25, 50], top: 10, limit: 100 },
 };
