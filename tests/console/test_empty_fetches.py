@@ -4,6 +4,9 @@ import itertools
 import struct
 from contextlib import closing
 
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
+
 from console.replaying import ends
 from harness.batch import small
 from harness.links import Links
@@ -17,11 +20,12 @@ def position(offset):
     return struct.pack(">iqiq", -1, offset, -1, -1)
 
 
-def withhold(links, fetches):
-    """Moves the next fetches to the end of a log that has one record."""
+def withhold(links, fetches, last=0):
+    """Moves the next fetches of a log's last record to its end."""
 
     def rewrite(data):
-        return data.replace(position(0), position(1)) if position(0) in data and next(fetches, False) else data
+        is_moved = position(last) in data and next(fetches, False)
+        return data.replace(position(last), position(last + 1)) if is_moved else data
 
     links.rewrite = rewrite
 
@@ -48,3 +52,14 @@ def test_an_empty_fetch_is_repeated_and_then_reported(brokers, new_tab):
             withhold(links, iter([]))
             tab.submit("Continue")
             assert ends(tab) == 1
+
+            # Consent to skip deleted records does not cover those that are only late.
+            tab.open("/replay", topic="cold", target="cold")
+            admin = AdminClient({"bootstrap.servers": broker.address})
+            [deleted] = admin.delete_records([TopicPartition("cold", 0, 1)]).values()
+            deleted.result()
+            withhold(links, itertools.repeat(True), last=1)
+            tab.submit("Start replay")
+            tab.submit("Skip all like it")
+            assert ends(tab, "stopped") == 0
+            tab.sees("sends no records", "#problem")

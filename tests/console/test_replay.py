@@ -206,6 +206,30 @@ def test_deleted_unreadable_and_huge_records_are_skipped_only_on_request(site, t
     assert values(site, target) == [*written[2:], b"\0"]
 
 
+def test_a_record_whose_fields_the_filter_cannot_read_stops_the_replay(site, tab, topic, make):
+    prefix, target = b"\0" + site.registry.register(f"{topic}-value", avro(n="int")).to_bytes(4), make()
+    contents = [prefix + b"\2", prefix + b"\4", b"text", b"\0\7\7\7\7\2", prefix + b"\2"]
+    site.produce(topic, [{"value": value, "partition": 0} for value in contents])
+    start(tab, topic, target, where="value.n = 1")
+    assert ends(tab, "stopped") == 1
+    tab.sees("offset 3: The record names a schema and cannot be decoded", "#problem")
+    tab.submit("Skip this")
+    ends(tab, "finished with skips")
+    assert values(site, target) == [contents[0], contents[4]]
+
+
+@pytest.mark.full_only
+def test_a_batch_that_takes_long_to_filter_is_copied_in_steps(site, tab, topic, make):
+    """A debug build needs longer for this batch than one attempt may take."""
+    contents = [json.dumps({"n": index, "list": [0] * 100}).encode() for index in range(3000)]
+    records, target = [{"value": value, "partition": 0} for value in contents], make()
+    site.produce(topic, records, **{"compression.type": "zstd", "linger.ms": 5000})
+    start(tab, topic, target, where=" or ".join([*["value.list = 1"] * 30, "value.n >= 0"]))
+    until("the copies", lambda: copied(tab) == len(contents), seconds=600)
+    ends(tab)
+    assert values(site, target) == contents
+
+
 def test_aborted_and_open_records_are_copied_only_on_request(site, tab, topic, make):
     producer = Producer(site.config | {"transactional.id": topic})
     producer.list_topics(topic, WAIT_SECONDS_MAX)
@@ -259,10 +283,16 @@ def test_the_preview_warns_and_refuses(site, tab, topic, make):
 def test_dead_letters_of_several_topics_go_back_to_their_own(site, tab, topic, make):
     headers = ["__connect.errors.topic", "__streams.errors.topic", "kafka_dlt-original-topic"]
     origins = {make(str(index)): header for index, header in enumerate(headers)}
-    site.produce(topic, [{"value": name, "headers": {header: name}} for name, header in origins.items()])
+    letters = [{"value": name, "headers": [(header, name)]} for name, header in origins.items()]
+    # These have failed in two topics.
+    letters[0]["headers"].insert(0, (headers[0], letters[1]["value"]))
+    letters[2]["headers"].append((headers[2], letters[1]["value"]))
+    site.produce(topic, letters)
     for name in origins:
         tab.open("/replay", topic=topic, where="key = null or key = 1")
         tab.follow(name)
+        tab.submit("Preview", times="keep")
+        tab.sees(f"that failed in {name}")
         tab.submit("Start replay")
         ends(tab)
         assert values(site, name) == [name.encode()]

@@ -1,5 +1,9 @@
 //! The bounds of searches, filters and decoders.
 
+use std::time::Duration;
+
+/// Time for which one fetch is searched. The rest is fetched again, so a large batch does not time out as a whole.
+pub(crate) const VISIT_TIME_MAX: Duration = Duration::from_secs(2);
 /// Bytes of a search text. No longer one fits into a URL.
 pub(crate) const NEEDLE_BYTES_MAX: usize = 64 << 10;
 /// Words of a search text that are looked for before JSON is normalized.

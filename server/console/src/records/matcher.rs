@@ -93,7 +93,8 @@ impl Matcher {
 }
 
 fn passes(filter: &Filter, [key, value]: &[Content<'_>; 2], record: Record<'_>) -> bool {
-    let (key_bytes, value_bytes) = (key.searched(), value.searched());
+    let key_bytes = filter.depth(Part::Key).and_then(|_| key.searched());
+    let value_bytes = filter.depth(Part::Value).and_then(|_| value.searched());
     let parts = [
         Document { source: Source::Part(Part::Key), bytes: key_bytes.as_deref(), times: key.times() },
         Document { source: Source::Part(Part::Value), bytes: value_bytes.as_deref(), times: value.times() },

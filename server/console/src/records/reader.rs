@@ -67,6 +67,8 @@ pub(crate) struct Reader<'a> {
     pub(super) client: &'a Client,
     pub(crate) is_committed: bool,
     pub(crate) warnings: BTreeSet<String>,
+    /// The last fetch got no records, although the log goes on. They may come later.
+    pub(crate) is_withheld: bool,
     /// Partitions and offsets that are likely to be read soon. They fill the room that the next fetch has left.
     pub(super) upcoming: Vec<(i32, i64)>,
     prefetched: BTreeMap<(i32, i64), PartitionData>,
@@ -82,6 +84,7 @@ impl<'a> Reader<'a> {
             client: &context.client,
             is_committed: context.input.has("committed"),
             warnings: BTreeSet::new(),
+            is_withheld: false,
             upcoming: Vec::new(),
             prefetched: BTreeMap::new(),
             pacer: &context.console.pacer,
@@ -107,11 +110,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Pauses after a time slice. The byte rate alone would let small or compressed records occupy a whole core.
-    pub(crate) async fn share_thread(&mut self) {
-        if self.slice_start.elapsed() > TIME_SLICE_MAX {
+    /// Returns whether it has paused.
+    pub(crate) async fn share_thread(&mut self) -> bool {
+        let is_due = self.slice_start.elapsed() > TIME_SLICE_MAX;
+        if is_due {
             sleep(TIME_SLICE_MAX).await;
             self.slice_start = Instant::now();
         }
+        is_due
     }
 
     pub(crate) async fn fetch(&mut self, partition: i32, offset: i64) -> Result<Fetched> {
@@ -122,18 +128,17 @@ impl<'a> Reader<'a> {
             (data, _) = self.request(partition, offset, false, &[]).await?;
         }
         let mut fetched = Fetched { batches: VecDeque::new(), next: offset };
+        let withheld_end = withheld_until(&data, offset, is_stable);
+        self.is_withheld = withheld_end.is_some();
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             fetched.next = self.topic.offsets(self.client, EARLIEST).await.of(partition)?;
             self.warn(format!("Records of partition {partition} were deleted before they could be read."));
         } else {
             check(data.error_code, None)?;
             let records = data.records.clone().unwrap_or_default();
-            if let Some(end) = withheld_until(&data, offset, is_stable) {
+            if let Some(end) = withheld_end {
                 fetched.next = end;
-                self.warn(format!(
-                    "The broker sends no records of partition {partition} from offset {offset} on. \
-                     Its storage may be slow, or compaction has removed them."
-                ));
+                self.warn(withheld(partition, offset).to_string());
             }
             let mut aborted = Aborted::new(&data);
             for batch in Batches::readable(records) {
@@ -174,7 +179,11 @@ impl<'a> Reader<'a> {
 
     pub(crate) async fn batch_and_state_at(&mut self, partition: i32, offset: i64) -> Result<(FetchedBatch, State)> {
         let missing = || Self::missing(partition, offset);
-        let (batch, state) = self.fetch(partition, offset).await?.batches.pop_front().ok_or_else(missing)?;
+        let mut fetched = self.fetch(partition, offset).await?;
+        if self.is_withheld {
+            return Err(withheld(partition, offset));
+        }
+        let (batch, state) = fetched.batches.pop_front().ok_or_else(missing)?;
         let batch = self.open(partition, batch, offset)?;
         let is_there = batch.records().next().is_some_and(|(first, ..)| first.0 == offset);
         is_there.then_some((batch, state)).ok_or_else(missing)
@@ -267,6 +276,13 @@ fn has_records(data: &PartitionData) -> bool {
 fn withheld_until(data: &PartitionData, offset: i64, is_committed: bool) -> Option<i64> {
     let end = if is_committed { data.last_stable_offset.0 } else { data.high_watermark.0 };
     (data.error_code.is_none() && !has_records(data) && offset < end).then_some(end)
+}
+
+fn withheld(partition: i32, offset: i64) -> Failure {
+    Failure::not_found(format!(
+        "The broker sends no records of partition {partition} from offset {offset} on. \
+         Its storage may be slow, or compaction has removed them."
+    ))
 }
 
 fn unreadable(partition: i32, offset: i64, reason: &str) -> Failure {

@@ -1,11 +1,13 @@
 //! Visits the records of a partition that match a query, in the order of their offsets.
 
 use std::ops::{ControlFlow, Range};
+use std::time::Instant;
 
 use corelane_core::record::Record;
 
 use super::{Content, Decoder, Decoding, Matcher, Part, Query, Reader, State};
 use crate::failure::{Failure, Result};
+use crate::limits::search::VISIT_TIME_MAX;
 
 /// A record that matches.
 pub(crate) struct Found<'a> {
@@ -14,6 +16,8 @@ pub(crate) struct Found<'a> {
     pub(crate) time: i64,
     pub(crate) record: Record<'a>,
     pub(crate) state: State,
+    /// Only a strict search has others: the records that might match if they could be decoded.
+    pub(crate) is_match: bool,
     pub(super) parts: &'a [Content<'a>; 2],
     pub(super) matcher: &'a Matcher,
 }
@@ -31,7 +35,7 @@ pub(crate) struct Search<'a> {
     pub(super) query: &'a Query,
     decodings: [Decoding; 2],
     is_strict: bool,
-    /// The failure at which a strict search would have ended.
+    /// The failure at which a strict search of committed records would have ended.
     pub(crate) missing_schema: Option<Failure>,
 }
 
@@ -52,6 +56,7 @@ impl<'a> Search<'a> {
     }
 
     /// Reads one fetch, and moves the start of the range past it. The record at which `accept` breaks stays unread.
+    /// So does the rest of a fetch that takes long to search.
     pub(crate) async fn visit(
         &mut self,
         partition: i32,
@@ -59,7 +64,7 @@ impl<'a> Search<'a> {
         mut accept: impl FnMut(&Found<'_>) -> ControlFlow<()>,
     ) -> Result<Seen> {
         let fetched = self.reader.fetch(partition, range.start).await?;
-        let (matcher, mut seen) = (&self.query.matcher, Seen::default());
+        let (matcher, mut seen, start) = (&self.query.matcher, Seen::default(), Instant::now());
         for (batch, state) in fetched.batches {
             if batch.header().base_offset().0 >= range.end {
                 break;
@@ -72,19 +77,25 @@ impl<'a> Search<'a> {
                 if offset >= range.end {
                     break;
                 }
+                let has_paused = self.reader.share_thread().await;
+                if has_paused && seen.last_time.is_some() && start.elapsed() > VISIT_TIME_MAX {
+                    range.start = offset;
+                    return Ok(seen);
+                }
                 seen = Seen { first_time: seen.first_time.or(Some(time)), last_time: Some(time) };
-                self.reader.share_thread().await;
                 if !self.query.times.contains(&time) {
                     continue;
                 }
                 let mut parts = self.decoder.decode_both(record, self.decodings).await;
                 parts.iter_mut().for_each(Content::guess);
+                let mut hides_fields = false;
                 for (part, content) in Part::ALL.into_iter().zip(&parts) {
-                    self.check_schema(part, content, record)?;
+                    self.check_registry(part, content, state)?;
+                    hides_fields |= self.hides_fields(part, content, record);
                 }
-                if matcher.admits(&parts, record)
-                    && accept(&Found { partition, offset, time, record, state, parts: &parts, matcher }).is_break()
-                {
+                let is_match = matcher.admits(&parts, record);
+                let found = Found { partition, offset, time, record, state, is_match, parts: &parts, matcher };
+                if (is_match || (self.is_strict && hides_fields)) && accept(&found).is_break() {
                     range.start = offset;
                     return Ok(seen);
                 }
@@ -94,26 +105,27 @@ impl<'a> Search<'a> {
         Ok(seen)
     }
 
-    /// Reports a key or value that names a schema and is not decoded, since it may hide a match.
-    fn check_schema(&mut self, part: Part, content: &Content<'_>, record: Record<'_>) -> Result<()> {
-        let (matcher, name) = (&self.query.matcher, part.name());
-        if let Some(failure) = content.registry_failure() {
-            let about = format!("The search needs a schema, or another decoder for {name}s");
-            if self.is_strict {
-                return Err(failure.clone().about(about));
-            }
-            if matcher.reads(part) {
-                self.missing_schema.get_or_insert_with(|| failure.clone().about(about));
-            }
-            self.reader.warn(format!("Records are shown and searched without their schema: {failure}"));
-        } else if !self.is_strict
-            && content.is_undecoded()
-            && matcher.reads_fields(part)
-            && part.framed(record).is_some()
-        {
+    fn check_registry(&mut self, part: Part, content: &Content<'_>, state: State) -> Result<()> {
+        let Some(failure) = content.registry_failure() else { return Ok(()) };
+        let about = format!("The search needs a schema, or another decoder for {}s", part.name());
+        if self.is_strict {
+            return Err(failure.clone().about(about));
+        }
+        if self.query.matcher.reads(part) && state != State::Aborted {
+            self.missing_schema.get_or_insert_with(|| failure.clone().about(about));
+        }
+        self.reader.warn(format!("Records are shown and searched without their schema: {failure}"));
+        Ok(())
+    }
+
+    /// Whether the filter reads fields of a key or value that names a schema and is not decoded. A list warns of that.
+    fn hides_fields(&mut self, part: Part, content: &Content<'_>, record: Record<'_>) -> bool {
+        let hides = content.is_undecoded() && self.query.matcher.reads_fields(part) && part.framed(record).is_some();
+        if hides && !self.is_strict && content.registry_failure().is_none() {
+            let name = part.name();
             self.reader
                 .warn(format!("Some {name}s name a schema and are not decoded, so the filter may miss their fields."));
         }
-        Ok(())
+        hides
     }
 }

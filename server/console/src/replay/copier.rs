@@ -48,6 +48,7 @@ enum Staged {
     Letter(i32, i64),
     ForeignLetter,
     Oversized,
+    Undecoded,
 }
 
 #[derive(Clone, Default)]
@@ -138,15 +139,18 @@ impl Copier {
                 if is_full(staged.len() + matches.len(), bytes) {
                     return ControlFlow::Break(());
                 }
-                let item = Staged::of_match(plan, found);
-                bytes += item.bytes();
-                matches.push(((partition, found.offset), item));
+                if plan.choices.admits_origin(found.record) {
+                    let item = Staged::of_match(plan, found);
+                    bytes += item.bytes();
+                    matches.push(((partition, found.offset), item));
+                }
                 ControlFlow::Continue(())
             };
             search.visit(partition, &mut range, collect).await.map_err(|it| it.about(&plan.choices.source))?;
             for warning in mem::take(&mut search.reader.warnings) {
                 let reason = format!("{warning} This concerns offsets up to {}.", range.start.min(range.end) - 1);
-                skips.skip(Flaw::Unreadable, (partition, first), reason)?;
+                let flaw = if search.reader.is_withheld { Flaw::Withheld } else { Flaw::Unreadable };
+                skips.skip(flaw, (partition, first), reason)?;
             }
             staged.extend(matches);
             unread.pop_front();
@@ -173,8 +177,8 @@ impl Copier {
                 match Staged::of_original(&self.plan, reader, partition, offset).await {
                     Ok(original) => *item = original,
                     Err(failure) if matches!(failure.status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) => {
-                        objection =
-                            Some((Flaw::NoOriginal, format!("The letter's original cannot be read. {failure}")));
+                        let flaw = if reader.is_withheld { Flaw::WithheldOriginal } else { Flaw::NoOriginal };
+                        objection = Some((flaw, format!("The letter's original cannot be read. {failure}")));
                     }
                     Err(failure) => return Err(failure.about(format!("Reading {}", self.plan.target)).into()),
                 }
@@ -199,6 +203,9 @@ impl Staged {
     }
 
     fn of_match(plan: &Plan, found: &Found<'_>) -> Self {
+        if !found.is_match {
+            return Self::Undecoded;
+        }
         if !(plan.choices.wants_original)(found.record) {
             return Self::new(plan, found.partition, found.time, found.record);
         }
@@ -220,6 +227,10 @@ impl Staged {
     fn objection(&self, rules: Rules) -> Result<Option<(Flaw, String)>> {
         Ok(match (self, rules.batch_bytes_max) {
             (Self::ForeignLetter, _) => Some((Flaw::NoOriginal, "The letter names no original in the target.".into())),
+            (Self::Undecoded, _) => {
+                let reason = "The record names a schema and cannot be decoded, so the filter cannot read its fields.";
+                Some((Flaw::Undecoded, reason.into()))
+            }
             (Self::Oversized, _) => {
                 let limit = Size(Some(RECORD_BYTES_MAX as i64));
                 Some((Flaw::TooLarge, format!("A replay copies no record above {limit}. Use a Kafka client for it.")))

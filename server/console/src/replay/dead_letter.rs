@@ -14,11 +14,11 @@ const TOPIC_HEADERS: [&str; 6] = [
 ];
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-/// The header that names the topic in which a record failed, and that topic.
-pub(crate) fn origin(record: Record<'_>) -> Option<(&'static str, &str)> {
+/// The topic in which a record failed.
+pub(crate) fn origin(record: Record<'_>) -> Option<&str> {
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let is_topic = |name: &&str| (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_letter);
-    TOPIC_HEADERS.into_iter().find_map(|name| Some((name, header(record, name).filter(is_topic)?)))
+    TOPIC_HEADERS.into_iter().find_map(|name| header(record, name).filter(is_topic))
 }
 
 pub(crate) fn is_of_share_group(record: Record<'_>) -> bool {
@@ -38,7 +38,10 @@ pub(crate) fn original(record: Record<'_>, target: &str) -> Option<(i32, i64)> {
     Some((header(record, "__dlq.errors.partition")?.parse().ok()?, offset))
 }
 
-/// Spring appends its headers at each retry topic, so the first one names the origin.
-fn header<'a>(mut record: Record<'a>, name: &str) -> Option<&'a str> {
-    str::from_utf8(record.headers.find(|header| header.key == name.as_bytes())?.value?).ok()
+/// Each failure may append its headers. Kafka's last one names the latest failure. Spring's later ones may name retry
+/// topics, so its first one counts.
+fn header<'a>(record: Record<'a>, name: &str) -> Option<&'a str> {
+    let mut all = record.headers.filter(|header| header.key == name.as_bytes());
+    let header = if name.starts_with("__") { all.last() } else { all.next() };
+    str::from_utf8(header?.value?).ok()
 }

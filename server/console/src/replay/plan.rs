@@ -23,6 +23,8 @@ pub(crate) struct Choices {
     /// The fields of `query`, for a `Reader`.
     pub(crate) input: Input,
     pub(crate) query: Query,
+    /// Only the dead letters of this topic are copied.
+    pub(crate) origin: Option<Text>,
     pub(crate) keeps_partitions: bool,
     pub(crate) keeps_times: bool,
     pub(crate) records_per_second: Option<NonZeroU32>,
@@ -31,7 +33,7 @@ pub(crate) struct Choices {
 }
 
 impl Choices {
-    pub(crate) const FIELDS: [&str; 5] = ["partitions", "times", "transactions", "letters", "rate"];
+    pub(crate) const FIELDS: [&str; 6] = ["origin", "partitions", "times", "transactions", "letters", "rate"];
 
     pub(crate) fn read(form: &Input) -> Result<Self> {
         let is = |name, value| match form.get(name) {
@@ -41,7 +43,7 @@ impl Choices {
         };
         let committed = ("committed", if is("transactions", "all")? { "" } else { "on" });
         let input = Input::of(Query::FIELDS.iter().map(|name| (*name, form.get(name))).chain([committed]));
-        if Query::url(&input).len() > QUERY_BYTES_MAX {
+        if Query::url(&input).len() + form.get("origin").len() > QUERY_BYTES_MAX {
             return Err(Failure::invalid("The query is too long for a replay."));
         }
         let query = Query::read(&input)?;
@@ -52,6 +54,7 @@ impl Choices {
             source: form.name("topic")?,
             input,
             query,
+            origin: form.has("origin").then(|| form.name("origin")).transpose()?,
             keeps_partitions: is("partitions", "keep")?,
             keeps_times: is("times", "keep")?,
             records_per_second: form.optional_number("rate")?,
@@ -62,6 +65,10 @@ impl Choices {
                 _ => return Err(form.unknown("letters", "originals, unchanged, or nothing")),
             },
         })
+    }
+
+    pub(crate) fn admits_origin(&self, record: Record<'_>) -> bool {
+        self.origin.as_ref().is_none_or(|topic| dead_letter::origin(record) == Some(topic.raw()))
     }
 
     /// The query that reads the originals of dead letters.

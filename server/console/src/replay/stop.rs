@@ -14,9 +14,14 @@ pub(crate) enum Flaw {
     /// In practice a null key for a compacted topic.
     Invalid,
     Timestamp,
+    /// The filter needs its fields, and its schema does not decode it.
+    Undecoded,
     NoOriginal,
+    WithheldOriginal,
     /// A part of the source, with an unknown number of records.
     Unreadable,
+    /// The rest of a partition, which the broker may still send later.
+    Withheld,
 }
 
 #[derive(Clone)]
@@ -64,7 +69,7 @@ impl Skips {
             let failure = failure.about(format!("Partition {}, offset {}", place.0, place.1));
             return Err(Stop { failure, obstacle });
         }
-        if flaw == Flaw::Unreadable {
+        if matches!(flaw, Flaw::Unreadable | Flaw::Withheld) {
             self.unreadable_parts += 1;
         } else {
             self.records += 1;

@@ -100,7 +100,7 @@ struct Selection {
 }
 
 impl Selection {
-    fn new(Choices { input, .. }: &Choices) -> Self {
+    fn new(Choices { input, origin, .. }: &Choices) -> Self {
         let labels = [
             ("partition", "in partition"),
             ("time", "from"),
@@ -114,7 +114,9 @@ impl Selection {
             !input.get(name).is_empty() && (!matches!(name, "time" | "offset") || input.get("from") == name)
         };
         let term = |(name, label)| (label, Text::new(&shortened(input.get(name), PREVIEW_BYTES_MAX)));
-        Self { terms: labels.into_iter().filter(|(name, _)| applies(name)).map(term).collect(), url: Query::url(input) }
+        let origin = origin.iter().map(|topic| ("that failed in", topic.clone()));
+        let terms = origin.chain(labels.into_iter().filter(|(name, _)| applies(name)).map(term)).collect();
+        Self { terms, url: Query::url(input) }
     }
 }
 

@@ -66,7 +66,7 @@ pub(in crate::pages) async fn show(context: Context) -> Result<Response> {
         }
     }
     warnings.append(&mut survey.warnings);
-    let origins = survey.origins.iter().map(|((topic, header), count)| Origin::new(input, topic, header, *count));
+    let origins = survey.origins.iter().map(|(topic, count)| Origin::new(input, topic, *count));
     let page = Page {
         input,
         source: &choices.source,
@@ -105,12 +105,8 @@ async fn fix_extent(context: &Context, reader: &mut Reader<'_>, choices: &Choice
 }
 
 impl Origin {
-    fn new(input: &Input, topic: &Text, header: &str, count: i64) -> Self {
-        let mut filter = format!("headers.{header} = \"{topic}\"");
-        if input.has("where") {
-            filter = format!("({}) and {filter}", input.trimmed("where"));
-        }
-        let url = format!("{}&target={}", input.without("target").query_with("where", &filter), topic.url());
+    fn new(input: &Input, topic: &Text, count: i64) -> Self {
+        let url = format!("{}&target={}", input.without("target").query_with("origin", topic.raw()), topic.url());
         Self { topic: topic.clone(), count: counted(count, "letter"), url }
     }
 }

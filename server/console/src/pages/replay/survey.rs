@@ -22,8 +22,8 @@ use crate::text::Text;
 pub(super) struct Survey {
     pub(super) rows: Vec<Row>,
     pub(super) warnings: Vec<String>,
-    /// The number of dead letters for each topic, and the header that names it.
-    pub(super) origins: BTreeMap<(Text, &'static str), i64>,
+    /// The number of dead letters for each topic.
+    pub(super) origins: BTreeMap<Text, i64>,
     pub(super) share_letters: i64,
     matches: i64,
     unread_offsets: i64,
@@ -59,6 +59,9 @@ impl Survey {
                 if survey.matches >= SURVEY_MATCHES_MIN && is_late() {
                     return ControlFlow::Break(());
                 }
+                if !choices.admits_origin(found.record) {
+                    return ControlFlow::Continue(());
+                }
                 if skips_aborted && found.state == State::Aborted {
                     aborted += 1;
                 } else {
@@ -82,11 +85,11 @@ impl Survey {
         self.matches += 1;
         self.share_letters += i64::from(dead_letter::is_of_share_group(record));
         self.rows.extend(is_shown.then(|| found.row()));
-        let origin = dead_letter::origin(record).map(|(header, topic)| (Text::new(topic), header));
+        let origin = dead_letter::origin(record).map(Text::new);
         if !(choices.wants_original)(record) {
             self.note_copy(found);
         } else if self.originals.len() < SURVEY_ROWS_MAX
-            && let Some((topic, _)) = &origin
+            && let Some(topic) = &origin
             && let Some((partition, offset)) = dead_letter::original(record, topic.raw())
         {
             self.originals.push((topic.clone(), partition, offset));
@@ -151,11 +154,9 @@ impl Survey {
     /// Adds the warnings for a target.
     pub(super) async fn judge(&mut self, context: &Context, choices: &Choices, target: &Target) {
         let name = &target.topic.name;
-        if self.only_origin().is_none() && self.origins.keys().any(|(topic, _)| topic == name) {
+        if self.only_origin().is_none() && self.origins.contains_key(name) {
             self.warnings.push(format!("The dead letters come from several topics. All of them will go to {name}."));
-        } else if self.unread_offsets > 0
-            && self.origins.keys().any(|(topic, header)| topic == name && !choices.input.get("where").contains(header))
-        {
+        } else if self.unread_offsets > 0 && self.origins.contains_key(name) && choices.origin.is_none() {
             let advice = format!("Click {name} above to copy only its own.");
             self.warnings.push(format!("The letters that were not checked may come from other topics. {advice}"));
         }
@@ -209,8 +210,7 @@ impl Survey {
     }
 
     pub(super) fn only_origin(&self) -> Option<Text> {
-        let (first, _) = self.origins.keys().next()?;
-        self.origins.keys().all(|(topic, _)| topic == first).then(|| first.clone())
+        self.origins.keys().next().filter(|_| self.origins.len() == 1).cloned()
     }
 
     pub(super) fn may_have_records(&self) -> bool {
