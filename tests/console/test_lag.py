@@ -144,10 +144,15 @@ def test_a_cached_list_serves_only_its_user(site, tab, new_tab):
         commit(address, name, "costly", *[0] * 100)
     requests = [(tab, "/groups?filter=cached"), (outsider, "/groups/rows?filter=cached")]
     shown = ["cached-0" in viewer.page.request.get(path).text() for viewer, path in requests]
+    create_topic(site.broker, "wide", 3000)
+    commit(address, names[0], "wide", *[0] * 3000)
+    requests = [(tab, names[0]), (outsider, names[0]), (tab, "absent")]
+    statuses = [viewer.page.request.get(f"/group/history?group={name}").status for viewer, name in requests]
     with Session(address) as session:
         session.call("DeleteGroups", 2, groups=names)
-    site.admin.delete_topics(["costly"])["costly"].result(WAIT_SECONDS_MAX)
-    assert shown == [True, False]
+    for deleted in site.admin.delete_topics(["costly", "wide"]).values():
+        deleted.result(WAIT_SECONDS_MAX)
+    assert (shown, statuses) == ([True, False], [200, 403, 404])
 
 
 @pytest.mark.full_only

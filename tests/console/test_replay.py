@@ -225,7 +225,7 @@ def test_a_batch_that_takes_long_to_filter_is_copied_in_steps(site, tab, topic, 
     records, target = [{"value": value, "partition": 0} for value in contents], make()
     site.produce(topic, records, **{"compression.type": "zstd", "linger.ms": 5000})
     start(tab, topic, target, where=" or ".join([*["value.list = 1"] * 30, "value.n >= 0"]))
-    until("the copies", lambda: copied(tab) == len(contents), seconds=600)
+    until("the end", tab.page.locator("#replay:not([data-active])").count, seconds=600)
     ends(tab)
     assert values(site, target) == contents
 

@@ -123,9 +123,12 @@ function isInUse(element) {
   return (!selection.isCollapsed && element.contains(selection.anchorNode)) || element.querySelector("form[aria-busy]");
 }
 
-// data-poll names the URL of an element's content, and data-poll-ms the pause between two requests.
+// data-poll names the URL of an element's content, and data-poll-ms the pause between two requests. An element with
+// data-fresh has come with its content, so it begins with the pause.
 async function poll(element) {
-  for (let shown; ; await sleep(Number(element.dataset.pollMs ?? POLL_MS))) {
+  const pause = () => sleep(Number(element.dataset.pollMs ?? POLL_MS));
+  if ("fresh" in element.dataset) await pause();
+  for (let shown; ; await pause()) {
     if (document.hidden) continue;
     try {
       const html = await (await request(element.dataset.poll)).text();

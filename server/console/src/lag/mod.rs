@@ -4,6 +4,7 @@
 //! make their own survey as the viewer, so the brokers decide what they show. The `sampler` makes surveys while nobody
 //! looks. Both add to the `samples`, from which the `trend` follows.
 
+mod cache;
 mod figures;
 mod health;
 pub(crate) mod offsets;
@@ -24,6 +25,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 
+use self::cache::Cache;
 pub(crate) use self::figures::{GroupLag, Lag, span};
 pub(crate) use self::health::{Behind, behind};
 use self::record_times::RecordTimes;
@@ -49,7 +51,8 @@ pub(crate) struct LagHistory {
     /// The time of the last denial, by the hash of a user and a group.
     denials: Mutex<HashMap<u64, Instant>>,
     recording: Mutex<sampler::Recording>,
-    cache: Mutex<viewer::Cache>,
+    lists: Cache<AllGroups>,
+    groups: Cache<GroupLag>,
     surveys: viewer::Permits,
 }
 

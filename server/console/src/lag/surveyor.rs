@@ -35,7 +35,7 @@ pub(super) struct Surveyor<'a> {
     pub(super) client: &'a Client,
     silent: Mutex<BTreeSet<NodeId>>,
     offset_count: AtomicUsize,
-    start: Instant,
+    pub(super) start: Instant,
 }
 
 impl<'a> Surveyor<'a> {

@@ -1,8 +1,7 @@
 //! Measures lag for a page, with the rights of its viewer.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
 
 use corelane_client::{GroupDescription, GroupType};
 
@@ -13,11 +12,11 @@ use super::{GroupLag, GroupOffsets, Lag, Survey, TopicLogs, lock, now_ms, offset
 use crate::context::Context;
 use crate::failure::{Failure, Result, only};
 use crate::history::Moment;
-use crate::limits::lag::{CACHED_SURVEY_TIME_MAX, CACHED_SURVEYS_MAX, PAGE_LOOKUP_TIME_MAX, REFRESH_LOAD_MAX};
+use crate::limits::lag::{
+    CACHED_GROUP_TIME_MAX, CACHED_SURVEY_TIME_MAX, CACHED_SURVEYS_MAX, PAGE_LOOKUP_TIME_MAX, PAGE_LOOKUP_TIME_MIN,
+    REFRESH_LOAD_MAX,
+};
 use crate::text::Text;
-
-/// The last survey of some users, with the time at which it expires.
-pub(super) type Cache = VecDeque<(Text, Instant, Arc<AllGroups>)>;
 
 /// The groups and topics that a viewer may describe.
 pub(crate) struct AllGroups {
@@ -31,9 +30,11 @@ impl AllGroups {
     /// The refresh of an open page may get the user's previous survey, if that was costly.
     pub(crate) async fn read(context: &Context, is_refresh: bool) -> Result<Arc<Self>> {
         let (history, user) = (&context.console.lag, &context.session.user);
-        lock(&history.cache).retain(|(owner, expiry, _)| *expiry > Instant::now() && (is_refresh || owner != user));
-        if let Some((.., all)) = lock(&history.cache).iter().find(|(owner, ..)| owner == user) {
-            return Ok(Arc::clone(all));
+        if !is_refresh {
+            history.lists.remove(user);
+        }
+        if let Some(all) = history.lists.get(user) {
+            return Ok(all);
         }
         let _permit = history.surveys.0.acquire().await;
         let surveyor = Surveyor::new(&context.client);
@@ -42,17 +43,14 @@ impl AllGroups {
         let lifetime = survey.cost().div_f64(REFRESH_LOAD_MAX).min(CACHED_SURVEY_TIME_MAX);
         let read: BTreeSet<_> = survey.groups.iter().flat_map(|group| &group.topics).map(|(name, _)| name).collect();
         survey.topics.retain(|name, _| read.contains(name));
-        let all = Arc::new(Self { groups: measure(context, &surveyor, &mut survey).await, topics, failures });
-        let mut cache = lock(&history.cache);
-        cache.push_front((user.clone(), Instant::now() + lifetime, Arc::clone(&all)));
-        cache.truncate(CACHED_SURVEYS_MAX);
-        Ok(all)
+        let groups = measure(context, &surveyor, &mut survey).await;
+        Ok(history.lists.insert(user, Self { groups, topics, failures }, lifetime))
     }
 }
 
 /// One group with its lag in each partition.
 pub(crate) struct OneGroup {
-    pub(crate) total: GroupLag,
+    pub(crate) total: Arc<GroupLag>,
     /// The topics that it reads, as far as the viewer may describe them.
     pub(crate) topics: BTreeMap<String, TopicLogs>,
     /// Its offset and lag by topic and partition.
@@ -60,6 +58,11 @@ pub(crate) struct OneGroup {
 }
 
 impl OneGroup {
+    /// The total that the user has just measured, if that was costly.
+    pub(crate) fn recent_total(context: &Context, name: &Text) -> Option<Arc<GroupLag>> {
+        context.console.lag.groups.get(&context.session.user).filter(|total| total.name == *name)
+    }
+
     pub(crate) async fn read(context: &Context, name: &Text, description: &GroupDescription) -> Result<Self> {
         let mut group = GroupOffsets::new(name.raw(), description.kind.name(), &description.state);
         group.topics = offsets::read(&context.client, name.raw(), description.kind == GroupType::Share).await?;
@@ -72,6 +75,8 @@ impl OneGroup {
         topics.retain(|topic, _| wanted.contains(topic));
         let mut survey = Survey { groups: vec![group], topics };
         let total = only(measure(context, &surveyor, &mut survey).await)?;
+        let lifetime = survey.cost().div_f64(REFRESH_LOAD_MAX).min(CACHED_GROUP_TIME_MAX);
+        let total = context.console.lag.groups.insert(&context.session.user, total, lifetime);
         let (times, now_ms) = (lock(&context.console.lag.times), now_ms());
         let all =
             survey.groups.iter().flat_map(|group| positions(&survey, group)).flat_map(|(.., positions)| positions);
@@ -86,7 +91,8 @@ async fn measure(context: &Context, surveyor: &Surveyor<'_>, survey: &mut Survey
     surveyor.read_ranges(survey).await;
     let at = Moment::now();
     let lookup = Lookup { times: &history.times, broker, surveyor: Some(surveyor) };
-    lookup.run(survey, &|_| Moment::now().since(at) < PAGE_LOOKUP_TIME_MAX).await;
+    let budget = PAGE_LOOKUP_TIME_MAX.saturating_sub(surveyor.start.elapsed()).max(PAGE_LOOKUP_TIME_MIN);
+    lookup.run(survey, &|_| Moment::now().since(at) < budget).await;
     let unchecked = lock(&history.times).unchecked_tails(survey, now_ms());
     for (first, tail) in tails::check(surveyor, unchecked).await {
         lock(&history.times).set_tail(first, tail);

@@ -28,7 +28,9 @@ pub(crate) const SAMPLE_LOOKUP_TIME_MAX: Duration = Duration::from_millis(50);
 /// Searches for such times that share their requests.
 pub(crate) const SEARCHES_MAX: usize = 100;
 /// Time after which a page begins no further lookup. Its next refresh continues.
-pub(crate) const PAGE_LOOKUP_TIME_MAX: Duration = Duration::from_millis(250);
+pub(crate) const PAGE_LOOKUP_TIME_MAX: Duration = Duration::from_millis(300);
+/// The time above includes the survey. After a long one, lookups still get this much.
+pub(crate) const PAGE_LOOKUP_TIME_MIN: Duration = Duration::from_millis(80);
 /// Requests in the search for one record's time. A search needs about twelve.
 pub(crate) const SEARCH_ROUNDS_MAX: usize = 64;
 /// Unread offsets of a partition that are checked for being only transaction markers.
@@ -47,6 +49,8 @@ pub(crate) const SAMPLING_LOAD_MAX: f64 = 0.003;
 pub(crate) const CACHED_SURVEYS_MAX: usize = 4;
 /// Time for which it is kept.
 pub(crate) const CACHED_SURVEY_TIME_MAX: Duration = Duration::from_secs(20);
+/// Time for which the measurement of one group also serves its charts.
+pub(crate) const CACHED_GROUP_TIME_MAX: Duration = Duration::from_secs(5);
 /// The part of a core that one user's refreshes should take, by their estimated cost.
 pub(crate) const REFRESH_LOAD_MAX: f64 = 0.02;
 /// Groups that the health section names.

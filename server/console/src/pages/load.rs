@@ -39,7 +39,7 @@ impl Samples {
                 return Ok(());
             }
             // A page that has just been opened waits for its second sample.
-            sleep(wait / 2).await;
+            sleep(wait / 4).await;
             let totals = shards().await.map_err(Failure::unavailable)?;
             self.0.push_back((Instant::now(), totals));
         }

@@ -12,7 +12,7 @@ use self::progress::Progress;
 use crate::context::Context;
 use crate::failure::Result;
 use crate::input::Input;
-use crate::lag::Lag;
+use crate::lag::{Lag, OneGroup};
 use crate::{history, layout};
 
 /// The order of groups or partitions that the field `sort` asks for.
@@ -65,8 +65,11 @@ pub(super) async fn refresh(context: Context) -> Result<Response> {
 }
 
 pub(super) async fn charts(context: Context) -> Result<Response> {
-    let (_, group) = progress::measure(&context).await?;
-    Ok(history::charts(context.console.lag.charts(&group.total)))
+    let total = match OneGroup::recent_total(&context, &context.input.name("group")?) {
+        Some(total) => total,
+        None => progress::measure(&context).await?.1.total,
+    };
+    Ok(history::charts(context.console.lag.charts(&total)))
 }
 
 pub(super) async fn delete(context: Context) -> Result<Response> {

@@ -1,6 +1,7 @@
 //! A group's members, offsets and lag, as the pages show them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use askama::Template;
 use corelane_client::{Assignment, GroupDescription, GroupType, MemberDescription};
@@ -67,7 +68,7 @@ struct Position {
 #[template(path = "group_progress.html")]
 pub(super) struct Progress<'a> {
     pub(super) input: &'a Input,
-    pub(super) group: GroupLag,
+    pub(super) group: Arc<GroupLag>,
     trend: Trend,
     recording_note: String,
     /// Partitions whose end offset is not known.
