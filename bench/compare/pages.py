@@ -12,6 +12,7 @@ The exit status is 1 if a median misses its goal.
 import argparse
 import os
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
@@ -31,6 +32,7 @@ from harness.session import Session, until_ready
 ROUNDS = 5
 PARTITIONS = 10_000
 GROUPS = 1_000
+CLUSTER_ID = "Y29uc29sZS1wYWdlcy0wMQ"
 PERCENT_MAX = 1.0
 PAGE_MS_MAX = 1_000
 # Each page, with a text that shows that it has its content.
@@ -48,12 +50,12 @@ PAGES = {
     "/broker?id=1": "log.dirs",
     "/reassignments": "Reassignments",
     "/transactions": "Transactions",
-    "/transactions/hanging": "partitions",
+    "/transactions/hanging": "No hanging",
 }
 # Gives the time since the request, once the page has the text and a response for each part that it fetches.
 LOADED = """text => {
   const fetched = performance.getEntriesByType("resource").map((entry) => new URL(entry.name).pathname);
-  const parts = [...document.querySelectorAll("[data-poll], [data-charts]")];
+  const parts = [...document.querySelectorAll("[data-poll]:not([data-fresh]), [data-charts]")];
   const paths = parts.map((part) => new URL(part.dataset.poll ?? part.dataset.charts, location).pathname);
   const hasText = document.querySelector("main").textContent.includes(text);
   return hasText && paths.every((path) => fetched.includes(path)) && performance.now();
@@ -136,14 +138,32 @@ def report(name: str, figures: list[float], goal: float) -> bool:
     return median < goal
 
 
-def measure(topics: int, shards: int, seconds: int) -> bool:
-    print(f"{PARTITIONS} partitions in {topics} topics, {shards} shards", flush=True)
+def format_as_cluster(broker: Corelane) -> None:
+    """A cluster of one node. Its console samples by requests, and this node bears their whole cost."""
+    controller = f"127.0.0.1:{free_port()}"
+    broker.settings |= {
+        "process.roles": "broker,controller",
+        "listeners": f"PLAINTEXT://{broker.address},CONTROLLER://{controller}",
+        "controller.listener.names": "CONTROLLER",
+        "controller.quorum.voters": f"1@{controller}",
+        "corelane.controller.listen": "true",
+        "offsets.topic.replication.factor": 1,
+    }
+    overrides = broker.command()[broker.command().index("--override") :]
+    subprocess.check_output([broker.binary, "format", "--cluster-id", CLUSTER_ID, *overrides])
+
+
+def measure(topics: int, shards: int, seconds: int, is_cluster: bool) -> bool:
+    kind = "cluster" if is_cluster else "single node"
+    print(f"{kind}, {PARTITIONS} partitions in {topics} topics, {shards} shards", flush=True)
     address = f"127.0.0.1:{free_port()}"
     console: dict[str, object] = {"corelane.console.address": address, "corelane.console.password": PASSWORD}
     with ExitStack() as stack:
         directory, nodes = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=WORK))), []
         for name, settings in (("with", console), ("without", {})):
             broker = Corelane(directory / name, shards, settings)
+            if is_cluster:
+                format_as_cluster(broker)
             stack.callback(broker.end)
             broker.start()
             nodes.append(Node(broker, topics))
@@ -157,11 +177,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--topics", type=int, default=1_000, choices=[2, 100, 1_000, 10_000], help="default: 1000")
     parser.add_argument("--shards", type=int, default=4, help="default: 4")
-    parser.add_argument("--seconds", type=int, default=60, help="length of a round of the history (default: 60)")
+    parser.add_argument("--cluster", action="store_true", help="make each node a cluster, which samples by requests")
+    # A round must be longer than the pause between two samples of lag.
+    parser.add_argument("--seconds", type=int, default=120, help="length of a round of the history (default: 120)")
     options = parser.parse_args()
     if "CORELANE" not in os.environ:
         parser.error("set CORELANE to the program to measure, such as target/release/corelane")
-    if not measure(options.topics, options.shards, options.seconds):
+    if not measure(options.topics, options.shards, options.seconds, options.cluster):
         raise SystemExit("a goal is missed")
 
 
