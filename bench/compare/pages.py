@@ -52,6 +52,9 @@ PAGES = {
     "/transactions": "Transactions",
     "/transactions/hanging": "No hanging",
 }
+# The console keeps measurements for these pages. They wait until its caches have expired.
+CACHED_PAGES = {"/", "/topic/groups", "/groups"}
+CACHE_SECONDS = 21
 # Gives the time since the request, once the page has the text and a response for each part that it fetches.
 LOADED = """text => {
   const fetched = performance.getEntriesByType("resource").map((entry) => new URL(entry.name).pathname);
@@ -121,7 +124,8 @@ def page_ms(url: str) -> dict[str, list[float]]:
     with chromium() as browser:
         for _ in range(ROUNDS):
             for path, text in PAGES.items():
-                # A new session finds nothing in its caches.
+                if path.partition("?")[0] in CACHED_PAGES:
+                    time.sleep(CACHE_SECONDS)
                 tab = Tab(browser, url)
                 assert tab.post("/login", user="admin", password=PASSWORD).ok
                 tab.open("/login")
@@ -134,7 +138,7 @@ def page_ms(url: str) -> dict[str, list[float]]:
 
 def report(name: str, figures: list[float], goal: float) -> bool:
     median = statistics.median(figures)
-    print(f"  {name:38} {median:8.2f} ({min(figures):.2f} to {max(figures):.2f})", flush=True)
+    print(f"  {name:42} {median:8.2f} ({min(figures):.2f} to {max(figures):.2f})", flush=True)
     return median < goal
 
 
