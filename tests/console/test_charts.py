@@ -133,15 +133,15 @@ def test_only_the_busiest_partitions_are_named(site, tab, new_tab, topic):
         pytest.skip("Kafka has no shards")
     wide = f"{topic}-wide"
     create_topic(site.broker, wide, 14)
-    site.add_user("otto")
-    allow_describe(site.broker.address, "otto", (CLUSTER, "kafka-cluster"))
-    otto = new_tab(site.url).log_in("otto")
+    site.add_user("olga")
+    allow_describe(site.broker.address, "olga", (CLUSTER, "kafka-cluster"))
+    olga = new_tab(site.url).log_in("olga")
     tab.open("/")
     tab.sees("Busiest partitions")
     site.produce(wide, [{"value": "x", "partition": index} for index in range(14) for _ in range(4000 + index)])
     until_equal(lambda: [row[:2] for row in tab.table("#busiest")], [[wide, str(it)] for it in range(13, 3, -1)])
-    assert "No new records" in otto.page.request.get("/load").text()
-    assert not denials(site, "otto", wide)
+    assert "No new records" in olga.page.request.get("/load").text()
+    assert not denials(site, "olga", wide)
 
 
 def known_charts():

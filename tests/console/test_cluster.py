@@ -77,7 +77,8 @@ def test_the_life_of_a_topic(site, tab):
 
     tab.follow("Topics")
     tab.follow("Partitions")
-    assert tab.table()[0][0] == "life"
+    counts = [int(row[2].replace(",", "")) for row in tab.table()]
+    assert 52 in counts and counts == sorted(counts, reverse=True)
     with tab.page.expect_navigation():
         tab.fill(filter="LIFE")
         tab.page.keyboard.press("Enter")
