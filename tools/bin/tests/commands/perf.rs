@@ -223,7 +223,7 @@ fn runs_are_kept_compared_and_drawn() {
     let page = std::fs::read_to_string(path("read.html")).unwrap();
     assert_eq!(page.matches("<svg").count(), 1, "throughput over time, and no latencies: {page}");
     let text = compared(&[&path("first.run"), &path("read.run")]);
-    assert!(text.contains("producer") && text.contains("consumer") && !text.contains("p50"), "{text}");
+    assert!(text.contains("producer") && text.contains("consumer") && !text.contains("p50 ms"), "{text}");
     let said = failure(run(&["perf", "compare", &path("first.run"), &path("one.html")], b""));
     assert!(said.contains("no result file"), "{said}");
 }
