@@ -6,6 +6,7 @@ import pytest
 from confluent_kafka.admin import ConfigResource
 
 from console.site import WAIT_SECONDS_MAX
+from harness.topics import create_topic
 from harness.waiting import until_equal
 
 
@@ -75,6 +76,7 @@ def test_the_life_of_a_topic(site, tab):
     tab.follow("Next")
     assert [row[0] for row in tab.table()] == ["50", "51"]
 
+    create_topic(site.broker, "first-by-name", 1)
     tab.follow("Topics")
     tab.follow("Partitions")
     counts = [int(row[2].replace(",", "")) for row in tab.table()]
