@@ -52,9 +52,6 @@ pub const CUT_OFF_MS_MAX: u64 = 15_000;
 const _: () = assert!(LIVENESS_INTERVAL_MS * 4 <= SILENCE_MS_MIN / 2, "a healthy node never seems half silent");
 const _: () = assert!(PROBE_MS_MIN + EARLY_ELECTION_STEP_MS < FAILOVER_HOLD_MS_MAX);
 
-/// Time for which a connection remembers that a producer's first batch was refused. It covers the batches that were
-/// sent behind it. The memory must end, because the first batch may have been stored elsewhere and deleted since.
-pub const FIRST_BATCH_MEMORY_MS: u64 = 10_000;
-
-/// The first batches that a connection remembers. Further ones are treated as in Kafka, which remembers none.
-pub const FIRST_BATCHES_MAX: usize = 2_048;
+/// The latest partitions for which a connection remembers unanswered or refused batches of a producer. It keeps up to
+/// twice as many. Older ones are treated as in Kafka, which remembers none.
+pub const IN_FLIGHT_PARTITIONS_MAX: usize = 4_096;

@@ -5,8 +5,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::{Offset, PartitionIndex, ProducerId, Timestamp};
+use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 use corelane_core::coordinator::TransactionVerification;
+use corelane_core::log::producers::in_flight::{ProducerPartition, SentBatch, Sequences};
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelane_core::protocol::messages::produce_response::{
@@ -24,8 +25,8 @@ use super::by_owner::ByOwner;
 use super::metadata_fields::{Broker, leading_brokers, wants_leader};
 use crate::catalog::{Catalog, Topic};
 use crate::counters::traffic::TopicTraffic;
+use crate::failover::prompts;
 use crate::request::Request;
-use crate::request::first_batches::ProducerPartition;
 use crate::request::response::Response;
 use crate::security::Access;
 use crate::services::Services;
@@ -33,7 +34,7 @@ use crate::shard::calls::Append;
 use crate::shard::partitions::PROMPT;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
-use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
+use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, BEHIND_REFUSAL, Incoming};
 
 /// Shortest timeout of a request. In Kafka even a timeout of 0 succeeds, because it writes before it checks the time.
 /// Here the call to another shard takes some of the time.
@@ -44,15 +45,6 @@ const VERSION_MAX_WITH_MESSAGES: i16 = 2;
 const ADMIN_CLIENT: &str = "__admin_client";
 /// First version whose response names the leader with some errors (KIP-951).
 const VERSION_WITH_LEADER_HINTS: i16 = 10;
-/// First version whose clients get a prompt. KafkaJS stops at 7. After an error in one partition it reuses the
-/// sequences of all in the request, so new records would pass for duplicates.
-const VERSION_WITH_PROMPTS: i16 = 10;
-/// This producer gets no prompt. It would keep a batch on the dead socket, and send later ones to the new leader. That
-/// leader then no longer recognizes the retry of the first as a duplicate.
-const JAVA_CLIENT: &str = "apache-kafka-java";
-const FRANZ_GO: &str = "kgo";
-/// From this version on, it backs off after a hint that names no newer leader. Each back-off may refresh its metadata.
-const FRANZ_GO_WITH_STALE_HINTS: [u32; 3] = [1, 21, 7];
 /// First version whose clients know TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 11;
 /// First version whose clients let the broker add partitions to their transactions (KIP-890).
@@ -102,7 +94,8 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for answer in topic.partition_responses.iter_mut().filter(|answer| wants_leader(answer.error_code)) {
-            if answer.error_message.as_deref() == Some(PROMPT) && !wants_hint_in_prompt(request) {
+            let is_led_here = matches!(answer.error_message.as_deref(), Some(PROMPT | BEHIND_REFUSAL));
+            if is_led_here && !prompts::wants_hint(&request.peer.software()) {
                 continue;
             }
             let known = catalog.topic_by_id(topic.topic_id).or_else(|| catalog.topic_by_name(&topic.name));
@@ -120,14 +113,6 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
         .collect();
 }
 
-/// A hint would spare most clients the request for metadata. franz-go sends it all the same, and retries after 250 ms.
-/// Without a hint, a second broker's prompt would stop a healthy partition until its next refresh, which takes 5 s.
-fn wants_hint_in_prompt(request: &Request) -> bool {
-    let software = request.peer.software();
-    let version = software.version.trim_start_matches('v').split('.').map_while(|part| part.parse::<u32>().ok());
-    software.name == FRANZ_GO && version.ge(FRANZ_GO_WITH_STALE_HINTS)
-}
-
 /// The position of a result in the response.
 struct ResultPosition {
     topic: usize,
@@ -136,14 +121,14 @@ struct ResultPosition {
     /// The size of the records, which is added to `traffic` if they are rejected.
     bytes: usize,
     traffic: Option<Rc<TopicTraffic>>,
-    /// Set if this is the first batch of its producer in the partition.
-    first_of: Option<ProducerPartition>,
+    /// Set if the batch has sequences.
+    sent: Option<SentBatch>,
 }
 
 impl ResultPosition {
     fn note_result(&self, request: &Request, code: ErrorCode) {
-        if let Some(key) = self.first_of.filter(|_| !code.is_retriable()) {
-            request.peer.first_batches.borrow_mut().close(key);
+        if let Some(sent) = self.sent {
+            request.peer.in_flight.borrow_mut().answered(sent, code);
         }
         if let Some(traffic) = self.traffic.as_ref().filter(|_| !code.is_none()) {
             traffic.refused(code, self.bytes);
@@ -180,23 +165,23 @@ fn check_batches<S: ShardSys>(
             traffic.add(|it| &it.produce_requests, partition_data.len() as u64);
         }
         let mut partition_responses = Vec::with_capacity(partition_data.len());
-        let name_hash = OnceCell::new();
+        let hash = OnceCell::new();
+        let topic_hash =
+            || *hash.get_or_init(|| BuildHasherDefault::<DefaultHasher>::new().hash_one((topic_id, &*name)));
         for PartitionProduceData { index, records, .. } in partition_data {
             let records = records.unwrap_or_default();
             let (bytes, traffic) = (records.len(), traffic.clone());
             let records = ProducedRecords::new(records, request.version);
-            let (first_of, follows_first) = produce.note_sequence(&records, |producer| {
-                let name_hash = *name_hash.get_or_init(|| BuildHasherDefault::<DefaultHasher>::new().hash_one(&*name));
-                ProducerPartition { producer, topic_id, name_hash, index: PartitionIndex(index) }
-            });
+            let sent = produce.note_arrival(&records, PartitionIndex(index), topic_hash);
+            let follows = sent.is_some_and(|sent| sent.follows);
             let partition = partition_responses.len();
-            let position = ResultPosition { topic: responses.len(), partition, index, bytes, traffic, first_of };
+            let position = ResultPosition { topic: responses.len(), partition, index, bytes, traffic, sent };
             lacks_transactional_id |= produce.lacks_transactional_id(&records);
             partition_responses.push(match produce.check(topic, index, records) {
                 // Kafka 3.9 accepts no records at all from old clients. Later versions of the request need a batch.
                 Ok(None) => PartitionProduceResponse { index, base_offset: Offset(-1), ..Default::default() },
                 Ok(Some(item)) => {
-                    match appends.add(view.route(item.partition), position, AppendItem { follows_first, ..item }) {
+                    match appends.add(view.route(item.partition), position, AppendItem { follows, ..item }) {
                         Ok(()) => PartitionProduceResponse::default(),
                         Err(code) => partition_response(index, Err(AppendError::new(code, ""))),
                     }
@@ -254,22 +239,21 @@ impl<S: ShardSys> Produce<'_, S> {
         let verification = self.verification(&batch);
         let acks = if self.acks == -1 { Acks::All } else { Acks::Leader };
         let prompts = self.takes_prompt(&batch);
-        Ok(Some(AppendItem { partition, batch, verification, acks, prompts, follows_first: false }))
+        Ok(Some(AppendItem { partition, batch, verification, acks, prompts, follows: false }))
     }
 
-    /// Returns the batch's key if it is a [first batch](crate::request::first_batches), and whether it follows one.
-    fn note_sequence(
+    /// Adds a batch with sequences to those that the connection has in flight.
+    fn note_arrival(
         &self,
         records: &ProducedRecords,
-        key: impl FnOnce(ProducerId) -> ProducerPartition,
-    ) -> (Option<ProducerPartition>, bool) {
-        let Some(header) = records.batch_header().filter(|header| header.has_producer()) else { return (None, false) };
-        let (mut open, is_first) = (self.request.peer.first_batches.borrow_mut(), header.base_sequence().0 == 0);
-        if !is_first && open.is_empty() {
-            return (None, false);
-        }
-        let key = key(header.producer_id());
-        (is_first.then_some(key), open.note(key, is_first, self.services.shard.sys.now()))
+        index: PartitionIndex,
+        topic_hash: impl Fn() -> u64,
+    ) -> Option<SentBatch> {
+        let header = records.batch_header().filter(|header| header.has_producer() && header.base_sequence().0 >= 0)?;
+        let key = ProducerPartition { index, topic_hash: topic_hash(), producer: header.producer_id() };
+        let sequences =
+            Sequences { epoch: header.producer_epoch(), first: header.base_sequence(), last: header.last_sequence() };
+        Some(self.request.peer.in_flight.borrow_mut().arrived(key, sequences))
     }
 
     /// Whether this batch gets the connection's [prompt](crate::failover::clients). Only an idempotent producer is sure
@@ -277,8 +261,7 @@ impl<S: ShardSys> Produce<'_, S> {
     fn takes_prompt(&self, batch: &Incoming) -> bool {
         let (failover, peer) = (&self.services.failover, &self.request.peer);
         let prompts = failover.is_prompt_due(peer)
-            && self.request.version >= VERSION_WITH_PROMPTS
-            && peer.software().name != JAVA_CLIENT
+            && prompts::suits_producer(&peer.software(), self.request.version)
             && self.acks == -1
             && batch.header().is_some_and(|header| header.base_sequence().0 > 0);
         if prompts {

@@ -14,6 +14,7 @@ use super::k01_records::{ReadPartition, read_found};
 use super::k01_response::{outcome, respond};
 use super::k01_routing::FetchRouter;
 use super::{HandlerResult, READ_COMMITTED, k01_session, k01_traffic};
+use crate::failover::prompts;
 use crate::replication::throttling;
 use crate::request::Request;
 use crate::request::handover::SessionKey;
@@ -29,9 +30,6 @@ use crate::subscription::table::Taken;
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 /// First version whose consumers may read from any replica (KIP-392).
 const VERSION_WITH_ANY_REPLICA: i16 = 11;
-/// First version whose clients get a prompt. KafkaJS stops at 11, and would rejoin its group. Sarama stops at 12,
-/// and would leave a healthy partition unread for 2 s.
-const VERSION_WITH_PROMPTS: i16 = 13;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: FetchRequest = request.decode()?;
@@ -47,8 +45,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let has_long_name = k01_session::has_long_name(&body);
     body.topics = Vec::new();
 
-    let prompts =
-        !is_of_follower && request.version >= VERSION_WITH_PROMPTS && services.failover.is_prompt_due(&request.peer);
+    let prompts = !is_of_follower
+        && services.failover.is_prompt_due(&request.peer)
+        && prompts::suits_consumer(&request.peer.software(), request.version);
     let deadline = if prompts { now } else { now.plus_ms(u64::try_from(body.max_wait_ms).unwrap_or(0)) };
     let quota_bytes = if is_of_follower { usize::MAX } else { services.quotas.fetch_bytes_max(request) };
     let bytes_max = usize::try_from(body.max_bytes).unwrap_or(0).min(shard.settings.fetch_bytes_max()).min(quota_bytes);

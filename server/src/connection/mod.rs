@@ -54,7 +54,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
             received,
             received_at,
             informed_at,
-            first_batches,
+            in_flight,
             session,
             mut share_sessions,
         } = handover;
@@ -73,7 +73,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
                             let peer = Rc::new(Peer::new(origin, principal, login));
                             peer.set_software(software);
                             peer.informed_at.set(informed_at);
-                            peer.first_batches.replace(first_batches);
+                            peer.in_flight.replace(in_flight);
                             log_in(&this, &transport, &responses, peer, received).await
                         }
                         Err(end) => Err(end),

@@ -118,7 +118,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                     received,
                     received_at,
                     informed_at,
-                    first_batches: peer.first_batches.take(),
+                    in_flight: peer.in_flight.take(),
                     session,
                     share_sessions: peer.share_sessions.take(),
                 };

@@ -252,7 +252,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
                     verification: None,
                     acks: Acks::All,
                     prompts: false,
-                    follows_first: false,
+                    follows: false,
                 }],
                 None,
             );

@@ -10,6 +10,7 @@ pub(crate) mod clients;
 pub(crate) mod clock;
 mod leader_check;
 pub(crate) mod own_pause;
+pub(crate) mod prompts;
 mod targets;
 mod watch;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use corelane_core::base::Monotonic;
 use corelane_core::fetch_session::ReleasedSession;
+use corelane_core::log::producers::in_flight::InFlightBatches;
 use corelane_core::security::Principal;
 use corelane_core::share::session::Sessions;
 use corelane_core::telemetry::ClientSoftware;
 
-use super::first_batches::FirstBatches;
 use super::peer::{LoginSession, Origin};
 use crate::storage::PartitionKey;
 use crate::transport::Released;
@@ -32,7 +32,7 @@ pub struct Handover<Socket> {
     pub(crate) received_at: Monotonic,
     /// The client needs no prompt for a broker that was lost before this time.
     pub(crate) informed_at: Monotonic,
-    pub(crate) first_batches: FirstBatches,
+    pub(crate) in_flight: InFlightBatches,
     /// The share sessions that it has opened. They end with the connection.
     pub(crate) share_sessions: Sessions,
     /// The fetch session that it used last.
@@ -54,7 +54,7 @@ impl<Socket> Handover<Socket> {
             received,
             received_at: now,
             informed_at: now,
-            first_batches: FirstBatches::default(),
+            in_flight: InFlightBatches::default(),
             share_sessions: Sessions::new(),
             session: None,
         }

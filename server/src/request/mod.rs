@@ -1,6 +1,5 @@
 //! Requests and responses as connections, handlers and services pass them around.
 
-pub(crate) mod first_batches;
 pub(crate) mod handover;
 pub(crate) mod memory_budget;
 pub(crate) mod meter;

@@ -10,12 +10,11 @@ use std::task::{Context, Poll, Waker};
 
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{LOGIN_RENEWAL_MS_MIN, MOVE_AFTER_REQUESTS};
+use corelane_core::log::producers::in_flight::InFlightBatches;
 use corelane_core::security::Principal;
 use corelane_core::security::sasl::Mechanism;
 use corelane_core::share::session::Sessions;
 use corelane_core::telemetry::ClientSoftware;
-
-use super::first_batches::FirstBatches;
 
 /// The listener and the client address of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +50,7 @@ pub(crate) struct Peer {
     pub(crate) muted_until: Cell<Option<Monotonic>>,
     /// The client needs no [prompt](crate::failover::clients) for a broker that was lost before this time.
     pub(crate) informed_at: Cell<Monotonic>,
-    pub(crate) first_batches: RefCell<FirstBatches>,
+    pub(crate) in_flight: RefCell<InFlightBatches>,
 }
 
 impl Peer {
@@ -70,7 +69,7 @@ impl Peer {
             subscription: Cell::new(None),
             muted_until: Cell::new(None),
             informed_at: Cell::default(),
-            first_batches: RefCell::default(),
+            in_flight: RefCell::default(),
         }
     }
 

@@ -198,7 +198,7 @@ impl<S: ShardSys> Partitions<S> {
         timeout: impl Future<Output = ()>,
     ) -> Vec<AppendResult> {
         let appends = items.into_iter().map(|item| {
-            let AppendItem { partition, batch, verification, acks, prompts, follows_first } = item;
+            let AppendItem { partition, batch, verification, acks, prompts, follows } = item;
             // The batch joins the partition's queue, or its pending verifications, before anything is awaited.
             let appended = self.served(partition).map(|log| {
                 if !are_coordinators_relocated {
@@ -208,7 +208,7 @@ impl<S: ShardSys> Partitions<S> {
                     return Err(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, PROMPT));
                 }
                 // A follower must not add the partition to a transaction.
-                log.check_leads().map(|()| log.append_verified(batch, verification, acks, follows_first))
+                log.check_leads().map(|()| log.append_verified(batch, verification, acks, follows))
             });
             async move {
                 match appended {

@@ -4,6 +4,7 @@ from .mistake import Check, Edit, Mistake, Suite
 
 DETECTOR = "core/src/failover/detector.rs"
 CLIENTS = "server/src/failover/clients.rs"
+PROMPTS = "server/src/failover/prompts.rs"
 PRODUCE = "server/src/api/k00_produce.rs"
 DETECTOR_TESTS = Check(Suite.CORE, "failover::")
 
@@ -49,12 +50,12 @@ MISTAKES = {
     ),
     "6": Mistake(
         "the Java producer is prompted",
-        [always(PRODUCE, "peer.software().name != JAVA_CLIENT")],
+        [always(PROMPTS, 'software.name.starts_with("confluent-kafka-")')],
         [simulated("clients::clients_that_a_prompt")],
     ),
     "7": Mistake(
         "a producer with old requests is prompted",
-        [always(PRODUCE, "self.request.version >= VERSION_WITH_PROMPTS")],
+        [always(PROMPTS, "version >= PRODUCE_VERSION_MIN")],
         [simulated("clients::clients_that_a_prompt")],
     ),
     "8": Mistake(
@@ -84,5 +85,10 @@ MISTAKES = {
         "a leader does not wait for its followers, so an early election loses records",
         [Edit(PRODUCE, "{ Acks::All }", "&& !PLANTED { Acks::All }")],
         [simulated("false_evidence::brokers_")],
+    ),
+    "13": Mistake(
+        "the batches behind a prompt get OUT_OF_ORDER_SEQUENCE_NUMBER",
+        [Edit(PRODUCE, "|sent| sent.follows", "|sent| sent.follows && !PLANTED")],
+        [simulated("clients::batches_behind")],
     ),
 }

@@ -12,6 +12,7 @@ use crate::limits::{PARTITION_PRODUCERS_MAX, PRODUCER_BATCHES_MAX};
 use crate::protocol::ErrorCode;
 use crate::record::{BatchHeader, EndMarker};
 
+pub mod in_flight;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -83,8 +84,8 @@ impl ProducerRejection {
             Self::InvalidProducerEpoch { .. } => 47,
             Self::InvalidTransactionState => 48,
             Self::CoordinatorFenced { .. } => 52,
-            // THROTTLING_QUOTA_EXCEEDED: clients try again later. Kafka knows no such limit.
-            Self::TooManyProducers => 89,
+            // Kafka knows no such limit. All clients retry NOT_ENOUGH_REPLICAS with the same sequence.
+            Self::TooManyProducers => 19,
         }
     }
 }
@@ -274,9 +275,11 @@ impl ProducerStates {
         self.entries.is_empty()
     }
 
+    /// Whether batches of the producer may be missing before this one.
     #[must_use]
-    pub fn knows(&self, producer: ProducerId) -> bool {
-        self.entries.contains_key(&producer)
+    pub fn may_lack_predecessor(&self, batch: &BatchHeader) -> bool {
+        !self.entries.contains_key(&batch.producer_id())
+            || matches!(self.check(batch), ProducerVerdict::Reject(ProducerRejection::OutOfOrderSequence { .. }))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {

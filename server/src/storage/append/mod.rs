@@ -38,6 +38,9 @@ use super::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 use crate::task_sync::Slot;
 
+/// The message for a batch that [`follows`](AppendItem::follows) a refused one.
+pub(crate) const BEHIND_REFUSAL: &str = "an earlier batch of the producer was refused; send both again, in order";
+
 /// A batch on its way to its partition.
 pub struct AppendItem {
     pub partition: PartitionKey,
@@ -47,8 +50,9 @@ pub struct AppendItem {
     pub acks: Acks,
     /// Refuse the batch if that cannot reorder records, so that its producer asks for metadata.
     pub prompts: bool,
-    /// The producer's first batch may have been refused. Refuse this one too, unless the partition knows the producer.
-    pub follows_first: bool,
+    /// An earlier batch of the producer [may have been refused](corelane_core::log::producers::in_flight). This one
+    /// gets a retriable error unless it continues the log.
+    pub follows: bool,
 }
 
 /// The replicas that must have a batch before it is acknowledged.
@@ -144,7 +148,7 @@ impl<S: Sys> PartitionLog<S> {
     /// A batch for the queue, and the slot that receives its result.
     pub(in crate::storage) fn queued(&self, batch: Incoming, acks: Acks) -> (QueuedBatch, Rc<Slot<AppendResult>>) {
         let result = Rc::new(Slot::default());
-        (QueuedBatch { batch, since: self.sys.now(), acks, follows_first: false, result: Rc::clone(&result) }, result)
+        (QueuedBatch { batch, since: self.sys.now(), acks, follows: false, result: Rc::clone(&result) }, result)
     }
 
     /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers

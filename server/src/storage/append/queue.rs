@@ -22,7 +22,7 @@ pub(in crate::storage) struct QueuedBatch {
     pub(in crate::storage) since: Monotonic,
     pub(in crate::storage) acks: Acks,
     /// See [`AppendItem`](super::AppendItem).
-    pub(in crate::storage) follows_first: bool,
+    pub(in crate::storage) follows: bool,
     /// Receives the result of the append.
     pub(in crate::storage) result: Rc<Slot<AppendResult>>,
 }

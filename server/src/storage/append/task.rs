@@ -18,7 +18,7 @@ use corelane_core::protocol::ErrorCode;
 use super::direct_io::DirectWriteError;
 use super::pending::PendingAppend;
 use super::queue::QueuedBatch;
-use super::{AppendError, Appended, Incoming};
+use super::{AppendError, Appended, BEHIND_REFUSAL, Incoming};
 use crate::counters::latency::Stage;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
@@ -85,13 +85,13 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Opens and checks the payload of a batch on a helper thread. `None` if the batch was refused.
     async fn open_payload(&self, queued: QueuedBatch) -> Option<QueuedBatch> {
-        let QueuedBatch { batch, since, acks, follows_first, result } = queued;
+        let QueuedBatch { batch, since, acks, follows, result } = queued;
         let Incoming::Unopened(records, rules, validate) = batch else {
-            return Some(QueuedBatch { batch, since, acks, follows_first, result });
+            return Some(QueuedBatch { batch, since, acks, follows, result });
         };
         let wall = self.sys.wall();
         match self.sys.spawn_blocking(move || validate(&records, &rules, wall)).await {
-            Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, follows_first, result }),
+            Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, follows, result }),
             Err(rejection) => {
                 result.fill(Err(rejection));
                 None
@@ -115,9 +115,8 @@ impl<S: Sys> PartitionLog<S> {
                 queued.refuse(self.led_elsewhere());
                 return true;
             }
-            if queued.follows_first && queued.header().is_some_and(|it| !machine.producers().knows(it.producer_id())) {
-                let message = "the producer's first batch in this partition was refused, and must be sent again first";
-                queued.refuse(AppendError::new(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, message));
+            if queued.follows && queued.header().is_some_and(|it| machine.producers().may_lack_predecessor(&it)) {
+                queued.refuse(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, BEHIND_REFUSAL));
                 return true;
             }
             let admission = match &queued.batch {

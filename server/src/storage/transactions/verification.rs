@@ -94,10 +94,10 @@ impl<S: Sys> PartitionLog<S> {
         batch: Incoming,
         verification: Option<TransactionVerification>,
         acks: Acks,
-        follows_first: bool,
+        follows: bool,
     ) -> impl Future<Output = AppendResult> + use<S> {
         let (queued, result) = self.queued(batch, acks);
-        let queued = QueuedBatch { follows_first, ..queued };
+        let queued = QueuedBatch { follows, ..queued };
         match verification {
             Some(verification) if self.needs_verification(&queued, &verification) => {
                 self.hold_back(verification, queued)

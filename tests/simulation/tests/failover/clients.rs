@@ -2,7 +2,7 @@
 
 use corelane_core::base::{NodeId, ProducerEpoch, ProducerId, Sequence};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::{ApiVersionsRequest, EndTxnRequest, FindCoordinatorRequest};
+use corelane_core::protocol::messages::{ApiVersionsRequest, EndTxnRequest, FindCoordinatorRequest, ProduceRequest};
 use corelane_core::record::BatchOptions;
 use corelane_simulation::client::Link;
 use corelane_simulation::cluster::faults::Fault;
@@ -142,23 +142,33 @@ struct Client {
     link: Link,
     kind: Kind,
     version: i16,
+    /// The name and version that it sends before its first request.
+    software: Option<(&'static str, &'static str)>,
 }
 
 impl Client {
     /// Its requests have a version with hints.
     fn connect(trial: &Trial, kind: Kind) -> Self {
         let version = if matches!(kind, Kind::Consumer) { 13 } else { 11 };
-        Self { link: trial.cluster.connect(trial.survivors[0]), kind, version }
+        Self {
+            link: trial.cluster.connect(trial.survivors[0]),
+            kind,
+            version,
+            software: Some(("librdkafka", "2.16.0")),
+        }
     }
 
-    async fn named(mut self, name: &'static str, version: &'static str) -> Self {
-        let request = ApiVersionsRequest { client_software_name: name.into(), client_software_version: version.into() };
-        self.link.call(3, &request).await.expect("the broker answers");
-        self
+    fn named(self, name: &'static str, version: &'static str) -> Self {
+        Self { software: Some((name, version)), ..self }
     }
 
     /// Sends one request.
     async fn call(&mut self, trial: &Trial) -> Answer {
+        if let Some((name, version)) = self.software.take() {
+            let request =
+                ApiVersionsRequest { client_software_name: name.into(), client_software_version: version.into() };
+            self.link.call(3, &request).await.expect("the broker answers");
+        }
         let (acks, options) = match self.kind {
             Kind::Consumer => {
                 let mut request = reading::request(KEPT, 0, 0);
@@ -217,14 +227,20 @@ fn only_a_silent_loss_prompts_old_connections_once() {
     }
 }
 
-/// These are the Java producer, and the versions of KafkaJS and Sarama.
+/// These are the Java producer, old requests, and unknown software.
 #[test]
 fn clients_that_a_prompt_would_harm_get_none() {
     for_each_role(async |trial: &Trial| {
         let producer = |id| Client::connect(trial, Kind::IdempotentProducer { id, sequence: 0 });
-        let java = producer(1).named("apache-kafka-java", "4.3.1").await;
+        let java = producer(1).named("apache-kafka-java", "4.3.1");
         let consumer = Client::connect(trial, Kind::Consumer);
-        let mut clients = [java, Client { version: 7, ..producer(2) }, Client { version: 12, ..consumer }];
+        let mut clients = [
+            java,
+            Client { version: 7, ..producer(2) },
+            Client { version: 12, ..consumer },
+            producer(3).named("other", "1"),
+            Client::connect(trial, Kind::Consumer).named("other", "1"),
+        ];
         for client in &mut clients {
             assert_eq!(client.call(trial).await, SERVED);
         }
@@ -242,7 +258,7 @@ fn only_a_recent_franz_go_gets_a_hint_in_its_prompt() {
         let mut clients = Vec::new();
         for (id, version, first) in [(1, "v1.22.2", hinted), (2, "v1.9.1", PROMPTED), (3, "unknown", PROMPTED)] {
             let client = Client::connect(trial, Kind::IdempotentProducer { id, sequence: 0 });
-            let mut client = client.named("kgo", version).await;
+            let mut client = client.named("kgo", version);
             assert_eq!(client.call(trial).await, SERVED);
             clients.push((client, first));
         }
@@ -265,6 +281,27 @@ fn a_duplicate_gets_no_prompt() {
         let second = client.link.call(11, &request).await.expect("the broker answers");
         for response in [first, second] {
             assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+        }
+    });
+}
+
+/// OUT_OF_ORDER_SEQUENCE_NUMBER would make librdkafka renumber the batches that the lost leader has not answered.
+#[test]
+fn batches_behind_a_prompt_get_a_retriable_error() {
+    for_each_role(async |trial: &Trial| {
+        let mut client = Client::connect(trial, Kind::IdempotentProducer { id: 1, sequence: 0 });
+        assert_eq!(client.call(trial).await, SERVED);
+        lose_victim(trial, Crash::PowerLoss).await;
+        for expected in [PROMPTED, SERVED] {
+            for sequence in 1..=5 {
+                let request = trial.cluster.produce_request(KEPT, -1, idempotent_batch(1, sequence));
+                client.link.send(11, &request).await.expect("it is open");
+            }
+            for sequence in 1..=5 {
+                let response = client.link.answer::<ProduceRequest>().await.expect("the broker answers");
+                let part = &response.responses[0].partition_responses[0];
+                assert_eq!((part.error_code, part.current_leader.leader_id), expected, "sequence {sequence}");
+            }
         }
     });
 }
