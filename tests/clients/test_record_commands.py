@@ -108,6 +108,16 @@ def test_decimals_string_keys_and_tombstones_survive_a_copy(cli, topic):
     assert pairs == [("tea", {"price": Decimal(price)}), ("7", None)] * 2
 
 
+def test_a_quoted_decimal_does_not_pass_unnoticed(cli, topic):
+    decimal = {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}
+    register(cli, f"{topic}-value", record_of(amount=decimal))
+    assert "leave out the quotes" in cli.errors("produce", topic, stdin='{"amount": "12.50"}')
+    assert cli.errors("produce", topic, stdin='{"amount": "5"}\n' * 2, status=0).count("means 0.53") == 1
+    # A bare value that does not fit must not pass as a string.
+    register(cli, f"{topic}-bare-value", decimal)
+    assert "does not fit" in cli.errors("produce", f"{topic}-bare", stdin="1e-3")
+
+
 def test_protobuf_floats_survive_a_copy(cli, topic):
     text = 'syntax = "proto3"; message M { repeated double a = 1; float b = 2; }'
     number = json.loads(cli.out("schemas", "register", topic, "-", "--type", "protobuf", "-J", stdin=text))["id"]

@@ -233,15 +233,20 @@ impl Schema {
     /// Checks JSON against the schema, and converts it to a payload for [`wire::frame`]. `message` selects a message
     /// of a Protobuf schema; the default is the first.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+        self.encode_with_warning(json, message).map(|(payload, _)| payload)
+    }
+
+    /// As [`encode`](Self::encode), with a warning about a value that is valid and probably a mistake.
+    pub fn encode_with_warning(&self, json: &str, message: Option<&str>) -> Result<(Vec<u8>, Option<String>)> {
         // The JSON that `decode` gives for a binary record is larger than the record.
         let bytes_max = if self.format() == Format::Json { RECORD_BYTES_MAX } else { OUTPUT_BYTES_MAX };
         ensure!(json.len() <= bytes_max, "values of more than {bytes_max} bytes are not encoded");
         let value = Json::parse(json)?;
         match (&self.parsed, message) {
-            (Parsed::Protobuf(schema), _) => schema.encode(without_bom(json), &value, message),
+            (Parsed::Protobuf(schema), _) => Ok((schema.encode(without_bom(json), &value, message)?, None)),
             (_, Some(_)) => Err(Error::new("only Protobuf schemas have messages; leave the message name out")),
             (Parsed::Avro(schema), None) => schema.encode(&value),
-            (Parsed::Json(schema), None) => schema.check(&value).map(|()| value.to_string().into_bytes()),
+            (Parsed::Json(schema), None) => schema.check(&value).map(|()| (value.to_string().into_bytes(), None)),
         }
     }
 }

@@ -170,7 +170,7 @@ impl<'a> Decoder<'a> {
 }
 
 /// The digits of a big-endian two's complement number, if they are within the precision.
-fn decimal(bytes: &[u8], precision: u8, scale: u8) -> Option<String> {
+pub(super) fn decimal(bytes: &[u8], precision: u8, scale: u8) -> Option<String> {
     let (first, rest) = bytes.split_first()?;
     let unscaled = rest
         .iter()

@@ -2,22 +2,24 @@
 
 use indexmap::IndexMap;
 
-use super::{Avro, Field, Kind, Type, TypeId};
+use super::{Avro, Field, Kind, Type, TypeId, decimal};
 use crate::error::{Error, Result, bail, ensure};
-use crate::json::{Decimal, Json, Members};
-use crate::limits::{Budget, RECORD_BYTES_MAX};
+use crate::json::{Json, Members};
+use crate::limits::Budget;
 use crate::wire::write_zigzag;
 
 impl Avro {
-    pub(crate) fn encode(&self, value: &Json) -> Result<Vec<u8>> {
+    /// Returns the payload, and a warning about the first doubtful value.
+    pub(crate) fn encode(&self, value: &Json) -> Result<(Vec<u8>, Option<String>)> {
         let root = &self.types[self.root];
+        let mut encoder = Encoder::new(self);
         // Confluent's deserializers expect a top-level `bytes` value without its length.
         if matches!(root.kind, Kind::Bytes) {
-            return bytes(root, value);
+            encoder.out = encoder.bytes(root, value)?;
+        } else {
+            encoder.value(self.root, value)?;
         }
-        let mut encoder = Encoder::new(self);
-        encoder.value(self.root, value)?;
-        Ok(encoder.out)
+        Ok((encoder.out, encoder.warning))
     }
 }
 
@@ -27,11 +29,12 @@ struct Encoder<'a> {
     /// A default never names the branch of a union, and may have extra members.
     in_default: bool,
     budget: Budget,
+    warning: Option<String>,
 }
 
 impl<'a> Encoder<'a> {
     fn new(schema: &'a Avro) -> Self {
-        Self { schema, out: Vec::new(), in_default: false, budget: Budget::default() }
+        Self { schema, out: Vec::new(), in_default: false, budget: Budget::default(), warning: None }
     }
 
     fn default(&mut self, id: TypeId, value: &Json) -> Result<()> {
@@ -69,9 +72,12 @@ impl<'a> Encoder<'a> {
             (Kind::Float, _) => self.out.extend(float::<f32>(value).ok_or_else(mismatch)?.to_le_bytes()),
             (Kind::Double, _) => self.out.extend(float::<f64>(value).ok_or_else(mismatch)?.to_le_bytes()),
             (Kind::String, Json::String(text)) => self.with_length(text.as_bytes())?,
-            (Kind::Bytes, _) => self.with_length(&bytes(this, value)?)?,
+            (Kind::Bytes, _) => {
+                let bytes = self.bytes(this, value)?;
+                self.with_length(&bytes)?;
+            }
             (Kind::Fixed(size), _) => {
-                let bytes = bytes(this, value)?;
+                let bytes = self.bytes(this, value)?;
                 self.budget.spend_bytes(bytes.len())?;
                 ensure!(bytes.len() == *size, "expected {size} bytes, found {}", bytes.len());
                 self.out.extend(bytes);
@@ -83,6 +89,26 @@ impl<'a> Encoder<'a> {
             _ => return Err(mismatch()),
         }
         Ok(())
+    }
+
+    /// The content of a `bytes` or a `fixed`.
+    fn bytes(&mut self, this: &Type, value: &Json) -> Result<Vec<u8>> {
+        match (value, this.declared_decimal()) {
+            (Json::String(text), _) => {
+                let byte =
+                    |letter| u8::try_from(letter).map_err(|_| Error::new("write each byte as \\u0000 to \\u00ff"));
+                let bytes = text.chars().map(byte).collect::<Result<Vec<u8>>>()?;
+                // A default is part of the schema, and readers take it as it is.
+                if !self.in_default
+                    && let Some(warning) = decimal::check_string(this, text, &bytes)?
+                {
+                    self.warning.get_or_insert(warning);
+                }
+                Ok(bytes)
+            }
+            (Json::Number(digits), Some((precision, scale))) => decimal::of_number(this, digits, precision, scale),
+            _ => Err(mismatch(this.label(), value)),
+        }
     }
 
     fn record(&mut self, fields: &IndexMap<String, Field>, members: &Members) -> Result<()> {
@@ -132,12 +158,14 @@ impl<'a> Encoder<'a> {
         });
         let (first, last) = if is_ambiguous { (named, None) } else { (None, named) };
         let start = self.out.len();
+        let had_warning = self.warning.is_some();
         let mut reason = None;
         for (index, value) in first.into_iter().chain((0..branches.len()).map(|index| (index, value))).chain(last) {
             self.unsigned(index);
             let Err(error) = self.value(branches[index], value) else { return Ok(()) };
             self.budget.spend(1)?;
             self.out.truncate(start);
+            self.warning.take_if(|_| !had_warning);
             if !matches!(types[branches[index]].kind, Kind::Null) {
                 reason.get_or_insert(error);
             }
@@ -166,28 +194,5 @@ fn float<T: std::str::FromStr + Copy + Into<f64>>(value: &Json) -> Option<T> {
     match value.as_str() {
         Some(word @ ("NaN" | "Infinity" | "-Infinity")) => word.parse().ok(),
         _ => value.as_number().filter(|number: &T| (*number).into().is_finite()),
-    }
-}
-
-/// The content of a `bytes` or a `fixed`.
-fn bytes(this: &Type, value: &Json) -> Result<Vec<u8>> {
-    match (value, this.decimal()) {
-        (Json::String(text), _) => text
-            .chars()
-            .map(|letter| u8::try_from(letter).map_err(|_| Error::new("write each byte as \\u0000 to \\u00ff")))
-            .collect(),
-        (Json::Number(digits), Some((precision, scale))) => {
-            let unscaled = Decimal::parse(digits).and_then(|number| number.scaled(scale.into()));
-            let Some(unscaled) = unscaled.filter(|number| number.unsigned_abs() < 10_u128.pow(precision.into())) else {
-                bail!("{digits:.40} does not fit a decimal of {precision} digits, {scale} of them after the point")
-            };
-            let sign_bits = unscaled.leading_zeros().max(unscaled.leading_ones()) as usize;
-            let significant = &unscaled.to_be_bytes()[(sign_bits - 1) / 8..];
-            let size = if let Kind::Fixed(size) = this.kind { size.min(RECORD_BYTES_MAX) } else { 0 };
-            let mut bytes = vec![if unscaled < 0 { 0xff } else { 0 }; size.saturating_sub(significant.len())];
-            bytes.extend(significant);
-            Ok(bytes)
-        }
-        _ => Err(mismatch(this.label(), value)),
     }
 }

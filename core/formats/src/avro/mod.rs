@@ -1,6 +1,7 @@
 //! Apache Avro. A schema is a table of types that refer to each other by index, since records can be recursive.
 
 mod compare;
+mod decimal;
 mod decode;
 mod encode;
 mod identity;
@@ -86,12 +87,18 @@ impl Type {
     }
 
     /// The precision and the scale, if the logical type is a decimal.
-    fn decimal(&self) -> Option<(u8, u8)> {
-        let number = |json: &Json| if json.text_bytes() <= 2 { json.as_number::<u8>() } else { None };
+    fn declared_decimal(&self) -> Option<(u16, u16)> {
+        let number = |json: &Json| if json.text_bytes() <= 5 { json.as_number::<u16>() } else { None };
         self.attributes.get("logicalType").filter(|name| name.as_str() == Some("decimal"))?;
         let precision = number(self.attributes.get("precision")?)?;
         let scale = self.attributes.get("scale").map_or(Some(0), number)?;
-        (scale <= precision && precision <= DECIMAL_DIGITS_MAX).then_some((precision, scale))
+        (scale <= precision).then_some((precision, scale))
+    }
+
+    /// The same, if the decimal is shown as a number.
+    fn decimal(&self) -> Option<(u8, u8)> {
+        let (precision, scale) = self.declared_decimal()?;
+        Some((u8::try_from(precision).ok().filter(|it| *it <= DECIMAL_DIGITS_MAX)?, u8::try_from(scale).ok()?))
     }
 }
 

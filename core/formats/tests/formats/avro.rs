@@ -181,3 +181,19 @@ fn values_get_defaults_and_must_fit() {
     assert_refused(schema.decode(&[2, 2]), "at /b: the record ends too early");
     assert_refused(schema.decode(&[0, 2, 2, 2]), "2 bytes more");
 }
+
+#[test]
+fn a_quoted_decimal_is_refused_or_warned_of() {
+    let bytes = "{'type':'bytes','logicalType':'decimal','precision':9,'scale':2}";
+    let fixed = "{'type':'fixed','name':'F','size':4,'logicalType':'decimal','precision':9,'scale':2}";
+    for schema in [bytes.to_owned(), fixed.to_owned(), format!("['null',{bytes}]"), format!("['null',{fixed}]")] {
+        let schema = parse(Avro, &schema);
+        let warning = |json| schema.encode_with_warning(&quotes(json), None).unwrap().1;
+        assert_refused(schema.encode(&quotes("'12.50'"), None), "leave out the quotes");
+        assert!(warning("'1.50'").unwrap().contains("means 8251118.56"));
+        assert_eq!([warning("12.50"), warning("'0abc'")], [None, None]);
+    }
+    let wide = parse(Avro, "{'type':'bytes','logicalType':'decimal','precision':100,'scale':2}");
+    assert!(wide.encode_with_warning(&quotes("'12.50'"), None).unwrap().1.is_some());
+    assert_eq!(wide.encode("12.50", None).unwrap(), 1250_i16.to_be_bytes());
+}

@@ -179,7 +179,11 @@ async fn encode(context: &Context, part: Part) -> Result<Option<Vec<u8>>> {
             let _permit = context.reader_permit().await?;
             let (id, message) = chosen_schema(context, part).await?;
             let schema = Decoder::new(context).schema(SchemaId::Id(id)).await?;
-            Ok(Some(frame(id, &schema.encode(input.trimmed(part.name()), message).map_err(Failure::invalid)?)))
+            match schema.encode_with_warning(input.trimmed(part.name()), message).map_err(Failure::invalid)? {
+                (payload, None) => Ok(Some(frame(id, &payload))),
+                // The user can still correct the form, but not the record.
+                (_, Some(warning)) => Err(Failure::invalid(warning)),
+            }
         }
         _ => Err(input.unknown(&format, "text, hex, null, subject, id")),
     }

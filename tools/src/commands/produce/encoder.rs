@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::rc::Rc;
+use std::sync::Once;
 
 use clap::Args;
 use corelane_formats::Format;
@@ -190,12 +191,12 @@ impl<'a> Encoder<'a> {
 impl Target {
     fn payload(&self, content: Content<'_>, message: Option<&str>) -> Result<Vec<u8>, Failure> {
         let schema = &self.parsed.schema;
-        let as_json = |text: &str| schema.encode(text, message);
+        let as_json = |text: &str| schema.encode_with_warning(text, message);
         let as_string = |text: &str| as_json(&serde_json::Value::from(text).to_string());
         let encoded = match content {
             Content::Decoded(decoded) => {
                 let own = decoded.message.as_deref().filter(|_| schema.format() == Format::Protobuf);
-                schema.encode(&decoded.json, message.or(own))
+                schema.encode_with_warning(&decoded.json, message.or(own))
             }
             // A topic without schemas has its JSON documents printed as strings.
             Content::String(text) => as_string(&text).or_else(|_| as_json(&text)),
@@ -204,12 +205,19 @@ impl Target {
                 let text = str::from_utf8(&bytes).map_err(|_| Failure::new("it is not JSON in UTF-8"))?;
                 match as_json(text) {
                     // A string needs no quotes, but broken JSON must not pass for one.
-                    Err(error) if !text.trim_start().starts_with(['{', '[', '"']) => as_string(text).or(Err(error)),
+                    Err(error) if !text.trim_start().starts_with(['{', '[', '"']) => {
+                        as_string(text).ok().filter(|(_, warning)| warning.is_none()).ok_or(error)
+                    }
                     encoded => encoded,
                 }
             }
         };
-        encoded.map_err(|error| Failure::new(error.to_string()))
+        let (payload, warning) = encoded.map_err(|error| Failure::new(error.to_string()))?;
+        if let Some(warning) = warning {
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| note(format!("warning: {warning}. Further such values get no warning.")));
+        }
+        Ok(payload)
     }
 
     fn framed(&self, bytes: &[u8]) -> Vec<u8> {
