@@ -111,6 +111,26 @@ def settings_of_apaches_image(folder, variables: dict[str, str], file: str) -> d
     return dict(setting.split("=", 1) for setting in done.stdout.split("\0")[1:])
 
 
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/opt/bitnami/kafka/config/server.properties",
+        "/bitnami/kafka/config/kraft/server.properties",
+        "/etc/kafka/kafka.properties",
+    ],
+)
+def test_a_mounted_settings_file_is_read_or_named(containers, path):
+    container = containers()
+    container.run("sh", "-c", f"mkdir -p $(dirname {path}) && cat >{path}", given="num.partitions=5\n")
+    container.run("/etc/confluent/docker/configure")
+    broker = container.start({"KAFKA_NODE_ID": "7"})
+    container.wait_for("ready in", broker)
+    assert settings_of(container, 7)["num.partitions"] == "5"
+    assert container.stop(broker) == 0
+    container.run("sh", "-c", "cat >/mnt/shared/config/server.properties", given="num.partitions=6\n")
+    container.wait_for(f"{path}: it is not read", container.start({"KAFKA_NODE_ID": "7"}))
+
+
 def test_variables_mean_what_they_mean_in_apaches_image(containers, tmp_path):
     container = containers()
     file = "num.partitions=5\nlog.segment.bytes=2000000\n"

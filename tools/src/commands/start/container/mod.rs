@@ -24,8 +24,22 @@ use crate::support::java_options::JavaOptions;
 use crate::support::local_controller;
 use crate::support::output::note;
 
-/// The mount paths of the settings in the images of apache/kafka and Bitnami.
-const SETTINGS: &[&str] = &["/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"];
+/// The paths of the settings in the images of apache/kafka, Bitnami and Confluent. The first file that exists is read.
+const SETTINGS: &[&str] = &[
+    "/mnt/shared/config/server.properties",
+    "/bitnami/kafka/config/server.properties",
+    "/opt/bitnami/kafka/config/server.properties",
+    "/opt/kafka/config/server.properties",
+    "/etc/kafka/docker/server.properties",
+    "/etc/kafka/server.properties",
+    "/bitnami/kafka/config/kraft/server.properties",
+    "/opt/bitnami/kafka/config/kraft/server.properties",
+    "/opt/kafka/config/kraft/server.properties",
+    "/etc/kafka/kraft/server.properties",
+    "/etc/kafka/kafka.properties",
+];
+/// The first line of the file that packaging/container/confluent/configure writes. Nobody has mounted that file.
+const GENERATED: &str = "# Written by /etc/confluent/docker/configure";
 /// The data directory of apache/kafka's image.
 const DATA_DIRECTORY: &str = "/var/lib/kafka/data";
 /// The data directory of Bitnami's image. It is used if one of `BITNAMI_VOLUMES` is mounted.
@@ -47,8 +61,7 @@ const FROM_FILES: &[&str] = &[
 /// The broker's configuration in the container's environment.
 pub(super) struct Container {
     environment: Environment,
-    /// The folder with the settings, if a variable names it.
-    mounted: Option<PathBuf>,
+    settings_file: Option<PathBuf>,
     secrets: Secrets,
     java: JavaOptions,
 }
@@ -71,8 +84,9 @@ impl Container {
         let java =
             JavaOptions::of(|name| variables.get(name).cloned()).or_jaas_file(secrets.mounted("kafka_jaas.conf"));
         environment.notices.extend(java.notice());
-        let mut container = Self { environment, mounted, secrets, java };
-        if container.settings_file().is_some() {
+        let settings_file = find_settings(mounted.as_deref(), &mut environment.notices);
+        let mut container = Self { environment, settings_file, secrets, java };
+        if container.settings_file.is_some() {
             container.environment.notices.extend(container.secrets.drop_users());
         }
         Ok(container)
@@ -80,9 +94,9 @@ impl Container {
 
     /// The settings of the broker: a file, then the variables, then the command line.
     pub(super) fn settings(&self, arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
-        let file = match (arguments.file()?, self.settings_file()) {
+        let file = match (arguments.file()?, &self.settings_file) {
             (Some(settings), _) => settings,
-            (None, Some(path)) => read_file(&path)?,
+            (None, Some(path)) => read_file(path)?,
             (None, None) => Vec::new(),
         };
         let mut settings = self.environment.over(file);
@@ -100,7 +114,7 @@ impl Container {
         let mut settings = self.settings(arguments)?;
         self.secrets.check_plaintext(&settings)?;
         let mut hints = stores::add(&self.secrets, &mut settings)?;
-        let has_bitnami_defaults = self.environment.is_bitnami && self.settings_file().is_none();
+        let has_bitnami_defaults = self.environment.is_bitnami && self.settings_file.is_none();
         hints.extend(users::add(&self.secrets, has_bitnami_defaults, &self.java, &mut settings)?);
         let check = |settings: &[Setting]| configure_with(settings, &self.java, hints.clone());
         let (mut config, mut notices) = check(&settings)?;
@@ -111,11 +125,6 @@ impl Container {
         }
         notices.extend(quorum::notice(&config, initial));
         Ok((config, [self.environment.notices.clone(), notices].concat()))
-    }
-
-    fn settings_file(&self) -> Option<PathBuf> {
-        let named = self.mounted.iter().map(|folder| folder.join("server.properties"));
-        named.chain(SETTINGS.iter().map(PathBuf::from)).find(|path| path.exists())
     }
 
     /// Formats new data directories if a cluster id or SCRAM users are given, or the node belongs to a cluster.
@@ -151,6 +160,23 @@ impl Container {
         users.iter().for_each(|user| directories.add_user(user));
         directories.empty.iter().try_for_each(|directory| directories.format(directory))
     }
+}
+
+/// The mounted settings file. `folder` comes from a variable. Each further file with other settings gets a notice.
+fn find_settings(folder: Option<&Path>, notices: &mut Vec<Notice>) -> Option<PathBuf> {
+    let named = folder.map(|folder| folder.join("server.properties"));
+    let paths = named.into_iter().chain(SETTINGS.iter().map(PathBuf::from));
+    // A file that cannot be looked up fails the start when it is read.
+    let existing = paths.filter(|path| path.try_exists().unwrap_or(true) || path.is_symlink());
+    let mut files = existing
+        .map(|path| (read_small_text(&path).unwrap_or_default(), path))
+        .filter(|(text, _)| !text.starts_with(GENERATED));
+    let (chosen_text, chosen) = files.next()?;
+    for (_, path) in files.filter(|(text, _)| *text != chosen_text) {
+        let message = format!("it is not read, because {} exists; mount only one of them", chosen.display());
+        notices.push(secrets::notice(&path.to_string_lossy(), message));
+    }
+    Some(chosen)
 }
 
 /// Chooses the data directory from the text of `/proc/self/mountinfo`, whose fifth field is the mount point.
