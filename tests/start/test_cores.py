@@ -40,3 +40,18 @@ def test_more_shards_than_cores_take_the_cores_in_turn(brokers):
     broker = brokers.create("corelane-16").start()
     assert len([line for line in told_by(broker, 1, shards=16) if "moved_away" in line]) == 16
     assert cores_of_shards(broker.process.pid) == {str(core) for core in sorted(os.sched_getaffinity(0))[:16]}
+
+
+def test_a_node_that_takes_only_some_cores_pins_nothing(brokers):
+    allowed = os.sched_getaffinity(0)
+    if len(allowed) < 2:
+        pytest.skip("this machine has one core")
+    broker = brokers.create("corelane-1")
+    command = broker.command()
+    option = command.index("--cores")
+    broker.command = lambda: command
+    for shards, pinned in [(len(allowed) - 1, set()), (len(allowed), allowed)]:
+        command[option : option + 2] = ["--shards", str(shards)]
+        broker.start()
+        assert {int(cores) for cores in cores_of_shards(broker.process.pid) if cores.isdecimal()} == pinned
+        broker.stop()

@@ -29,13 +29,15 @@ use crate::tls::TlsListeners;
 pub type OnReady = Box<dyn FnOnce(Ready) + Send>;
 
 /// Runs a node with one shard on each of `cores` until SIGTERM or SIGINT. The shards answer `queries` from the
-/// beginning. A second signal ends the process at once, as `kill -9` does.
+/// beginning. A second signal ends the process at once, as `kill -9` does. With `is_unpinned`, the kernel places the
+/// shards.
 ///
 /// # Errors
 /// The node could not start, or could not stop cleanly.
 pub fn run(
     config: BrokerConfig,
     cores: &[usize],
+    is_unpinned: bool,
     log: Logging,
     queries: Option<Arc<MetricsInbox>>,
     ready: OnReady,
@@ -58,7 +60,7 @@ pub fn run(
         config,
     });
     let node = Arc::new(Node { settings, queries, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });
-    run_shards(cores, &node)?;
+    run_shards(cores, is_unpinned, &node)?;
     node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
 }
 
@@ -71,10 +73,11 @@ struct Node {
 }
 
 /// Runs the shards with io_uring, or on epoll where that cannot be used.
-fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
+fn run_shards(cores: &[usize], is_unpinned: bool, node: &Arc<Node>) -> Result<(), StartError> {
     let config = &node.settings.config;
     let options = ShardOptions {
         has_control_thread: true,
+        is_unpinned,
         spin: Duration::from_micros(config.spin_us.into()),
         // A timeout of 0 would select the system's default.
         peer_timeout: node.settings.connection_idle_ms_max().map(|ms| Duration::from_millis(ms.max(1))),

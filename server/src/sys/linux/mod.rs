@@ -54,6 +54,8 @@ pub struct ShardOptions {
     /// One more executor runs beside the shards, as [`Sys::control`](super::Sys::control). It is not pinned and never
     /// spins.
     pub has_control_thread: bool,
+    /// The kernel places the shards, and the list of cores gives only their number.
+    pub is_unpinned: bool,
 }
 
 /// The state of a shard that the shared operations use.

@@ -46,6 +46,7 @@ pub(crate) struct Beginning<M> {
     pub(crate) id: ShardId,
     /// `None` for the control thread.
     core: Option<usize>,
+    is_unpinned: bool,
     pub(crate) mailbox: MailboxParts<M>,
     pub(crate) workers: Workers,
     report: mpsc::Sender<io::Result<()>>,
@@ -62,9 +63,10 @@ impl<M> Beginning<M> {
         if self.is_control() { "corelane-control".to_owned() } else { format!("corelane-shard-{}", self.id) }
     }
 
-    /// Binds the calling thread to the shard's core. The control thread keeps the cores of the process.
+    /// Binds the calling thread to the shard's core. Unpinned shards and the control thread keep the cores of the
+    /// process.
     pub(crate) fn pin(&self) -> io::Result<()> {
-        let Self { id, core: Some(core), .. } = self else { return Ok(()) };
+        let Self { id, core: Some(core), is_unpinned: false, .. } = self else { return Ok(()) };
         let explained =
             |error: io::Error| io::Error::new(error.kind(), format!("shard {id} cannot run on core {core}: {error}"));
         pin_to_core(*core).map_err(explained)
@@ -111,7 +113,16 @@ where
         // Started here and not by the shard, whose threads would inherit its one core.
         let workers = Workers::start(id, Arc::clone(&doorbells), device_threads)?;
         let (start, go) = mpsc::channel();
-        let beginning = Beginning { node: Arc::clone(&node), id, core, mailbox, workers, report: report.clone(), go };
+        let beginning = Beginning {
+            node: Arc::clone(&node),
+            id,
+            core,
+            is_unpinned: options.is_unpinned,
+            mailbox,
+            workers,
+            report: report.clone(),
+            go,
+        };
         let run = run.clone();
         let thread = thread::Builder::new().name(beginning.name()).stack_size(STACK_BYTES).spawn(move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(beginning))) {

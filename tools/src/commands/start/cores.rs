@@ -1,7 +1,5 @@
 //! `--cores`: which cores the shards run on.
 
-use rustix::thread::{CpuSet, sched_setaffinity};
-
 /// Which cores the shards run on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Cores {
@@ -65,15 +63,6 @@ impl Cores {
                 None => Ok(list),
             },
         }
-    }
-}
-
-/// Lets the calling thread run on any of these cores.
-pub(super) fn unpin(allowed: &[usize]) {
-    let mut set = CpuSet::new();
-    allowed.iter().for_each(|core| set.set(*core));
-    if let Err(error) = sched_setaffinity(None, &set) {
-        tracing::warn!("the shard stays on one core: {error}");
     }
 }
 

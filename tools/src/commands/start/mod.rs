@@ -24,7 +24,7 @@ use crate::support::failure::Failure;
 mod container;
 mod cores;
 mod dev;
-mod forming;
+pub(crate) mod forming;
 pub(crate) mod hang_up;
 mod host_name;
 mod http;
@@ -38,7 +38,8 @@ pub(crate) struct Start {
     #[command(flatten)]
     settings: BrokerSettings,
     /// Cores to run on: a number of cores, or which ones, as 0,1 or 2-5. By default a broker takes all that the process
-    /// may use, and a node that is only a controller takes one.
+    /// may use, and a node that is only a controller takes one. Without this option, shards are pinned only if they
+    /// take all those cores.
     #[arg(long, value_name = "CORES", value_parser = Cores::parse)]
     cores: Option<Cores>,
     /// Number of shards, for tests and benchmarks. They are assigned to the cores round-robin. The default is one per
@@ -95,18 +96,13 @@ impl Start {
         joining.map_or(Ok(()), |joining| joining.restart_if_id_is_lost())
     }
 
-    /// A test suite runs many brokers at once. Each has one shard, which the kernel may move to an idle core.
-    fn has_unpinned_shard(&self) -> bool {
-        self.dev.is_on && self.cores.is_none() && self.shards.is_none_or(|count| count == 1)
-    }
-
     /// The core of each shard.
     fn shard_cores(&self, config: &BrokerConfig, allowed: &[usize]) -> Result<Vec<usize>, Failure> {
         let first = |count| allowed.iter().copied().take(count).collect();
         let cores: Vec<usize> = match self.cores.clone() {
             Some(cores) => cores.choose(allowed).map_err(|error| Failure::new(error.to_string()))?,
-            // The server pins it until it is ready. Brokers that start together are on different cores.
-            None if self.has_unpinned_shard() => vec![rustix::thread::sched_getcpu()],
+            // A test suite runs many brokers at once.
+            None if self.dev.is_on && self.shards.is_none() => first(1),
             // Its work is on the control thread, and its shard holds no partitions.
             None if !config.is_broker => first(1),
             // A container's CPU quota may allow fewer cores than its affinity mask.
@@ -130,14 +126,14 @@ impl Start {
         hang_up::stop_at_hang_up()?;
         // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
         let (queries, web) = http::start(&config, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
-        let (started, is_broker, is_unpinned) = (Instant::now(), config.is_broker, self.has_unpinned_shard());
+        let started = Instant::now();
+        let is_broker = config.is_broker;
+        // Nodes that each use a part of the machine would all choose its first cores.
+        let is_unpinned = self.cores.is_none() && !allowed.iter().all(|core| cores.contains(core));
         let ready_file = ready_file.map(ReadyFile::writer).zip(config.advertised.first().cloned());
         let kafka_lines = self.from_environment.then(|| kafka_ready_lines(&config));
         // This runs on the thread of shard 0.
         let announce = move |ready: Ready| {
-            if is_unpinned {
-                cores::unpin(&allowed);
-            }
             if let Some(recovery) = recovery {
                 recovery.finish();
             }
@@ -156,7 +152,7 @@ impl Start {
             service::notify_ready();
         };
         parent::note_node_runs();
-        let outcome = process::run(config, &cores, log, queries, Box::new(announce));
+        let outcome = process::run(config, &cores, is_unpinned, log, queries, Box::new(announce));
         outcome.map_err(|error| self.dev.explain_ports(Failure::new(error.to_string())))
     }
 }
