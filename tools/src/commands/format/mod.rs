@@ -25,6 +25,7 @@ use corelane_core::security::sasl::NewUser;
 use corelane_perf::report::wall_clock;
 
 use self::levels::Levels;
+use crate::commands::start::forming::stored::member_config;
 use crate::support::broker_settings::{BrokerSettings, configure};
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
@@ -79,6 +80,9 @@ pub(crate) struct NewCluster {
 impl NewCluster {
     /// Validates the settings of the node that is to be formatted.
     pub(crate) fn read(&self, mut settings: Vec<Setting>) -> Result<BrokerConfig, Failure> {
+        if let Some(config) = member_config(&settings)? {
+            return Ok(config);
+        }
         let are_several = self.initial_controllers.as_ref().is_some_and(|all| all.contains(','));
         let is_controller = |it: &Setting| it.name == "process.roles" && it.value.contains("controller");
         if are_several && settings.iter().any(is_controller) {
@@ -196,6 +200,11 @@ impl<'a> Directories<'a> {
 
     /// Takes the voters that the cluster starts with.
     pub(crate) fn choose_voters(&mut self, cluster: &NewCluster) -> Result<(), Failure> {
+        // A node that only gets another disk has its voters already.
+        let names_voters = cluster.standalone || cluster.initial_controllers.is_some();
+        if !names_voters && !self.empty.is_empty() && self.formatted.iter().any(|it| self.has_metadata_log(it)) {
+            return Ok(());
+        }
         if let Some(voters) = cluster.voters(self.config)? {
             self.voters = voters;
         }

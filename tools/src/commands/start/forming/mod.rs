@@ -11,6 +11,7 @@ mod join_file;
 mod new_member;
 mod peers;
 mod settings;
+pub(crate) mod stored;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
