@@ -205,7 +205,7 @@ fn check_drained(admin: &mut Admin, id: i32) -> Result<(), Failure> {
     } else if admin.brokers()?.contains(&NodeId(id)) {
         ("is up", "Stop it".to_owned())
     } else {
-        return Ok(());
+        return voters::check_leaves_no_vote(admin, NodeId(id));
     };
     let remedy = format!("{step} first. `kafka-cluster unregister` does not check this.");
     Err(Failure::new(format!("broker {id} {state}")).remedy(remedy))

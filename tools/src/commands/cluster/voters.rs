@@ -204,7 +204,7 @@ pub(super) fn removable(admin: &mut Admin, id: NodeId) -> Result<Uuid, Failure> 
         return Err(Failure::new("the voters come from controller.quorum.voters, and cannot be changed")
             .remedy("`kafka-features upgrade --feature kraft.version=1` moves them into the metadata log."));
     }
-    let present = count_running(admin, &quorum, id)?;
+    let present = count_running(admin, &quorum, |voter| voter != id)?;
     if 2 * present <= others.len() {
         let left = others.len();
         return Err(Failure::new(format!(
@@ -215,14 +215,35 @@ pub(super) fn removable(admin: &mut Admin, id: NodeId) -> Result<Uuid, Failure> 
     Ok(voter.replica_directory_id)
 }
 
-/// Counts the other voters that fetch after `before`, up to their majority. One that has just died is not away yet.
-fn count_running(admin: &mut Admin, before: &PartitionData, except: NodeId) -> Result<usize, Failure> {
+/// A retired node that stays a voter counts against every majority. One that runs on as a controller keeps its vote.
+pub(super) fn check_leaves_no_vote(admin: &mut Admin, id: NodeId) -> Result<(), Failure> {
+    let (quorum, _) = describe_quorum(admin)?;
+    let Some(voter) = quorum.current_voters.iter().find(|voter| voter.replica_id == id) else { return Ok(()) };
+    if count_running(admin, &quorum, |voter| voter == id)? > 0 {
+        return Ok(());
+    }
+    let first = match voter.replica_directory_id {
+        Uuid::ZERO => "Make the voters dynamic with `kafka-features upgrade --feature kraft.version=1`. ",
+        _ => "",
+    };
+    Err(Failure::new(format!("node {id} is still a voter, so the quorum would count it as failed")).remedy(format!(
+        "{first}Run `corelane cluster quorum remove-controller --id {id}`, give its vote to another node with `corelane \
+         cluster quorum add-controller --id NODE`, and repeat this. `kafka-cluster unregister` does not check this."
+    )))
+}
+
+/// Counts the chosen voters that fetch after `before`, up to their majority. One that has just died is not away yet.
+fn count_running(
+    admin: &mut Admin,
+    before: &PartitionData,
+    is_chosen: impl Fn(NodeId) -> bool,
+) -> Result<usize, Failure> {
     let before_ms = before.current_voters.iter().map(|voter| voter.last_fetch_timestamp.0).max().unwrap_or_default();
     let begun = Instant::now();
     loop {
         std::thread::sleep(POLL_INTERVAL);
         let mut others = describe_quorum(admin)?.0.current_voters;
-        others.retain(|voter| voter.replica_id != except);
+        others.retain(|voter| is_chosen(voter.replica_id));
         let running = others.iter().filter(|it| it.last_fetch_timestamp.0 > before_ms + HELD_FETCH_MS).count();
         if 2 * running > others.len() || begun.elapsed() >= FETCH_TIMEOUT {
             return Ok(running);
