@@ -14,6 +14,7 @@ from harness.errors import (
     INVALID_REQUIRED_ACKS,
     INVALID_TIMESTAMP,
     MESSAGE_TOO_LARGE,
+    NOT_LEADER_OR_FOLLOWER,
     OUT_OF_ORDER_SEQUENCE_NUMBER,
     UNKNOWN_TOPIC_ID,
     UNKNOWN_TOPIC_OR_PARTITION,
@@ -277,14 +278,25 @@ def test_an_unknown_producer_may_start_anywhere(session, made):
     assert producer.produce(42).error == 0
 
 
-def test_no_batch_overtakes_a_first_batch_that_was_refused(session, broker, topic):
-    """Kafka stores the second batch, and librdkafka then reports the first one as delivered too."""
+@pytest.mark.parametrize("first", [0, 40], ids=["new", "forgotten"])
+def test_no_batch_overtakes_one_that_was_refused(session, broker, topic, first):
+    """Kafka stores the later batches, and librdkafka then reports the first one as delivered too."""
     producer = Sequenced(session, topic)
-    assert producer.produce(0, 8).error == UNKNOWN_TOPIC_OR_PARTITION
+    assert producer.produce(first).error == UNKNOWN_TOPIC_OR_PARTITION
     create_topic(broker, topic)
-    assert producer.produce(8).error == (0 if broker.is_reference else OUT_OF_ORDER_SEQUENCE_NUMBER)
+    errors = {producer.produce(first + later).error for later in range(1, 5)}
+    assert errors == {0 if broker.is_reference else NOT_LEADER_OR_FOLLOWER}
     if not broker.is_reference:
-        assert [producer.produce(0, 8).base_offset, producer.produce(8).base_offset] == [0, 8]
+        assert [producer.produce(first + each).base_offset for each in range(5)] == [0, 1, 2, 3, 4]
+
+
+def test_a_gap_shows_when_the_producer_gives_a_refused_batch_up(session, broker, made):
+    producer = Sequenced(session, made)
+    assert producer.produce(0).error == 0
+    batch = small(b"value", producer_id=producer.producer_id, producer_epoch=producer.epoch, base_sequence=1)
+    assert session.produce(made, batch.encode().replace(b"value", b"vague")).error == CORRUPT_MESSAGE
+    assert producer.produce(2).error == (OUT_OF_ORDER_SEQUENCE_NUMBER if broker.is_reference else NOT_LEADER_OR_FOLLOWER)
+    assert producer.produce(2).error == OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
 def test_epochs(session, made):
