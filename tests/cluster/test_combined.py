@@ -2,7 +2,7 @@
 
 import pytest
 
-from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, producer_epochs, read_acknowledged
 from crash.test_kill import Load
 from harness.batch import decode_all, small
 from harness.combined_cluster import CombinedCluster
@@ -78,7 +78,7 @@ def test_a_single_node_gets_a_second_broker(combined_with, brokers, tmp_path, re
 
     load.stop()
     stored = consume_all(cluster.address, {"orders": 2})
-    assert_nothing_lost(read_acknowledged(load.path), stored, partitions_counted_anew(cluster, "orders"))
+    assert_nothing_lost(read_acknowledged(load.path), stored, producer_epochs(cluster, "orders"))
     for index in range(2):
         cluster.await_isr("orders", CONTROLLER_ID, 2, index=index)
         cluster.await_equal_logs("orders", index)

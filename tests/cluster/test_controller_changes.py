@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, producer_epochs, read_acknowledged
 from crash.test_kill import Load
 from harness.batch import small
 from harness.cluster import Cluster
@@ -45,7 +45,7 @@ def test_ours_replaces_the_controller_of_kafka_and_back(started, tmp_path, reque
         load.await_progress()
     load.stop()
     stored = consume_all(cluster.address, {"orders": 1})
-    assert_nothing_lost(read_acknowledged(load.path), stored, partitions_counted_anew(cluster, "orders"))
+    assert_nothing_lost(read_acknowledged(load.path), stored, producer_epochs(cluster, "orders"))
 
 
 def has_the_controller_decide(cluster, work, topic):

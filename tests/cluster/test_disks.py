@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, producer_epochs, read_acknowledged
 from crash.load import CODECS
 from crash.test_kill import Load
 from harness.batch import small
@@ -73,7 +73,7 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
         until("the broker leads again", leads_again)
         load.stop()
         logs = consume_all(cluster.address, {TOPIC: PARTITIONS})
-        assert_nothing_lost(read_acknowledged(load.path), logs, partitions_counted_anew(cluster, TOPIC))
+        assert_nothing_lost(read_acknowledged(load.path), logs, producer_epochs(cluster, TOPIC))
     finally:
         load.end()
         disk.free()

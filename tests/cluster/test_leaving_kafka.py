@@ -1,7 +1,7 @@
-"""Does a whole cluster leave Apache Kafka, and return, while clients work and nobody restarts them?
+"""Does a whole cluster leave Apache Kafka, and return, while clients work?
 
 The other program replaces one node at a time, on its directory. In each mix of voters, each program leads the quorum.
-The checks are those of test_quorum_faults.py.
+The checks are those of test_quorum_faults.py. Only the copier may need a restart, when its coordinator was replaced.
 """
 
 import pytest

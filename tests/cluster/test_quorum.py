@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, producer_epochs, read_acknowledged
 from crash.test_kill import Load
 from harness.batch import small
 from harness.cluster import KINDS
@@ -80,7 +80,7 @@ def test_the_loss_of_each_node_loses_nothing(quorum_with, is_static, tmp_path, r
                 cluster.await_isr(topic, 1, 2, 3, index=index)
     load.stop()
     stored = consume_all(cluster.address, {"many": PARTITIONS})
-    assert_nothing_lost(read_acknowledged(load.path), stored, partitions_counted_anew(cluster, "many"))
+    assert_nothing_lost(read_acknowledged(load.path), stored, producer_epochs(cluster, "many"))
 
 
 @pytest.mark.full_only

@@ -2,7 +2,6 @@
 
 import time
 from collections import Counter
-from collections.abc import Collection
 from dataclasses import dataclass
 
 import confluent_kafka
@@ -70,15 +69,22 @@ def consume_all(address: str, topics: dict[str, int]) -> dict[tuple[str, int], l
     return logs
 
 
-def partitions_counted_anew(cluster, topic: str) -> set[tuple[str, int]]:
-    """Those in which a producer has begun to count anew. In all of them the replicas are equal, and no batch is there twice."""
-    found = set()
+def producer_epochs(cluster, topic: str) -> dict[tuple[str, int], dict[int, int]]:
+    """The producer epoch of each batch, by partition and offset. The replicas must be equal, and no batch there twice.
+
+    Only Kafka and earlier releases make librdkafka raise its epoch, with OUT_OF_ORDER_SEQUENCE_NUMBER behind a refusal.
+    """
+    found = {}
     for partition in range(cluster.partitions(topic)):
         batches = decode_all(cluster.await_equal_logs(topic, partition))
         numbers = Counter((batch.producer_id, batch.producer_epoch, batch.base_sequence) for batch in batches)
         assert max(numbers.values()) == 1, f"a batch is there twice: {numbers.most_common(3)}"
-        if any(batch.producer_epoch > 0 for batch in batches):
-            found.add((topic, partition))
+        found[topic, partition] = {batch.base_offset: batch.producer_epoch for batch in batches}
+    renumbered = [place for place, epochs in found.items() if any(epochs.values())]
+    if renumbered and not cluster.has_had_other_brokers:
+        # Duplicates are the worse finding.
+        assert_nothing_lost([], consume_all(cluster.address, {topic: len(found)}))
+        raise AssertionError(f"producers have renumbered their batches in {renumbered}")
     return found
 
 
@@ -101,11 +107,10 @@ def assert_copied_once(cluster, source: str, target: str) -> None:
     assert copies == wanted, "each record is copied once"
 
 
-def assert_nothing_lost(acknowledged: list[Acknowledged], logs: dict, renumbered: Collection = ()) -> None:
+def assert_nothing_lost(acknowledged: list[Acknowledged], logs: dict, epochs: dict | None = None) -> None:
     """Every acknowledged record is at its offset, none is there twice, and each producer's are in its order.
 
-    `renumbered`: partitions in which a producer has begun to count anew after an error. What it was not sure of, it may have
-    sent again under a new number, which no broker can recognise.
+    `epochs`: the result of `producer_epochs`. A record may come again in a later epoch, which no broker can recognise.
     """
     found = {(*place, offset): (producer, sequence) for place, log in logs.items() for offset, producer, sequence in log}
     somewhere = {(*place, producer, sequence) for place, log in logs.items() for _, producer, sequence in log}
@@ -121,12 +126,17 @@ def assert_nothing_lost(acknowledged: list[Acknowledged], logs: dict, renumbered
     for place, log in logs.items():
         offsets = [offset for offset, _, _ in log]
         assert offsets == list(range(len(offsets))), f"{place}: offsets have gaps"
-        if place in renumbered:
-            # The first of each.
-            log = sorted({(producer, sequence): (at, producer, sequence) for at, producer, sequence in log[::-1]}.values())
-        counts = Counter((producer, sequence) for _, producer, sequence in log)
+        epoch_at = (epochs or {}).get(place, {})
+        counts: Counter = Counter()
+        epoch = None
+        for offset, producer, sequence in log:
+            epoch = epoch_at.get(offset, epoch)
+            counts[producer, sequence, epoch] += 1
         duplicates = [record for record, count in counts.items() if count > 1]
         assert not duplicates, f"{place}: duplicates: {len(duplicates)}, first {duplicates[:3]}"
+        if epoch_at:
+            # The first of each.
+            log = sorted({(producer, sequence): (at, producer, sequence) for at, producer, sequence in log[::-1]}.values())
         last: dict[str, int] = {}
         for offset, producer, sequence in log:
             assert sequence > last.get(producer, -1), f"{place}: order: {producer} {sequence} at {offset}"

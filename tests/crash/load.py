@@ -17,6 +17,9 @@ import confluent_kafka
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 DELIVERY_SECONDS_MAX = 120
+# A low rate would leave one batch in flight. So it comes in bursts, with a batch for each record.
+BURST_RECORDS = 5
+BURST_RATE_MAX = 200
 PADDING = "".join(f"{number * number} " for number in range(600)).encode()
 
 
@@ -30,7 +33,7 @@ def payload(producer: str, sequence: int) -> bytes:
 class Producer:
     """One client; its sequence runs per partition, as the order that a reader may rely on does."""
 
-    def __init__(self, broker: str, codec: str, acknowledged):
+    def __init__(self, broker: str, codec: str, acknowledged, has_bursts: bool = False):
         self.name = codec
         self.acknowledged = acknowledged
         self.failures: list[str] = []
@@ -42,6 +45,7 @@ class Producer:
                 "enable.idempotence": True,
                 "acks": -1,
                 "linger.ms": 2,
+                "batch.num.messages": 1 if has_bursts else 10_000,
                 "message.timeout.ms": DELIVERY_SECONDS_MAX * 1000,
                 # Short pauses, so that the time from a kill to the next ack is the broker's.
                 "reconnect.backoff.ms": 5,
@@ -90,7 +94,8 @@ def main() -> int:
         places += [(name, partition) for partition in range(int(partitions))]
 
     with open(acknowledged_path, "w") as acknowledged:
-        producers = [Producer(broker, codec, acknowledged) for codec in CODECS]
+        burst = BURST_RECORDS if int(rate) <= BURST_RATE_MAX else 1
+        producers = [Producer(broker, codec, acknowledged, burst > 1) for codec in CODECS]
         started, sent = time.monotonic(), 0
         while not stopping and not any(producer.failures for producer in producers):
             due = int((time.monotonic() - started) * int(rate)) - sent
@@ -98,9 +103,10 @@ def main() -> int:
                 # No flood after a long pause of the broker: what a stalled second owed is let go.
                 started = time.monotonic() - sent / int(rate)
                 continue
-            for _ in range(due):
+            for _ in range(due - due % burst):
                 # Every producer meets every partition.
-                producers[sent % len(producers)].produce(*places[sent // len(producers) % len(places)])
+                turn = sent // burst
+                producers[turn % len(producers)].produce(*places[turn // len(producers) % len(places)])
                 sent += 1
             for producer in producers:
                 producer.client.poll(0)

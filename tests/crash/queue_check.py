@@ -1,7 +1,17 @@
 """Checks the history of a share group: no confirmed record returns, and no other is lost."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+
+# One answer to a ShareFetch with the clients' default limit.
+BUFFERED_RECORDS_MAX = 500
+
+
+@dataclass(frozen=True)
+class Fault:
+    began_at: float
+    # Values count up. This one and all higher ones were produced after the fault had ended.
+    next_value: int
 
 
 @dataclass
@@ -28,17 +38,23 @@ class History:
     def lost(self, produced: set[str]) -> set[str]:
         return produced - {each.value for each in self.attempts if each.is_finished}
 
-    def repeated(self, faults_at: list[float]) -> list[tuple[Attempt, Attempt]]:
+    def repeated(self, faults: list[Fault]) -> list[tuple[Attempt, Attempt]]:
         """Pairs of a confirmed delivery and one that the broker made after the confirmation."""
         by_value = defaultdict(list)
         for attempt in self.attempts:
             by_value[attempt.value].append(attempt)
         pairs = ((first, second) for same in by_value.values() for first in same for second in same)
-        return [pair for pair in pairs if is_repetition(*pair, faults_at)]
+        repeated = []
+        excused: Counter[tuple[Fault | None, float]] = Counter()
+        for first, second in pairs:
+            if first.confirmed_at is not None and second.poll_began_at >= first.confirmed_at:
+                fault = next((fault for fault in faults if may_be_buffered(first, second, fault)), None)
+                excused[fault, second.opened_at] += 1
+                if fault is None or excused[fault, second.opened_at] > BUFFERED_RECORDS_MAX:
+                    repeated.append((first, second))
+        return repeated
 
 
-def is_repetition(first: Attempt, second: Attempt, faults_at: list[float]) -> bool:
-    if first.confirmed_at is None or second.poll_began_at < first.confirmed_at:
-        return False
-    # Clients buffer records. If a fault freed the record for `first`, then `second` may be the copy from before it.
-    return not any(second.opened_at < fault < first.poll_ended_at for fault in faults_at)
+def may_be_buffered(first: Attempt, second: Attempt, fault: Fault) -> bool:
+    """Clients buffer records. If a fault freed the record for `first`, then `second` may be the copy from before it."""
+    return second.opened_at < fault.began_at < first.poll_ended_at and int(first.value) < fault.next_value

@@ -11,7 +11,7 @@ from typing import Any
 
 from confluent_kafka import Producer
 
-from crash.queue_check import Attempt, History
+from crash.queue_check import Attempt, Fault, History
 from harness.drivers import Franz, JsonLines
 from harness.share_consumers import ACCEPT, REJECT, RELEASE, SHARE_CLIENTS, Delivery, ShareConsumer, configure_group
 from harness.waiting import NotYet, until
@@ -45,7 +45,7 @@ class QueueWork(ExitStack):
         self.address = address
         self.histories = {f"workers-{number}": History() for number in range(groups)}
         self.produced: set[str] = set()
-        self.faults_at: list[float] = []
+        self.faults: list[Fault] = []
         self._numbers = count()
         self._tasks: list[Future[None]] = []
         for group in self.histories:
@@ -70,8 +70,9 @@ class QueueWork(ExitStack):
                 for consumer in [ShareConsumer(holder, self.address, group, [TOPIC]) for group in self.histories]:
                     consumer.take()
                 self.await_progress()
-                self.faults_at.append(time.monotonic())
+                began_at = time.monotonic()
                 fault()
+                self.faults.append(Fault(began_at, next(self._numbers)))
                 kill(holder)
                 self.await_progress()
             self._check(RECOVERY_SECONDS_MAX)
@@ -103,7 +104,7 @@ class QueueWork(ExitStack):
 
         until("all records are finished", has_all, seconds)
         for group, history in self.histories.items():
-            repeated = history.repeated(self.faults_at)
+            repeated = history.repeated(self.faults)
             values = {first.value for first, _ in repeated}
             assert not repeated, f"{group} got {len(values)} confirmed records again: {repeated[:3]}"
 

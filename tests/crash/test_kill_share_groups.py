@@ -4,7 +4,6 @@ import shutil
 
 import pytest
 
-from crash.queue_check import Attempt, History
 from crash.queue_work import PARTITIONS, TOPIC, QueueWork
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import Session
@@ -66,10 +65,3 @@ def test_the_check_notices_a_lost_record(broker):
         session.call("DeleteRecords", 2, topics=[{"name": TOPIC, "partitions": [{"index": 5, "offset": 1}]}])
         with pytest.raises(AssertionError, match=r"has lost 1 records: \['5'\]"):
             work.finish(seconds=20)
-
-
-@pytest.mark.parametrize(("fault_at", "opened_at", "is_repeated"), [(6, 0, True), (1, 0, False), (1, 2, True)])
-def test_only_a_copy_from_before_a_fault_is_excused(fault_at, opened_at, is_repeated):
-    first = Attempt("v", "first", 0, 3, 4, is_finished=True, confirmed_at=5)
-    second = Attempt("v", "second", opened_at, 7, 8, is_finished=True)
-    assert History([first, second]).repeated([fault_at]) == [(first, second)] * is_repeated

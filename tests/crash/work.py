@@ -7,7 +7,7 @@ from crash.check import (
     assert_copied_once,
     assert_nothing_lost,
     consume_all,
-    partitions_counted_anew,
+    producer_epochs,
     read_acknowledged,
 )
 from crash.test_kill import Load
@@ -47,7 +47,7 @@ class Work:
         self.load.stop()
         acknowledged = read_acknowledged(self.load.path)
         orders = consume_all(self.cluster.address, {"orders": 3})
-        assert_nothing_lost(acknowledged, orders, partitions_counted_anew(self.cluster, "orders"))
+        assert_nothing_lost(acknowledged, orders, producer_epochs(self.cluster, "orders"))
         self.copier.finish(sum(map(len, orders.values())))
         assert_copied_once(self.cluster, "orders", "copies")
         return acknowledged

@@ -39,6 +39,9 @@ CONTROLLERS: dict[str, type[Controller]] = {"kafka": KafkaController, "corelane"
 class Cluster:
     """`release`: one whose metadata.version the cluster has, the newest by default. `controller`: its kind."""
 
+    # A broker of Kafka or of an earlier release has run in it.
+    has_had_other_brokers = False
+
     def __init__(
         self,
         directory: Path,
@@ -96,6 +99,8 @@ class Cluster:
         self.spawn(self.controller)
 
     def spawn(self, node: Node) -> None:
+        if node.node_id in self.brokers and getattr(node, "binary", None) != Corelane.binary:
+            self.has_had_other_brokers = True
         node.spawn()
         assert node.process is not None
         self.links.process_ids[node.node_id] = node.process.pid
