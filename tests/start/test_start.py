@@ -54,14 +54,15 @@ def test_the_first_line_names_the_data_folder(corelane):
     assert any(f"127.0.0.1:{broker.port}" in line for line in lines[1:3])
 
 
+@pytest.mark.full_only
 def test_ready_in_time(corelane):
-    """From its own start to its readiness, as it says. This machine may be busy, so it has twenty tries."""
+    """From its own start to its readiness, as it says: the median of five starts."""
     measured = []
-    while not measured or (min(measured) >= READY_MS_MAX and len(measured) < 20):
+    for _ in range(5):
         broker = corelane().start()
         measured.append(int(re.search(r"ready in (\d+) ms", broker.output_tail()).group(1)))
         broker.stop()
-    assert min(measured) < READY_MS_MAX, measured
+    assert sorted(measured)[2] < READY_MS_MAX, measured
 
 
 def test_without_arguments(tmp_path):

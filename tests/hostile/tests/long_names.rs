@@ -35,6 +35,8 @@ const TURNOVER: usize = 4;
 const CPU_FACTOR: u64 = 4;
 /// Additional CPU time. One pass over the name for each part takes a multiple of it in a debug build.
 const CPU_SLACK_NS: u64 = 50_000_000;
+/// The same for a single round. A virtual machine charges its own stalls to the running thread.
+const STALL_NS_MAX: u64 = 500_000_000;
 
 /// Small coordinators, and no topics from one case that would change the next.
 const OPEN: [(&str, &str); 4] = [
@@ -47,6 +49,15 @@ const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.met
 
 fn long_name() -> KafkaString {
     "n".repeat(NAME_BYTES).into()
+}
+
+/// The number of runs. `tests/run --full` asks for five, whose median no single stall can change.
+fn rounds() -> usize {
+    std::env::var("CORELANE_COST_ROUNDS").map_or(1, |rounds| rounds.parse().expect("CORELANE_COST_ROUNDS is a number"))
+}
+
+fn cpu_slack_ns() -> u64 {
+    if rounds() > 1 { CPU_SLACK_NS } else { STALL_NS_MAX }
 }
 
 /// Time that this thread has run. The simulation runs the whole broker on it, and other processes do not count.
@@ -127,7 +138,7 @@ impl Case {
         let short = self.cost(clients, None, PARTS).await;
         if self.is_varied && SERVED.iter().any(|(key, versions)| *key == self.key && *versions.end() == self.version) {
             let many_ns = self.cost(clients, None, GROWTH * PARTS).await.cpu_ns;
-            if many_ns > CPU_FACTOR * GROWTH as u64 * short.cpu_ns + CPU_SLACK_NS {
+            if many_ns > CPU_FACTOR * GROWTH as u64 * short.cpu_ns + cpu_slack_ns() {
                 faults
                     .push(format!("{self:?}: {} ns of CPU, and {many_ns} for {GROWTH} times the parts", short.cpu_ns));
             }
@@ -137,7 +148,7 @@ impl Case {
             for (what, taken, most) in [
                 ("bytes held", long.peak_bytes as u64, long.known_bytes as u64),
                 ("bytes allocated", long.allocated_bytes as u64, (TURNOVER * long.known_bytes) as u64),
-                ("ns of CPU", long.cpu_ns, CPU_FACTOR * short.cpu_ns + CPU_SLACK_NS),
+                ("ns of CPU", long.cpu_ns, CPU_FACTOR * short.cpu_ns + cpu_slack_ns()),
             ] {
                 if taken > most {
                     faults.push(format!("{self:?}, text {text}: {taken} {what}, of at most {most}"));
@@ -173,8 +184,7 @@ async fn try_cases(clients: &Clients, cases: Vec<(usize, Case)>) -> Faults {
     faults
 }
 
-/// A virtual machine charges its own stalls to the running thread. The simulation repeats itself exactly, so a case
-/// fails only if it costs too much in a second run too.
+/// A case fails if it costs too much in most of the [`rounds`]. Its memory is the same in each.
 fn assert_costs_follow_sizes(
     shards: u16,
     configured: &[(&str, &str)],
@@ -190,11 +200,9 @@ fn assert_costs_follow_sizes(
         faults.take().expect("the story has ended")
     };
     let run = || cases_by_broker().into_iter().flat_map(run_on_new_broker).collect::<Faults>();
-    let mut faults = run();
-    if !faults.is_empty() {
-        let again = run();
-        faults.retain(|number, _| again.contains_key(number));
-    }
+    let runs: Vec<Faults> = (0..rounds()).map(|_| run()).collect();
+    let mut faults: Faults = runs.iter().flat_map(Faults::clone).collect();
+    faults.retain(|number, _| 2 * runs.iter().filter(|run| run.contains_key(number)).count() > runs.len());
     let faults: Vec<String> = faults.into_values().collect();
     assert!(faults.is_empty(), "requests cost more than their size:\n{}", faults.join("\n"));
 }

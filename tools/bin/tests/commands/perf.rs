@@ -257,7 +257,10 @@ fn records_are_timed_end_to_end() {
         "{text}"
     );
     let fanned = ["--topic", "timed", "--num-records", "50", "--record-size", "20", "--readers", "3", "--json"];
-    let report = broker.ok("perf end-to-end", &[&fanned[..], &["--record-key-size", "5", "--progress"]].concat(), b"");
+    // On a slow machine, this prints progress to the standard error.
+    let run = broker.run("perf end-to-end", &[&fanned[..], &["--record-key-size", "5", "--progress"]].concat(), b"");
+    assert!(run.status.success(), "{run:?}");
+    let report = String::from_utf8(run.stdout).unwrap();
     assert_eq!((field(&report, "records"), field(&report, "bytes")), (150.0, 3_000.0), "{report}");
     let small = broker.fails("perf end-to-end", &["--topic", "timed", "--num-records", "5", "--record-size", "7"], b"");
     assert!(small.contains("Use 8 or more"), "{small}");
