@@ -19,7 +19,7 @@ from harness.newest_kafka import NewestToolbox
 from harness.paths import WORK
 from harness.released import build_released
 from harness.secured import SECURED, WAYS
-from harness.tiers import CONTROLLER_KINDS, CORELANE_KINDS, alternate_shards, default_cases, has_chosen_controller
+from harness.tiers import CONTROLLER_KINDS, CORELANE_KINDS, alternate_shards, default_cases, has_chosen_broker, has_chosen_controller
 from harness.toolbox import Toolbox
 
 
@@ -95,6 +95,9 @@ def pytest_generate_tests(metafunc):
 def pytest_itemcollected(item):
     if item.nodeid.startswith(("cluster/", "controller/")):
         item.add_marker("cluster")
+    builds_release = "released_program" in item.fixturenames and "CORELANE_BEFORE" not in os.environ
+    if builds_release or "only_full" in item.fixturenames:
+        item.add_marker("full_only")
     # Two shards do all that one does, and more.
     if item.nodeid.startswith("protocol/"):
         item.add_marker(pytest.mark.default_cases(broker_kind=["corelane-2"]))
@@ -104,6 +107,7 @@ def pytest_collection_modifyitems(config, items):
     """Without --full, deselects the repetitions; see harness/tiers.py."""
     option = config.option
     chosen = [item for item in items if has_chosen_controller(item, option.controller, option.full)]
+    chosen = [item for item in chosen if has_chosen_broker(item)]
     if not (option.full or option.broker):
         # Parts of `tests/run --full` use these options, and need every client.
         needs_all = option.security or option.without_io_uring or option.reference

@@ -39,9 +39,8 @@ def tools(broker, tmp_path):
 
 
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda path: path.stem)
-def test_a_script_finds_what_it_looks_for(script, broker, broker_kind, tools, full):
-    if broker_kind == "corelane-2" and not full:
-        pytest.skip("the number of shards makes no difference; played with --full")
+@pytest.mark.default_cases(broker_kind=["corelane-1"])
+def test_a_script_finds_what_it_looks_for(script, broker, broker_kind, tools):
     expected = re.findall(r"^#> ?(.*)$", script.read_text(), re.MULTILINE)
     assert expected, "it says what it prints"
     environment = os.environ | {"PATH": f"{tools}:{os.environ['PATH']}", "BROKER": broker.address, "LC_ALL": "C.UTF-8"}

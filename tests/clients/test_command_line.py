@@ -438,9 +438,8 @@ def test_the_command_works_with_every_broker(broker):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
-def test_files_that_were_saved_on_windows(broker, broker_kind, encoding, tmp_path, full):
-    if broker_kind != "corelane-1" and not full:
-        pytest.skip("the files are read by the command")
+@pytest.mark.default_cases(broker_kind=["corelane-1"])
+def test_files_that_were_saved_on_windows(broker, broker_kind, encoding, tmp_path):
     topic = f"saved-as-{encoding}"
 
     def saved(name, *lines):

@@ -41,9 +41,8 @@ def test_the_setting_of_the_way_is_accepted_with_a_notice(brokers, path):
 
 
 @pytest.mark.parametrize("path", [None, "copy", "sendfile"])
+@pytest.mark.only_on("corelane-1", reason="told on one shard only: between shards, wake-ups count as writes too")
 def test_the_size_alone_decides_the_way(brokers, broker_kind, clients, path):
-    if broker_kind != "corelane-1":
-        pytest.skip("told on one shard only: between shards, wake-ups count as writes too")
     calls = {}
     for count in (100, 20_000):
         broker = brokers.create(broker_kind, **({"corelane.fetch.path": path} if path else {})).start()

@@ -47,12 +47,11 @@ def properties(file: Path) -> dict[str, str]:
 
 @pytest.fixture
 def tool(broker_kind):
-    if broker_kind == "corelane-2":
-        pytest.skip("a directory is formatted before there are shards")
     return KAFKAS if broker_kind == "kafka" else OURS
 
 
 @pytest.mark.parametrize("further", [[], ["-N"], ["--no-initial-controllers"]], ids=["plain", "short", "long"])
+@pytest.mark.not_on("corelane-2", reason="a directory is formatted before there are shards")
 def test_a_directory_gets_its_identity(tmp_path, tool, further):
     formatted = run(tool, "-t", CLUSTER, "-c", settings_of_broker(tmp_path), *further)
     assert formatted.returncode == 0, formatted.stdout
@@ -62,6 +61,7 @@ def test_a_directory_gets_its_identity(tmp_path, tool, further):
     assert (tmp_path / "data" / "bootstrap.checkpoint").stat().st_size > 0
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is formatted before there are shards")
 def test_an_identity_is_never_replaced(tmp_path, tool):
     file = settings_of_broker(tmp_path)
     assert run(tool, "-t", CLUSTER, "-c", file).returncode == 0
@@ -76,6 +76,7 @@ def test_an_identity_is_never_replaced(tmp_path, tool):
     assert (tmp_path / "data" / "meta.properties").read_bytes() == before
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is formatted before there are shards")
 def test_settings_that_no_broker_can_have_leave_nothing_behind(tmp_path, tool):
     file = settings_of_broker(tmp_path, listeners="PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2")
     refused = run(tool, "-t", CLUSTER, "-c", file)
@@ -83,11 +84,13 @@ def test_settings_that_no_broker_can_have_leave_nothing_behind(tmp_path, tool):
     assert not (tmp_path / "data").exists()
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is formatted before there are shards")
 def test_a_new_id_is_one_word(tool):
     printed = run([*tool[:-1], "random-uuid"] if tool is KAFKAS else [*tool, "random-uuid"])
     assert printed.returncode == 0 and len(printed.stdout.strip()) == 22, printed.stdout
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is formatted before there are shards")
 def test_a_single_node_is_told_that_it_needs_none(tmp_path, tool):
     if tool is KAFKAS:
         pytest.skip("Kafka's needs one")
@@ -96,9 +99,9 @@ def test_a_single_node_is_told_that_it_needs_none(tmp_path, tool):
     assert properties(tmp_path / "data" / "meta.properties")["cluster.id"] == CLUSTER
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is formatted before there are shards")
+@pytest.mark.only_on("kafka", reason="takes two Kafkas; for the reference only")
 def test_kafkas_broker_joins_with_our_directory(brokers, tool):
-    if tool is OURS:
-        pytest.skip("takes two Kafkas; for the reference only")
     controller, broker = brokers.create("kafka").start(), brokers.create("kafka")
     broker.directory.parent.mkdir()
     further = {"listeners": f"PLAINTEXT://{broker.address}", "log.dirs": broker.directory}

@@ -11,9 +11,8 @@ from harness.paths import KAFKA
 SECONDS_MAX = 120
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is opened before there are shards")
 def test_a_broker_starts_on_a_directory_that_the_others_tool_formatted(tmp_path, brokers, broker_kind):
-    if broker_kind == "corelane-2":
-        pytest.skip("a directory is opened before there are shards")
     broker = brokers.create(broker_kind, **{"node.id": 1})
     if broker.is_reference:
         tool = tmp_path / "kafka-storage.sh"

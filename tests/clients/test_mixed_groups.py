@@ -134,9 +134,8 @@ def broker(module_brokers, broker_kind):
 
 
 @pytest.mark.parametrize("pair", PAIRS)
-def test_each_record_is_read_once(broker, broker_kind, pair, topic, full):
-    if not full and (pair not in DEFAULT_PAIRS or broker_kind == "corelane-2"):
-        pytest.skip("played with --full")
+@pytest.mark.default_cases(pair=DEFAULT_PAIRS, broker_kind=["corelane-1"])
+def test_each_record_is_read_once(broker, broker_kind, pair, topic):
     create_topic(broker, topic, partitions=PARTITIONS)
     producer = confluent_kafka.Producer({"bootstrap.servers": broker.address, "linger.ms": 5})
     written = [0] * PARTITIONS

@@ -27,7 +27,6 @@ def test_commit_and_resume(old_broker, clients, topic):
     Stage(old_broker, clients, "pykafka", topic).play(commit_and_resume)
 
 
-def test_one_leaves_and_one_crashes(old_broker, clients, topic, full):
-    if not full:
-        pytest.skip("its session is 30 s, whatever it is told: --full")
+@pytest.mark.full_only
+def test_one_leaves_and_one_crashes(old_broker, clients, topic):
     Stage(old_broker, clients, "pykafka", topic).play(lambda stage: one_leaves_and_one_crashes(stage, session_ms=30_000))

@@ -12,6 +12,8 @@ from harness.session import Session
 
 # The first is "theirs", the others "ours".
 VICTIM_AND_SURVIVOR = {"ours": (2, 1), "theirs": (1, 2), "ours beside ours": (3, 2)}
+# test_faults.py kills brokers of a cluster of ours.
+DEFAULT_DEATHS = [name for name in VICTIM_AND_SURVIVOR if name != "ours beside ours"]
 
 
 class Death:
@@ -43,9 +45,7 @@ def values(batches):
 
 
 @pytest.fixture(scope="module", params=VICTIM_AND_SURVIVOR)
-def death(shared_cluster, request, full):
-    if request.param == "ours beside ours" and not full:
-        pytest.skip("test_faults.py kills brokers of a cluster of ours; run with --full")
+def death(shared_cluster, request):
     cluster = shared_cluster
     death = Death(cluster, *VICTIM_AND_SURVIVOR[request.param])
     victim, survivor = death.victim, death.survivor
@@ -77,23 +77,27 @@ def life(death):
     return death
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_the_follower_leads(death):
     assert death.visible(death.led) == [b"on both"]
     assert death.produce(death.led, b"after") == 0
     assert death.visible(death.led) == [b"on both", b"after"]
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_a_leader_goes_on_alone_if_it_may(death):
     assert death.produce(death.followed, b"after") == 0
     assert death.visible(death.followed) == [b"on both", b"after"]
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_below_min_isr_nothing_becomes_visible(death):
     assert death.produce(death.followed_by_enough, b"refused") == NOT_ENOUGH_REPLICAS
     assert death.produce(death.followed_by_enough, b"after", acks=1) == 0
     assert death.visible(death.followed_by_enough) == [b"on both"]
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_the_minimum_is_lowered_meanwhile(death):
     """The controller removes eligible leaders then, which is a change of the partition. Later changes build on it."""
     assert death.produce(death.lowered, b"refused") == NOT_ENOUGH_REPLICAS
@@ -105,11 +109,13 @@ def test_the_minimum_is_lowered_meanwhile(death):
     assert death.visible(death.lowered) == [b"on both", b"after"]
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_kafka_topics_lists_what_lacks_replicas(death):
     assert death.listed("--under-replicated-partitions") == death.topics
     assert death.listed("--under-min-isr-partitions") == [death.followed_by_enough]
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_a_topic_is_renewed_meanwhile(death):
     death.cluster.delete_topic(death.renewed)
     death.cluster.create_topic(death.renewed, [death.survivor, death.victim])

@@ -125,9 +125,8 @@ def require_in_sync(cluster, replicas):
 
 # Under load, sessions of brokers that live end too.
 @pytest.mark.alone
+@pytest.mark.default_cases(cluster_kind=["corelane"])
 def test_nothing_acknowledged_is_lost(cluster, cluster_kind, work_on, full, record_property):
-    if cluster_kind == "mixed" and not full:
-        pytest.skip("the same faults with a broker of Kafka among ours: --full")
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
     print(f"seed {seed}")

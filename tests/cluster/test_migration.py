@@ -12,10 +12,8 @@ RECORDS_PER_SECOND = 300
 
 
 @pytest.fixture(params=["plain", "secure"])
-def kafka_cluster(request, full, tmp_path, cluster_toolbox):
+def kafka_cluster(request, tmp_path, cluster_toolbox):
     """With TLS, logins and ACLs between all nodes, or without."""
-    if request.param == "secure" and not full:
-        pytest.skip("test_secure.py has a cluster with TLS, logins and ACLs; run with --full")
     kind = SecureCluster if request.param == "secure" else Cluster
     cluster = kind(tmp_path, ["kafka", "kafka", "kafka"], cluster_toolbox)
     try:
@@ -31,6 +29,7 @@ def await_sync(cluster):
 
 # Under load, sessions of brokers that live end too.
 @pytest.mark.alone
+@pytest.mark.default_cases(kafka_cluster=["plain"])
 def test_a_cluster_moves_to_corelane_and_back(kafka_cluster, work_on, full):
     cluster = kafka_cluster
     work = work_on(cluster, RECORDS_PER_SECOND)

@@ -14,9 +14,8 @@ KINDS = {"mixed": ["corelane", "kafka"], "reference": ["kafka", "kafka"]}
 
 
 @pytest.mark.parametrize(("release", "has_static_voters"), [("3.9", True), ("4.0", False)])
-def test_replication(cluster_kind, release, has_static_voters, cluster_toolbox, tmp_path, full):
-    if not full:
-        pytest.skip("every case starts a cluster of its own; run with --full")
+@pytest.mark.full_only
+def test_replication(cluster_kind, release, has_static_voters, cluster_toolbox, tmp_path):
     cluster = Cluster(tmp_path, KINDS[cluster_kind], cluster_toolbox, release, has_static_voters)
     client = Confluent()
     try:

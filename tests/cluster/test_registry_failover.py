@@ -11,7 +11,7 @@ from harness.web import avro, registry_for
 SCHEMAS = 200
 
 
-@pytest.mark.skipif("not config.option.full", reason="runs with --full")
+@pytest.mark.full_only
 def test_ids_stay_unique_when_the_leader_is_killed(cluster, topic):
     bootstrap = ",".join(broker.address for broker in cluster.running())
     with registry_for(bootstrap, topic) as one, registry_for(bootstrap, topic) as other, ThreadPoolExecutor(4) as pool:

@@ -143,9 +143,8 @@ def test_a_coordinator_that_waits_for_a_follower_delays_no_other(patient_cluster
         healthy.end(END_RAISING, committed=True)
 
 
-def test_each_marker_of_a_request_gets_its_own_result(patient_cluster, full):
-    if not full:
-        pytest.skip("waits for the deadline of a marker; run with --full")
+@pytest.mark.full_only
+def test_each_marker_of_a_request_gets_its_own_result(patient_cluster):
     cluster, topic = patient_cluster, "half-slow"
     cluster.create_topic(topic, [1, SLOW], [1, 2])
     cluster.pause(SLOW)

@@ -50,9 +50,8 @@ def test_the_life_of_a_subject(site, tab):
 
 
 @pytest.mark.parametrize("kind", FORMATS)
-def test_records_are_encoded_decoded_and_searched_by_their_schema(site, tab, topic, kind, full):
-    if kind != "AVRO" and not full:
-        pytest.skip("with --full")
+@pytest.mark.default_cases(kind=["AVRO"])
+def test_records_are_encoded_decoded_and_searched_by_their_schema(site, tab, topic, kind):
     item, order, payload = FORMATS[kind]
     site.registry.register(kind, {"schema": item, "schemaType": kind})
     assert tab.post("/schemas", subject=f"{topic}-value", format=kind, schema=order, references=f"Item={kind}:1").ok

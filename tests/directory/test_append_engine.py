@@ -42,9 +42,8 @@ def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients, engine):
     assert ("corelane.append.engine" in broker.log_path.read_text()) == (engine == "ring")
 
 
+@pytest.mark.only_on("corelane-1", reason="told on one shard; Apache Kafka puts no zeros ahead")
 def test_apache_kafka_cuts_off_the_zeros_that_a_kill_has_left(brokers, broker_kind, tmp_path, clients):
-    if broker_kind != "corelane-1":
-        pytest.skip("told on one shard; Apache Kafka puts no zeros ahead")
     broker = brokers.create(broker_kind).start()
     create_topic(broker, "strict", flush_messages=1)
     records = numbered(300)

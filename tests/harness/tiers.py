@@ -26,6 +26,13 @@ def has_chosen_controller(item: pytest.Function, forced: str | None, is_full: bo
     return is_full or kind in (mark.args if mark else ["corelane"])
 
 
+def has_chosen_broker(item: pytest.Function) -> bool:
+    """Applies `only_on` and `not_on`."""
+    kind = parameters(item).get("broker_kind")
+    is_excluded = any(kind in mark.args for mark in item.iter_markers("not_on"))
+    return not is_excluded and all(kind in mark.args for mark in item.iter_markers("only_on"))
+
+
 def default_cases(items: list[pytest.Function]) -> list[pytest.Function]:
     """Applies `full_only`, `default_cases` and `one_of`."""
     listed = [item for item in items if is_listed(item) and not item.get_closest_marker("full_only")]
@@ -43,7 +50,7 @@ def alternate_shards(items: list[pytest.Function]) -> list[pytest.Function]:
     for test in by_test([item for item in marked if parameters(item).get("broker_kind") in CORELANE_KINDS]):
         if len(test) > len(CORELANE_KINDS):
             omitted |= repetitions(test, "broker_kind")
-        else:
+        elif any(parameters(item)["broker_kind"] == "corelane-2" for item in test):
             # A single case gets two shards, which do all that one does, and more.
             omitted |= {item for item in test if parameters(item)["broker_kind"] != "corelane-2"}
     return [item for item in items if item not in omitted]

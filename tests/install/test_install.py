@@ -139,9 +139,8 @@ def test_the_package(machine, brokers, tmp_path):
     assert left.split() == ["/var/lib/corelane"], "the records stay"
 
 
-def test_cargo_install(machine, brokers, tmp_path, full):
-    if not full:
-        pytest.skip("it takes a whole release build: --full")
+@pytest.mark.full_only
+def test_cargo_install(machine, brokers, tmp_path):
     run("git", "clone", "--bare", "--quiet", REPOSITORY, tmp_path / "corelane.git")
     source = ["--git", f"file://{tmp_path}/corelane.git"]
     run("cargo", "install", "--locked", "--quiet", *source, "--root", tmp_path, cwd="/")

@@ -22,8 +22,6 @@ class GuardedCluster(Cluster):
 @pytest.fixture
 def guarded(toolbox, tmp_path, broker_kind, controller_kind):
     """Two brokers for whom nobody who connects without a login is a super user. For the controller everybody is."""
-    if broker_kind != "corelane-1":
-        pytest.skip("a cluster has brokers with one shard and with two")
     made = GuardedCluster(tmp_path, ["corelane", "corelane"], toolbox, controller=controller_kind)
     for broker in made.brokers.values():
         broker.settings |= {"authorizer.class.name": AUTHORIZER, "super.users": "User:admin"}
@@ -34,6 +32,7 @@ def guarded(toolbox, tmp_path, broker_kind, controller_kind):
 
 
 @pytest.mark.cluster
+@pytest.mark.only_on("corelane-1", reason="a cluster has brokers with one shard and with two")
 def test_brokers_decide_by_the_acls_of_the_controllers(guarded):
     def on_controller(name: str, **values: object) -> list:
         answer = guarded.change(name, 3, **values)

@@ -102,9 +102,8 @@ def test_a_version_of_the_future_may_be_asked_before_the_right_one(connection):
     assert log_in(connection).error == 0
 
 
+@pytest.mark.only_on("corelane-2", reason="it needs a second shard")
 def test_a_connection_that_moves_to_another_shard_keeps_its_login(secure_broker, broker_kind, topic):
-    if broker_kind != "corelane-2":
-        pytest.skip("one shard")
     create_topic(secure_broker.broker, topic, partitions=4)
     before = connections_moved(secure_broker.broker)
     with Session(secure_broker.address) as session:

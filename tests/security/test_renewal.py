@@ -196,9 +196,8 @@ def test_a_renewed_trust_store_lets_other_clients_in(brokers, broker_kind, autho
 
 @pytest.mark.cluster
 @pytest.mark.full_only
+@pytest.mark.only_on("corelane-2", reason="one broker of a cluster is enough")
 def test_a_broker_of_a_cluster_renews_its_certificate(broker_kind, controller_kind, authority, toolbox, tmp_path):
-    if broker_kind != "corelane-2":
-        pytest.skip("one broker of a cluster is enough")
     cluster = Cluster(tmp_path / "cluster", ["corelane"], toolbox, controller=controller_kind)
     broker = cluster.brokers[1]
     first = authority.issue("first", SUBJECT, hosts=HOSTS)

@@ -157,9 +157,8 @@ def test_a_token_counts_after_a_restart(brokers, broker_kind, toolbox, tmp_path)
 
 
 @pytest.mark.cluster
+@pytest.mark.only_on("corelane-2", reason="a cluster has brokers with one shard and with two")
 def test_brokers_of_a_cluster_take_each_others_tokens(broker_kind, controller_kind, toolbox, tmp_path):
-    if broker_kind != "corelane-2":
-        pytest.skip("a cluster has brokers with one shard and with two")
     cluster = Cluster(tmp_path / "cluster", ["corelane", "corelane"], toolbox, controller=controller_kind)
     cluster.controller.settings |= SECRET
     addresses = {}

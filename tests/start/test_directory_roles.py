@@ -16,8 +16,6 @@ CLUSTER = "AAAAAAAAQACAAAAAAAAAAQ"
 @pytest.fixture
 def member(brokers, broker_kind):
     """A broker of a cluster whose controllers nobody has started. What is wrong with its directory is said before."""
-    if broker_kind == "corelane-2":
-        pytest.skip("a directory is claimed before there are shards")
     settings = {
         "process.roles": "broker",
         "node.id": 2,
@@ -39,17 +37,20 @@ def refusal(broker: Corelane) -> str:
     return str(refused.value)
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is claimed before there are shards")
 def test_a_member_asks_for_a_formatted_directory(member):
     said = refusal(member)
     assert f"{member.directory} is not formatted" in said and "corelane format" in said
     assert not member.directory.exists()
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is claimed before there are shards")
 def test_a_member_refuses_the_directory_of_another_node(member):
     form(member, **{"node.id": 3})
     assert "belongs to node 3, and this is node 2" in refusal(member)
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is claimed before there are shards")
 def test_a_member_refuses_an_id_that_stands_for_no_directory(member):
     form(member)
     file = member.directory / "meta.properties"
@@ -57,6 +58,7 @@ def test_a_member_refuses_an_id_that_stands_for_no_directory(member):
     assert "Kafka reserves this directory.id" in refusal(member)
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is claimed before there are shards")
 def test_a_member_refuses_the_directory_of_a_single_node(member, brokers, broker_kind):
     alone = brokers.create(broker_kind, **{"node.id": 2}).start()
     alone.stop()
@@ -67,6 +69,7 @@ def test_a_member_refuses_the_directory_of_a_single_node(member, brokers, broker
     alone.start()
 
 
+@pytest.mark.not_on("corelane-2", reason="a directory is claimed before there are shards")
 def test_a_member_that_finds_no_controller_can_be_stopped(member):
     form(member)
     member.spawn()

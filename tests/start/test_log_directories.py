@@ -111,9 +111,8 @@ def test_a_copy_of_a_directory_is_refused(broker, disks):
 
 @pytest.mark.cluster
 @pytest.mark.full_only
+@pytest.mark.only_on("corelane-2", reason="one cluster is enough")
 def test_a_broker_of_a_cluster_has_them_too(tmp_path, broker_kind, controller_kind, disks):
-    if broker_kind != "corelane-2":
-        pytest.skip("one cluster is enough")
     toolbox = Toolbox()
     cluster = Cluster(tmp_path, ["corelane"], toolbox, controller=controller_kind)
     broker = cluster.brokers[1]

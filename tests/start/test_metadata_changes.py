@@ -130,11 +130,10 @@ def measured(broker, connection: Connection, prefix: str) -> dict[str, tuple[flo
     return each
 
 
-def test_a_change_costs_as_much_beside_thousands_of_topics_as_beside_none(brokers, broker_kind, full, tmp_path):
+@pytest.mark.full_only
+def test_a_change_costs_as_much_beside_thousands_of_topics_as_beside_none(brokers, broker_kind, tmp_path):
     if broker_kind == "kafka":
         pytest.skip("it measures the threads of shards, and Kafka has none")
-    if not full:
-        pytest.skip(f"it makes {TOPICS_MAX:,} topics: --full")
     broker = brokers.create(broker_kind).start()
     on_shards, made = {}, 0
     with Connection(broker.address, 300) as connection:
