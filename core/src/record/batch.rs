@@ -56,6 +56,14 @@ pub enum BatchError {
     DamagedMessage(Offset),
 }
 
+/// A stored batch has changed since it was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the batch at offset {0} has a wrong checksum; replace this replica, or remove the batch as \
+     docs/operate/damaged-and-cut-records.md describes"
+)]
+pub struct WrongChecksum(pub Offset);
+
 impl Batch {
     /// The batch at the start of `run`, which is moved past it; on an error it stays where it was.
     ///
@@ -166,6 +174,14 @@ impl Batch {
             return stored::is_crc_valid(&self.bytes);
         }
         self.bytes.get(CHECKSUM_START..).is_some_and(|covered| crc32c::crc32c(covered) == self.header.crc())
+    }
+
+    /// Checks a stored batch before its records get a new checksum or supersede others. Either would hide damage.
+    ///
+    /// # Errors
+    /// The checksum is not that of the bytes.
+    pub fn verify(&self) -> Result<(), WrongChecksum> {
+        if self.is_crc_valid() { Ok(()) } else { Err(WrongChecksum(self.header.base_offset())) }
     }
 
     /// The decompressed payload. An uncompressed one is not copied.

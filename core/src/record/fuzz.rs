@@ -85,7 +85,11 @@ pub fn fuzz_down_conversion(data: &[u8]) {
     let Some((&choice, run)) = data.split_first() else { return };
     let format = if choice & 1 == 0 { Format::V0 } else { Format::V1 };
     let bytes_max = usize::from(choice & 0x7e) * 8;
-    let run = Bytes::copy_from_slice(run);
+    let mut run = run.to_vec();
+    if choice & 0x80 != 0 {
+        make_checksum_right(&mut run);
+    }
+    let run = Bytes::from(run);
     let Ok(converted) = down_convert(&run, format, Offset(i64::from(choice & 2)), bytes_max) else { return };
     let whole = Batches::new(run).take_while(Result::is_ok).count();
     assert_eq!(converted.next.is_some(), whole > 0, "where there is a batch, the reader gets on");

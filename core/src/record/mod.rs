@@ -21,7 +21,7 @@ pub mod search;
 pub mod stream;
 pub mod validate;
 
-pub use batch::{Batch, BatchError, Batches};
+pub use batch::{Batch, BatchError, Batches, WrongChecksum};
 pub(crate) use batch_writer::BatchWriter;
 pub use builder::{BatchBuilder, BatchOptions};
 pub use codec::{Codec, CodecError, Compression};

@@ -29,6 +29,8 @@ pub(super) fn error_code(error: ConversionError) -> ErrorCode {
     match error {
         ConversionError::UnknownToOldFormats => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
         ConversionError::TooLarge | ConversionError::Codec(CodecError::TooLarge { .. }) => ErrorCode::MESSAGE_TOO_LARGE,
-        ConversionError::Codec(_) | ConversionError::Record(_) => ErrorCode::CORRUPT_MESSAGE,
+        ConversionError::Checksum(_) | ConversionError::Codec(_) | ConversionError::Record(_) => {
+            ErrorCode::CORRUPT_MESSAGE
+        }
     }
 }

@@ -293,6 +293,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             while !bytes.is_empty() {
                 let batch = Batch::split_readable(&mut bytes).map_err(io::Error::other)?;
                 if batch.header().last_offset() >= offset {
+                    batch.verify().map_err(io::Error::other)?;
                     M::load(&mut loader, &batch)?;
                     offset = batch.header().last_offset().plus(1);
                 }

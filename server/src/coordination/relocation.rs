@@ -204,6 +204,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         let (partition, sys) = (self.key(index), &self.shard.sys);
         let log_start = self.log_starts.get(&index);
         let mut offset = *log_start.ok_or_else(|| self.failed(index, &"its log is not open"))?;
+        let mut verified = Ok(());
         loop {
             let wanted = Wanted {
                 offset,
@@ -224,13 +225,14 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
             if found.error != ErrorCode::NONE {
                 return Err(self.failed(index, &found.error));
             }
-            let Some(range) = found.range else { return Ok(()) };
+            let Some(range) = found.range else { break };
             let len = usize::try_from(range.whole_bytes).map_err(io::Error::other)?;
             let mut bytes = sys.read_at(&range.file, range.position, len).await?;
             let before = offset;
             while !bytes.is_empty() {
                 let batch = Batch::split_readable(&mut bytes).map_err(|error| self.failed(index, &error))?;
                 if batch.header().last_offset() >= offset {
+                    verified = verified.and(batch.verify());
                     survey.batch(&batch).map_err(|error| self.failed(index, &error))?;
                     offset = batch.header().last_offset().plus(1);
                 }
@@ -238,6 +240,8 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
             assert!(offset > before, "what was found holds the wanted offset");
             sys.yield_now().await;
         }
+        // Damage in a partition from which nothing is copied must not hold up all coordinators.
+        if survey.is_empty() { Ok(()) } else { verified.map_err(|error| self.failed(index, &error)) }
     }
 
     /// Appends records and waits until they are acknowledged.

@@ -9,7 +9,7 @@ use crate::log::compaction::transactions::Transactions;
 use crate::record::builder::{RecordDeltas, put_record_start};
 use crate::record::{
     Batch, BatchError, BatchHeader, BatchWriter, Codec, CodecError, Compression, KeyedRecord, Opened, PayloadError,
-    RecordError, TimestampType,
+    RecordError, TimestampType, WrongChecksum,
 };
 
 /// For each producer that the partition remembers: its epoch, and the last offset of its last data batch, if known.
@@ -21,6 +21,8 @@ pub enum CleaningError {
     /// The bytes are not a batch.
     #[error("no batch: {0}")]
     Batch(#[source] BatchError),
+    #[error(transparent)]
+    Checksum(#[from] WrongChecksum),
     /// A payload cannot be decompressed or recompressed.
     #[error("payload of the batch at offset {0}: {1}")]
     Payload(Offset, #[source] CodecError),

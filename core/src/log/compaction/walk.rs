@@ -30,6 +30,7 @@ fn walk(
         let before = rest.clone();
         match Batch::split_stored(&mut rest) {
             Ok(stored) => {
+                stored.verify()?;
                 if !with(&stored, &stored.clone().upgraded().map_err(CleaningError::Batch)?)? {
                     rest = before;
                     break;

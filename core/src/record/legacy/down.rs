@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::message::{Message, attributes};
 use crate::base::{Offset, Timestamp};
 use crate::limits::{LEGACY_CONVERTED_BYTES_MAX, LEGACY_INLINE_BYTES_MAX, LEGACY_PIECE_BYTES};
-use crate::record::batch::{Batch, Batches};
+use crate::record::batch::{Batch, Batches, WrongChecksum};
 use crate::record::codec::{Codec, CodecError, Compression, Compressor};
 use crate::record::header::TimestampType;
 use crate::record::records::RecordError;
@@ -54,6 +54,8 @@ pub enum ConversionError {
     /// It is larger than what is converted at once.
     #[error("a batch of more than {LEGACY_CONVERTED_BYTES_MAX} bytes in an old format")]
     TooLarge,
+    #[error(transparent)]
+    Checksum(#[from] WrongChecksum),
     /// Its payload cannot be decompressed.
     #[error(transparent)]
     Codec(#[from] CodecError),
@@ -123,6 +125,7 @@ pub fn down_convert(
 
 /// Appends the messages of one batch, if any. An error may leave partial output.
 fn put_batch(into: &mut Vec<u8>, batch: &Batch, format: Format, first_offset: Offset) -> Result<(), ConversionError> {
+    batch.verify()?;
     // A stored message may have another format than the client reads, so it goes through format 2 as well.
     let batch = &batch.clone().upgraded().map_err(|_| CodecError::Corrupt)?;
     let header = batch.header();
