@@ -3,12 +3,14 @@
 //! Some bounds that concern one file stand in that file. A queue, cache, list or timeout without a named bound is a
 //! defect. Names end in their unit and `_MAX`.
 
+mod cleanup;
 mod failover;
 mod share_fetch;
 mod share_group;
 mod share_state;
 mod streams;
 
+pub use cleanup::*;
 pub use failover::*;
 pub use share_fetch::*;
 pub use share_group::*;
@@ -481,9 +483,6 @@ pub const RECOVERY_CHUNK_BYTES: usize = 1024 * 1024;
 pub const DAMAGE_EXAMINED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The smallest unit that a device writes whole or not at all.
 pub const SECTOR_BYTES: usize = 512;
-/// Bytes of a log that the cleaner reads at once, unless a batch is larger.
-pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
-
 /// Logs that a shard opens or closes at the same time, each with some files of its own.
 pub const LOGS_AT_ONCE_MAX: usize = 64;
 

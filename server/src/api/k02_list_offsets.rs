@@ -5,10 +5,13 @@
 //! | 0 | several offsets for each partition, at which segments begin |
 //! | 7 | −3, the offset with the largest timestamp |
 //! | 8, 9, 11 | −4, −5, −6, for tiered storage, which Corelane does not have |
+//!
+//! Replicas also ask each other how far they have compacted ([`CLEANED_TIMESTAMP`]).
 
 use std::collections::BTreeMap;
 
 use corelane_core::base::{LeaderEpoch, Offset, Timestamp};
+use corelane_core::log::compaction::CLEANED_TIMESTAMP;
 use corelane_core::log::segment_offsets::SegmentTime;
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::list_offsets_response::{
@@ -39,13 +42,15 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         return serve_by_segments(services, request, &body).await;
     }
     let committed_only = body.isolation_level == READ_COMMITTED;
+    let access = services.security.access(request);
+    let asks_cleaned = is_cleaned_query(&body) && access.may_follow();
     let to_item = |key: Result<PartitionKey, ErrorCode>, (partition, is_repeated): (&ListOffsetsPartition, bool)| {
         if is_repeated {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         Ok(ListItem {
             partition: key?,
-            target: target(partition.timestamp, request.version)?,
+            target: if asks_cleaned { ListTarget::Cleaned } else { target(partition.timestamp, request.version)? },
             current_epoch: LeaderEpoch(partition.current_leader_epoch),
             committed_only,
             is_follower: body.replica_id >= 0,
@@ -56,15 +61,23 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         (name, partitions.map(|(partition, is_repeated)| (partition.partition_index, (partition, is_repeated))))
     });
     let call = |owner, items| services.shard.call(owner, List(items));
-    let access = services.security.access(request);
-    let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
+    let may_see = |topic: &str| if asks_cleaned { Ok(()) } else { access.topic(Operation::DESCRIBE, topic) };
     let found = for_each_partition(&services.shard, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter();
-        let partitions = partitions.map(|(index, result)| partition_response(request.version, index, result));
+        let partitions = partitions.map(|(index, result)| {
+            let response = partition_response(request.version, index, result);
+            let timestamp = if asks_cleaned { CLEANED_TIMESTAMP } else { response.timestamp };
+            ListOffsetsPartitionResponse { timestamp, ..response }
+        });
         ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
     });
     request.respond(&ListOffsetsResponse { topics: topics.collect(), ..Default::default() })
+}
+
+fn is_cleaned_query(body: &ListOffsetsRequest) -> bool {
+    let mut partitions = body.topics.iter().flat_map(|topic| &topic.partitions);
+    body.replica_id >= 0 && partitions.all(|partition| partition.timestamp == CLEANED_TIMESTAMP.0)
 }
 
 /// The meaning of the timestamp field in a version.

@@ -6,6 +6,7 @@
 //! | `following` | fetches from the leaders of its other partitions |
 //! | `steps` | appends fetched records, and truncates logs |
 //! | [`throttling`] | keeps leaders and followers to the rates that are set while replicas are moved |
+//! | [`compaction`] | asks the other replicas how far they have compacted |
 //! | [`roles`] | the state of leaders and followers |
 //!
 //! `services::role_changes` changes a partition's role in this order: the partition stops fetching, its log applies the
@@ -34,6 +35,7 @@
 //!
 //! Only metadata with this process's own registration can make a log alone. Older metadata may lack a follower.
 
+pub(crate) mod compaction;
 mod following;
 pub(crate) mod leading;
 pub(crate) mod roles;

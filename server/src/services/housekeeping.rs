@@ -11,6 +11,7 @@ use corelane_core::limits::CLEANINGS_AT_ONCE_MAX;
 
 use super::Services;
 use crate::logging::loggers;
+use crate::replication::compaction::cleaned_by_others;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
@@ -67,6 +68,7 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanup
         key_bytes: config.key_bytes / usize::from(shard.sys.shards()).min(CLEANINGS_AT_ONCE_MAX as usize),
         key_load: config.key_load,
         bytes_per_second: config.bytes_per_second,
+        cleaned_by_others: cleaned_by_others(shard, &log).await,
     };
     let cleaned = log.clean(dirty.cleanable.end, limits).await;
     // Retention skips a log while it is being cleaned.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use crate::base::{Offset, ProducerEpoch, ProducerId, Timestamp};
-use crate::log::compaction::KeyMap;
 use crate::log::compaction::transactions::Transactions;
+use crate::log::compaction::{Expiry, KeyMap};
 use crate::record::builder::{RecordDeltas, put_record_start};
 use crate::record::{
     Batch, BatchError, BatchHeader, BatchWriter, Codec, CodecError, Compression, KeyedRecord, Opened, PayloadError,
@@ -55,8 +55,9 @@ pub(super) struct Filter {
     pub(super) map: KeyMap,
     pub(super) transactions: Transactions,
     pub(super) last_batches: LastBatches,
-    pub(super) now: Timestamp,
-    pub(super) delete_retention_ms: i64,
+    pub(super) expiry: Expiry,
+    /// The delete horizon for batches that have none yet.
+    pub(super) new_horizon: Timestamp,
 }
 
 impl Filter {
@@ -66,10 +67,10 @@ impl Filter {
         let is_control = header.attributes().is_control();
         let is_spent = self.transactions.is_spent(batch);
         let horizon = header.attributes().has_delete_horizon().then(|| header.base_timestamp());
-        let is_past_horizon = horizon.is_some_and(|horizon| horizon <= self.now);
-        let goes = is_spent && (!is_control || is_past_horizon);
+        let is_expired = horizon.is_some_and(|horizon| self.expiry.covers(header.last_offset(), horizon));
+        let goes = is_spent && (!is_control || is_expired);
         let damaged = |error| CleaningError::of_payload(header.base_offset(), error);
-        let stays = |record: &KeyedRecord<'_>| is_control || self.is_current(header, record, is_past_horizon);
+        let stays = |record: &KeyedRecord<'_>| is_control || self.is_current(header, record, is_expired);
         let opened = if goes { None } else { Some(Opened::new(batch).map_err(|error| damaged(error.into()))?) };
         let left = match &opened {
             None => Left::default(),
@@ -86,15 +87,14 @@ impl Filter {
             });
         };
         let will_go = if is_control { is_spent } else { left.has_tombstones };
-        let new_horizon =
-            (will_go && horizon.is_none()).then(|| Timestamp(self.now.0.saturating_add(self.delete_retention_ms)));
+        let new_horizon = (will_go && horizon.is_none()).then_some(self.new_horizon);
         if new_horizon.is_none() && left.records == header.record_count() {
             return Ok(Kept::Whole);
         }
         rebuild(header, &opened, stays, left.records, new_horizon).map(Kept::Less).map_err(damaged)
     }
 
-    fn is_current(&self, header: &BatchHeader, record: &KeyedRecord<'_>, is_past_horizon: bool) -> bool {
+    fn is_current(&self, header: &BatchHeader, record: &KeyedRecord<'_>, is_expired: bool) -> bool {
         let offset = header.base_offset().plus(record.offset_delta.into());
         if offset >= self.map.end() {
             return true;
@@ -102,7 +102,7 @@ impl Filter {
         // A record without a key predates compaction of the topic, and nothing could ever supersede it.
         let Some(key) = record.key else { return false };
         let is_last = self.map.get(key).is_none_or(|last| offset >= last);
-        is_last && (record.has_value || !is_past_horizon)
+        is_last && (record.has_value || !is_expired)
     }
 
     /// Whether a restart would restore the producer's sequence or epoch from this batch.

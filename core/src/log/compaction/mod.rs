@@ -9,13 +9,14 @@
 //! | --- | --- |
 //! | not the last of its key, below where the map ends | no |
 //! | the last of its key, with a value | yes |
-//! | the last of its key, without one (a tombstone) | until `delete.retention.ms` after the first pass that met it, which leaves the time in its batch (KIP-534) |
+//! | the last of its key, without one (a tombstone) | until `delete.retention.ms` after the first pass that met it, which leaves the time in its batch (KIP-534), and until all replicas have compacted it ([`Expiry`]) |
 //! | without a key | no |
 //! | of an aborted transaction | no |
 //! | a marker | as long as records of its transaction are there, then like a tombstone |
 //! | of the last batch of a producer that is remembered | it goes as any other; its batch stays, empty, for the sequence |
 //! | of the last batch below where the map ends | the same, so that consumers can reach its offset |
 
+mod expiry;
 mod filter;
 mod key_map;
 #[cfg(test)]
@@ -23,6 +24,7 @@ mod tests;
 mod transactions;
 mod walk;
 
+pub use expiry::{ALL_CLEANED, CLEANED_TIMESTAMP, Expiry, PendingExpiry, cleaned_by_answer};
 pub use filter::{CleaningError, LastBatches};
 pub use key_map::KeyMap;
 pub use walk::{CopiedBatch, Copying, KeyWalk, Step};

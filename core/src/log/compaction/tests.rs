@@ -179,7 +179,12 @@ impl Log {
             }
         }
         let map = keys.into_map(cleanable.end);
-        let mut copying = Copying::new(map, self.last_batches.clone(), Timestamp(now), RETENTION_MS);
+        let mut copying = Copying::new(
+            map,
+            self.last_batches.clone(),
+            Expiry::by_time(Timestamp(now)),
+            Timestamp(now + RETENTION_MS),
+        );
         let end = copying.end();
         let mut aborted: Vec<AbortedTransaction> = Vec::new();
         let mut untouched = self.aborted.clone();
@@ -411,7 +416,8 @@ fn a_batch_that_opens_to_more_than_is_held_in_memory_is_cleaned() {
     let batch = builder.build().unwrap();
     let mut keys = KeyWalk::new(KeyMap::new(1 << 20, 0.9, (1, 2)), Offset(0));
     keys.feed(batch.bytes()).unwrap();
-    let mut copying = Copying::new(keys.into_map(Offset(70)), LastBatches::new(), Timestamp(100), RETENTION_MS);
+    let mut copying =
+        Copying::new(keys.into_map(Offset(70)), LastBatches::new(), Expiry::by_time(Timestamp(0)), Timestamp(100));
     let (step, copied) = copying.feed(batch.bytes()).unwrap();
     assert_eq!((step.consumed_bytes, copied.len()), (batch.bytes().len(), 1));
     let left = Batch::split_from(&mut copied[0].bytes.clone()).unwrap();
@@ -436,7 +442,8 @@ fn a_record_that_is_never_in_memory_whole_is_kept_or_superseded() {
     let batch = builder.build().unwrap();
     let mut keys = KeyWalk::new(KeyMap::new(1 << 20, 0.9, (1, 2)), Offset(0));
     keys.feed(batch.bytes()).unwrap();
-    let mut copying = Copying::new(keys.into_map(Offset(3)), LastBatches::new(), Timestamp(100), RETENTION_MS);
+    let mut copying =
+        Copying::new(keys.into_map(Offset(3)), LastBatches::new(), Expiry::by_time(Timestamp(0)), Timestamp(100));
     let (_, copied) = copying.feed(batch.bytes()).unwrap();
     let left = Batch::split_from(&mut copied[0].bytes.clone()).unwrap();
     assert!(left.is_crc_valid());

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::expiry::Expiry;
 use super::filter::{CleaningError, Filter, Kept, LastBatches};
 use super::key_map::KeyMap;
 use super::transactions::Transactions;
@@ -139,9 +140,9 @@ pub struct CopiedBatch {
 impl Copying {
     /// A walk from the log's start. Everything from the end of `map` on stays.
     #[must_use]
-    pub fn new(map: KeyMap, last_batches: LastBatches, now: Timestamp, delete_retention_ms: i64) -> Self {
+    pub fn new(map: KeyMap, last_batches: LastBatches, expiry: Expiry, new_horizon: Timestamp) -> Self {
         let transactions = Transactions::default();
-        Self { filter: Filter { map, transactions, last_batches, now, delete_retention_ms }, has_changed: false }
+        Self { filter: Filter { map, transactions, last_batches, expiry, new_horizon }, has_changed: false }
     }
 
     /// Whether any batch was changed or dropped since the last call.

@@ -13,7 +13,7 @@
 //! not cleaned. Chunks that the page cache lacks are read off the shard, and a helper thread processes them. The memory
 //! used is the map of keys, one chunk of the log, and the records that are left of it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 
@@ -21,7 +21,9 @@ use bytes::Bytes;
 use corelane_core::base::{FilePosition, Monotonic, Offset, Timestamp};
 use corelane_core::limits::CLEANER_PIECE_BYTES;
 use corelane_core::log::aborted::to_bytes;
-use corelane_core::log::compaction::{Cleanable, CleaningError, CompactedLog, Copying, KeyMap, KeyWalk, Step, group};
+use corelane_core::log::compaction::{
+    Cleanable, CleaningError, CompactedLog, Copying, KeyMap, KeyWalk, PendingExpiry, Step, group,
+};
 use corelane_core::log::index::{IndexBuilder, UnwrittenEntries};
 use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::partition::Segment;
@@ -50,6 +52,8 @@ pub(crate) struct CleaningLimits {
     pub(crate) key_load: f64,
     /// Rate of reading and writing together.
     pub(crate) bytes_per_second: f64,
+    /// The offset up to which all other replicas are known to have compacted.
+    pub(crate) cleaned_by_others: Offset,
 }
 
 /// A log that can be cleaned.
@@ -79,6 +83,7 @@ impl From<io::Error> for PassError {
 pub(in crate::storage) struct CleaningState {
     /// Everything below was compacted.
     cleaned_to: Cell<Option<Offset>>,
+    pending_expiry: RefCell<PendingExpiry>,
     /// No pass begins before.
     retry_at: Cell<Monotonic>,
     /// A pass found the log damaged.
@@ -91,6 +96,7 @@ impl CleaningState {
     pub(in crate::storage) fn new(cleaned_to: Option<Offset>, now: Monotonic) -> Self {
         Self {
             cleaned_to: Cell::new(cleaned_to),
+            pending_expiry: RefCell::default(),
             retry_at: Cell::new(now),
             is_damaged: Cell::new(false),
             is_running: Cell::new(false),
@@ -104,11 +110,13 @@ impl CleaningState {
     /// Counts the whole log as not cleaned.
     pub(in crate::storage) fn restart(&self) {
         self.cleaned_to.set(None);
+        self.pending_expiry.take();
     }
 
     /// Counts the records from `offset` on as not cleaned, because other records get these offsets after a truncation.
     pub(in crate::storage) fn lower_to(&self, offset: Offset) {
         self.cleaned_to.set(self.cleaned_to.get().map(|cleaned_to| cleaned_to.min(offset)));
+        self.pending_expiry.take();
     }
 
     pub(in crate::storage) fn is_running(&self) -> bool {
@@ -281,7 +289,10 @@ impl<S: Sys> PartitionLog<S> {
         };
         let end = map.end().min(cleanable.end);
         let keys = map.len();
-        let mut copying = Copying::new(map, last_batches, self.sys.wall(), delete_retention_ms);
+        let now = self.sys.wall();
+        let expiry =
+            self.cleaning.pending_expiry.borrow_mut().begin_pass(cleanable.from, limits.cleaned_by_others, now);
+        let mut copying = Copying::new(map, last_batches, expiry, Timestamp(now.0.saturating_add(delete_retention_ms)));
         let (mut bytes_before, mut bytes_after) = (0, 0);
         for bases in group(&segments, cleanable.end, segment_bytes) {
             if bases.first().is_none_or(|first| *first >= end) {

@@ -150,6 +150,8 @@ pub enum ListTarget {
     AtOrAfter(Timestamp),
     /// An offset in tiered storage, which does not exist here.
     Tiered,
+    /// The end of the compacted part. Every replica answers for its own log.
+    Cleaned,
 }
 
 /// The result of an offset lookup.
@@ -277,7 +279,7 @@ pub(crate) async fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> ReadRes
 /// Looks up an offset.
 pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> ListResult {
     let failed = |error| ListResult { error, timestamp: Timestamp::NONE, offset: Offset(-1), epoch: LeaderEpoch::NONE };
-    let log = match readable(log) {
+    let log = match if item.target == ListTarget::Cleaned { log.and_then(open) } else { readable(log) } {
         Ok(log) => log,
         Err(error) => return failed(error),
     };
@@ -300,6 +302,9 @@ pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> L
             let epoch = log.machine.borrow().leader_epoch();
             let end = if item.is_follower { log.machine.borrow().own_end() } else { end };
             return ListResult { error: ErrorCode::NONE, timestamp: Timestamp::NONE, offset: end, epoch };
+        }
+        ListTarget::Cleaned => {
+            return found(Timestamp::NONE, log.cleaning.cleaned_to().unwrap_or(log_start).max(log_start));
         }
         ListTarget::Tiered => return failed(ErrorCode::NONE),
         ListTarget::MaxTimestamp => log.find_max_timestamp(end).await,

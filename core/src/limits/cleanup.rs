@@ -1,0 +1,22 @@
+//! The bounds of compaction among replicas, and of the records that a follower keeps after a cut.
+
+/// Bytes of a log that the cleaner reads at once, unless a batch is larger.
+pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
+
+/// Longest that a pass of compaction waits for another replica to say how far it has compacted.
+pub const CLEANED_QUERY_MS_MAX: u64 = 2_000;
+
+/// Bytes that are kept of one cut. The partition does not change its role while they are copied.
+pub const CUT_FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// Cuts of one partition that are kept.
+pub const CUT_FILES_MAX: usize = 4;
+
+/// Age at which the records of a cut are removed.
+pub const CUT_FILE_AGE_MS_MAX: i64 = 7 * 24 * 3_600_000;
+
+/// Free space that cut records leave to the logs, or a tenth of the disk if that is less.
+pub const CUT_FREE_BYTES_MIN: u64 = 1024 * 1024 * 1024;
+
+/// Bytes of cut records that are copied at once. All partitions of a node may be cut together.
+pub const CUT_PIECE_BYTES: usize = 128 * 1024;

@@ -1,0 +1,71 @@
+//! Asks the other replicas of a partition how far they have compacted, which decides the
+//! [expiry](corelane_core::log::compaction::Expiry) of tombstones and markers.
+//!
+//! Leaders and followers ask alike, before each pass. Nothing is stored, so restarts and elections need no care. A log
+//! is compacted only where it is synced, so a loss of power takes no answer back.
+
+use std::io;
+
+use corelane_core::base::{NodeId, Offset};
+use corelane_core::limits::CLEANED_QUERY_MS_MAX;
+use corelane_core::log::compaction::{ALL_CLEANED, CLEANED_TIMESTAMP, cleaned_by_answer};
+use corelane_core::metadata::Partition;
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::ListOffsetsRequest;
+use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+
+use crate::inter_node::channel::{Channel, within};
+use crate::logging::loggers;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionLog;
+
+/// Every broker of a KRaft cluster has this version.
+const LIST_OFFSETS_VERSION: i16 = 7;
+
+/// The offset up to which all other assigned replicas are known to have compacted.
+pub(crate) async fn cleaned_by_others<S: ShardSys>(shard: &Shard<S>, log: &PartitionLog<S>) -> Offset {
+    let current = || shard.catalog().topic_by_id(log.key.topic)?.image.partition(log.key.index).cloned();
+    let Some(partition) = current() else { return Offset(0) };
+    let mut lowest = ALL_CLEANED;
+    for &replica in partition.replicas.iter().filter(|replica| **replica != log.node) {
+        match within(&shard.sys, CLEANED_QUERY_MS_MAX, ask(shard, log, &partition, replica)).await {
+            Ok(cleaned) => lowest = lowest.min(cleaned),
+            Err(error) => {
+                tracing::info!(target: loggers::LOG_CLEANUP, partition = %log.name, %replica, %error,
+                    "tombstones and markers are kept for a replica; if it is gone for good, run `corelane cluster move --from {replica}`");
+                return Offset(0);
+            }
+        }
+    }
+    // A replica that was added meanwhile may have copied records which the others have removed since.
+    let is_unchanged = current().is_some_and(|it| it.partition_epoch == partition.partition_epoch);
+    if is_unchanged { lowest } else { Offset(0) }
+}
+
+async fn ask<S: ShardSys>(
+    shard: &Shard<S>,
+    log: &PartitionLog<S>,
+    partition: &Partition,
+    replica: NodeId,
+) -> io::Result<Offset> {
+    // The offsets of such a replica may be those of other records.
+    if !partition.isr.contains(&replica) {
+        return Err(io::Error::other("it is not in sync"));
+    }
+    let wanted = ListOffsetsPartition {
+        partition_index: log.key.index.0,
+        current_leader_epoch: partition.leader_epoch.0,
+        timestamp: CLEANED_TIMESTAMP.0,
+        ..Default::default()
+    };
+    let topics = vec![ListOffsetsTopic { name: KafkaString::copied(&log.topic), partitions: vec![wanted] }];
+    let request = ListOffsetsRequest { replica_id: log.node.0, topics, ..Default::default() };
+    let (host, port) = shard.inter_broker_address(replica)?;
+    let access = shard.catalog().access.brokers.clone();
+    let client_id = format!("broker-{}-cleaner", log.node).into();
+    let mut channel = Channel::open(&shard.sys, &host, port, client_id, &access).await?;
+    let response = channel.call_with_version(LIST_OFFSETS_VERSION, &request).await?;
+    let answer = response.topics.first().and_then(|topic| topic.partitions.first());
+    let answer = answer.ok_or_else(|| io::Error::other("its answer lacks the partition"))?;
+    cleaned_by_answer(answer).map_err(|error| io::Error::other(error.to_string()))
+}
