@@ -11,6 +11,7 @@ pub mod blocks;
 pub mod checkpoint;
 pub mod clean_shutdown;
 pub mod compaction;
+pub mod cut_file;
 pub mod epochs;
 #[cfg(any(test, feature = "test-support"))]
 pub mod fuzz;

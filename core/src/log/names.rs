@@ -129,7 +129,7 @@ pub fn is_metadata_snapshot_remnant(name: &str) -> bool {
 }
 
 /// Exactly `width` decimal digits.
-fn parse_digits(text: &str, width: usize) -> Option<i64> {
+pub(super) fn parse_digits(text: &str, width: usize) -> Option<i64> {
     (text.len() == width && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
 }
 

@@ -220,9 +220,7 @@ async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) 
         truncation_point(machine.epochs(), machine.log_end(), leader_end)
     };
     tracing::info!(partition = %log.name, offset = %to, end = %before.end, "cut back to where the leader's log agrees");
-    let truncated =
-        if to < before.start { log.truncate_fully_and_start_at(to).await } else { log.truncate_to(to).await };
-    truncated.map_err(|source| StepError::Truncate { offset: to, source })?;
+    log.truncate_diverged(to).await.map_err(|source| StepError::Truncate { offset: to, source })?;
     if state_of(log) == before {
         return Err(StepError::NothingToTruncate { leader_end, log: before });
     }

@@ -36,6 +36,7 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "old segments could not be deleted");
     }
     services.following.set_log_start(log.key, log.machine.borrow().log_start());
+    log.expire_cut_files().await;
 }
 
 /// Compacts logs until the node stops, the dirtiest first.

@@ -41,6 +41,7 @@
 //! | | `permits` | bounds the concurrent cleanings of all shards |
 //! | | `segment_swap` | replaces segments with their cleaned copy |
 //! | | `truncation` | removes the records that a follower has and its leader lacks |
+//! | | `cut_records` | keeps those of them that may have been acknowledged |
 //! | [`files`] | `segments` | names segment files, and rolls segments |
 //! | | `log_files`, `open_files` | hold the open files of a log, and bound those of a shard |
 //! | | `segment_lock` | keeps readers out while files are replaced |
@@ -77,6 +78,7 @@ use self::append::reserved_space::ReservedSpace;
 use self::append::write_batching::WriteBatcher;
 use self::append::write_failure::WriteFailure;
 use self::cleanup::cleaner::CleaningState;
+use self::cleanup::cut_records::CutRecords;
 use self::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use self::files::checkpoints::{Availability, CheckpointOffsets, LowerEntries};
 use self::files::leader_epoch_file::LeaderEpochFile;
@@ -138,6 +140,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     write_failure: WriteFailure,
     truncation: Cell<TruncationState>,
     truncations_in_progress: TruncationsInProgress,
+    cut_records: CutRecords,
     lower_entries: LowerEntries,
 
     files: Rc<LogFiles<S>>,

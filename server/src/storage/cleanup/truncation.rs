@@ -75,6 +75,21 @@ impl Drop for TruncationGuard<'_> {
 }
 
 impl<S: Sys> PartitionLog<S> {
+    /// Truncates a follower's log at any offset, and [keeps](super::cut_records) the records that may have been
+    /// acknowledged.
+    ///
+    /// # Errors
+    /// As for [`truncate_to`](Self::truncate_to).
+    pub(crate) async fn truncate_diverged(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+        // The role of the log must not change between the copy and the cut.
+        let _in_progress = self.truncations_in_progress.begin();
+        if self.cuts_acknowledged(offset) {
+            Box::pin(self.exclusively(async || self.keep_cut_records(offset).await)).await?;
+        }
+        let start = self.machine.borrow().log_start();
+        if offset < start { self.truncate_fully_and_start_at(offset).await } else { self.truncate_to(offset).await }
+    }
+
     /// Removes the records from `offset` on, and the batch that has it even if it begins before.
     ///
     /// # Errors

@@ -23,6 +23,7 @@ use crate::storage::append::reserved_space::ReservedSpace;
 use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::append::write_failure::WriteFailure;
 use crate::storage::cleanup::cleaner::CleaningState;
+use crate::storage::cleanup::cut_records::CutRecords;
 use crate::storage::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use crate::storage::files::checkpoints::{Checkpoints, LowerEntries};
 use crate::storage::files::directory;
@@ -135,6 +136,7 @@ pub(crate) fn open<'a, S: Sys>(
             write_failure: WriteFailure::none(sys.now()),
             truncation: Cell::new(TruncationState::Done),
             truncations_in_progress: TruncationsInProgress::default(),
+            cut_records: CutRecords::new(checkpoints.previous, &machine),
             lower_entries: options.lower_entries,
             files: LogFiles::new(active, active_log),
             open_files: options.open_files,

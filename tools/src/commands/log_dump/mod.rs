@@ -10,6 +10,7 @@ mod segment;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use corelane_core::log::cut_file::CutFile;
 use corelane_core::log::names::parse_metadata_snapshot_name;
 use corelane_core::log::{SegmentFile, SegmentFileKind};
 
@@ -114,13 +115,13 @@ impl Log {
     }
 }
 
-/// The files of a directory that can be dumped, sorted by name.
+/// The files of a directory that can be dumped, sorted by name. Cut records would pass for a part of the log.
 fn files_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     let named = |error: std::io::Error| Failure::from(error).during(&directory.display().to_string());
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(named)? {
         let path = entry.map_err(named)?.path();
-        if path.is_file() && Kind::of(&path).is_some() {
+        if path.is_file() && Kind::of(&path).is_some_and(|kind| kind != Kind::CutRecords) {
             files.push(path);
         }
     }
@@ -135,6 +136,7 @@ fn files_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Segment(SegmentFile),
+    CutRecords,
     MetadataSnapshot,
     Checkpoint(checkpoint::Kind),
 }
@@ -144,6 +146,9 @@ impl Kind {
         let name = path.file_name()?.to_string_lossy();
         if let Some(segment) = SegmentFile::parse(&name) {
             return Some(Self::Segment(segment));
+        }
+        if CutFile::parse(&name).is_some() {
+            return Some(Self::CutRecords);
         }
         if parse_metadata_snapshot_name(&name).is_some() || name == "bootstrap.checkpoint" {
             return Some(Self::MetadataSnapshot);
@@ -163,7 +168,8 @@ pub(crate) fn dump(files: &[PathBuf], options: &DumpOptions, json: bool) -> Resu
             Some(Kind::Segment(SegmentFile { kind: SegmentFileKind::Log, base_offset, .. })) => {
                 segment::dump(path, Some(base_offset), options, json)
             }
-            Some(Kind::MetadataSnapshot) => {
+Some(Kind::CutRecords) => segment::dump(path, None, options, json),
+ Some(Kind::MetadataSnapshot) => {
                 let options = DumpOptions { cluster_metadata_decoder: true, ..options.clone() };
                 segment::dump(path, None, &options, json)
             }
@@ -182,7 +188,7 @@ pub(crate) fn dump(files: &[PathBuf], options: &DumpOptions, json: bool) -> Resu
             Some(Kind::Checkpoint(kind)) => checkpoint::dump(path, kind, json),
             None => Err(Failure::new("its name is none of a data directory's files").remedy(
                 "There are *.log, *.index, *.timeindex, *.txnindex, *.snapshot, *.checkpoint, *-checkpoint, partition.metadata, \
-                 meta.properties, quorum-state and .kafka_cleanshutdown.",
+                 *.cut, meta.properties, quorum-state and .kafka_cleanshutdown.",
             )),
         };
         failures.extend(outcome.err().map(|failure| failure.during(&path.display().to_string())));
