@@ -120,6 +120,7 @@ impl SharePartition {
         self.stored.sent_start = self.stored.sent_start.max(start);
         (self.stored.writing_start, self.stored.is_write_awaited) = (start, false);
         self.window.change_all(|_, delivery| {
+            assert_ne!(delivery.storage, Storage::Writing, "one write is in flight at a time");
             if delivery.storage == Storage::Due {
                 delivery.storage = Storage::Writing;
             }
@@ -142,5 +143,7 @@ impl SharePartition {
                 delivery.state = if is_stored { State::Unlocked(*outcome) } else { State::Acquired(lock.clone()) };
             }
         });
+        assert!(self.stored.start <= self.stored.sent_start, "only a start that was sent is stored");
+        assert!(self.stored.start <= self.window.start(), "the stored start passes only final offsets");
     }
 }

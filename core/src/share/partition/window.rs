@@ -141,6 +141,7 @@ impl Window {
         mut change: impl FnMut(&mut Delivery, &T),
     ) {
         let mut parts = parts.into_iter().peekable();
+        let end = self.end();
         let rebuilt = Vec::with_capacity(self.runs.len() + 2);
         for run in std::mem::replace(&mut self.runs, rebuilt) {
             while let Some((part, argument)) = parts.peek().filter(|(part, _)| part.start < run.offsets.end) {
@@ -158,6 +159,7 @@ impl Window {
             }
             self.extend(run.offsets.end, run.delivery);
         }
+        assert_eq!(self.end(), end, "a change neither adds nor drops offsets");
         self.join_and_advance();
     }
 
@@ -173,7 +175,22 @@ impl Window {
         });
         let done = self.runs.iter().take_while(|run| run.delivery.is_final()).count();
         if let Some(last) = self.runs.drain(..done).next_back() {
+            assert!(last.offsets.end > self.start, "the start never moves back");
             self.start = last.offsets.end;
+        }
+        self.assert_invariants();
+    }
+
+    /// These hold for any input, because [`extend`](Self::extend) alone adds offsets.
+    fn assert_invariants(&self) {
+        let mut next = self.start;
+        for Run { offsets, delivery } in &self.runs {
+            assert!(offsets.start == next && !offsets.is_empty(), "runs have neither holes nor overlaps");
+            next = offsets.end;
+            let is_locked = !matches!(delivery.state, State::Unlocked(_));
+            assert!(delivery.count >= i16::from(is_locked), "a lock counts as a delivery");
+            let is_settling = matches!(delivery.state, State::Settling(..));
+            assert!(!is_settling || delivery.storage != Storage::Stored, "a stored acknowledgement has taken effect");
         }
     }
 }

@@ -98,6 +98,7 @@ impl SessionPartitions {
                 }
             }
         }
+        assert!(self.failed.len() <= self.all.len(), "only partitions of the session are retried");
         Ok(routing)
     }
 

@@ -211,6 +211,7 @@ impl ShareCoordinator {
         {
             self.stage_cleanup(now, key, &mut staged);
         }
+        assert_eq!(self.queue.is_empty(), self.queue_bytes == 0, "the bytes of the queue are counted");
         if !staged.records.is_empty() {
             self.last_append.0 += 1;
             let records = std::mem::take(&mut staged.records);
@@ -231,6 +232,11 @@ impl ShareCoordinator {
             Ok((outcome, change)) => (Ok(outcome), change),
             Err(error) => (Err(error), None),
         };
+        if let Some(Change { entry: Some(after), .. }) = &change
+            && let Some(before) = self.latest(&key, staged)
+        {
+            after.assert_follows(before);
+        }
         match change {
             Some(change) => staged.add(key, change),
             None if staged.entries.contains_key(&key) => {}

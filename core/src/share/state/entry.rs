@@ -60,6 +60,19 @@ impl Entry {
         }
     }
 
+    /// These hold for any record, because its batches were normalized.
+    fn assert_invariants(&self) {
+        assert!(self.batches.iter().all(|it| self.start <= it.first && it.first <= it.last), "no batch is obsolete");
+        assert!(self.batches.is_sorted_by(|before, after| before.last < after.first), "batches do not overlap");
+        assert!(self.fencing_epoch >= self.leader_epoch, "earlier leaders are fenced");
+    }
+
+    /// Checks the result of a request. A loaded log may have any order of epochs.
+    pub(super) fn assert_follows(&self, before: &Self) {
+        assert!(self.state_epoch >= before.state_epoch, "the state epoch never falls");
+        assert!(self.fencing_epoch >= before.fencing_epoch, "a fenced leader stays fenced");
+    }
+
     pub(super) fn next_snapshot(&self, created: Timestamp, written: Timestamp) -> ShareSnapshotValue {
         ShareSnapshotValue {
             snapshot_epoch: self.snapshot_epoch.wrapping_add(1),
@@ -104,6 +117,7 @@ impl Entries {
         let bytes = |entry: &Entry| fixed_bytes + size_of_val(entry.batches.as_slice());
         let before = match entry {
             Some(mut entry) => {
+                entry.assert_invariants();
                 entry.snapshot_offset.get_or_insert(offset);
                 self.bytes += bytes(&entry);
                 self.by_key.insert(key, entry)
