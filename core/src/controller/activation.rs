@@ -1,6 +1,7 @@
 //! The records that a controller writes when it becomes active: the beginning of an empty log, and its registration.
 
 use super::features::{controller_features, served_levels};
+use super::log_reports;
 use super::min_isr::elr_start_records;
 use super::registration::controller_record;
 use crate::base::Uuid;
@@ -73,7 +74,8 @@ pub fn controller_registration(
         min_supported_version: 0,
         max_supported_version: *level,
     });
-    let features = controller_features().into_iter().chain(inherited).chain(announced_feature(config)).collect();
+    let announced = announced_feature(config).into_iter().chain(log_reports::announced_feature(config));
+    let features = controller_features().into_iter().chain(inherited).chain(announced).collect();
     controller_record(config.node_id, incarnation_id, endpoints, features).into()
 }
 

@@ -58,6 +58,10 @@ impl<'a> Changes<'a> {
         self.records.len()
     }
 
+    pub(super) fn context(&self) -> Context<'a> {
+        self.context
+    }
+
     pub(super) fn image_before(&self) -> &'a MetadataImage {
         self.context.image
     }
@@ -143,6 +147,19 @@ impl<'a> Changes<'a> {
             change.isr.retain(|member| *member != id);
         }
         self.finish(change);
+    }
+
+    /// As after an unclean stop, but the broker is known to lack records in all its logs.
+    pub(super) fn lose_logs(&mut self, id: NodeId) {
+        for topic in self.context.image.topics() {
+            for (index, partition) in topic.partitions().filter(|(_, partition)| partition.replicas.contains(&id)) {
+                let mut change = self.begin(topic, index, partition);
+                change.cause = Some(Cause::StoppedUncleanly(id));
+                change.isr.retain(|member| *member != id);
+                change.lost = vec![id];
+                self.finish(change);
+            }
+        }
     }
 
     fn topic_setting<T: FromStr>(&self, topic: &Topic, name: &str) -> Option<T> {

@@ -1,17 +1,21 @@
 //! The active controller's decisions on brokers and partitions.
 //!
-//! Only sessions and timers live here, and everything else is in the image. The log may split the records of a
+//! Only sessions, timers and reports of logs live here. All else is in the image. The log may split the records of a
 //! decision anywhere, and may drop its tail. Each decision therefore orders its records so that a repetition completes
 //! it.
 
+use super::known_logs::KnownLogs;
+use super::partition_change::{RECOVERING, is_isr_in_doubt};
 use super::requests::{Context, Request, Response, Sender};
 use super::sessions::{Sessions, registered};
 use super::suspects::Suspects;
-use super::{alter_partition, directories, elections, heartbeats, producer_ids, reassignment, registration};
+use super::{alter_partition, directories, elections, heartbeats, producer_ids, reassignment, registration, unclean};
 use crate::base::Monotonic;
 use crate::failover::{Evidence, Suspicion};
 use crate::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS};
-use crate::metadata::{BrokerRegistration, ELR_VERSION, MetadataImage, MetadataRecord};
+use crate::metadata::{BrokerRegistration, ELR_VERSION, MetadataRecord};
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, ElectLeadersRequest};
 
 /// Sessions are checked this many times in their timeout, and also when one ends.
 const CHECKS_PER_SESSION: u64 = 8;
@@ -28,6 +32,9 @@ pub struct ClusterControl {
     cluster_id: String,
     sessions: Sessions,
     suspects: Suspects,
+    logs: KnownLogs,
+    /// The warnings of the last decision.
+    warnings: Vec<String>,
     next_check: Monotonic,
     preferred_elections: Option<Periodic>,
     unclean_elections: Periodic,
@@ -50,6 +57,8 @@ impl ClusterControl {
             cluster_id: cluster_id.to_owned(),
             sessions: Sessions::new(context, config.session_timeout_ms),
             suspects: Suspects::inherited(context, config.session_timeout_ms),
+            logs: KnownLogs::new(context, config.session_timeout_ms),
+            warnings: Vec::new(),
             next_check: context.now,
             preferred_elections: config.preferred_election_interval_ms.map(periodic),
             unclean_elections: periodic(config.unclean_election_interval_ms),
@@ -76,16 +85,10 @@ impl ClusterControl {
         let context = &Context { suspects: &self.suspects.ids(), ..*context };
         let (records, response) = match request {
             Request::BrokerRegistration(request) => {
-                let is_repeated = registration::same_incarnation(context.image, &request).is_some();
-                let (id, sessions) = (&self.cluster_id, &mut self.sessions);
-                let decided = registration::register_broker(context, id, sessions, request, version, sender);
-                if is_repeated && decided.1.error_code.is_none() {
-                    self.has_new_candidates = true;
-                    self.next_check = context.now;
-                }
-                answer(decided, Response::BrokerRegistration)
+                answer(self.register(context, request, version, sender), Response::BrokerRegistration)
             }
             Request::BrokerHeartbeat(request) => {
+                self.logs.note_heartbeat(context, &request);
                 answer(heartbeats::heartbeat(context, &mut self.sessions, request, sender), Response::BrokerHeartbeat)
             }
             Request::AlterPartition(request) => {
@@ -97,8 +100,12 @@ impl ClusterControl {
             Request::AssignReplicasToDirs(request) => {
                 answer(directories::assign_replicas(context, &request), Response::AssignReplicasToDirs)
             }
+            Request::LogReports(request) => answer(
+                unclean::take_reports(context, &mut self.logs, &mut self.warnings, &request),
+                Response::LogReports,
+            ),
             Request::ElectLeaders(request) => {
-                answer(elections::elect_leaders(context, request), Response::ElectLeaders)
+                answer(elections::elect_leaders(context, &self.logs, request), Response::ElectLeaders)
             }
             Request::AlterPartitionReassignments(request) => {
                 answer(reassignment::alter(context, request), Response::AlterPartitionReassignments)
@@ -113,8 +120,41 @@ impl ClusterControl {
                 answer(registration::register_controller(context.image, request), Response::ControllerRegistration)
             }
         };
-        self.count_elections(context.image, &records);
+        self.note_elections(context, &records);
         (records, response)
+    }
+
+    fn register(
+        &mut self,
+        context: &Context<'_>,
+        request: BrokerRegistrationRequest,
+        version: i16,
+        sender: Sender,
+    ) -> (Vec<MetadataRecord>, BrokerRegistrationResponse) {
+        let id = request.broker_id;
+        let is_repeated = registration::same_incarnation(context.image, &request).is_some();
+        let decided =
+            registration::register_broker(context, &self.cluster_id, &mut self.sessions, request, version, sender);
+        match decided.1.error_code {
+            ErrorCode::NONE if is_repeated => {
+                self.has_new_candidates = true;
+                self.next_check = context.now;
+            }
+            ErrorCode::NONE => self.logs.note_start(id, context.now),
+            _ => {}
+        }
+        decided
+    }
+
+    /// Whether an unclean election of this request would fail only because a running replica is not ready.
+    #[must_use]
+    pub fn awaits_replica(&self, context: &Context<'_>, request: &ElectLeadersRequest) -> bool {
+        elections::awaits_replica(context, &self.logs, request)
+    }
+
+    /// The warnings of unclean elections, and of partitions that wait for one. Take them after each decision.
+    pub fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.warnings)
     }
 
     /// Notes evidence against a broker, so that a new process on its directories may register at once.
@@ -136,22 +176,24 @@ impl ClusterControl {
         let broker = registered(context.image, lost.node, lost.broker_epoch);
         let Some(broker) = broker.filter(|broker| is_enough && !broker.fenced) else { return Vec::new() };
         self.suspect(context, broker);
+        self.logs.end_start(broker.broker_id);
         self.expired_sessions += 1;
         let records = heartbeats::fence_silent(&Context { suspects: &self.suspects.ids(), ..*context }, broker);
-        self.count_elections(context.image, &records);
+        self.note_elections(context, &records);
         records
     }
 
     /// Does one piece of the work that is due: first fencing, one broker at a time, and then elections. Call it again
     /// with the next image for as long as it returns records.
     pub fn tick(&mut self, context: &Context<'_>) -> Vec<MetadataRecord> {
+        self.logs.prune(context.image);
         if self.suspects.expire(context.now) {
             self.unclean_elections.due = context.now;
         }
         let records = self.due_records(&Context { suspects: &self.suspects.ids(), ..*context });
         let regular = context.now.plus_ms((self.sessions.timeout_ms() / CHECKS_PER_SESSION).max(1));
         self.next_check = self.sessions.first_end().map_or(regular, |end| end.min(regular));
-        self.count_elections(context.image, &records);
+        self.note_elections(context, &records);
         records
     }
 
@@ -191,13 +233,26 @@ impl ClusterControl {
         records
     }
 
-    fn count_elections(&mut self, image: &MetadataImage, records: &[MetadataRecord]) {
+    /// Counts the elections from outside the ISR, and warns of the unclean ones.
+    fn note_elections(&mut self, context: &Context<'_>, records: &[MetadataRecord]) {
         for record in records {
             let MetadataRecord::PartitionChange(change) = record else { continue };
-            let before = image.topic_by_id(change.topic_id).and_then(|topic| topic.partition(change.partition_id));
-            let is_from_elr = before.is_some_and(|before| before.eligible_leader_replicas.contains(&change.leader));
-            self.elections.unclean += u64::from(change.leader_recovery_state == super::partition_change::RECOVERING);
+            let Some(topic) = context.image.topic_by_id(change.topic_id) else { continue };
+            let index = change.partition_id;
+            let Some(before) = topic.partition(index).filter(|_| change.leader.0 >= 0) else { continue };
+            let is_from_elr = before.eligible_leader_replicas.contains(&change.leader);
+            let is_from_isr = before.isr.contains(&change.leader) && !is_isr_in_doubt(before);
+            // The change that completes a reassignment may bring the next leader into the ISR.
+            let is_handed_over = before.leader.zip(change.replicas.as_ref()).is_some_and(|(leader, replicas)| {
+                before.removing_replicas.contains(&leader) && !replicas.contains(&leader)
+            });
             self.elections.from_elr += u64::from(is_from_elr);
+            if change.leader_recovery_state == RECOVERING || !(is_from_elr || is_from_isr || is_handed_over) {
+                self.elections.unclean += 1;
+                let winner = unclean::explain(context, &self.logs, (topic.id, index), before, change.leader);
+                let name = &topic.name;
+                self.warnings.push(format!("unclean election in {name}-{index}, which may lose records: {winner}"));
+            }
         }
     }
 }

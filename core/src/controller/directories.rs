@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::changes::{Cause, Changes};
 use super::heartbeats::unchanged;
+use super::log_reports::sends_reports;
 use super::requests::Context;
 use super::sessions::registered;
 use crate::base::{PartitionIndex, TopicId, Uuid};
@@ -108,6 +109,26 @@ fn assign(
     }
     let mut change = changes.begin(topic, index, &partition);
     change.directory = Some((broker.broker_id, directory));
+    let is_replaced = is_log_replaced(broker, &partition, directory);
+    let is_sole = partition.replicas.len() == 1;
+    change.lost.extend((is_replaced && !is_sole).then_some(broker.broker_id));
     changes.finish(change);
+    // A sole replica leads with whatever it has. An election sees a directory only after its record.
+    if is_replaced
+        && is_sole
+        && let Some(moved) = changes.partition(topic, index)
+    {
+        changes.finish(changes.begin(topic, index, &moved));
+    }
     ErrorCode::NONE
+}
+
+/// Whether a replica comes back from a lost directory into another one, and so with another log. That no longer
+/// matters once a leader has found it in sync.
+fn is_log_replaced(broker: &BrokerRegistration, partition: &Partition, target: Uuid) -> bool {
+    let mut assigned = partition.replicas.iter().zip(&partition.directories);
+    sends_reports(broker)
+        && is_online(broker, target)
+        && assigned.any(|(id, directory)| *id == broker.broker_id && !is_online(broker, *directory))
+        && !(partition.leader.is_some() && partition.isr.contains(&broker.broker_id))
 }

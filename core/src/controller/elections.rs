@@ -1,9 +1,13 @@
 //! Elections that no event of a broker causes: those on request, and the periodic ones.
 
+use super::best_copy::{Obstacle, Occasion, choose};
 use super::changes::Changes;
+use super::known_logs::KnownLogs;
+use super::log_reports::are_compared;
 use super::partition_change::Election;
 use super::requests::Context;
-use crate::base::PartitionIndex;
+use super::unclean;
+use crate::base::{NodeId, PartitionIndex};
 use crate::limits::PERIODIC_ELECTIONS_MAX;
 use crate::metadata::{MetadataRecord, Partition, Topic, quoted};
 use crate::protocol::messages::elect_leaders_request::TopicPartitions;
@@ -11,13 +15,38 @@ use crate::protocol::messages::elect_leaders_response::{PartitionResult, Replica
 use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use crate::protocol::{ErrorCode, KafkaString};
 
+/// The election types of ElectLeaders.
+const PREFERRED: i8 = 0;
+const UNCLEAN: i8 = 1;
+/// Answers as an unclean election does, and changes nothing. Kafka refuses this type.
+pub const UNCLEAN_DRY_RUN: i8 = 101;
+
+/// Whether an unclean election of this request would fail only because a running replica is not ready.
+pub(super) fn awaits_replica(context: &Context<'_>, logs: &KnownLogs, request: &ElectLeadersRequest) -> bool {
+    let waits = |topic: &Topic, index| {
+        let partition =
+            topic.partition(index).filter(|it| it.leader.is_none() && are_compared(context.image, &it.replicas));
+        let chosen = partition.map(|it| choose(context, logs, (topic.id, index), it, Occasion::Request));
+        matches!(chosen, Some(Err(Obstacle::NotReady(_))))
+    };
+    match &request.topic_partitions {
+        _ if ![UNCLEAN, UNCLEAN_DRY_RUN].contains(&request.election_type) => false,
+        Some(topics) => topics.iter().any(|wanted| {
+            let topic = context.image.topic(&wanted.topic);
+            topic.is_some_and(|topic| wanted.partitions.iter().any(|index| waits(topic, PartitionIndex(*index))))
+        }),
+        None => context.image.topics().any(|topic| topic.partitions().any(|(index, _)| waits(topic, index))),
+    }
+}
+
 pub(super) fn elect_leaders(
     context: &Context<'_>,
+    logs: &KnownLogs,
     request: ElectLeadersRequest,
 ) -> (Vec<MetadataRecord>, ElectLeadersResponse) {
     let election = match request.election_type {
-        0 => Election::Preferred,
-        1 => Election::Unclean,
+        PREFERRED => Election::Preferred,
+        UNCLEAN | UNCLEAN_DRY_RUN => Election::Unclean,
         _ if request.topic_partitions.as_ref().is_some_and(Vec::is_empty) => Election::Preferred,
         unknown => {
             let (error_code, message) = (ErrorCode::INVALID_REQUEST, format!("Unknown election type {unknown}").into());
@@ -26,44 +55,66 @@ pub(super) fn elect_leaders(
             return (Vec::new(), ElectLeadersResponse { error_code, replica_election_results, ..Default::default() });
         }
     };
-    let mut changes = Changes::new(context);
+    let is_dry_run = request.election_type == UNCLEAN_DRY_RUN;
+    let mut requested = Requested { changes: Changes::new(context), logs, election, is_dry_run };
     let replica_election_results = match request.topic_partitions {
-        Some(topics) => topics.into_iter().map(|wanted| elect_named(&mut changes, wanted, election)).collect(),
+        Some(topics) => topics.into_iter().map(|wanted| requested.elect_named(wanted)).collect(),
         // The response lists every topic, but only the partitions that needed an election.
         None => Vec::from_iter(context.image.topics().map(|topic| {
             let needy = topic.partitions().filter(|(_, partition)| is_needed(partition, election));
-            let partition_result = needy.map(|(index, _)| elect(&mut changes, topic, index, election)).collect();
+            let partition_result = needy.map(|(index, _)| requested.elect(topic, index)).collect();
             ReplicaElectionResult { topic: KafkaString::copied(&topic.name), partition_result }
         })),
     };
-    (changes.into_records(), ElectLeadersResponse { replica_election_results, ..Default::default() })
+    let records = if is_dry_run { Vec::new() } else { requested.changes.into_records() };
+    (records, ElectLeadersResponse { replica_election_results, ..Default::default() })
 }
 
-fn elect_named(changes: &mut Changes<'_>, wanted: TopicPartitions, election: Election) -> ReplicaElectionResult {
-    let Some(topic) = changes.image_before().topic(&wanted.topic) else {
-        let message = format!("No such topic as {}", quoted(&wanted.topic)).into();
-        return refused(wanted, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, &message);
-    };
-    let results = wanted.partitions.into_iter().map(|index| elect(changes, topic, PartitionIndex(index), election));
-    ReplicaElectionResult { partition_result: results.collect(), topic: wanted.topic }
+/// The elections of one request.
+struct Requested<'a> {
+    changes: Changes<'a>,
+    logs: &'a KnownLogs,
+    election: Election,
+    is_dry_run: bool,
 }
 
-fn elect(changes: &mut Changes<'_>, topic: &Topic, index: PartitionIndex, election: Election) -> PartitionResult {
-    let result = |error_code, error_message| PartitionResult { partition_id: index.0, error_code, error_message };
-    let Some(partition) = changes.partition(topic, index) else {
-        let message = format!("No such partition as {}-{index}", topic.name);
-        return result(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(message.into()));
-    };
-    let (error_code, message) = if !is_needed(&partition, election) {
-        (ErrorCode::ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
-    } else if run(changes, topic, index, &partition, election) {
-        return result(ErrorCode::NONE, None);
-    } else if election == Election::Preferred {
-        (ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, "The preferred leader was not available.")
-    } else {
-        (ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, "Eligible topic partition leaders are not available.")
-    };
-    result(error_code, Some(message.into()))
+impl Requested<'_> {
+    fn elect_named(&mut self, wanted: TopicPartitions) -> ReplicaElectionResult {
+        let Some(topic) = self.changes.image_before().topic(&wanted.topic) else {
+            let message = format!("No such topic as {}", quoted(&wanted.topic)).into();
+            return refused(wanted, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, &message);
+        };
+        let results = wanted.partitions.into_iter().map(|index| self.elect(topic, PartitionIndex(index)));
+        ReplicaElectionResult { partition_result: results.collect(), topic: wanted.topic }
+    }
+
+    fn elect(&mut self, topic: &Topic, index: PartitionIndex) -> PartitionResult {
+        let result = |error_code, error_message| PartitionResult { partition_id: index.0, error_code, error_message };
+        let Some(partition) = self.changes.partition(topic, index) else {
+            let message = format!("No such partition as {}-{index}", topic.name);
+            return result(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(message.into()));
+        };
+        let context = &self.changes.context();
+        let explain = |leader| unclean::explain(context, self.logs, (topic.id, index), &partition, leader).into();
+        let (error_code, message) = if !is_needed(&partition, self.election) {
+            (ErrorCode::ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.".into())
+        } else if self.election == Election::Unclean && are_compared(context.image, &partition.replicas) {
+            match choose(context, self.logs, (topic.id, index), &partition, Occasion::Request) {
+                Ok(leader) => {
+                    unclean::elect(&mut self.changes, topic, index, &partition, leader);
+                    (ErrorCode::NONE, explain(leader))
+                }
+                Err(obstacle) => (ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, obstacle.to_string().into()),
+            }
+        } else if let Some(leader) = run(&mut self.changes, topic, index, &partition, self.election) {
+            return result(ErrorCode::NONE, (self.is_dry_run && leader.0 >= 0).then(|| explain(leader)));
+        } else if self.election == Election::Preferred {
+            (ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, "The preferred leader was not available.".into())
+        } else {
+            (ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, "Eligible topic partition leaders are not available.".into())
+        };
+        result(error_code, Some(message))
+    }
 }
 
 fn refused(wanted: TopicPartitions, error_code: ErrorCode, message: &KafkaString) -> ReplicaElectionResult {
@@ -76,7 +127,7 @@ pub(super) fn elect_preferred(context: &Context<'_>) -> Vec<MetadataRecord> {
     elect_where_needed(context, Election::Preferred, PERIODIC_ELECTIONS_MAX)
 }
 
-/// Elects any replica for the leaderless partitions whose topics allow that.
+/// Elects any replica for the leaderless partitions whose topics allow that, and whose logs are not compared.
 pub(super) fn elect_unclean(context: &Context<'_>) -> Vec<MetadataRecord> {
     elect_where_needed(context, Election::Unclean, PERIODIC_ELECTIONS_MAX)
 }
@@ -109,15 +160,15 @@ fn is_needed(partition: &Partition, election: Election) -> bool {
     }
 }
 
-/// Returns whether the election has changed the partition.
+/// Returns the leader in the record, if the election has changed the partition.
 fn run(
     changes: &mut Changes<'_>,
     topic: &Topic,
     index: PartitionIndex,
     before: &Partition,
     election: Election,
-) -> bool {
+) -> Option<NodeId> {
     let mut change = changes.begin(topic, index, before);
     change.election = election;
-    changes.finish(change).is_some()
+    changes.finish(change).map(|record| record.leader)
 }

@@ -3,6 +3,7 @@
 mod acls;
 mod activation;
 mod alter_partition;
+mod best_copy;
 mod changes;
 mod cluster_control;
 mod configs;
@@ -10,6 +11,8 @@ mod directories;
 mod elections;
 mod features;
 mod heartbeats;
+mod known_logs;
+pub mod log_reports;
 mod min_isr;
 mod only_broker;
 mod partition_change;
@@ -24,11 +27,13 @@ mod sessions;
 mod suspects;
 mod tokens;
 mod topics;
+mod unclean;
 
 pub use acls::{create_acls, delete_acls};
 pub use activation::{activation_records, controller_registration};
 pub use cluster_control::{ClusterControl, ElectionCounts};
 pub use configs::{ConfigAlteration, ConfigOperation, alter_configs, validate_new_topic};
+pub use elections::UNCLEAN_DRY_RUN;
 pub use features::{FeatureUpdate, UpgradeType, controller_features, served_levels, update_features};
 pub use quotas::{AlteredQuotas, alter_client_quotas};
 pub use requests::{Context, Request, Response, Sender};
@@ -38,6 +43,7 @@ pub use topics::{
     CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete,
     ValidateConfigs, auto_create_topics, create_partitions, create_topics, delete_topics,
 };
+pub use unclean::explained_leader;
 
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@
 
 use super::changes::Cause;
 use super::directories::is_online;
+use super::log_reports::are_compared;
 use crate::base::{NodeId, PartitionIndex, TopicId, Uuid};
 use crate::metadata::{MetadataImage, Partition, directory};
 use crate::protocol::records::PartitionChangeRecord;
@@ -44,6 +45,10 @@ pub(super) struct PartitionChange<'a> {
     pub(super) directory: Option<(NodeId, Uuid)>,
     pub(super) election: Election,
     pub(super) cause: Option<Cause>,
+    /// The winner of a [comparison](super::best_copy) of the logs.
+    pub(super) best_copy: Option<NodeId>,
+    /// Replicas that no longer have the log by which they were in sync, eligible or the last known leader.
+    pub(super) lost: Vec<NodeId>,
 }
 
 impl<'a> PartitionChange<'a> {
@@ -62,6 +67,8 @@ impl<'a> PartitionChange<'a> {
             directory: None,
             election: Election::Clean,
             cause: None,
+            best_copy: None,
+            lost: Vec::new(),
         }
     }
 
@@ -70,8 +77,14 @@ impl<'a> PartitionChange<'a> {
         let unchanged =
             PartitionChangeRecord { topic_id: self.topic_id, partition_id: self.index, ..Default::default() };
         let (mut record, before) = (unchanged.clone(), self.before);
+        // Kafka's rule could elect nobody without the last member of the ISR or the last known leader.
+        let forgets_lost = !self.lost.is_empty() && are_compared(image, &self.replicas);
+        if forgets_lost {
+            self.isr = without(&self.isr, &self.lost);
+        }
         self.complete_reassignment();
         self.update_elr();
+        self.elr.retain(|id| !self.lost.contains(id));
         self.set_leader(image, &mut record);
 
         let has_elr = self.min_isr.is_some();
@@ -81,14 +94,20 @@ impl<'a> PartitionChange<'a> {
         }
         if has_elr {
             record.last_known_elr = self.last_known_leader(record.leader);
+        } else if self.loses_last_in_sync(image) {
+            self.recovery_state = RECOVERING;
         }
+        if forgets_lost {
+            self.replace_lost_leader(&mut record);
+        }
+        self.assert_invariants(&record);
         if self.recovery_state != before.leader_recovery_state {
             record.leader_recovery_state = self.recovery_state;
         }
         let directories = self.replicas.iter().map(|id| self.target_directory(image, *id)).collect();
         record.directories = if_changed(directories, &before.directories);
         // Without an ELR, the last member stays in the ISR. Nothing else would tell which replica has all records.
-        if !is_unclean && (has_elr || !self.isr.is_empty()) {
+        if !is_unclean && (has_elr || forgets_lost || !self.isr.is_empty()) {
             record.isr = if_changed(self.isr, &before.isr);
         }
         record.eligible_leader_replicas = if_changed(self.elr, &before.eligible_leader_replicas);
@@ -96,6 +115,45 @@ impl<'a> PartitionChange<'a> {
         record.removing_replicas = if_changed(self.removing, &before.removing_replicas);
         record.adding_replicas = if_changed(self.adding, &before.adding_replicas);
         (record != unchanged).then_some(record)
+    }
+
+    /// These hold for any earlier state and any targets, so neither a request nor Kafka's records can break them.
+    fn assert_invariants(&self, record: &PartitionChangeRecord) {
+        let isr = record.isr.as_ref().unwrap_or(&self.isr);
+        let is_named = record.leader != LEADER_UNCHANGED;
+        let leader = if is_named { Some(record.leader).filter(|id| id.0 >= 0) } else { self.before.leader };
+        if let Some(elected) = leader.filter(|_| leader != self.before.leader) {
+            assert!(isr.contains(&elected), "a new leader is in its ISR");
+            assert!(self.before.replicas.contains(&elected), "a new leader was a replica before");
+            assert!(self.best_copy.is_none_or(|best| best == elected), "the best copy wins");
+        }
+        assert!(!self.elr.iter().any(|id| isr.contains(id)), "the ELR lies outside of the ISR");
+        let was_complete = |id| self.before.isr.contains(id) || self.before.eligible_leader_replicas.contains(id);
+        assert!(self.elr.iter().all(|id| was_complete(id) && !self.lost.contains(id)), "the ELR is complete");
+        assert!(self.elr.is_empty() || record.isr.is_none(), "an unclean election ends the ELR");
+        let keeps_replicas = self.before.replicas.iter().all(|id| self.replicas.contains(id));
+        assert!(is_named || keeps_replicas, "the leader epoch rises when a replica is removed");
+        if let Some(Cause::Leaves(id) | Cause::StoppedUncleanly(id)) = self.cause {
+            assert_ne!(leader, Some(id), "a broker that leaves does not lead");
+        }
+        if let Some(Cause::StoppedUncleanly(id)) = self.cause {
+            assert!(!self.elr.contains(&id), "a broker that may have lost records is not eligible");
+        }
+    }
+
+    /// Whether the ISR is [in doubt](is_isr_in_doubt) from now on.
+    fn loses_last_in_sync(&self, image: &MetadataImage) -> bool {
+        matches!(self.cause, Some(Cause::StoppedUncleanly(id)) if self.before.isr == [id] && self.lost.is_empty())
+            && are_compared(image, &self.replicas)
+    }
+
+    /// An eligible replica takes the place of a last known leader that has lost its log. Without one it stays empty.
+    fn replace_lost_leader(&self, record: &mut PartitionChangeRecord) {
+        let before = &self.before.last_known_elr;
+        if record.last_known_elr.as_ref().unwrap_or(before).iter().any(|id| self.lost.contains(id)) {
+            let eligible = self.elr.iter().copied().find(|id| self.replicas.contains(id));
+            record.last_known_elr = if_changed(Vec::from_iter(eligible), before);
+        }
     }
 
     fn complete_reassignment(&mut self) {
@@ -155,15 +213,23 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn clean_leader(&self, image: &MetadataImage) -> Option<NodeId> {
+        if is_isr_in_doubt(self.before) && are_compared(image, &self.replicas) {
+            return None;
+        }
         let complete = if self.isr.is_empty() { &self.elr } else { &self.isr };
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
         let mut candidates = preferred.into_iter().chain(&self.before.leader).chain(&self.replicas).copied();
-        candidates.find(|id| complete.contains(id) && self.can_lead(image, *id))
+        candidates.find(|id| {
+            complete.contains(id) && self.best_copy.is_none_or(|best| best == *id) && self.can_lead(image, *id)
+        })
     }
 
-    /// The last known leader needs no permission once no replica is known to be complete. Kafka also waits for
-    /// members of the ELR that a reassignment has removed, which can never lead.
+    /// Where logs are not compared, the last known leader needs no permission once no replica is known to be complete.
+    /// Kafka also waits for members of the ELR that a reassignment has removed, which can never lead.
     fn unclean_leader(&self, image: &MetadataImage) -> Option<NodeId> {
+        if are_compared(image, &self.replicas) {
+            return self.best_copy.filter(|id| self.can_lead(image, *id));
+        }
         if let [last] = *self.before.last_known_elr.as_slice()
             && self.min_isr.is_some()
             && self.isr.is_empty()
@@ -176,7 +242,8 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn can_lead(&self, image: &MetadataImage, id: NodeId) -> bool {
-        let Some(broker) = image.broker(id) else { return false };
+        // In a record, a negative id names no leader.
+        let Some(broker) = image.broker(id).filter(|_| id.0 >= 0) else { return false };
         let is_active = match self.cause {
             Some(Cause::Leaves(other) | Cause::StoppedUncleanly(other)) if other == id => false,
             Some(Cause::Returns(other)) if other == id => true,
@@ -210,6 +277,12 @@ impl<'a> PartitionChange<'a> {
             }
         })
     }
+}
+
+/// Without an ELR, the last member stays in the ISR even after an unclean stop. The recovery state then marks that it
+/// may lack records. Controllers that do not know this mark elect that member.
+pub(super) fn is_isr_in_doubt(partition: &Partition) -> bool {
+    partition.leader.is_none() && !partition.isr.is_empty() && partition.leader_recovery_state == RECOVERING
 }
 
 fn if_changed<T: PartialEq>(target: Vec<T>, before: &[T]) -> Option<Vec<T>> {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::changes::Changes;
+use super::log_reports::are_compared;
 use super::partition_change::{Election, PartitionChange, without};
 use super::requests::Context;
 use crate::base::{NodeId, PartitionIndex};
@@ -89,7 +90,7 @@ fn alter_one(
             return Err((ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, None));
         }
         change.election = changes.election(topic, &partition);
-        if !cancel(&mut change) {
+        if !cancel(changes.image_before(), &mut change) {
             let message = format!(
                 "Unable to revert partition assignment for {}:{index} because it would require an unclean leader \
                  election.",
@@ -143,12 +144,17 @@ fn start(change: &mut PartitionChange<'_>, target: Vec<NodeId>) {
 }
 
 /// Returns to the old replicas; `false` if none of them is in sync and the topic does not allow the loss.
-fn cancel(change: &mut PartitionChange<'_>) -> bool {
+fn cancel(image: &MetadataImage, change: &mut PartitionChange<'_>) -> bool {
     let adding = std::mem::take(&mut change.adding);
     change.removing.clear();
     change.replicas = without(&change.replicas, &adding);
     change.isr = without(&change.isr, &adding);
     if change.isr.is_empty() && change.election == Election::Unclean {
+        if are_compared(image, &change.replicas) {
+            // The partition has no leader until the old replicas have reported their logs.
+            change.lost = adding;
+            return true;
+        }
         change.isr.extend(change.replicas.first());
     }
     !change.isr.is_empty()

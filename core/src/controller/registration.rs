@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::changes::{Cause, Changes};
+use super::log_reports::sends_reports;
 use super::only_broker::{is_only_broker, is_own_broker, retake_all};
 use super::requests::{Context, Sender};
 use super::sessions::{Sessions, offset_of_last};
@@ -75,6 +76,9 @@ pub(super) fn register_broker(
             }));
     let is_clean = (version >= VERSION_WITH_PREVIOUS_EPOCH || sender == Sender::OwnProcess)
         && image.broker(id).is_some_and(|existing| existing.broker_epoch == request.previous_broker_epoch);
+    // The directories have seen a clean stop, but not the registration after it.
+    let is_restored =
+        image.broker(id).is_some_and(|it| (0..it.broker_epoch.0).contains(&request.previous_broker_epoch.0));
     let checked = if request.cluster_id != cluster_id {
         Err(ErrorCode::INCONSISTENT_CLUSTER_ID)
     } else if has_rival {
@@ -93,6 +97,10 @@ pub(super) fn register_broker(
         Vec::new()
     } else if sender == Sender::OwnProcess && is_only_broker(image, id) {
         retake_all(image, &broker, is_clean)
+    } else if is_restored && sends_reports(&broker) {
+        let mut changes = Changes::new(context);
+        changes.lose_logs(id);
+        changes.into_records()
     } else {
         after_stop(context, id, is_clean)
     };
@@ -119,8 +127,10 @@ fn is_restart(
 /// too.
 fn after_stop(context: &Context<'_>, id: NodeId, is_clean: bool) -> Vec<MetadataRecord> {
     let mut changes = Changes::new(context);
-    if is_clean || !changes.has_elr() {
+    if is_clean {
         changes.leave_isrs(id);
+    } else if !changes.has_elr() {
+        changes.revise(Cause::StoppedUncleanly(id), |partition| partition.isr.contains(&id));
     } else {
         changes.revise(Cause::StoppedUncleanly(id), |partition| partition.isr.contains(&id));
         changes.revise(Cause::StoppedUncleanly(id), |partition| partition.eligible_leader_replicas.contains(&id));

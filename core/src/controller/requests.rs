@@ -32,6 +32,7 @@ requests! {
     AlterPartition(AlterPartitionRequest) => AlterPartitionResponse;
     AllocateProducerIds(AllocateProducerIdsRequest) => AllocateProducerIdsResponse;
     AssignReplicasToDirs(AssignReplicasToDirsRequest) => AssignReplicasToDirsResponse;
+    LogReports(FetchRequest) => FetchResponse;
     ElectLeaders(ElectLeadersRequest) => ElectLeadersResponse;
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest) => AlterPartitionReassignmentsResponse;
     ListPartitionReassignments(ListPartitionReassignmentsRequest) => ListPartitionReassignmentsResponse;
@@ -48,6 +49,7 @@ impl Request {
             | Self::ControllerRegistration(_)
             | Self::BrokerHeartbeat(_)
             | Self::AlterPartition(_)
+            | Self::LogReports(_)
             | Self::ElectLeaders(_)
             | Self::AssignReplicasToDirs(_) => true,
             Self::AllocateProducerIds(_)

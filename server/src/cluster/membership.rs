@@ -15,6 +15,7 @@ use crate::failover::Failover;
 use crate::quorum::Quorum;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::task_sync::Signal;
 
@@ -27,6 +28,8 @@ pub(crate) struct Cluster<S: ShardSys> {
     pub(super) lifecycle: Lifecycle,
     /// Failed data directories. The controllers elect no leader in them.
     pub(super) offline: RefCell<BTreeSet<Uuid>>,
+    /// The replicated partitions of this broker that have no leader.
+    pub(super) leaderless: RefCell<BTreeSet<PartitionKey>>,
     /// For forwarded requests, and for this broker's requests that have no channel of their own.
     pub(super) requests: ControllerChannel<S>,
     /// For heartbeats, which nothing else may delay.
@@ -49,6 +52,7 @@ impl<S: ShardSys> Cluster<S> {
             broker_epoch: Cell::new(BrokerEpoch::NONE),
             lifecycle: Lifecycle::default(),
             offline: RefCell::default(),
+            leaderless: RefCell::default(),
             requests: channel(),
             heartbeats: channel(),
             alter_partition: channel(),

@@ -21,6 +21,7 @@ pub(crate) mod controllers;
 pub(crate) mod forwarding;
 mod heartbeats;
 mod isr_changes;
+pub(crate) mod log_reports;
 pub(crate) mod membership;
 mod shard_pulse;
 mod topic_creation;
@@ -28,6 +29,7 @@ mod topic_creation;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
+use corelane_core::controller;
 use corelane_core::failover::announced_feature;
 use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS, HOUSEKEEPING_INTERVAL_MS};
 use corelane_core::log::MetaProperties;
@@ -87,6 +89,7 @@ pub(crate) async fn join<S: ShardSys>(
         Either::Second(why) => return Err(StartError(why)),
     }
     if shard.settings.config.takes_members() {
+        shard.sys.spawn("reports of logs", log_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
         shard.sys.spawn("directories", assignments::report(Rc::clone(shard), Rc::clone(&cluster)));
     }
     Ok(())
@@ -147,7 +150,8 @@ fn registration<S: ShardSys>(
         let security_protocol = settings.config.security.get(index)?.protocol.number();
         Some(Listener { name: listener.name.clone().into(), host: host.into(), port, security_protocol })
     });
-    let features = cluster_features().into_iter().chain(announced_feature(&settings.config)).map(|feature| Feature {
+    let announced = [announced_feature(&settings.config), controller::log_reports::announced_feature(&settings.config)];
+    let features = cluster_features().into_iter().chain(announced.into_iter().flatten()).map(|feature| Feature {
         name: feature.name,
         min_supported_version: feature.min_supported_version,
         max_supported_version: feature.max_supported_version,

@@ -22,8 +22,9 @@ use std::sync::Arc;
 use corelane_core::base::LeaderEpoch;
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{ClusterControl, Context, Request, Response, Sender, activation_records};
+use corelane_core::limits::{LOG_REPORT_PAUSE_MS_MIN, UNCLEAN_ELECTION_WAIT_MS_MAX};
 use corelane_core::metadata::{ConfigOverrides, MetadataImage, MetadataRecord};
-use corelane_core::protocol::messages::BrokerRegistrationRequest;
+use corelane_core::protocol::messages::{BrokerRegistrationRequest, ElectLeadersRequest};
 use corelane_core::quorum::{Proposal, ProposeError};
 
 use self::admin_queue::{AdminQueue, Precedence};
@@ -140,9 +141,13 @@ impl<S: ShardSys> Controller<S> {
             | Request::BrokerHeartbeat(_)
             | Request::AlterPartition(_)
             | Request::AllocateProducerIds(_)
+            | Request::LogReports(_)
             | Request::AssignReplicasToDirs(_)
             | Request::ControllerRegistration(_) => Precedence::AtOnce,
         };
+        if let Request::ElectLeaders(request) = &request {
+            self.await_replicas(request, precedence).await?;
+        }
         let _pending = match &request {
             Request::BrokerHeartbeat(request) => Some(self.failover.heartbeat(request.broker_id, request.broker_epoch)),
             // A running broker sends this in place of a heartbeat.
@@ -160,6 +165,24 @@ impl<S: ShardSys> Controller<S> {
             Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender))
         };
         self.commit(how, precedence, decide).await
+    }
+
+    /// Gives starting replicas time to report their logs, within half of the request's timeout.
+    async fn await_replicas(&self, request: &ElectLeadersRequest, precedence: Precedence) -> Changed<()> {
+        let sys = &self.shard.sys;
+        let timeout_ms = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).unwrap_or(u64::MAX);
+        let deadline = sys.now().plus_ms((timeout_ms / 2).min(UNCLEAN_ELECTION_WAIT_MS_MAX));
+        let Precedence::Queued(queue_deadline) = precedence else { return Ok(()) };
+        while sys.now() < deadline {
+            let permit = self.queue.acquire(sys, &self.quorum, queue_deadline).await?;
+            if !self.is_active() || !self.on_proposed(|context| self.cluster.borrow().awaits_replica(context, request))
+            {
+                break;
+            }
+            drop(permit);
+            sys.sleep_until(deadline.min(sys.now().plus_ms(LOG_REPORT_PAUSE_MS_MIN))).await;
+        }
+        Ok(())
     }
 
     /// Tells the decisions if the previous process of a registering broker seems to have ended.
@@ -236,6 +259,9 @@ impl<S: ShardSys> Controller<S> {
         let (proposed, has_records) = (self.quorum.propose(&records, how), !records.is_empty());
         if proposed.is_ok() && self.shard.settings.config.takes_members() {
             records.iter().for_each(log_membership);
+        }
+        for warning in self.cluster.borrow_mut().take_warnings() {
+            tracing::warn!(target: loggers::CONTROLLER, "{warning}");
         }
         drop(records);
         async move {

@@ -13,7 +13,7 @@ use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
     CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
     ListTransactions, LowerCheckpoints, MeasureShared, Permit, Producers, Publish, Read, RenewTokenKeys, Reply,
-    Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
+    ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -112,6 +112,9 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         CheckNodes(CheckNodes(nodes, deadline)) => services.control().failover.check_nodes(&nodes, deadline).await,
         Ping(_) => (),
 
+        ReportLogs(ReportLogs(keys)) => {
+            keys.into_iter().filter_map(|key| cluster::log_reports::report(shard, key)).collect()
+        },
         GetCheckpointOffsets(_) => shard.partitions.checkpoint_offsets(&shard.catalog()),
         WriteCheckpoints(_) => services.node().checkpoint_writer.write().await,
         LowerCheckpoints(LowerCheckpoints(ends)) => services.node().checkpoint_writer.lower(ends).await,

@@ -12,6 +12,7 @@ use corelane_core::protocol::KafkaString;
 
 use super::Services;
 use crate::catalog::{Catalog, Topic};
+use crate::cluster::log_reports;
 use crate::shard::ShardSys;
 use crate::shard::errors::CloseError;
 use crate::shard::partitions::OpenFailure;
@@ -37,6 +38,7 @@ impl<S: ShardSys> Services<S> {
         if let Some(control) = &self.control {
             self.quotas.set(!catalog.image.quotas.is_empty());
             control.connection_quotas.limits_changed(&catalog);
+            log_reports::metadata_changed(&control.cluster, delta, self.shard.settings.config.node_id);
             return self.shard.set_catalog(catalog);
         }
         let _guard = self.publishing.lock().await;

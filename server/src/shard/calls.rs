@@ -263,6 +263,8 @@ calls! { <File>
     /// Shows that the shard runs.
     Ping -> ();
 
+    /// Returns the ends of those of these logs that the shard has.
+    ReportLogs(Vec<PartitionKey>) -> Vec<controller::log_reports::LogReport>;
     /// Returns the checkpoint offsets of the shard's logs.
     GetCheckpointOffsets -> Vec<CheckpointOffsets>;
     /// Writes the checkpoint files of all logs. Goes to shard 0.

@@ -109,14 +109,14 @@ MISTAKES = {
     "19a": Mistake(
         "the ISR is emptied although the cluster has no ELR",
         [Edit(
-            "core/src/controller/partition_change.rs", "(has_elr || !self.isr.is_empty())",
-            "(PLANTED || has_elr || !self.isr.is_empty())",
+            "core/src/controller/partition_change.rs", "(has_elr || forgets_lost || !self.isr.is_empty())",
+            "(PLANTED || has_elr || forgets_lost || !self.isr.is_empty())",
         )],
         [JUDGE, HISTORIES],
     ),
     "19b": Mistake(
         "a broker stays in the ELR after an unclean stop",
-        [Edit(REGISTRATION, "if is_clean || !changes.has_elr() {", "if PLANTED || is_clean || !changes.has_elr() {")],
+        [Edit(REGISTRATION, "if is_clean {", "if PLANTED || is_clean {")],
         [JUDGE, HISTORIES],
     ),
     "19c": Mistake(

@@ -45,7 +45,12 @@ fn change_isr(world: &mut World, random: &mut Random) {
 fn step(world: &mut World, random: &mut Random) {
     let id = *random.pick(&BROKERS);
     world.kept = random.once_in(10).then(|| random.below(3));
-    match random.below(20) {
+    match random.below(if world.has_reports { 28 } else { 20 }) {
+        20 => world.replace_log(id, any_partition(random)),
+        21 => drop(
+            world.ask(BrokerRegistrationRequest { previous_broker_epoch: BrokerEpoch(0), ..world.registration(id) }),
+        ),
+        22.. => drop(world.report(id, *random.pick(&[-1, 0, 1]), *random.pick(&[-1, 0, 5, 9]))),
         0..=4 => drop(world.beat(id)),
         5 => world.fence(id),
         6 => drop(world.shut_down(id)),
@@ -71,7 +76,12 @@ fn step(world: &mut World, random: &mut Random) {
 }
 
 /// The first rule that a record has broken for one partition.
-fn broken_rule(image: &MetadataImage, before: &Partition, after: &Partition) -> Option<&'static str> {
+fn broken_rule(
+    image: &MetadataImage,
+    before: &Partition,
+    after: &Partition,
+    has_reports: bool,
+) -> Option<&'static str> {
     let Partition { replicas, isr, eligible_leader_replicas: elr, last_known_elr, leader, .. } = after;
     let has_elr = image.feature_level(ELR_VERSION) > 0;
     let was_complete = |id: &NodeId| before.isr.contains(id) || before.eligible_leader_replicas.contains(id);
@@ -80,7 +90,7 @@ fn broken_rule(image: &MetadataImage, before: &Partition, after: &Partition) -> 
     let was_moved = before.leader.is_some_and(|id| before.removing_replicas.contains(&id));
     let rules = [
         ("the ISR consists of replicas", !replicas.is_empty() && isr.iter().all(|id| replicas.contains(id))),
-        ("the ISR is empty only with an ELR", has_elr || !isr.is_empty() && elr.is_empty()),
+        ("the ISR is empty only with an ELR or reports", has_elr || (has_reports || !isr.is_empty()) && elr.is_empty()),
         ("the ELR lies outside of a small ISR", elr.iter().all(|id| isr.len() < 2 && !isr.contains(id))),
         ("the ELR comes from the ISR", elr.iter().all(was_complete)),
         ("the leader epoch rises", !needs_epoch || after.leader_epoch.0 == before.leader_epoch.0 + 1),
@@ -96,9 +106,12 @@ fn broken_rule(image: &MetadataImage, before: &Partition, after: &Partition) -> 
 
 #[test]
 fn random_histories_keep_the_invariants() {
-    for seed in seeds(120) {
+    for seed in seeds(240) {
         let mut random = Random::new(seed);
-        let mut world = World::serving(!random.once_in(3));
+        let mut world = World::serving_with(!random.once_in(3), seed % 2 == 1);
+        if world.has_reports && random.once_in(3) {
+            world.set("unclean.leader.election.enable", "true");
+        }
         world.add_partition(&[2, 3, 4]);
         world.add_partition(&[4]);
         world.images = vec![world.image.clone()];
@@ -106,8 +119,39 @@ fn random_histories_keep_the_invariants() {
         for (earlier, image) in world.images.iter().zip(&world.images[1..]) {
             for (index, before) in earlier.topic("t").unwrap().partitions() {
                 let after = image.topic("t").unwrap().partition(index).unwrap();
-                assert_eq!(broken_rule(image, before, after), None, "seed {seed}: {before:?} became {after:?}");
+                assert_eq!(
+                    broken_rule(image, before, after, world.has_reports),
+                    None,
+                    "seed {seed}: {before:?} became {after:?}"
+                );
             }
         }
+    }
+}
+
+/// Another controller may have written anything.
+#[test]
+fn no_state_of_a_partition_reaches_an_assertion() {
+    for seed in seeds(400) {
+        let mut random = Random::new(seed);
+        let mut world = World::serving_with(random.once_in(2), random.once_in(2));
+        world.set("unclean.leader.election.enable", &random.once_in(2).to_string());
+        for _ in 1..PARTITIONS {
+            let mut any = || Vec::from_iter((0..random.below(4)).map(|_| NodeId(*random.pick(&[1, 2, 3, 4, 5]))));
+            let replicas = any();
+            world.add(Partition {
+                directories: replicas.iter().map(|id| directory(id.0, 0)).collect(),
+                replicas,
+                isr: any(),
+                eligible_leader_replicas: any(),
+                last_known_elr: any(),
+                adding_replicas: any(),
+                removing_replicas: any(),
+                leader: any().pop(),
+                leader_recovery_state: any().is_empty().into(),
+                ..Partition::default()
+            });
+        }
+        (0..30).for_each(|_| step(&mut world, &mut random));
     }
 }

@@ -1,12 +1,14 @@
 //! A cluster that exists only as an image and its controller, and the tests that use it.
 
+mod best_copy;
 mod brokers;
 mod early_fencing;
 mod history;
 mod partitions;
 
+use super::log_reports::{self, LogEnd, LogReport};
 use super::{ClusterControl, Context, Request, Response, Sender};
-use crate::base::{BrokerEpoch, Monotonic, NodeId, PartitionIndex, Uuid};
+use crate::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, Uuid};
 use crate::config::{BrokerConfig, ControllerConfig};
 use crate::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceKind, ELR_VERSION, METADATA_VERSION, MetadataImage,
@@ -14,8 +16,9 @@ use crate::metadata::{
 };
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionRequest, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
-    BrokerRegistrationRequest, ElectLeadersRequest, alter_partition_reassignments_request, alter_partition_request,
+    AlterPartitionReassignmentsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, BrokerRegistrationRequest, ElectLeadersRequest, FetchRequest,
+    alter_partition_reassignments_request, alter_partition_request, assign_replicas_to_dirs_request,
     broker_registration_request, elect_leaders_request,
 };
 use crate::typed_request::TypedRequest;
@@ -40,6 +43,8 @@ struct World {
     control: ClusterControl,
     sender: Sender,
     version: i16,
+    /// The brokers that register from now on report their logs.
+    has_reports: bool,
     /// The log keeps only so many records of the next decision.
     kept: Option<usize>,
     /// The records that it kept of the last one.
@@ -65,8 +70,18 @@ impl World {
         let (image, now) = (MetadataImage::default(), Monotonic(0));
         let control = ClusterControl::activate("c", &Context::new(&image, &config, now));
         let (sender, version) = (Sender::Network, 3);
-        let mut world =
-            Self { image, config, now, control, sender, version, kept: None, written: Vec::new(), images: Vec::new() };
+        let mut world = Self {
+            image,
+            config,
+            now,
+            control,
+            sender,
+            version,
+            has_reports: false,
+            kept: None,
+            written: Vec::new(),
+            images: Vec::new(),
+        };
         world.write(vec![
             MetadataRecord::feature_level(METADATA_VERSION, 30),
             MetadataRecord::feature_level(ELR_VERSION, has_elr.into()),
@@ -78,7 +93,11 @@ impl World {
 
     /// Brokers 1 to 4 serve, and partition 0 is on 1, 2 and 3.
     fn serving(has_elr: bool) -> Self {
-        let mut world = Self::new(has_elr);
+        Self::serving_with(has_elr, false)
+    }
+
+    fn serving_with(has_elr: bool, has_reports: bool) -> Self {
+        let mut world = Self { has_reports, ..Self::new(has_elr) };
         (1..=4).for_each(|id| world.start(id, false));
         world.add_partition(&[1, 2, 3]);
         world
@@ -170,13 +189,15 @@ impl World {
         let feature = |name: &'static str, min_supported_version, max_supported_version| {
             broker_registration_request::Feature { name: name.into(), min_supported_version, max_supported_version }
         };
+        let mut features = vec![feature(METADATA_VERSION, 7, 30), feature(ELR_VERSION, 0, 1)];
+        features.extend(self.has_reports.then(|| feature(log_reports::FEATURE, 0, 1)));
         let (name, host) = ("L".into(), "h".into());
         BrokerRegistrationRequest {
             broker_id: NodeId(id),
             cluster_id: "c".into(),
             incarnation_id: Uuid(i128::from(self.image.position.end_offset.0).to_be_bytes()),
             listeners: vec![broker_registration_request::Listener { name, host, port: 9092, security_protocol: 0 }],
-            features: vec![feature(METADATA_VERSION, 7, 30), feature(ELR_VERSION, 0, 1)],
+            features,
             log_dirs: vec![directory(id, 0), directory(id, 1)],
             ..Default::default()
         }
@@ -241,6 +262,35 @@ impl World {
         let response =
             self.ask(ElectLeadersRequest { election_type, topic_partitions: Some(vec![topic]), ..Default::default() });
         response.replica_election_results[0].partition_result.iter().map(|result| result.error_code).collect()
+    }
+
+    /// The report that each log of a broker ends at `offset` in `last_epoch`. A negative offset means "unreadable".
+    fn reports(&self, id: i32, last_epoch: i32, offset: i64) -> FetchRequest {
+        let end = (offset >= 0).then_some(LogEnd { last_epoch: LeaderEpoch(last_epoch), offset: Offset(offset) });
+        let partitions = self.image.topic("t").unwrap().partitions();
+        let reports =
+            partitions.map(|(index, it)| LogReport { topic: TOPIC, index, leader_epoch: it.leader_epoch, end });
+        log_reports::to_request(NodeId(id), self.epoch(id), &Vec::from_iter(reports))
+    }
+
+    /// Returns the leader of partition 0 afterwards.
+    fn report(&mut self, id: i32, last_epoch: i32, offset: i64) -> Option<i32> {
+        self.ask(self.reports(id, last_epoch, offset));
+        self.partition(0).leader.map(|leader| leader.0)
+    }
+
+    /// The broker says that its log is lost, and then that it has a new one.
+    fn replace_log(&mut self, broker: i32, index: i32) {
+        use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+        for id in [crate::metadata::directory::LOST, directory(broker, 0)] {
+            let partitions = vec![PartitionData { partition_index: PartitionIndex(index) }];
+            let directories = vec![DirectoryData { id, topics: vec![TopicData { topic_id: TOPIC, partitions }] }];
+            self.ask(AssignReplicasToDirsRequest {
+                broker_id: NodeId(broker),
+                broker_epoch: self.epoch(broker),
+                directories,
+            });
+        }
     }
 
     fn reassign(&mut self, replicas: Option<&[i32]>) -> ErrorCode {

@@ -20,6 +20,15 @@ where
     if let Err(code) = check_node(services, request) {
         return refuse::<S, R>(request, code);
     }
+    decide(services, request, body).await
+}
+
+/// Answers a request whose sender is known to be a node.
+pub(super) async fn decide<S: ShardSys, R>(services: &Services<S>, request: &Request, body: R) -> HandlerResult<S>
+where
+    R: RequestMessage
+        + TypedRequest<controller::Request, controller::Response, Answer = <R as RequestMessage>::Response>,
+{
     match services.shard.decide(body, request.version).await {
         Ok(response) => request.respond(&response),
         Err(why) => refuse::<S, R>(request, why.code()),

@@ -1,5 +1,6 @@
 //! The requests to this node's replica of the metadata log: fetches, elections, and changes of the voters.
 
+use corelane_core::controller::log_reports::has_reports;
 use corelane_core::protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
     RemoveRaftVoterResponse, VoteRequest,
@@ -7,7 +8,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString, Request as RequestMessage};
 use corelane_core::security::acl::Operation;
 
-use super::{check_node, refuse};
+use super::{check_node, members, refuse};
 use crate::api::HandlerResult;
 use crate::quorum::Quorum;
 use crate::request::Request;
@@ -19,6 +20,9 @@ pub(in crate::api) async fn fetch<S: ShardSys>(services: &Services<S>, request: 
     let body: FetchRequest = request.decode()?;
     if let Err(code) = check_node(services, request) {
         return refuse::<S, FetchRequest>(request, code);
+    }
+    if has_reports(&body) {
+        return members::decide(services, request, body).await;
     }
     request.respond(&services.control().quorum.fetch(body, request.version, request.origin.listener).await)
 }

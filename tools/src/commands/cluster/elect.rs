@@ -1,28 +1,96 @@
-//! `corelane cluster elect`: elects leaders for all partitions that need one.
+//! `corelane cluster elect`: elects leaders for the partitions that need one.
 
 use corelane_client::{Destination, ErrorCode};
+use corelane_core::controller::{UNCLEAN_DRY_RUN, explained_leader};
 use corelane_core::protocol::messages::ElectLeadersRequest;
+use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
+use corelane_core::protocol::messages::elect_leaders_response::PartitionResult;
 
 use super::refused;
-use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS};
+use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, by_topic};
 use crate::support::failure::Failure;
-use crate::support::output::{line, print_json};
+use crate::support::output::{line, note, print_json};
 
-pub(super) fn elect(admin: &mut Admin, is_unclean: bool, json: bool) -> Result<(), Failure> {
-    let request =
-        ElectLeadersRequest { election_type: is_unclean.into(), topic_partitions: None, timeout_ms: CHANGE_TIMEOUT_MS };
+#[derive(Debug, clap::Args)]
+pub(crate) struct ElectArguments {
+    /// Instead, let the most complete running replica lead each partition that has no leader. Records that it lacks
+    /// are lost.
+    #[arg(long)]
+    unclean: bool,
+    /// Print the replicas that --unclean would elect and where their logs end, and change nothing.
+    #[arg(long, requires = "unclean")]
+    dry_run: bool,
+    /// Elect only in this topic. May be repeated.
+    #[arg(long, value_name = "TOPIC")]
+    topic: Vec<String>,
+}
+
+/// The result for a partition that needed an election, with the name of its topic.
+type Outcome<'a> = (&'a str, &'a PartitionResult);
+
+pub(super) fn elect(admin: &mut Admin, arguments: &ElectArguments, json: bool) -> Result<(), Failure> {
+    let request = ElectLeadersRequest {
+        election_type: if arguments.dry_run { UNCLEAN_DRY_RUN } else { arguments.unclean.into() },
+        topic_partitions: (!arguments.topic.is_empty()).then(|| partitions(admin, &arguments.topic)).transpose()?,
+        timeout_ms: CHANGE_TIMEOUT_MS,
+    };
     let response = admin.call_until(Destination::Controller, request, i16::MAX, |it| it.error_code)?;
+    if arguments.dry_run && response.error_code == ErrorCode::INVALID_REQUEST {
+        return Err(Failure::new("the active controller has no dry run, and does not compare logs").remedy(
+            "It elects the first running replica that `corelane topics describe` lists. Stop the brokers that lack \
+             records before you elect.",
+        ));
+    }
     refused(response.error_code, None)?;
-    let results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-    let needed = results.map(|result| result.error_code).filter(|code| *code != ErrorCode::ELECTION_NOT_NEEDED);
-    let (elected, failed): (Vec<_>, Vec<_>) = needed.partition(|code| code.is_none());
-    if json {
-        print_json([serde_json::json!({ "elected": elected.len(), "failed": failed.len() })])?;
+    let topics = response.replica_election_results.iter();
+    let results = topics.flat_map(|topic| topic.partition_result.iter().map(|result| (&*topic.topic, result)));
+    let mut needed = Vec::from_iter(results.filter(|(_, it)| it.error_code != ErrorCode::ELECTION_NOT_NEEDED));
+    needed.sort_unstable_by_key(|(topic, result)| (*topic, result.partition_id));
+    let failed = Vec::from_iter(needed.iter().map(|(_, it)| it.error_code).filter(|code| !code.is_none()));
+    let elected = needed.len() - failed.len();
+    if arguments.dry_run {
+        print_plan(&needed, elected, json)?;
+    } else if json {
+        print_json([serde_json::json!({ "elected": elected, "failed": failed.len() })])?;
     } else {
-        line(format!("Partitions with a new leader: {}", elected.len()))?;
+        line(format!("Partitions with a new leader: {elected}"))?;
+    }
+    if arguments.unclean && !arguments.dry_run {
+        needed.iter().map(describe).for_each(note);
     }
     failed.first().map_or(Ok(()), |code| {
-        Err(Failure::new(format!("the election has failed for {} of the partitions: {code}", failed.len()))
+        let verb = if arguments.dry_run { "would fail" } else { "has failed" };
+        Err(Failure::new(format!("the election {verb} for {} of the partitions: {code}", failed.len()))
             .remedy("`corelane cluster status` shows their replicas."))
     })
+}
+
+fn partitions(admin: &mut Admin, topics: &[String]) -> Result<Vec<TopicPartitions>, Failure> {
+    let partitions = admin.partitions_of(topics)?;
+    let topics = by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter();
+    Ok(Vec::from_iter(topics.map(|(topic, indexes)| TopicPartitions {
+        topic: topic.to_owned().into(),
+        partitions: indexes.into_iter().map(|(index, ())| index).collect(),
+    })))
+}
+
+fn print_plan(outcomes: &[Outcome<'_>], elected: usize, json: bool) -> Result<(), Failure> {
+    if json {
+        return print_json(outcomes.iter().map(|(topic, result)| {
+            let reason = result.error_message.as_deref();
+            let leader = reason.and_then(explained_leader).map(|id| id.0);
+            serde_json::json!({ "topic": topic, "partition": result.partition_id, "leader": leader, "reason": reason })
+        }));
+    }
+    outcomes.iter().map(describe).try_for_each(line)?;
+    line(format!("Partitions that would get a leader: {elected}"))
+}
+
+fn describe((topic, result): &Outcome<'_>) -> String {
+    let index = result.partition_id;
+    match (result.error_code, result.error_message.as_deref().filter(|message| !message.is_empty())) {
+        (ErrorCode::NONE, Some(message)) => format!("{topic}-{index}: {message}"),
+        (ErrorCode::NONE, None) => format!("{topic}-{index}: the first running replica (the logs were not compared)"),
+        (code, message) => format!("{topic}-{index}: no leader: {}", message.unwrap_or(code.message())),
+    }
 }

@@ -26,7 +26,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{ApiKey, KafkaString};
 use serde::Serialize;
 
-use self::elect::elect;
+use self::elect::{ElectArguments, elect};
 use self::features::{features, raise_levels};
 use self::grow::GrowArguments;
 use self::local::Local;
@@ -77,9 +77,8 @@ enum Action {
     Elect {
         #[command(flatten)]
         common: Common,
-        /// Instead, let any running replica lead the partitions that have no leader. Records that it lacks are lost.
-        #[arg(long)]
-        unclean: bool,
+        #[command(flatten)]
+        arguments: ElectArguments,
     },
     /// Move replicas off a broker or onto new brokers. Prints the plan first.
     Move {
@@ -143,7 +142,7 @@ impl Cluster {
                 return status(&mut common.cluster.admin()?, common.output.json, *check);
             }
             Action::Grow(arguments) => arguments.run(),
-            Action::Elect { common, unclean } => common.run(|admin, json| elect(admin, *unclean, json)),
+            Action::Elect { common, arguments } => common.run(|admin, json| elect(admin, arguments, json)),
             Action::Move { common, arguments } => common.run(|admin, json| move_replicas(admin, arguments, json)),
             Action::Moves { common, arguments } => common.run(|admin, json| moves(admin, arguments, json)),
             Action::Unregister { common, id } => {
