@@ -31,8 +31,13 @@ pub struct Link {
 impl Link {
     /// Connects, trying until somebody listens.
     pub async fn connect(network: &Network, address: SocketAddr) -> Self {
+        Self::connect_to_latest(network, || address).await
+    }
+
+    /// The same for a server whose address may change meanwhile.
+    pub(crate) async fn connect_to_latest(network: &Network, address: impl Fn() -> SocketAddr) -> Self {
         loop {
-            match network.connect(address) {
+            match network.connect(address()) {
                 Ok(end) => return Self::over(network, end),
                 Err(_nobody) => network.executor().sleep_ms(RETRY_MS).await,
             }

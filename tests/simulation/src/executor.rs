@@ -121,6 +121,8 @@ struct Inner {
     paused: RefCell<BTreeMap<Group, u64>>,
     /// Tasks of these groups that could run.
     held_back: RefCell<Vec<TaskId>>,
+    /// The machine of each group, for the log lines in a trace file.
+    spans: RefCell<BTreeMap<Group, tracing::Span>>,
     /// Runs after each poll and each event: deaths and closed sockets are acted on here, never in the middle of one.
     settle: RefCell<Vec<Rc<dyn Fn()>>>,
 }
@@ -140,6 +142,7 @@ impl Executor {
             events: RefCell::default(),
             paused: RefCell::default(),
             held_back: RefCell::default(),
+            spans: RefCell::default(),
             settle: RefCell::default(),
         }))
     }
@@ -156,6 +159,15 @@ impl Executor {
         let group = self.0.next_group.get();
         self.0.next_group.set(group + 1);
         Group(group)
+    }
+
+    /// Allocates a group whose log lines name a machine.
+    pub(crate) fn group_on(&self, machine: &str) -> Group {
+        let group = self.group();
+        if self.0.trace.borrow().has_file() {
+            self.0.spans.borrow_mut().insert(group, tracing::error_span!("on", machine));
+        }
+        group
     }
 
     /// Adds an event to the trace.
@@ -352,8 +364,7 @@ impl Executor {
             }
             (event.act)();
         }
-        let settle = self.0.settle.borrow().clone();
-        settle.iter().for_each(|act| act());
+        self.0.settle.borrow().iter().for_each(|act| act());
         Ok(())
     }
 
@@ -370,6 +381,7 @@ impl Executor {
         }) else {
             return;
         };
+        let _span = group.and_then(|group| self.0.spans.borrow().get(&group).cloned()).map(tracing::Span::entered);
         if future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
             drop(future);
             self.0.tasks.borrow_mut().remove(&id);

@@ -64,8 +64,9 @@ impl Simulation {
             stalls_mail: Cell::new(false),
             slow_sync_ms_max: Cell::new(0),
             sync_delay_ms: Cell::new(0),
+            syncs_hang_until_ns: Cell::new(0),
             name: name.into(),
-            address: IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)),
+            address: Cell::new(Ipv4Addr::new(10, 0, 0, number)),
         }));
         // A strong reference would form a cycle between the executor and the machine.
         let settled = Rc::downgrade(&machine.0);
@@ -113,8 +114,9 @@ pub(crate) struct MachineInner {
     pub(crate) stalls_mail: Cell<bool>,
     pub(crate) slow_sync_ms_max: Cell<u64>,
     pub(crate) sync_delay_ms: Cell<u64>,
+    pub(crate) syncs_hang_until_ns: Cell<u64>,
     name: String,
-    pub(crate) address: IpAddr,
+    address: Cell<Ipv4Addr>,
 }
 
 /// How a process ended.
@@ -166,13 +168,13 @@ impl Machine {
         F: Future<Output = ()> + 'static,
     {
         let executor = &self.0.executor;
-        self.0.network.restore_power(self.0.address);
+        self.0.network.restore_power(self.address());
         let process = Process(Rc::new(ProcessInner {
             machine: self.clone(),
             mailboxes: RefCell::new(Mailboxes::new(shards)),
             operations: executor.group(),
             shards,
-            groups: (0..threads).map(|_| executor.group()).collect(),
+            groups: (0..threads).map(|_| executor.group_on(&self.0.name)).collect(),
             alive: Cell::new(true),
             finished: RefCell::default(),
             running: Cell::new(usize::from(threads)),
@@ -212,6 +214,11 @@ impl Machine {
         self.0.sync_delay_ms.set(ms);
     }
 
+    /// Lets no new sync end for a time.
+    pub fn hang_syncs(&self, ms: u64) {
+        self.0.syncs_hang_until_ns.set(self.0.executor.now().plus_ms(ms).0);
+    }
+
     /// Its name in the trace.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -221,7 +228,13 @@ impl Machine {
     /// Where it is in the network.
     #[must_use]
     pub fn address(&self) -> IpAddr {
-        self.0.address
+        self.0.address.get().into()
+    }
+
+    /// Moves it to the next subnet. Other machines get no answer from its old address. No process may be running.
+    pub fn change_address(&self) {
+        self.0.network.lose_power(self.address());
+        self.0.address.set(Ipv4Addr::from_bits(self.0.address.get().to_bits() + 256));
     }
 
     /// Pauses its processes, as if they got no CPU. Their pending disk and network operations continue.
@@ -317,6 +330,25 @@ impl Machine {
         self.0.disk.borrow_mut().faults.blocks_bytes = None;
     }
 
+    /// Makes every operation in a directory fail with EIO.
+    pub fn fail_directory(&self, path: impl AsRef<std::path::Path>) {
+        self.0.disk.borrow_mut().set_failed_directory(Some(path.as_ref()));
+    }
+
+    /// Undoes [`fail_directory`](Self::fail_directory).
+    pub fn mend_directory(&self) {
+        self.0.disk.borrow_mut().set_failed_directory(None);
+    }
+
+    pub(crate) fn has_failed_directory(&self) -> bool {
+        self.0.disk.borrow().has_failed_directory()
+    }
+
+    /// Durably removes a directory with all its contents, bypassing the broker.
+    pub fn remove_tree(&self, path: impl AsRef<std::path::Path>) {
+        self.0.disk.borrow_mut().remove_tree(path.as_ref());
+    }
+
     /// Plants a defect that the test must find.
     pub fn plant(&self, planted: Planted) {
         self.0.disk.borrow_mut().planted = planted;
@@ -368,6 +400,10 @@ impl Machine {
         if machine.0.disk.borrow().dead().is_some() {
             machine.carry_out_crash();
         }
+        let goes_on = |process: &Process| process.0.alive.get() && process.0.finished.borrow().is_empty();
+        if machine.0.processes.borrow().iter().all(goes_on) {
+            return;
+        }
         let processes = machine.0.processes.borrow().clone();
         for process in processes {
             process.clear_finished();
@@ -377,7 +413,7 @@ impl Machine {
 
     fn carry_out_crash(&self) {
         if self.0.disk.borrow().dead() == Some(Crash::PowerLoss) {
-            self.0.network.lose_power(self.0.address);
+            self.0.network.lose_power(self.address());
         }
         let processes = self.0.processes.take();
         for process in &processes {

@@ -9,6 +9,7 @@ use corelane_core::protocol::messages::{InitProducerIdRequest, ProduceRequest, p
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::record::{BatchBuilder, BatchOptions, Codec, Compression};
 
+use crate::client::Link;
 use crate::promises::{Evidence, Incarnation, Partition};
 use crate::random::Random;
 use crate::workload::{Clients, Plan, REJECTIONS_MAX, Way};
@@ -87,6 +88,9 @@ impl Producer {
                 let part = &response.responses[0].partition_responses[0];
                 let batch = unanswered.pop_front().expect("was in flight");
                 let (code, base_offset) = (part.error_code, part.base_offset);
+                if code.is_retriable() && self.way == Way::Idempotent {
+                    self.check_answers_behind(code, &mut session.link).await;
+                }
                 match self.answered(&batch, code, base_offset.0, session.incarnation) {
                     Next::GoOn => {}
                     Next::Reconnect => {
@@ -98,6 +102,19 @@ impl Producer {
                     }
                     Next::GiveUp => return,
                 }
+            }
+        }
+    }
+
+    /// A gap that the broker has made by a retriable refusal is not the producer's fault.
+    async fn check_answers_behind(&self, refusal: ErrorCode, link: &mut Link) {
+        while link.in_flight() > 0 {
+            let Ok(response) = link.answer::<ProduceRequest>().await else { return };
+            let code = response.responses[0].partition_responses[0].error_code;
+            if code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER {
+                let what =
+                    format!("{} on {:?} got {code}, behind a batch that got {refusal}", self.name, self.partition);
+                self.clients.promises.borrow_mut().violation(what);
             }
         }
     }

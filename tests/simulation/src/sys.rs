@@ -94,7 +94,8 @@ impl SimulatedSys {
     fn slow_sync_ns(&self) -> u64 {
         let ms_max = self.machine().slow_sync_ms_max.get();
         let drawn_ns = if ms_max == 0 { 0 } else { self.machine().random.borrow_mut().below(ms_max * 1_000_000) };
-        self.machine().sync_delay_ms.get() * 1_000_000 + drawn_ns
+        let hanging_ns = self.machine().syncs_hang_until_ns.get().saturating_sub(self.now().0);
+        self.machine().sync_delay_ms.get() * 1_000_000 + drawn_ns + hanging_ns
     }
 
     fn chance(&self, per_mille: u64) -> bool {
@@ -305,7 +306,7 @@ impl Sys for SimulatedSys {
         let sys = self.clone();
         async move {
             sys.while_alive().await;
-            let (network, machine) = (sys.machine().network.clone(), sys.machine().address);
+            let (network, machine) = (sys.machine().network.clone(), sys.process.0.machine.address());
             let connected = network.connect_from(machine, address).await;
             sys.while_alive().await;
             connected
@@ -498,6 +499,7 @@ impl Sys for SimulatedSys {
         let sys = self.clone();
         async move {
             sys.pause(HELPER_NS).await;
+            sys.machine().disk.borrow().reach_path(&path)?;
             sys.machine().disk.borrow().list(&path)
         }
     }
@@ -518,10 +520,11 @@ impl Sys for SimulatedSys {
         self.clone().change_off_shard(Operation::SyncDirectory(path), SYNC_NS)
     }
 
-    fn disk_space(&self, _path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static {
+    fn disk_space(&self, path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static {
         let sys = self.clone();
         async move {
             sys.pause(HELPER_NS).await;
+            sys.machine().disk.borrow().reach_path(&path)?;
             let free_bytes = sys.machine().disk.borrow().free_bytes();
             Ok(DiskSpace { total_bytes: DISK_BYTES, usable_bytes: free_bytes.unwrap_or(DISK_BYTES) })
         }

@@ -77,7 +77,7 @@ fn what_a_failed_sync_of_a_directory_left_open_is_not_promised() {
             case.plan.disk_fails = true;
             case.faults = Faults { failing_directory_sync: Some(failing), ..Faults::default() };
             let Some(failed_at) = case.run().failed_at else { break };
-            cases.extend((failed_at + 1..failed_at + POWER_POINTS).step_by(chosen::step(89, 29)).map(|point| {
+            cases.extend(chosen::sample(failed_at + 1..failed_at + POWER_POINTS, 89, 29).map(|point| {
                 let crashes = vec![CrashAt { point, crash: Crash::PowerLoss }];
                 Case { crashes, ..case.clone() }
             }));

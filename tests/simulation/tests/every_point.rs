@@ -8,13 +8,17 @@ use corelane_simulation::plans::{
     changing_life, compacted_life, life_in_blocks, short_life, through_the_cache, wide_life,
 };
 
-use crate::chosen::{crash_at_every_nth_point, crash_at_every_point};
+use crate::chosen::{base_seed, crash_at_every_nth_point, crash_at_every_point};
 
 const SEED: u64 = 1;
 /// The number of seeds that are searched for a rare event.
 const SEEDS_TRIED: u64 = 10;
 
 fn check(life: &Case, crash: Crash) {
+    check_exactly(&Case { seed: life.seed + base_seed(), ..life.clone() }, crash);
+}
+
+fn check_exactly(life: &Case, crash: Crash) {
     let outcome = run_all(&crash_at_every_point(life, crash));
     assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
@@ -78,7 +82,7 @@ fn logs_that_are_cleaned_with_a_kill_at_every_point() {
         life.run().violations.is_empty()
     };
     let seed = (SEED..SEED + SEEDS_TRIED).find(is_cleaned).expect("a life in which both topics are cleaned");
-    check(&compacted_life(seed), Crash::Kill);
+    check_exactly(&compacted_life(seed), Crash::Kill);
 }
 
 /// In a compacted topic that is not strict, a loss of power may leave a gap that looks like compaction, as in Kafka.

@@ -34,7 +34,7 @@ fn what_a_failed_sync_left_in_the_cache_alone_is_written_again_before_it_is_show
     for sync in 0..SYNCS {
         let points = life(sync).run().points;
         for kill in KILLS {
-            for power in (0..POWER_POINTS_MAX).step_by(chosen::step(141, 47)) {
+            for power in chosen::sample(0..POWER_POINTS_MAX, 141, 47) {
                 let killed = CrashAt { point: points * kill / 100, crash: Crash::Kill };
                 let lost = CrashAt { point: power, crash: Crash::PowerLoss };
                 cases.push(Case { crashes: vec![killed, lost], ..life(sync) });

@@ -28,7 +28,7 @@ fn a_batch_that_is_repeated_after_a_kill_is_known_however_often_its_log_has_roll
             case.plan.producers = vec![((name, 0), Way::Idempotent)];
             case.plan.batches = 20;
             let points = case.run().points;
-            cases.extend((150..points).step_by(chosen::step(163, 40)).map(|point| {
+            cases.extend(chosen::sample(150..points, 163, 40).map(|point| {
                 let crashes = vec![CrashAt { point, crash: Crash::Kill }];
                 Case { crashes, ..case.clone() }
             }));
@@ -48,7 +48,7 @@ fn a_kill_while_a_start_recovers_from_a_loss_of_power() {
         case.plan.producers.push((("rolling", 0), Way::Leader));
         case.plan.batches = 8;
         let lost = CrashAt { point: 500 + seed * 10, crash: Crash::PowerLoss };
-        cases.extend((0..120).step_by(chosen::step(36, 12)).map(|point| {
+        cases.extend(chosen::sample(0..120, 36, 12).map(|point| {
             let crashes = vec![lost, CrashAt { point, crash: Crash::Kill }];
             Case { crashes, ..case.clone() }
         }));

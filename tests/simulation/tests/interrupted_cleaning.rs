@@ -103,7 +103,7 @@ fn check(tamper: fn(&Machine), step: usize) {
     assert!(undisturbed.records >= 12);
     let crashes = [Crash::Kill, Crash::PowerLoss];
     let last = |point, crash| vec![CrashAt { point, crash }];
-    let points = (0..undisturbed.last_points).step_by(step);
+    let points = chosen::sample(0..undisturbed.last_points, step, step);
     let cases: Vec<Case> = points
         .flat_map(|point| crashes.map(|crash| Case { last_crashes: last(point, crash), ..life(tamper) }))
         .collect();

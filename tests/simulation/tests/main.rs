@@ -3,6 +3,7 @@
 //!
 //! `cargo test -p corelane-simulation FILE::` runs the tests of one file.
 
+mod bad_days;
 mod chosen;
 mod cluster;
 mod cluster_mistakes;

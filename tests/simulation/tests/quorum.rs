@@ -164,7 +164,7 @@ fn crash_at_every_point(is_killed_first: bool) {
             cases.extend(chosen::points(points).map(|point| Crashes { node, point, is_killed_first, ..life }));
         }
     }
-    run_all(cases.into_iter().step_by(chosen::step(11, 1)).collect(), Crashes::run);
+    run_all(chosen::sample(cases, 11, 1).collect(), Crashes::run);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use corelane_core::base::Monotonic;
 use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
 
 use super::logs::{self, Cleanup, ReplicaLog};
-use super::nodes::DIRECTORY;
+use super::nodes::DIRECTORIES;
 use super::{Cluster, broker_of};
 use crate::promises::Partition;
 use crate::random::Random;
@@ -16,6 +16,9 @@ use crate::random::Random;
 const RECOVERY_MS: u64 = 5 * 60_000;
 /// Interval between two checks of the replicas.
 const LOOK_MS: u64 = 500;
+
+/// The only topic that these runs delete.
+pub(super) const BALLAST_TOPIC: &str = "ballast";
 
 /// The value at each offset of each partition.
 pub(super) type Left = BTreeMap<Partition, Vec<Option<Bytes>>>;
@@ -79,10 +82,10 @@ impl Cluster {
             return Some(format!("{} producers have no answer", self.clients.running.get()));
         }
         let image = self.clients.controller.image();
+        if let Some(lacking) = out_of_sync(&image) {
+            return Some(lacking);
+        }
         partitions(&image).find_map(|((name, index), is)| {
-            if is.leader.is_none() || is.isr.len() < is.replicas.len() {
-                return Some(format!("{name}-{index} has the leader {:?} and the ISR {:?}", is.leader, is.isr));
-            }
             let cleanup = Cleanup::of(&image, name);
             let from = self.clients.history.borrow().deleted_below((name, index));
             let mut replicas =
@@ -99,7 +102,7 @@ impl Cluster {
     /// replaced, that no recovery point is ahead of its device, and that no partition was set aside as stray.
     pub(super) fn compare_logs(&self) {
         let image = self.clients.controller.image();
-        for (partition, _) in partitions(&image) {
+        for (partition, _) in partitions(&image).filter(|((topic, _), _)| *topic != BALLAST_TOPIC) {
             let logs: Vec<ReplicaLog> = self.nodes.iter().map(|node| logs::read(node.machine(), partition)).collect();
             for (at, one) in logs.iter().enumerate() {
                 let machine = self.nodes[at].machine();
@@ -114,13 +117,21 @@ impl Cluster {
                 }
             }
         }
-        // No topic is deleted and no replica is moved in these runs, so every directory is in use.
+        // No replica is moved in these runs, so every other folder is in use.
         for (at, node) in self.nodes.iter().enumerate() {
-            for name in node.machine().names(DIRECTORY).iter().filter(|name| name.ends_with("-stray")) {
+            let names = DIRECTORIES.into_iter().flat_map(|directory| node.machine().names(directory));
+            for name in names.filter(|name| name.ends_with("-stray") && !name.starts_with(BALLAST_TOPIC)) {
                 self.clients.violation(format!("broker {} has put a live partition aside: {name}", at + 1));
             }
         }
     }
+}
+
+/// Describes a partition that lacks a leader, or a replica in its ISR.
+pub(super) fn out_of_sync(image: &MetadataImage) -> Option<String> {
+    let ((name, index), is) =
+        partitions(image).find(|(_, is)| is.leader.is_none() || is.isr.len() < is.replicas.len())?;
+    Some(format!("{name}-{index} has the leader {:?} and the ISR {:?}", is.leader, is.isr))
 }
 
 fn partitions(image: &MetadataImage) -> impl Iterator<Item = ((&str, i32), &PartitionImage)> {

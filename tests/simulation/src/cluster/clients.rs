@@ -1,26 +1,27 @@
 //! Clients of a cluster. Each finds the leader of its partition, and looks again when that does not respond.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, Timestamp};
 use corelane_core::metadata::Partition as PartitionImage;
 use corelane_core::protocol::messages::{
-    CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, create_topics_request, fetch_response,
-    metadata_request, metadata_response, produce_request,
+    CreateTopicsRequest, MetadataRequest, ProduceRequest, create_topics_request, fetch_response, metadata_request,
+    metadata_response, produce_request,
 };
 use corelane_core::protocol::{ErrorCode, Request};
 use corelane_core::record::{BatchBuilder, BatchOptions};
 
 use super::history::History;
 use super::logs::{self, Cleanup};
-use super::{broker_of, node_id};
+use super::nodes::PORT;
+use super::{REPLICAS, Software, broker_of, node_id};
 use crate::client::Link;
 use crate::controller::Controller;
 use crate::executor::Executor;
+use crate::machine::Machine;
 use crate::network::Network;
 use crate::promises::{Durability, Partition};
 use crate::random::Random;
@@ -30,7 +31,6 @@ use crate::workload::TopicPlan;
 
 const METADATA_VERSION: i16 = 12;
 pub(super) const PRODUCE_VERSION: i16 = 9;
-const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const CREATE_TOPICS_VERSION: i16 = 7;
 
 /// Request timeout, after which the client tries another broker.
@@ -39,12 +39,6 @@ pub(super) const ANSWER_MS: u64 = 12_000;
 const PRODUCE_TIMEOUT_MS: i32 = 10_000;
 /// Backoff after a retriable error.
 pub(super) const RETRY_MS: u64 = 100;
-/// Most unanswered batches of an idempotent producer.
-const IN_FLIGHT_MAX: usize = 5;
-const RECORDS_MAX: u64 = 4;
-const VALUE_BYTES_MAX: u64 = 600;
-/// Longest pause of a producer before a batch.
-const PAUSE_MS_MAX: u64 = 400;
 const FETCH_WAIT_MS: i32 = 500;
 /// Fetches out of a thousand that go to any replica instead of the leader (KIP-392).
 const FETCHES_FROM_ANY_PER_MILLE: u64 = 200;
@@ -53,7 +47,8 @@ const FETCHES_FROM_ANY_PER_MILLE: u64 = 200;
 #[derive(Clone)]
 pub(super) struct Clients {
     pub(super) network: Network,
-    pub(super) brokers: Vec<SocketAddr>,
+    pub(super) brokers: Vec<Machine>,
+    pub(super) software: Software,
     pub(super) controller: Controller,
     pub(super) history: Rc<RefCell<History>>,
     /// Raised when producers must stop starting new batches.
@@ -66,20 +61,6 @@ pub(super) struct Clients {
     pub(super) deletions: Rc<Cell<usize>>,
     /// Records that were sent in batches of their own.
     pub(super) single_records: Rc<Cell<u64>>,
-}
-
-struct Batch {
-    values: Vec<Bytes>,
-    bytes: Bytes,
-}
-
-enum Answer {
-    /// The base offset; −1 if the broker does not report it.
-    Written(i64),
-    /// A retriable error.
-    NotNow,
-    /// The broker has lost the producer's state, or the error is not retriable.
-    Forgotten(ErrorCode),
 }
 
 impl Clients {
@@ -110,9 +91,13 @@ impl Clients {
         self.state_of(partition).and_then(|is| is.replicas.iter().copied().min()).map_or(0, broker_of)
     }
 
+    fn address(&self, broker: usize) -> SocketAddr {
+        SocketAddr::new(self.brokers[broker].address(), PORT)
+    }
+
     /// A connection to a broker, if it listens.
     pub(super) fn connect(&self, broker: usize) -> Option<Link> {
-        Some(Link::over(&self.network, self.network.connect(self.brokers[broker]).ok()?))
+        Some(Link::over(&self.network, self.network.connect(self.address(broker)).ok()?))
     }
 
     /// Sends one request over a new connection; `None` on a timeout.
@@ -132,9 +117,13 @@ impl Clients {
 
     /// Connects to the leader of a partition, or to any of its replicas. Also returns the leader epoch of the metadata
     /// used; `None` if no broker is found at the moment.
-    async fn find(&self, random: &mut Random, (topic, index): Partition, any: bool) -> Option<(Link, LeaderEpoch)> {
-        let mut link =
-            Link::over(&self.network, self.network.connect(self.brokers[random.index(self.brokers.len())]).ok()?);
+    pub(super) async fn find(
+        &self,
+        random: &mut Random,
+        (topic, index): Partition,
+        any: bool,
+    ) -> Option<(Link, LeaderEpoch)> {
+        let mut link = self.connect(random.index(self.brokers.len()))?;
         let requested = metadata_request::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
         let request =
             MetadataRequest { topics: Some(vec![requested]), allow_auto_topic_creation: false, ..Default::default() };
@@ -152,13 +141,14 @@ impl Clients {
         Some((Link::over(&self.network, self.network.connect(address).ok()?), partition.leader_epoch))
     }
 
-    /// Creates a topic with `min.insync.replicas=2` and a replica of each partition on every broker. The replicas of a
+    /// Creates a topic with `min.insync.replicas=2` and three replicas of each partition. The replicas of a
     /// partition follow each other in the order of the brokers, and the leaders take turns.
     pub(super) async fn create(&self, random: &mut Random, plan: &TopicPlan) {
         let flush = (plan.durability == Durability::Strict).then_some(("flush.messages", "1"));
         let configs: Vec<_> = plan.configs.iter().copied().chain(flush).chain([("min.insync.replicas", "2")]).collect();
         let count = self.brokers.len();
-        let replicas = |leader: usize| (leader..leader + count).map(|broker| broker % count).collect::<Vec<_>>();
+        let replicas =
+            |leader: usize| (leader..leader + REPLICAS.min(count)).map(|broker| broker % count).collect::<Vec<_>>();
         let leaders = (random.index(count)..).zip(0..plan.partitions);
         let topic = assigned(plan.name, leaders.map(|(leader, _)| replicas(leader)), &configs);
         self.create_at(topic, || self.creates_topics_at(random)).await;
@@ -189,94 +179,8 @@ impl Clients {
 
     /// A real broker forwards the request. The toy does not, so its clients send it to the controller.
     fn creates_topics_at(&self, random: &mut Random) -> SocketAddr {
-        self.brokers.get(random.index(self.brokers.len() + 1)).copied().unwrap_or(self.controller.address())
-    }
-
-    /// Produces with acks=all and sequence numbers, until it is to finish and everything is answered.
-    pub(super) async fn produce(self, mut random: Random, partition: Partition, name: String) {
-        let mut number = 0;
-        while !self.finish.is_raised() {
-            let producer_id = self.producer_id(&mut random).await;
-            let life = format!("{name}.{number}");
-            number += 1;
-            if self.produce_as(&mut random, partition, &life, producer_id).await.is_ok() {
-                break;
-            }
-        }
-        self.running.set(self.running.get() - 1);
-    }
-
-    /// Produces with one producer id. Fails if the cluster has forgotten the producer.
-    async fn produce_as(
-        &self,
-        random: &mut Random,
-        partition: Partition,
-        name: &str,
-        producer_id: (i64, i16),
-    ) -> Result<(), ()> {
-        let mut unsent = VecDeque::new();
-        let mut unanswered: VecDeque<(Batch, Monotonic)> = VecDeque::new();
-        let (mut sequence, mut is_known, mut newest_epoch) = (0, false, LeaderEpoch::NONE);
-        'connections: loop {
-            // Resend in the original order.
-            unanswered.drain(..).rev().for_each(|(batch, _)| unsent.push_front(batch));
-            if unsent.is_empty() && self.finish.is_raised() {
-                return Ok(());
-            }
-            let Some((mut link, epoch)) = self.find(random, partition, false).await else {
-                self.executor().sleep_ms(RETRY_MS).await;
-                continue;
-            };
-            newest_epoch = newest_epoch.max(epoch);
-            loop {
-                if unsent.is_empty() && !self.finish.is_raised() && random.chance(700) {
-                    self.executor().sleep_ms(random.below(PAUSE_MS_MAX)).await;
-                    unsent.push_back(self.batch(random, partition, (name, producer_id), &mut sequence));
-                }
-                // A leader takes the first batch of a producer that it does not know, whichever that is.
-                let in_flight_max = if is_known { IN_FLIGHT_MAX } else { 1 };
-                let can_send = unanswered.len() < in_flight_max;
-                if let Some(batch) = can_send.then(|| unsent.pop_front()).flatten() {
-                    let request = produce_request(partition, batch.bytes.clone());
-                    unanswered.push_back((batch, self.now()));
-                    let sent = self.executor().within(ANSWER_MS, link.send(PRODUCE_VERSION, &request)).await;
-                    if !matches!(sent, Some(Ok(()))) {
-                        continue 'connections;
-                    }
-                    if random.chance(500) {
-                        continue;
-                    }
-                }
-                if unanswered.is_empty() {
-                    if self.finish.is_raised() {
-                        return Ok(());
-                    }
-                    continue;
-                }
-                let answer = self.executor().within(ANSWER_MS, link.answer::<ProduceRequest>()).await;
-                let Some(Ok(response)) = answer else { continue 'connections };
-                let part = &response.responses[0].partition_responses[0];
-                match judge(part.error_code, part.base_offset.0) {
-                    Answer::Written(offset) => {
-                        let (batch, sent_at) = unanswered.pop_front().expect("was in flight");
-                        self.note_written(partition, &batch.values, offset, sent_at);
-                        is_known = true;
-                    }
-                    // A deposed leader lacks the batches that its successors accepted. Real clients avoid it (KIP-320).
-                    Answer::Forgotten(code) if epoch == newest_epoch => {
-                        let mut history = self.history.borrow_mut();
-                        if !history.may_have_lost(partition) {
-                            history.violation(format!("{name} on {partition:?} was refused: {code}"));
-                        }
-                        return Err(());
-                    }
-                    Answer::NotNow | Answer::Forgotten(_) => {
-                        self.executor().sleep_ms(RETRY_MS).await;
-                        continue 'connections;
-                    }
-                }
-            }
-        }
+        let broker = random.index(self.brokers.len() + 1);
+        if broker < self.brokers.len() { self.address(broker) } else { self.controller.address() }
     }
 
     /// Records a batch that was acknowledged with acks=all. Its request was sent at `sent_at`.
@@ -293,51 +197,6 @@ impl Clients {
         self.acknowledged.set(self.acknowledged.get() + values.len());
     }
 
-    async fn producer_id(&self, random: &mut Random) -> (i64, i16) {
-        let request =
-            InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: 60_000, ..Default::default() };
-        loop {
-            if let Ok(end) = self.network.connect(self.brokers[random.index(self.brokers.len())]) {
-                let mut link = Link::over(&self.network, end);
-                let answer = self.executor().within(ANSWER_MS, link.call(INIT_PRODUCER_ID_VERSION, &request)).await;
-                if let Some(Ok(response)) = answer
-                    && response.error_code.is_none()
-                {
-                    return (response.producer_id.0, response.producer_epoch.0);
-                }
-            }
-            self.executor().sleep_ms(RETRY_MS).await;
-        }
-    }
-
-    fn batch(
-        &self,
-        random: &mut Random,
-        partition: Partition,
-        (name, (id, epoch)): (&str, (i64, i16)),
-        sequence: &mut i32,
-    ) -> Batch {
-        let count = random.between(1, RECORDS_MAX);
-        let options = BatchOptions {
-            producer_id: ProducerId(id),
-            producer_epoch: ProducerEpoch(epoch),
-            base_sequence: Sequence(*sequence),
-            ..BatchOptions::default()
-        };
-        let value = |record: u64| {
-            let len = usize::try_from(random.below(VALUE_BYTES_MAX)).expect("is small");
-            Bytes::from(format!(
-                "{name} #{}  {}",
-                i64::from(*sequence) + i64::try_from(record).unwrap_or(0),
-                "x".repeat(len)
-            ))
-        };
-        let values: Vec<Bytes> = (0..count).map(value).collect();
-        *sequence += i32::try_from(count).expect("is small");
-        self.history.borrow_mut().sent(partition, name, &values);
-        Batch { bytes: self.encode(partition, &values, options), values }
-    }
-
     /// A new value with the given padding, and a batch that holds only it. Its order is not checked.
     pub(super) fn single_record(
         &self,
@@ -352,7 +211,7 @@ impl Clients {
         (values[0].clone(), self.encode(partition, &values, options))
     }
 
-    fn encode(&self, (topic, _): Partition, values: &[Bytes], options: BatchOptions) -> Bytes {
+    pub(super) fn encode(&self, (topic, _): Partition, values: &[Bytes], options: BatchOptions) -> Bytes {
         let has_keys = Cleanup::of(&self.controller.image(), topic) == Cleanup::Compact;
         let timestamp = Timestamp(1_750_000_000_000) + i64::try_from(self.now().0 / 1_000_000).unwrap_or(0);
         let mut builder = BatchBuilder::new(options);
@@ -456,16 +315,6 @@ fn assigned(
 
 fn config((name, value): (&'static str, &'static str)) -> create_topics_request::CreatableTopicConfig {
     create_topics_request::CreatableTopicConfig { name: name.into(), value: Some(value.into()) }
-}
-
-fn judge(code: ErrorCode, base_offset: i64) -> Answer {
-    match code {
-        ErrorCode::NONE => Answer::Written(base_offset),
-        ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Answer::Written(-1),
-        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID => Answer::Forgotten(code),
-        code if code.is_retriable() => Answer::NotNow,
-        code => Answer::Forgotten(code),
-    }
 }
 
 /// A request with acks=all.

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use corelane_core::protocol::ApiKey;
 
 use super::Cluster;
-use crate::controller::Conduct;
+use super::incidents::Incident;
+use crate::controller::{Conduct, SESSION_MS};
 use crate::disk::{AfterTruncation, Crash, Faults};
 use crate::network::FalseEvidence;
 use crate::random::Random;
@@ -60,6 +61,10 @@ pub enum Fault {
     Pause { broker: usize, ms: u64 },
     /// The disk of a broker is full for a time.
     FillDisk { broker: usize, ms: u64 },
+    /// Each sync of a broker takes up to `ms_max` longer, for a time.
+    SlowSyncs { broker: usize, ms_max: u64, ms: u64 },
+    /// A plan waits for the end of the incident before it, and a script must do so itself.
+    Incident(Incident),
     /// The link between two brokers is cut for a time.
     Cut {
         brokers: (usize, usize),
@@ -98,6 +103,33 @@ pub enum Fault {
     PreferFirstReplicas,
 }
 
+impl Fault {
+    /// The time after which it ends by itself.
+    fn duration_ms(self) -> u64 {
+        match self {
+            Self::Kill { down_ms, .. }
+            | Self::LosePower { down_ms, .. }
+            | Self::LoseDisk { down_ms, .. }
+            | Self::Restart { down_ms, .. }
+            | Self::RestartAmongNewTopics { down_ms, .. }
+            | Self::RestartController { down_ms, .. } => down_ms,
+            Self::SecondProcess { ms, .. }
+            | Self::DelayVerifications { ms, .. }
+            | Self::Pause { ms, .. }
+            | Self::FillDisk { ms, .. }
+            | Self::SlowSyncs { ms, .. }
+            | Self::Cut { ms, .. }
+            | Self::CutFromBrokers { ms, .. }
+            | Self::CutFromController { ms, .. }
+            | Self::Delay { ms, .. }
+            | Self::Mislead { ms, .. }
+            | Self::TroubleController { ms, .. }
+            | Self::PauseController { ms } => ms,
+            Self::AfterTruncation { .. } | Self::MendDisk { .. } | Self::Incident(_) | Self::PreferFirstReplicas => 0,
+        }
+    }
+}
+
 /// The nodes that get false evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Observers {
@@ -115,7 +147,7 @@ impl Cluster {
     }
 
     /// Runs something after a time.
-    fn later(&self, ms: u64, act: impl FnOnce() + 'static) {
+    pub(super) fn later(&self, ms: u64, act: impl FnOnce() + 'static) {
         self.executor().after(crate::executor::Group::TEST, ms * 1_000_000, act);
     }
 
@@ -140,6 +172,10 @@ impl Cluster {
     /// Injects a fault. One that is impossible now, such as killing a stopped broker, is skipped.
     pub(super) fn strike(&self, fault: Fault) {
         self.executor().trace(format_args!("fault: {fault:?}"));
+        if !matches!(fault, Fault::Incident(_)) {
+            let forgotten = self.executor().now().plus_ms(fault.duration_ms() + SESSION_MS);
+            self.disturbed_until.set(self.disturbed_until.get().max(forgotten));
+        }
         match fault {
             Fault::Kill { broker, .. }
             | Fault::LosePower { broker, .. }
@@ -180,6 +216,12 @@ impl Cluster {
                 machine.fill_disk();
                 self.later(ms, move || machine.free_disk());
             }
+            Fault::SlowSyncs { broker, ms_max, ms } => {
+                let machine = self.nodes[broker].machine().clone();
+                machine.slow_syncs(ms_max);
+                self.later(ms, move || machine.slow_syncs(0));
+            }
+            Fault::Incident(incident) => self.begin_incident(incident),
             Fault::Cut { brokers: (one, other), one_way, ms } => {
                 let (network, one, other) = (self.clients.network.clone(), self.address(one), self.address(other));
                 if one_way {
@@ -220,10 +262,15 @@ impl Cluster {
 /// Draws a fault for a cluster of so many brokers.
 pub(super) fn draw(random: &mut Random, brokers: usize) -> Fault {
     let broker = random.index(brokers);
-    let other = (broker + 1 + random.index(brokers - 1)) % brokers;
     // Short enough to go unnoticed, about as long as a session, or much longer.
     let span_ms = [(10, 1000), (1000, 12_000), (12_000, 50_000)][random.index(3)];
     let ms = random.between(span_ms.0, span_ms.1);
+    draw_lasting(random, brokers, broker, ms)
+}
+
+/// Draws the kind of a fault that strikes a broker or the controller for a time.
+pub(super) fn draw_lasting(random: &mut Random, brokers: usize, broker: usize, ms: u64) -> Fault {
+    let other = (broker + 1 + random.index(brokers - 1)) % brokers;
     let down_ms = ms;
     match random.below(16) {
         0 | 1 => Fault::Kill { broker, down_ms },

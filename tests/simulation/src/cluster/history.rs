@@ -1,9 +1,7 @@
 //! The history of the responses that clients got, and its comparison with the surviving data.
 //!
-//! A record that was acknowledged with acks=all, or returned to a consumer, keeps its offset. The one exception is a
-//! partition without a complete replica: all that were in sync or eligible have crashed since, and one of them has lost
-//! data (by a loss of power for a plain topic, or of the disk for a strict one). Kafka cannot tell a kill from a loss
-//! of power, so both count as a crash.
+//! A record that was acknowledged with acks=all, or returned to a consumer, keeps its offset. `losses` has the one
+//! exception.
 //!
 //! A record may also go once a client has asked to delete it, or once a compacted topic has a later one with its key.
 
@@ -14,19 +12,9 @@ use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
 use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
 
 use super::logs::{Cleanup, key_of};
+use super::losses::{Loss, Losses, Records};
 use super::transactions::TRANSACTION_TOPIC;
 use crate::promises::{Durability, Partition};
-
-/// The data that a broker lost in a crash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loss {
-    /// Nothing: its process was killed.
-    Nothing,
-    /// Unsynced data.
-    PageCache,
-    /// Everything.
-    Disk,
-}
 
 /// A producer's knowledge of how its transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,8 +54,11 @@ pub struct History {
     /// The expected outcome of each transactional record.
     outcomes: BTreeMap<(Partition, Bytes), Outcome>,
     void: BTreeMap<Partition, Void>,
-    /// Crashed brokers, with their broker epoch and their loss.
-    stopped: BTreeMap<NodeId, (BrokerEpoch, Loss)>,
+    losses: Losses,
+    /// The records of each partition at risk that some device lacks. The next election decides on them.
+    at_risk: BTreeMap<Partition, Records>,
+    /// The partitions that have lost records by the rules.
+    excused: BTreeSet<Partition>,
     /// The registrations that are neither fenced nor in a controlled shutdown.
     serving: BTreeSet<(NodeId, BrokerEpoch)>,
     live_fencings: usize,
@@ -75,6 +66,15 @@ pub struct History {
 }
 
 impl History {
+    pub(super) fn new(losses: Losses) -> Self {
+        Self { losses, ..Self::default() }
+    }
+
+    /// Number of partitions that have lost records by the rules.
+    pub(super) fn excused(&self) -> usize {
+        self.excused.len()
+    }
+
     pub fn created(&mut self, name: &'static str, durability: Durability) {
         self.topics.insert(name, durability);
     }
@@ -231,7 +231,7 @@ impl History {
             if !broker.fenced && !broker.in_controlled_shutdown {
                 self.serving.insert((id, epoch));
             } else if self.serving.remove(&(id, epoch)) && !broker.in_controlled_shutdown {
-                self.live_fencings += usize::from(self.stopped.get(&id).is_none_or(|(crashed, _)| *crashed != epoch));
+                self.live_fencings += usize::from(!self.losses.has_crashed(id, image));
             }
         }
     }
@@ -247,11 +247,12 @@ impl History {
         self.live_fencings
     }
 
-    /// Notes a broker's crash.
-    pub fn stopped(&mut self, broker: NodeId, loss: Loss, now: Monotonic, image: &MetadataImage) {
-        let Some(epoch) = image.broker(broker).map(|registration| registration.broker_epoch) else { return };
-        let known = self.stopped.get(&broker).filter(|(known, _)| *known == epoch).map(|(_, loss)| *loss);
-        self.stopped.insert(broker, (epoch, loss.max(known.unwrap_or(loss))));
+    /// Notes a broker's crash, or damage to its data.
+    pub(super) fn stopped(&mut self, broker: NodeId, loss: Loss, now: Monotonic, image: &MetadataImage) {
+        self.losses.note(broker, loss, &self.partitions(image), image);
+        for partition in Vec::from_iter(self.at_risk.keys().copied()) {
+            self.put_at_risk(partition, image);
+        }
         self.review(now, image);
     }
 
@@ -259,27 +260,42 @@ impl History {
     /// can leave the ISR while the controller still counts on replicas that are dead.
     pub fn review(&mut self, now: Monotonic, image: &MetadataImage) {
         for partition in self.partitions(image) {
-            let Some(now_is) = partition_of(image, partition).filter(|is| self.may_lose(partition, is, image)) else {
-                continue;
-            };
-            self.void.insert(partition, Void { at: now, leader_epoch: now_is.leader_epoch.0 });
-            self.records.retain(|(of, _), _| *of != partition);
-            self.acknowledged.retain(|(of, _)| *of != partition);
-            self.high_watermarks.remove(&partition);
+            let Some(is) = partition_of(image, partition) else { continue };
+            self.losses.note_repairs(partition, is, image);
+            let was_at_risk = self.at_risk.contains_key(&partition);
+            if self.losses.is_at_risk(partition, self.topics[partition.0], is, image) {
+                self.void.insert(partition, Void { at: now, leader_epoch: is.leader_epoch.0 });
+                if !was_at_risk {
+                    self.put_at_risk(partition, image);
+                }
+            } else if was_at_risk && let Some(copies) = self.losses.electable_copies(partition, is, image) {
+                self.end_risk(partition, &copies);
+            }
         }
     }
 
-    fn may_lose(&self, partition: Partition, is: &PartitionImage, image: &MetadataImage) -> bool {
-        let loss_of = |id: &NodeId| {
-            let epoch = image.broker(*id).map(|broker| broker.broker_epoch)?;
-            // The last known leader is not complete again just because it has registered after its crash.
-            let is_trusted = is.isr.contains(id) || is.eligible_leader_replicas.contains(id);
-            self.stopped.get(id).filter(|(stopped, _)| *stopped == epoch || !is_trusted).map(|(_, loss)| *loss)
-        };
-        let strict = self.topics.get(partition.0) == Some(&Durability::Strict);
-        let harmful = if strict { Loss::Disk } else { Loss::PageCache };
-        let holders = || is.isr.iter().chain(&is.eligible_leader_replicas).chain(&is.last_known_elr);
-        holders().all(|id| loss_of(id).is_some()) && holders().any(|id| loss_of(id) >= Some(harmful))
+    /// Sets the records aside that some replica has not synced.
+    fn put_at_risk(&mut self, partition: Partition, image: &MetadataImage) {
+        let Some(is) = partition_of(image, partition) else { return };
+        let copies = self.losses.synced_copies(partition, is);
+        let unsynced = self.records.extract_if(.., |(of, offset), value| {
+            *of == partition && copies.iter().any(|copy| copy.get(offset) != Some(value))
+        });
+        self.at_risk.entry(partition).or_default().extend(unsynced.map(|((_, offset), value)| (offset, value)));
+        self.acknowledged.retain(|(of, _)| *of != partition);
+        self.high_watermarks.remove(&partition);
+    }
+
+    /// Demands those records again that one of the copies has.
+    fn end_risk(&mut self, partition: Partition, copies: &[Records]) {
+        for (offset, value) in self.at_risk.remove(&partition).unwrap_or_default() {
+            if copies.iter().any(|copy| copy.get(&offset) == Some(&value)) {
+                self.records.insert((partition, offset), value);
+            } else if copies.iter().all(|copy| copy.range(offset..).next().is_none()) {
+                // Neither a deletion nor compaction takes the end of a log.
+                self.excused.insert(partition);
+            }
+        }
     }
 
     /// Returns all violations. `left` has the values of each partition from offset 0 on, with `None` for gaps and

@@ -12,7 +12,7 @@ use corelane_core::log::OffsetCheckpoint;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::record::{Batch, Batches, EndMarker};
 
-use super::nodes::DIRECTORY;
+use super::nodes::{DIRECTORIES, DIRECTORY};
 use crate::machine::Machine;
 
 /// Uncompressed bytes that a batch may open to.
@@ -48,6 +48,26 @@ pub(super) fn read(machine: &Machine, partition: Partition) -> ReplicaLog {
     read_by(machine, partition, |path| machine.file(path))
 }
 
+/// The batches on the device, from the start of the log up to the first gap.
+pub(super) fn synced_prefix(machine: &Machine, partition: Partition) -> ReplicaLog {
+    let names = machine.names(folder_of(machine, partition));
+    let mut next = names.iter().find_map(|name| name.strip_suffix(".log")?.parse::<i64>().ok());
+    let follows = |(offset, (_, bytes)): &(i64, (i32, Bytes))| {
+        next.replace(batch_of(bytes).header().last_offset().0 + 1) == Some(*offset)
+    };
+    read_by(machine, partition, |path| machine.synced_file(path)).into_iter().take_while(follows).collect()
+}
+
+/// The data directory that has a partition.
+fn directory_of(machine: &Machine, (topic, index): Partition) -> &'static str {
+    let has_it = |directory: &&str| !machine.names(format!("{directory}/{topic}-{index}")).is_empty();
+    DIRECTORIES.into_iter().find(has_it).unwrap_or(DIRECTORY)
+}
+
+fn folder_of(machine: &Machine, partition: Partition) -> String {
+    format!("{}/{}-{}", directory_of(machine, partition), partition.0, partition.1)
+}
+
 /// Finds a batch on the device that the replica has replaced. A loss of power could bring it back.
 pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
     read_by(machine, partition, |path| machine.synced_file(path)).iter().find_map(|(offset, (old, _))| {
@@ -58,7 +78,7 @@ pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &Rep
 
 /// Finds a batch below the recovery point that the device lacks. Recovery after a loss of power would not check it.
 pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
-    let text = machine.synced_file(format!("{DIRECTORY}/recovery-point-offset-checkpoint"))?;
+    let text = machine.synced_file(format!("{}/recovery-point-offset-checkpoint", directory_of(machine, partition)))?;
     let points = OffsetCheckpoint::parse(std::str::from_utf8(&text).ok()?).ok()?;
     let point = points.offsets.get(&(partition.0.to_owned(), PartitionIndex(partition.1)))?.0;
     let synced = read_by(machine, partition, |path| machine.synced_file(path));
@@ -66,8 +86,8 @@ pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log:
     Some(format!("the recovery point is {point}, and the device lacks the batch at offset {offset}"))
 }
 
-fn read_by(machine: &Machine, (topic, index): Partition, file: impl Fn(String) -> Option<Bytes>) -> ReplicaLog {
-    let directory = format!("{DIRECTORY}/{topic}-{index}");
+fn read_by(machine: &Machine, partition: Partition, file: impl Fn(String) -> Option<Bytes>) -> ReplicaLog {
+    let directory = folder_of(machine, partition);
     let mut log = ReplicaLog::new();
     for name in machine.names(&directory).into_iter().filter(|name| name.ends_with(".log")) {
         log.extend(parse(file(format!("{directory}/{name}")).unwrap_or_default()));
@@ -121,11 +141,19 @@ pub(super) fn key_of(value: &[u8]) -> u64 {
     digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0')) % KEYS
 }
 
-fn last_of_each_key(log: &ReplicaLog, from: i64) -> BTreeMap<u64, (i64, Bytes)> {
-    records(log)
-        .filter(|(offset, _)| *offset >= from)
-        .map(|(offset, value)| (key_of(&value), (offset, value)))
-        .collect()
+/// The state that a reader of committed records builds. It counts the records of open transactions too.
+fn last_of_each_key(log: &ReplicaLog, from: i64) -> BTreeMap<Bytes, (i64, Bytes)> {
+    let outcomes = transactions(log);
+    let is_aborted = |value: &Bytes| outcomes.get(value) == Some(&Some(false));
+    let mut last = BTreeMap::new();
+    for (offset, key, value) in log.values().flat_map(|(_, bytes)| keyed_records_of(bytes)) {
+        match value {
+            Some(value) if offset < from || is_aborted(&value) => None,
+            Some(value) => last.insert(key, (offset, value)),
+            None => last.remove(&key),
+        };
+    }
+    last
 }
 
 /// Offset and value of each record that is not a control record.
@@ -134,6 +162,11 @@ pub(crate) fn records(log: &ReplicaLog) -> impl Iterator<Item = (i64, Bytes)> {
 }
 
 fn records_of(bytes: &Bytes) -> Vec<(i64, Bytes)> {
+    keyed_records_of(bytes).into_iter().filter_map(|(offset, _, value)| Some((offset, value?))).collect()
+}
+
+/// Offset, key and value of each record of a batch, with the tombstones.
+fn keyed_records_of(bytes: &Bytes) -> Vec<(i64, Bytes, Option<Bytes>)> {
     let batch = batch_of(bytes);
     let header = batch.header();
     let Some(opened) = batch.open(OPENED_BYTES_MAX).ok().filter(|_| !header.attributes().is_control()) else {
@@ -141,9 +174,8 @@ fn records_of(bytes: &Bytes) -> Vec<(i64, Bytes)> {
     };
     let records = batch.records(&opened).map_while(Result::ok);
     let base = header.base_offset().0;
-    records
-        .filter_map(|record| Some((base + i64::from(record.offset_delta), Bytes::copy_from_slice(record.value?))))
-        .collect()
+    let copy = |field: Option<&[u8]>| field.map(Bytes::copy_from_slice);
+    records.map(|it| (base + i64::from(it.offset_delta), copy(it.key).unwrap_or_default(), copy(it.value))).collect()
 }
 
 fn batch_of(bytes: &Bytes) -> Batch {

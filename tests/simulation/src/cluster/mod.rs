@@ -3,8 +3,10 @@
 //!
 //! | after each run | |
 //! | --- | --- |
-//! | nothing that was acknowledged with acks=all, or shown to a consumer, is lost | `history` says when that may happen |
+//! | nothing that was acknowledged with acks=all, or shown to a consumer, is lost | `losses` says when that may happen |
 //! | order is kept, and an idempotent producer has written nothing twice | `history` |
+//! | no batch is out of order because the broker has refused the one before it | `producers` |
+//! | a bad disk holds up no other node, and full disks can be freed | `incidents` |
 //! | no consumer has seen a higher high watermark than there is | `history` |
 //! | each transaction has ended as its producer was told, and none is open | `history` |
 //! | the leader does not serve records that a client was told are deleted | `deletions` |
@@ -16,13 +18,17 @@
 //! | no broker has sent the controller a request that breaks the protocol | `controller` |
 //! | the controller has lost no record that an observer has seen | `controller` |
 
+mod bad_days;
 mod checks;
 mod clients;
 mod deletions;
 pub mod faults;
 pub mod history;
+pub mod incidents;
 pub(crate) mod logs;
+mod losses;
 mod nodes;
+mod producers;
 mod script;
 mod starts;
 pub mod transactions;
@@ -35,10 +41,10 @@ use std::rc::Rc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use corelane_core::base::NodeId;
+use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::metadata::MetadataImage;
 
-use crate::controller::{Conduct, Controller, NO_FAST_FAILOVER};
+use crate::controller::{Conduct, Controller, DEFAULT_TIMERS, NO_FAST_FAILOVER};
 use crate::executor::{Executor, Stuck};
 use crate::machine::{Machine, Simulation};
 use crate::plans::RESTLESS_METADATA;
@@ -51,12 +57,15 @@ use clients::Clients;
 pub(crate) use clients::produce_request;
 use faults::{Fault, Planned};
 use history::History;
+use losses::Losses;
 pub use nodes::Software;
 use nodes::{Common, Node};
 pub use script::Script;
 use transactions::TRANSACTION_TOPIC;
 
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
+/// Replicas of each partition, and voters among combined nodes.
+const REPLICAS: usize = 3;
 /// Virtual time that a case may take.
 const LIMIT_MS: u64 = 30 * 60_000;
 /// Time for the cluster to begin.
@@ -77,10 +86,14 @@ pub struct ClusterCase {
     /// Determines scheduling, latencies, and the data that survives a crash.
     pub seed: u64,
     pub software: Software,
-    /// Brokers, each of which has a replica of every partition.
+    /// Brokers. Each partition has a replica on three of them.
     pub brokers: usize,
-    /// Each broker is also a voter, and there is no separate controller.
+    /// The first three brokers are also voters, and there is no separate controller.
     pub is_combined: bool,
+    /// Those voters are listed in the metadata log, and not in the settings.
+    pub has_dynamic_voters: bool,
+    /// Each broker also keeps partitions in `/data/second`.
+    pub has_second_directory: bool,
     /// Shards of each broker.
     pub shards: u16,
     /// Topics, which need two replicas in sync.
@@ -110,6 +123,8 @@ pub struct Report {
     pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
+    /// Those of them that did lose some.
+    pub excused: usize,
     /// Fencings of brokers that had neither crashed nor begun to stop.
     pub live_fencings: usize,
     /// Hash and number of the trace's lines.
@@ -143,6 +158,8 @@ impl ClusterCase {
             software,
             brokers: 3,
             is_combined: false,
+            has_dynamic_voters: false,
+            has_second_directory: false,
             shards: 1,
             // The toy syncs nothing.
             topics: if software == Software::Corelane { vec![plain, strict] } else { vec![plain] },
@@ -174,7 +191,7 @@ impl ClusterCase {
             let position = random.index(case.faults.len());
             case.faults.insert(position, (random.below(10_000), fault));
         }
-        case
+        case.with_timers_of_seed()
     }
 
     /// A case with the faults of [`drawn`](Self::drawn) and with more going on: deletions of records, compaction,
@@ -207,7 +224,7 @@ impl ClusterCase {
             let position = random.index(case.faults.len());
             case.faults.insert(position, (random.below(3000), fault));
         }
-        case
+        case.with_timers_of_seed()
     }
 
     /// A case with false evidence among restarts and crashes. Three of four seeds have combined nodes.
@@ -219,7 +236,26 @@ impl ClusterCase {
         case.shards = crate::plans::draw_shards(&mut random);
         case.has_transactions = random.chance(300);
         case.faults = (0..10).flat_map(|_| faults::draw_false_evidence(&mut random, case.brokers)).collect();
-        case
+        case.with_timers_of_seed()
+    }
+
+    /// True for one seed of each pair, and independent of the remainders that choose other properties.
+    fn has_default_timers(seed: u64) -> bool {
+        seed.count_ones().is_multiple_of(2)
+    }
+
+    fn with_timers_of_seed(self) -> Self {
+        if Self::has_default_timers(self.seed) { self.with_default_timers() } else { self }
+    }
+
+    /// The same case, in which every timer of the nodes has its default.
+    #[must_use]
+    pub fn with_default_timers(mut self) -> Self {
+        let is_timer = |name: &str| [".ms", ".seconds", ".rebalance.enable"].iter().any(|end| name.ends_with(end));
+        self.settings.retain(|(name, _)| !is_timer(name));
+        self.controller_settings.retain(|(name, _)| !is_timer(name));
+        self.controller_settings.extend(DEFAULT_TIMERS);
+        self
     }
 
     /// The same case, in which a lost broker keeps its partitions until its session ends.
@@ -262,6 +298,7 @@ impl ClusterCase {
             committed: cluster.clients.history.borrow().committed(),
             deletions: cluster.clients.deletions.get(),
             may_have_lost: may_have_lost.count(),
+            excused: cluster.clients.history.borrow().excused(),
             live_fencings: cluster.clients.history.borrow().live_fencings(),
             trace: simulation.executor.trace_hash(),
             tail: simulation.executor.trace_tail(),
@@ -290,6 +327,12 @@ struct Cluster {
     spare: Machine,
     common: Rc<Common>,
     clients: Clients,
+    /// The partitions that have a producer and a consumer.
+    workload: Rc<[Partition]>,
+    /// Raised while no incident is in progress.
+    no_incident: Signal,
+    /// The time up to which faults other than incidents may have an effect.
+    disturbed_until: Rc<Cell<Monotonic>>,
 }
 
 impl Cluster {
@@ -298,14 +341,17 @@ impl Cluster {
         let separate = (!case.is_combined).then(|| Controller::start(simulation, CLUSTER_ID, settings));
         let machine = |id| (id, simulation.machine(&format!("broker {id}")));
         let machines: BTreeMap<NodeId, Machine> = (0..case.brokers).map(node_id).map(machine).collect();
-        let controller =
-            separate.unwrap_or_else(|| Controller::combined(simulation, CLUSTER_ID, settings, machines.clone()));
-        let history = Rc::new(RefCell::new(History::default()));
+        let voters = machines.clone().into_iter().take(REPLICAS).collect();
+        let controller = separate.unwrap_or_else(|| Controller::combined(simulation, CLUSTER_ID, settings, voters));
+        let losses = Losses::new(machines.clone(), case.software == Software::Corelane);
+        let history = Rc::new(RefCell::new(History::new(losses)));
         let common = Common {
             seed: case.seed,
             cluster_id: CLUSTER_ID.to_owned(),
             software: case.software,
             shards: case.shards,
+            has_dynamic_voters: case.has_dynamic_voters,
+            has_second_directory: case.has_second_directory,
             settings: case.settings.clone(),
             controller: controller.clone(),
             history: Rc::clone(&history),
@@ -319,7 +365,8 @@ impl Cluster {
         });
         let clients = Clients {
             network: simulation.network.clone(),
-            brokers: nodes.iter().map(Node::address).collect(),
+            brokers: nodes.iter().map(Node::machine).cloned().collect(),
+            software: case.software,
             controller,
             history,
             finish: Signal::default(),
@@ -328,7 +375,11 @@ impl Cluster {
             deletions: Rc::default(),
             single_records: Rc::default(),
         };
-        Self { nodes, spare, common: Rc::new(common), clients }
+        let no_incident = Signal::default();
+        no_incident.raise();
+        let disturbed_until = Rc::new(Cell::new(Monotonic(0)));
+        let workload = case.partitions().into();
+        Self { nodes, spare, common: Rc::new(common), clients, workload, no_incident, disturbed_until }
     }
 
     fn executor(&self) -> &Executor {
@@ -350,10 +401,14 @@ impl Cluster {
         self.start_clients(&case).await;
         script.await;
         for (wait_ms, fault) in &case.faults {
+            if matches!(fault, Fault::Incident(_)) {
+                self.no_incident.wait().await;
+            }
             executor.sleep_ms(*wait_ms).await;
             self.compare_logs();
             self.strike(*fault);
         }
+        self.no_incident.wait().await;
         executor.sleep_ms(case.rest_ms).await;
         clients.network.heal_all();
         clients.controller.behave(Conduct::default());
@@ -409,8 +464,12 @@ pub struct Outcome {
     pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
+    /// Those of them that did lose some.
+    pub excused: usize,
     /// Fencings of brokers that had neither crashed nor begun to stop.
     pub live_fencings: usize,
+    /// Partitions with a producer.
+    pub partitions: usize,
     /// A description of each failed case, by its seed.
     pub failures: BTreeMap<u64, String>,
 }
@@ -431,6 +490,8 @@ pub fn run_all(cases: &[ClusterCase]) -> Outcome {
             outcome.deletions += report.deletions;
             outcome.live_fencings += report.live_fencings;
             outcome.may_have_lost += report.may_have_lost;
+            outcome.excused += report.excused;
+            outcome.partitions += case.partitions().len();
             if !report.violations.is_empty() {
                 outcome.failures.insert(case.seed, format!("{case:?}:\n{report}"));
             }

@@ -12,7 +12,8 @@ use corelane_core::log::MetaProperties;
 use corelane_server::settings::Settings;
 use corelane_server::sys::Sys as _;
 
-use super::history::{History, Loss};
+use super::history::History;
+use super::losses::Loss;
 use crate::controller::{Controller, LISTENER};
 use crate::disk::Crash;
 use crate::machine::{Ended, Machine, Process};
@@ -21,9 +22,13 @@ use crate::signal::Signal;
 use crate::toy::{self, Mistake, ToySettings};
 use crate::{broker, case};
 
-const PORT: u16 = 9092;
+pub(super) const PORT: u16 = 9092;
 /// The data directory of each broker.
 pub(super) const DIRECTORY: &str = "/data/corelane";
+pub(super) const SECOND_DIRECTORY: &str = "/data/second";
+pub(super) const DIRECTORIES: [&str; 2] = [DIRECTORY, SECOND_DIRECTORY];
+/// The parent of both.
+pub(super) const ROOT: &str = "/data";
 /// Least time from an end with an error to the next start.
 const AFTER_FAILURE_MS: u64 = 1000;
 
@@ -46,6 +51,8 @@ struct Inner {
     cluster_id: String,
     software: Software,
     shards: u16,
+    has_dynamic_voters: bool,
+    directories: Cell<&'static [&'static str]>,
     settings: Vec<(&'static str, &'static str)>,
     controller: Controller,
     history: Rc<RefCell<History>>,
@@ -72,6 +79,8 @@ pub(super) struct Common {
     pub(super) cluster_id: String,
     pub(super) software: Software,
     pub(super) shards: u16,
+    pub(super) has_dynamic_voters: bool,
+    pub(super) has_second_directory: bool,
     pub(super) settings: Vec<(&'static str, &'static str)>,
     pub(super) controller: Controller,
     pub(super) history: Rc<RefCell<History>>,
@@ -87,6 +96,8 @@ impl Node {
             cluster_id: common.cluster_id.clone(),
             software: common.software,
             shards: if common.software == Software::Corelane { common.shards } else { 1 },
+            has_dynamic_voters: common.has_dynamic_voters,
+            directories: Cell::new(if common.has_second_directory { &DIRECTORIES } else { &[DIRECTORY] }),
             settings: common.settings.clone(),
             controller: common.controller.clone(),
             history: Rc::clone(&common.history),
@@ -112,17 +123,32 @@ impl Node {
         SocketAddr::new(self.0.machine.address(), PORT)
     }
 
-    /// Formats the directory, like `kafka-storage format`.
-    fn format(&self) {
+    /// Formats the directories, like `kafka-storage format`.
+    pub(super) fn format(&self) {
         let bits = |random: &mut Random| u128::from(random.bits()) << 64 | u128::from(random.bits());
-        let directory_id = Some(Uuid::from_random(bits(&mut self.0.random.borrow_mut())));
-        let meta = MetaProperties { cluster_id: self.0.cluster_id.clone(), node_id: self.0.id, directory_id };
-        self.0.machine.make_directory("/data");
-        self.0.machine.make_directory(DIRECTORY);
-        self.0.machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
-        if self.0.controller.is_combined() {
-            self.0.controller.put_bootstrap_checkpoint(&self.0.machine);
+        self.0.machine.make_directory(ROOT);
+        for directory in self.0.directories.get() {
+            let directory_id = Some(Uuid::from_random(bits(&mut self.0.random.borrow_mut())));
+            let meta = MetaProperties { cluster_id: self.0.cluster_id.clone(), node_id: self.0.id, directory_id };
+            self.0.machine.make_directory(directory);
+            self.0.machine.put(format!("{directory}/meta.properties"), Some(meta.to_text().into()));
         }
+        if self.0.controller.is_voter(self.0.id) {
+            self.0.controller.put_bootstrap_checkpoint(&self.0.machine);
+            if self.0.has_dynamic_voters {
+                self.0.controller.format_dynamic_voter(self.0.id);
+            }
+        }
+    }
+
+    pub(super) fn take_second_directory_out(&self) {
+        self.0.machine.remove_tree(SECOND_DIRECTORY);
+        self.0.directories.set(&[DIRECTORY]);
+    }
+
+    pub(super) fn note_loss(&self, loss: Loss) {
+        let now = self.0.machine.0.executor.now();
+        self.0.history.borrow_mut().stopped(self.0.id, loss, now, &self.0.controller.image());
     }
 
     /// Starts the broker, and restarts it whenever it exits.
@@ -149,12 +175,11 @@ impl Node {
                 loss
             };
             if let Some(loss) = loss {
-                let (controller, now) = (&self.0.controller, self.0.machine.0.executor.now());
                 // A start that fails or crashes may leave the marker of the last clean stop, which is still valid.
                 if self.is_ready() || loss == Loss::Disk || self.0.software != Software::Corelane {
-                    controller.note_unclean_stop(self.0.id);
+                    self.0.controller.note_unclean_stop(self.0.id);
                 }
-                self.0.history.borrow_mut().stopped(self.0.id, loss, now, &controller.image());
+                self.note_loss(loss);
             }
             self.0.machine.0.executor.sleep_ms(self.0.down_ms.get().max(1)).await;
         }
@@ -193,29 +218,33 @@ impl Node {
     }
 
     fn settings(&self) -> Settings {
-        if self.0.controller.is_combined() {
-            return self.0.controller.combined_settings(self.0.id, self.address(), &self.0.settings);
-        }
-        let (id, servers) = (self.0.id.to_string(), self.0.controller.address().to_string());
-        let further = [
-            ("process.roles", "broker"),
-            ("node.id", id.as_str()),
-            ("controller.quorum.bootstrap.servers", servers.as_str()),
-            ("controller.listener.names", LISTENER),
-        ];
-        let further: Vec<(&str, &str)> = further.into_iter().chain(self.0.settings.iter().copied()).collect();
-        case::settings(&self.0.machine, self.address(), &further)
+        let (name, voters) = self.0.controller.quorum_setting(self.0.has_dynamic_voters);
+        let further = [&[(name, voters.as_str())], &self.0.settings[..]].concat();
+        let settings = if self.0.controller.is_voter(self.0.id) {
+            self.0.controller.combined_settings(self.0.id, self.address(), &further)
+        } else {
+            let id = self.0.id.to_string();
+            let own = [("process.roles", "broker"), ("node.id", id.as_str()), ("controller.listener.names", LISTENER)];
+            case::settings(&self.0.machine, self.address(), &[&own[..], &further].concat())
+        };
+        Settings { log_directories: self.0.directories.get().iter().map(PathBuf::from).collect(), ..settings }
     }
 
-    /// Handles a process that exited with an error. The only excuse is a completely full disk, on which the broker can
-    /// neither start nor stop cleanly. It is restarted, as by a service manager.
+    /// Handles a process that exited with an error. It is restarted, as by a service manager. The only excuses are a
+    /// completely full disk, and a stop that cannot sync a failed directory.
     fn failed(&self, error: &str) {
-        if error.contains(&io::ErrorKind::StorageFull.to_string()) {
-            self.0.has_failed.set(true);
-            self.0.down_ms.set(self.0.down_ms.get().max(AFTER_FAILURE_MS));
-        } else {
+        self.0.machine.0.executor.trace(format_args!("broker {} ended: {error}", self.0.id));
+        self.0.has_failed.set(true);
+        self.0.down_ms.set(self.0.down_ms.get().max(AFTER_FAILURE_MS));
+        let cannot_stop = self.0.stop.borrow().is_raised() && self.0.machine.has_failed_directory();
+        if !cannot_stop && !error.contains(&io::ErrorKind::StorageFull.to_string()) {
             self.0.history.borrow_mut().violation(format!("broker {} ended: {error}", self.0.id));
         }
+    }
+
+    /// Whether a process serves clients, and was not asked to stop.
+    pub(super) fn serves(&self) -> bool {
+        self.runs() && self.is_ready() && !self.0.stop.borrow().is_raised()
     }
 
     pub(super) fn runs(&self) -> bool {

@@ -10,7 +10,7 @@ use corelane_core::record::BatchOptions;
 
 use super::clients::{PRODUCE_VERSION, produce_request};
 use super::faults::Fault;
-use super::nodes::DIRECTORY;
+use super::nodes::{DIRECTORY, Node};
 use super::transactions::Transaction;
 use super::{Cluster, broker_of, logs, node_id};
 use crate::client::Link;
@@ -236,7 +236,8 @@ impl Script {
 
     /// Runs a workload of groups to its end.
     pub async fn run_groups(&self, plan: GroupsPlan) {
-        plan.run(self.0.clients.network.clone(), self.0.clients.brokers.clone(), self.0.common.seed).await;
+        let brokers = self.0.nodes.iter().map(Node::address).collect();
+        plan.run(self.0.clients.network.clone(), brokers, self.0.common.seed).await;
     }
 
     /// Records a violation and continues, so that the report shows its consequences too.

@@ -51,6 +51,10 @@ pub const SESSION_MS: u64 = 9000;
 /// The setting that leaves all failovers to Kafka's timers.
 pub const NO_FAST_FAILOVER: (&str, &str) = ("corelane.fast.failover.enable", "false");
 
+/// Undoes the changes that simulated controllers make to the default timers.
+pub const DEFAULT_TIMERS: [(&str, &str); 2] =
+    [("auto.leader.rebalance.enable", "true"), ("metadata.max.idle.interval.ms", "500")];
+
 const PORT: u16 = 9093;
 /// Wait before a request of the test is repeated.
 const RETRY_MS: u64 = 20;
@@ -142,10 +146,16 @@ impl Controller {
             wire: RefCell::default(),
             faults: RefCell::default(),
         }));
-        for (&id, machine) in &controller.0.voters {
+        controller.tap_voters();
+        controller
+    }
+
+    /// Checks the requests to the voters' present addresses.
+    pub(crate) fn tap_voters(&self) {
+        for (&id, machine) in &self.0.voters {
             // A strong reference would form a cycle between the network and the controller.
-            let tapping = Rc::downgrade(&controller.0);
-            simulation.network.tap(machine.address(), move |frame| {
+            let tapping = Rc::downgrade(&self.0);
+            self.0.network.tap(machine.address(), move |frame| {
                 tapping
                     .upgrade()
                     .map(Self)
@@ -153,7 +163,14 @@ impl Controller {
                     .for_each(|controller| controller.check_request(id, frame.clone()));
             });
         }
-        controller
+    }
+
+    async fn connect(&self) -> Link {
+        Link::connect_to_latest(&self.0.network, || self.address()).await
+    }
+
+    pub(crate) fn is_voter(&self, id: NodeId) -> bool {
+        self.0.voters.contains_key(&id)
     }
 
     /// Where it listens.
@@ -218,7 +235,7 @@ impl Controller {
     /// Repeats a request until it has an answer.
     pub async fn call<R: Request>(&self, version: i16, request: &R) -> R::Response {
         loop {
-            if let Ok(response) = Link::connect(&self.0.network, self.address()).await.call(version, request).await {
+            if let Ok(response) = self.connect().await.call(version, request).await {
                 return response;
             }
             self.executor().sleep_ms(RETRY_MS).await;
@@ -313,10 +330,22 @@ impl Controller {
         self.0.faults.borrow_mut().insert(what);
     }
 
+    fn trace_changes(&self, before: &MetadataImage, image: &MetadataImage) {
+        for topic in image.topics() {
+            let old = |index| before.topic(&topic.name).and_then(|topic| topic.partition(index));
+            for (index, is) in topic.partitions().filter(|(index, is)| old(*index) != Some(is.as_ref())) {
+                self.executor().trace(format_args!(
+                    "metadata: {}-{index} has leader {:?} in epoch {}, ISR {:?}, ELR {:?}, last leader {:?}",
+                    topic.name, is.leader, is.leader_epoch.0, is.isr, is.eligible_leader_replicas, is.last_known_elr
+                ));
+            }
+        }
+    }
+
     async fn observe(self) {
         let mut observer = Observer::new(&self);
         let show = |image: &MetadataImage| {
-            self.0.image.replace(image.clone());
+            self.trace_changes(&self.0.image.replace(image.clone()), image);
             self.0.watchers.borrow().iter().for_each(|watcher| watcher(image));
             self.check_claims(image);
             self.0.changes.announce();

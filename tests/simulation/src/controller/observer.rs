@@ -43,7 +43,7 @@ impl<'a> Observer<'a> {
             Some(link) => link,
             None => {
                 self.uncommitted.clear();
-                Link::connect(&self.controller.0.network, self.controller.address()).await
+                self.controller.connect().await
             }
         };
         match self.fetch(&mut link, show).await {

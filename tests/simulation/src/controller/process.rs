@@ -20,7 +20,6 @@ use crate::sys::wall_at;
 use crate::{broker, case, export};
 
 pub(super) const NODE_ID: NodeId = NodeId(3000);
-const DIRECTORY_ID: Uuid = Uuid([100; 16]);
 const DIRECTORY: &str = "/data/corelane";
 const LOG_DIRECTORY: &str = "/data/corelane/__cluster_metadata-0";
 
@@ -35,22 +34,39 @@ const SETTINGS: [(&str, &str); 2] = [
 impl Controller {
     /// Formats the directory, like `kafka-storage format --standalone`.
     pub(super) fn format(&self) {
-        let (machine, now) = (self.machine(), wall_at(self.executor().now()));
-        ["/data", DIRECTORY, LOG_DIRECTORY].into_iter().for_each(|directory| machine.make_directory(directory));
-        let cluster_id = self.0.cluster_id.clone();
-        let meta = MetaProperties { cluster_id, node_id: NODE_ID, directory_id: Some(DIRECTORY_ID) };
-        machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
+        let machine = self.machine();
+        ["/data", DIRECTORY].into_iter().for_each(|directory| machine.make_directory(directory));
         self.put_bootstrap_checkpoint(machine);
-        let endpoint = VoterEndpoint { listener: LISTENER.to_owned(), host: machine.address().to_string(), port: PORT };
-        let voter = Voter {
-            id: NODE_ID,
-            directory_id: DIRECTORY_ID,
-            endpoints: vec![endpoint],
-            kraft_version_min: 0,
-            kraft_version_max: 1,
+        self.format_dynamic_voter(NODE_ID);
+    }
+
+    /// Gives a voter its identity and the first voters, as `--initial-controllers` does.
+    pub(crate) fn format_dynamic_voter(&self, node_id: NodeId) {
+        let directory_id = |id: NodeId| Uuid([100 + u8::try_from(id.0 % 100).expect("is small"); 16]);
+        let machine = &self.0.voters[&node_id];
+        let cluster_id = self.0.cluster_id.clone();
+        let meta = MetaProperties { cluster_id, node_id, directory_id: Some(directory_id(node_id)) };
+        machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
+        let voter = |(&id, machine): (&NodeId, &Machine)| {
+            let host = machine.address().to_string();
+            let endpoints = vec![VoterEndpoint { listener: LISTENER.to_owned(), host, port: PORT }];
+            Voter { id, directory_id: directory_id(id), endpoints, kraft_version_min: 0, kraft_version_max: 1 }
         };
-        let snapshot = voters_snapshot(&[voter], now).expect("is small");
+        let voters = Vec::from_iter(self.0.voters.iter().map(voter));
+        let snapshot = voters_snapshot(&voters, wall_at(self.executor().now())).expect("is small");
+        machine.make_directory(LOG_DIRECTORY);
         machine.put(format!("{LOG_DIRECTORY}/00000000000000000000-0000000000.checkpoint"), Some(snapshot));
+    }
+
+    /// The setting by which a node finds the voters. A separate controller is always a dynamic voter.
+    pub(crate) fn quorum_setting(&self, is_dynamic: bool) -> (&'static str, String) {
+        let is_static = self.is_combined() && !is_dynamic;
+        let entry = |(id, machine): (&NodeId, &Machine)| {
+            let address = SocketAddr::new(machine.address(), PORT);
+            if is_static { format!("{id}@{address}") } else { address.to_string() }
+        };
+        let name = if is_static { "controller.quorum.voters" } else { "controller.quorum.bootstrap.servers" };
+        (name, Vec::from_iter(self.0.voters.iter().map(entry)).join(","))
     }
 
     pub(crate) fn put_bootstrap_checkpoint(&self, machine: &Machine) {
@@ -61,15 +77,13 @@ impl Controller {
 
     /// The settings of a combined node whose broker listens at `address`, and has the settings `further`.
     pub(crate) fn combined_settings(&self, id: NodeId, address: SocketAddr, further: &[(&str, &str)]) -> Settings {
-        let voters = self.0.voters.iter().map(|(id, machine)| format!("{id}@{}:{PORT}", machine.address()));
-        let (voters, own_address) = (voters.collect::<Vec<_>>().join(","), SocketAddr::new(address.ip(), PORT));
+        let own_address = SocketAddr::new(address.ip(), PORT);
         let (node_id, listeners) = (id.to_string(), format!("PLAINTEXT://{address},{LISTENER}://{own_address}"));
         let own = [
             ("process.roles", "broker,controller"),
             ("node.id", node_id.as_str()),
             ("listeners", listeners.as_str()),
             ("controller.listener.names", LISTENER),
-            ("controller.quorum.voters", voters.as_str()),
         ];
         let all = BTreeMap::from_iter([&own[..], &SETTINGS, &self.0.settings, further].concat());
         let settings = case::settings(&self.0.voters[&id], address, &Vec::from_iter(all));

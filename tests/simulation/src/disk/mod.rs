@@ -6,6 +6,7 @@
 pub mod file;
 pub mod names;
 mod space;
+mod trees;
 mod truncation;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,8 @@ use corelane_server::sys::{DirectoryEntry, OpenMode};
 use crate::random::Random;
 use file::{File, Loss};
 use names::{Inode, Names};
+use trees::FailedDirectory;
+pub use trees::TreeCopy;
 pub use truncation::AfterTruncation;
 
 /// The kind of a crash.
@@ -140,6 +143,7 @@ pub struct Disk {
     /// Set at the point of a crash; until the crash is carried out the disk does nothing more.
     dead: Option<Crash>,
 
+    failed_directory: Option<FailedDirectory>,
     pub faults: Faults,
     pub planted: Planted,
     random: Random,
@@ -165,6 +169,7 @@ impl Disk {
             crash_at: None,
             after_truncation: None,
             dead: None,
+            failed_directory: None,
             faults: Faults::default(),
             planted: Planted::default(),
             random,
@@ -254,7 +259,7 @@ impl Disk {
         }
         let begun = self.in_flight.remove(&id)?;
         self.strike_if_truncation(&begun.operation);
-        Some(match self.fault(&begun) {
+        Some(match self.reach(&begun.operation).err().or_else(|| self.fault(&begun)) {
             Some(error) => {
                 self.failed_at.get_or_insert(self.points);
                 Err(error)
@@ -365,6 +370,7 @@ impl Disk {
     /// # Errors
     /// EIO, where [`Faults`] say so.
     pub fn try_read(&mut self, inode: Inode, position: usize, len: usize) -> io::Result<Bytes> {
+        self.reach_file(inode)?;
         let number = self.reads;
         self.reads += 1;
         let fails =

@@ -31,6 +31,7 @@ impl Disk {
     /// # Errors
     /// `StorageFull`, and nothing is reserved.
     pub fn reserve(&mut self, inode: Inode, end: usize) -> io::Result<()> {
+        self.reach_file(inode)?;
         if self.fits(inode, end).is_some() {
             return Err(io::ErrorKind::StorageFull.into());
         }

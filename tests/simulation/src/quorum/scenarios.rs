@@ -5,6 +5,7 @@ use std::rc::Rc;
 use corelane_core::base::NodeId;
 
 use super::{Corelane, MessageFaults, Plan, Quorum, Report, Software};
+use crate::controller::DEFAULT_TIMERS;
 use crate::disk::Crash;
 use crate::network::FalseEvidence;
 use crate::plans::RESTLESS_METADATA;
@@ -75,7 +76,7 @@ impl QuorumCase {
             delay_ms_max: one_of([0, 2, 20, 80]),
         };
         let sync_ms_max = one_of([0, 0, 5, 40]);
-        let mut settings = if random.chance(500) { RESTLESS_METADATA.to_vec() } else { Vec::new() };
+        let mut settings = if random.chance(500) { RESTLESS_METADATA.to_vec() } else { DEFAULT_TIMERS.to_vec() };
         if scenario == Scenario::DiskLost && shape % 2 == 1 && random.chance(500) {
             settings.push(AUTO_JOIN);
         }

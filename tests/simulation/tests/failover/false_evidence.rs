@@ -2,14 +2,14 @@
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::BatchOptions;
+use corelane_simulation::cluster::ClusterCase;
 use corelane_simulation::cluster::faults::{Fault, Observers};
-use corelane_simulation::cluster::{self, ClusterCase};
 use corelane_simulation::network::FalseEvidence;
 use corelane_simulation::quorum::{Plan, QuorumCase, Scenario};
 
 use super::{MOVED, Role, SETTLE_MS, Trial, for_each_role};
 use crate::chosen::seeds;
-use crate::cluster::assert_good;
+use crate::cluster::{assert_good, run_drawn};
 use crate::quorum;
 
 /// Seeds of the default tier.
@@ -20,12 +20,12 @@ const MISLED_MS: u64 = 1500;
 
 #[test]
 fn brokers_with_faults_drawn_from_seeds() {
-    let cases = Vec::from_iter(seeds(CLUSTER_SEEDS).map(ClusterCase::drawn_misled));
-    let outcome = cluster::run_all(&cases);
+    let outcome = run_drawn(CLUSTER_SEEDS, ClusterCase::drawn_misled);
     assert_good(&outcome);
-    if cases.len() as u64 >= CLUSTER_SEEDS {
-        assert!(outcome.live_fencings >= cases.len(), "few live brokers were fenced: {outcome:?}");
-        assert!(outcome.may_have_lost <= cases.len(), "the rules excuse too many partitions: {outcome:?}");
+    let runs = seeds(CLUSTER_SEEDS).count();
+    if runs as u64 >= CLUSTER_SEEDS {
+        assert!(outcome.live_fencings >= runs, "few live brokers were fenced: {outcome:?}");
+        assert!(outcome.may_have_lost <= runs, "too many partitions were at risk: {outcome:?}");
     }
 }
 

@@ -1,0 +1,107 @@
+//! Nodes end, and return with less data or at other addresses.
+
+use std::path::Path;
+
+use super::Damage;
+use crate::cluster::losses::Loss;
+use crate::cluster::nodes::{DIRECTORIES, Node, ROOT};
+use crate::cluster::{Cluster, node_id};
+use crate::disk::{Crash, TreeCopy};
+
+impl Cluster {
+    pub(super) async fn mishap(&self, broker: usize, end: Option<Crash>, damage: Damage) {
+        let copy = self.take_copy(broker, Some(damage)).await;
+        self.harm(broker, end, Some(damage), copy).await;
+        self.bring_back(broker, Some(damage)).await;
+    }
+
+    pub(super) async fn outage(
+        &self,
+        broker: usize,
+        end: Option<Crash>,
+        damage: Option<Damage>,
+        down_ms: u64,
+        others_down_ms: u64,
+    ) {
+        let copy = self.take_copy(broker, damage).await;
+        let others = || (0..self.nodes.len()).filter(|other| *other != broker);
+        self.take_down(others(), end).await;
+        self.harm(broker, end, damage, copy).await;
+        self.restart_separate_controller(end);
+        for node in others().map(|other| self.nodes[other].clone()) {
+            self.later(others_down_ms, move || node.let_start());
+        }
+        self.executor().sleep_ms(down_ms).await;
+        self.bring_back(broker, damage).await;
+    }
+
+    pub(super) fn restart_separate_controller(&self, end: Option<Crash>) {
+        if !self.clients.controller.is_combined() {
+            self.clients.controller.restart(end, 0);
+        }
+    }
+
+    /// Takes the copy that a damage needs, and lets it age.
+    async fn take_copy(&self, broker: usize, damage: Option<Damage>) -> Option<TreeCopy> {
+        let Damage::Restored { age_ms, is_cold } = damage? else { return None };
+        if is_cold {
+            self.take_down([broker], None).await;
+        }
+        let copy = self.nodes[broker].machine().0.disk.borrow().copy_tree(Path::new(ROOT));
+        self.bring_up(broker).await;
+        self.executor().sleep_ms(age_ms).await;
+        Some(copy)
+    }
+
+    /// Ends a node, and damages its data.
+    async fn harm(&self, broker: usize, end: Option<Crash>, damage: Option<Damage>, copy: Option<TreeCopy>) {
+        let node = &self.nodes[broker];
+        let machine = node.machine();
+        self.take_down([broker], if damage == Some(Damage::LostTails) { Some(Crash::PowerLoss) } else { end }).await;
+        self.executor().trace(format_args!("incident: {} has the damage {damage:?}", machine.name()));
+        match damage {
+            None | Some(Damage::LostTails) => return,
+            Some(Damage::Restored { .. }) => machine.0.disk.borrow_mut().restore_tree(copy.expect("it was taken")),
+            Some(Damage::Emptied) => {
+                machine.remove_tree(ROOT);
+                node.format();
+            }
+            Some(Damage::LostFolders) => {
+                for directory in DIRECTORIES {
+                    let is_lost = |name: &&String| name.ends_with("-0") && !name.starts_with("__cluster_metadata");
+                    for name in machine.names(directory).iter().filter(is_lost) {
+                        machine.remove_tree(format!("{directory}/{name}"));
+                    }
+                }
+            }
+            Some(Damage::DiskTakenOut) => node.take_second_directory_out(),
+        }
+        node.note_loss(Loss::Disk);
+    }
+
+    /// A voter that has forgotten records or votes is safe only once the others have gone on without it.
+    async fn bring_back(&self, broker: usize, damage: Option<Damage>) {
+        if self.is_voter(broker) && matches!(damage, Some(Damage::Restored { .. } | Damage::Emptied)) {
+            self.until_new_commit().await;
+        }
+        self.nodes[broker].let_start();
+    }
+
+    pub(super) fn is_voter(&self, broker: usize) -> bool {
+        self.clients.controller.is_voter(node_id(broker))
+    }
+
+    pub(super) async fn change_addresses(&self, first: usize, count: usize) {
+        let moved = || (first..first + count).map(|broker| broker % self.nodes.len());
+        let moved_voters = moved().filter(|broker| self.is_voter(*broker)).count();
+        // A leader records the new address of one dynamic voter. In other cases, all nodes need new settings.
+        if moved_voters > usize::from(self.common.has_dynamic_voters) {
+            self.take_down(0..self.nodes.len(), Some(Crash::Kill)).await;
+        } else {
+            self.take_down(moved(), None).await;
+        }
+        moved().for_each(|broker| self.nodes[broker].machine().change_address());
+        self.clients.controller.tap_voters();
+        self.nodes.iter().for_each(Node::let_start);
+    }
+}

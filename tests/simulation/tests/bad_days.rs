@@ -1,0 +1,137 @@
+//! The faults of operators and disks: each kind alone on default timers, and drawn among the other faults.
+
+use corelane_simulation::cluster::incidents::{Damage, Incident};
+use corelane_simulation::cluster::{ClusterCase, Script, Software, run_all};
+use corelane_simulation::disk::Crash;
+
+use crate::chosen::{self, seeds};
+use crate::cluster::{assert_good, run_drawn};
+
+/// Seeds of the default tier.
+const SEEDS: u64 = 4;
+/// Most seeds of any tier for an incident that comes alone.
+const SEEDS_MAX: usize = 6;
+const KILL: Option<Crash> = Some(Crash::Kill);
+
+#[test]
+fn incidents_drawn_from_seeds() {
+    assert_good(&run_drawn(SEEDS, |seed| ClusterCase::drawn_bad_day(seed, chosen::wants_incident)));
+}
+
+/// Three combined nodes go through an incident, and the rules excuse no lost record.
+fn withstands_in(adapt: fn(ClusterCase) -> ClusterCase, incident: Incident) {
+    let case = |seed| {
+        let quiet = ClusterCase::quiet(seed, Software::Corelane).with_default_timers();
+        let mut case = adapt(ClusterCase { is_combined: true, rest_ms: 0, ..quiet });
+        case.add_incident(3000, incident);
+        case
+    };
+    let outcome = run_all(&Vec::from_iter(seeds(1).take(SEEDS_MAX).map(case)));
+    assert_good(&outcome);
+    assert_eq!(outcome.excused, 0, "partitions have lost records");
+}
+
+fn withstands(incident: Incident) {
+    withstands_in(|case| case, incident);
+}
+
+fn returns_last(damage: Damage) {
+    withstands(Incident::Outage { broker: 2, end: KILL, damage: Some(damage), down_ms: 15_000, others_down_ms: 0 });
+}
+
+#[test]
+fn a_restored_node_returns_last() {
+    returns_last(Damage::Restored { age_ms: 2000, is_cold: true });
+}
+
+#[test]
+fn an_emptied_node_returns_last() {
+    returns_last(Damage::Emptied);
+}
+
+#[test]
+fn a_node_without_its_tails_returns_last() {
+    returns_last(Damage::LostTails);
+}
+
+#[test]
+fn a_node_that_lacks_logs_returns_first_after_a_clean_stop() {
+    for damage in [Damage::LostFolders, Damage::DiskTakenOut].map(Some) {
+        let outage = Incident::Outage { broker: 0, end: None, damage, down_ms: 0, others_down_ms: 3000 };
+        withstands_in(|case| ClusterCase { is_combined: false, ..case }, outage);
+    }
+}
+
+#[test]
+fn a_voter_returns_a_minute_before_the_others() {
+    // At least one of them was a follower.
+    for broker in [0, 1] {
+        withstands(Incident::Outage { broker, end: KILL, damage: None, down_ms: 0, others_down_ms: 70_000 });
+    }
+}
+
+#[test]
+fn two_voters_get_new_addresses() {
+    let dynamic = |case| ClusterCase { has_dynamic_voters: true, brokers: 4, ..case };
+    withstands_in(dynamic, Incident::NewAddresses { broker: 0, count: 2 });
+}
+
+#[test]
+fn one_disk_is_full() {
+    withstands(Incident::OneDiskFull { broker: 2, ms: 8000 });
+}
+
+#[test]
+fn all_nodes_restart_on_full_disks() {
+    withstands(Incident::AllDisksFull { ms: 10_000, end: Some(KILL) });
+}
+
+#[test]
+fn a_directory_fails() {
+    withstands(Incident::FailedDirectory { broker: 0, ms: 6000, restarts: true });
+}
+
+#[test]
+fn the_syncs_of_a_voter_hang() {
+    withstands(Incident::HangingSyncs { broker: 1, ms: 20_000 });
+}
+
+#[test]
+fn an_election_with_slow_syncs() {
+    withstands(Incident::SlowElection { sync_ms: 600 });
+}
+
+#[test]
+fn a_replica_is_away_during_compaction() {
+    let eager = |case| {
+        let settings = vec![("log.cleaner.backoff.ms", "500"), ("log.cleaner.dedupe.buffer.size", "1048576")];
+        ClusterCase { settings, has_transactions: true, ..case }
+    };
+    withstands_in(eager, Incident::AwayDuringCompaction { broker: 2, end: None, ms: 8000 });
+}
+
+/// The violations if all replicas lose power, and come back with empty segments.
+fn accusations_after_a_loss_of_all(configs: &'static [(&str, &str)]) -> Vec<String> {
+    let case = ClusterCase { topics: Vec::new(), rest_ms: 0, ..ClusterCase::quiet(0, Software::Corelane) };
+    let report = case.run_script(async move |cluster: Script| {
+        cluster.create("lost", &[&[0, 1, 2]], configs).await;
+        cluster.settle().await;
+        let segment = cluster.path("lost-0/00000000000000000000.log");
+        let brokers = || (0..3).map(|broker| cluster.machine(broker));
+        cluster.fill(("lost", 0), 3, 0).await;
+        (0..3).for_each(|broker| cluster.crash(broker, Crash::PowerLoss));
+        // Nothing happens to have been written back.
+        brokers().for_each(|machine| machine.put(&segment, machine.synced_file(&segment)));
+        cluster.until("the brokers end", || brokers().all(|machine| !machine.runs_process())).await;
+        brokers().for_each(|machine| machine.put(&segment, Some("".into())));
+    });
+    assert_eq!(report.may_have_lost, 1);
+    report.violations
+}
+
+#[test]
+fn a_loss_of_power_excuses_only_unsynced_records() {
+    assert_eq!(accusations_after_a_loss_of_all(&[]), [""; 0]);
+    let accusations = accusations_after_a_loss_of_all(&[("flush.messages", "1")]);
+    assert_eq!(accusations.iter().filter(|it| it.contains("nothing is left")).count(), 3, "{accusations:?}");
+}
