@@ -79,7 +79,7 @@ impl Losses {
         let harmful = if durability == Durability::Strict { Loss::Disk } else { Loss::PageCache };
         let trusted = || is.isr.iter().chain(&is.eligible_leader_replicas);
         // Without a last known leader, any replica may have been the last complete one.
-        let last = if is.last_known_elr == [NodeId::NONE] { &is.replicas } else { &is.last_known_elr };
+        let last = if is.isr.is_empty() && is.last_known_elr.is_empty() { &is.replicas } else { &is.last_known_elr };
         trusted().all(|id| self.has_crashed(*id, image))
             && trusted().chain(last).any(|id| self.unrepaired.get(&(partition, *id)) >= Some(&harmful))
     }
