@@ -5,10 +5,12 @@ import os
 import re
 import shutil
 import subprocess
+from contextlib import closing
 
 import pytest
 
 from harness.links import NoLinks
+from harness.network import Network
 from harness.newest_kafka import NewestController
 from harness.nodes import CorelaneController, KafkaController
 from harness.paths import KAFKA
@@ -58,7 +60,10 @@ def test_the_logs_are_replayed_without_an_error(directories, kind, tmp_path):
     for simulated in directories:
         directory = shutil.copytree(simulated, tmp_path / simulated.name)
         # Our controller replaces the simulated voters, which Kafka would connect to, by itself on loopback.
-        run_until_active(CorelaneController, directory, "--recover-quorum")
+        # It asks them first, so it gets a network in which their addresses lead nowhere.
+        with closing(Network()) as network:
+            network.add_hosts([])
+            run_until_active(CorelaneController, directory, "--recover-quorum")
         lines = run_until_active(kind, directory).splitlines()
         # Kafka logs an error for each request that comes before it is active.
         logged = [line for line, cause in itertools.pairwise([*lines, ""]) if "NotControllerException" not in cause]

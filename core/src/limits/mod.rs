@@ -5,6 +5,7 @@
 
 mod cleanup;
 mod failover;
+mod quorum;
 mod share_fetch;
 mod share_group;
 mod share_state;
@@ -12,6 +13,7 @@ mod streams;
 
 pub use cleanup::*;
 pub use failover::*;
+pub use quorum::*;
 pub use share_fetch::*;
 pub use share_group::*;
 pub use share_state::*;

@@ -4,7 +4,7 @@ use super::leader::Leader;
 use super::progress::Progress;
 use super::voters::{ReplicaKey, key_of, listeners};
 use super::{Replica, is_metadata_partition};
-use crate::base::{Offset, Timestamp, Uuid};
+use crate::base::{Monotonic, Offset, Timestamp, Uuid};
 use crate::metadata::Voter;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::describe_quorum_response::{self, Node, PartitionData, ReplicaState, TopicData};
@@ -48,13 +48,19 @@ impl Replica {
         DescribeQuorumResponse { topics, nodes: nodes.collect(), ..Default::default() }
     }
 
+    /// A past moment by the present wall clock. Its age is then right, also if that clock was set meanwhile.
+    fn wall_time(&self, at: Option<Monotonic>) -> Timestamp {
+        let age_ms = at.and_then(|at| i64::try_from(self.now.since_ns(at) / 1_000_000).ok());
+        age_ms.map_or(Timestamp::NONE, |age_ms| Timestamp(self.wall.0.saturating_sub(age_ms).max(0)))
+    }
+
     fn describe_log(&self, leader: &Leader, with_directories: bool, with_observers: bool) -> PartitionData {
         let state = |(replica_id, directory): ReplicaKey, progress: Option<&Progress>| ReplicaState {
             replica_id,
             replica_directory_id: if with_directories { directory } else { Uuid::ZERO },
             log_end_offset: progress.map_or(Offset(-1), |progress| progress.log_end),
-            last_fetch_timestamp: progress.map_or(Timestamp::NONE, |progress| progress.fetched_at),
-            last_caught_up_timestamp: progress.map_or(Timestamp::NONE, |progress| progress.caught_up_at),
+            last_fetch_timestamp: self.wall_time(progress.map(|progress| progress.fetched_at)),
+            last_caught_up_timestamp: self.wall_time(progress.and_then(|progress| progress.caught_up_at)),
         };
         let node = &self.config.node;
         let voter = |voter: &Voter| match voter.id == node.id {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::other_quorum::OTHER_QUORUM;
 use super::replica::Role;
 use super::requests::Purpose;
 use super::voters::{ReplicaKey, entry_of, listeners, majority, names};
@@ -82,7 +83,7 @@ macro_rules! current_partition {
         let endpoint = $response.node_endpoints.iter().find(|node| node.node_id == partition.leader_id);
         let (epoch, role_changes) = (LeaderEpoch(partition.leader_epoch), $replica.role_changes);
         let address = endpoint.map(|node| Address { host: node.host.to_string(), port: node.port });
-        $replica.learn_from_response(epoch, NodeId(partition.leader_id), address);
+        $replica.learn_from_response(epoch, NodeId(partition.leader_id), address)?;
         if $replica.role_changes != role_changes {
             return Ok(());
         }
@@ -97,6 +98,9 @@ impl Replica {
     /// Answers a vote or a pre-vote. The answer may leave once [the state is written](Self::is_state_written).
     pub fn vote(&mut self, request: &VoteRequest, version: i16, listener: &str) -> VoteResponse {
         let wanted = only_partition!(self, request, VoteResponse);
+        if self.rejects_candidate(request.voter_id, wanted) {
+            return VoteResponse { error_code: OTHER_QUORUM, ..Default::default() };
+        }
         let outcome = self.decide_vote(request.voter_id, wanted);
         let error = outcome.err().unwrap_or(ErrorCode::NONE);
         let mut response = answer!(self, vote_response::VoteResponse, error, wanted.replica_id, version, listener);
@@ -157,6 +161,9 @@ impl Replica {
         listener: &str,
     ) -> BeginQuorumEpochResponse {
         let begun = only_partition!(self, request, BeginQuorumEpochResponse);
+        if self.rejects_announcement(request, begun) {
+            return BeginQuorumEpochResponse { error_code: OTHER_QUORUM, ..Default::default() };
+        }
         let accepted = self
             .accept_leader(begun.leader_epoch, begun.leader_id, listeners!(from request.leader_endpoints))
             .and_then(|()| self.check_recipient((NodeId(request.voter_id), begun.voter_directory_id)));
@@ -172,6 +179,9 @@ impl Replica {
         listener: &str,
     ) -> EndQuorumEpochResponse {
         let ended = only_partition!(self, request, EndQuorumEpochResponse);
+        if self.is_from_former_voter(ended.leader_epoch) {
+            return EndQuorumEpochResponse { error_code: OTHER_QUORUM, ..Default::default() };
+        }
         let accepted =
             self.accept_leader(ended.leader_epoch, ended.leader_id, listeners!(from request.leader_endpoints));
         let by_key = ended.preferred_candidates.iter().map(|it| (NodeId(it.candidate_id), it.candidate_directory_id));
@@ -204,6 +214,7 @@ impl Replica {
             let is_later = epoch > self.state.epoch;
             return Err(if is_later { ErrorCode::UNKNOWN_LEADER_EPOCH } else { ErrorCode::INCONSISTENT_VOTER_SET });
         }
+        self.false_leader.note_elected(NodeId(leader), epoch);
         self.learn(epoch, Some(NodeId(leader)), endpoints).map_err(|_| ErrorCode::INCONSISTENT_VOTER_SET)
     }
 
@@ -223,12 +234,15 @@ impl Replica {
     }
 
     /// Learns the epoch and the leader that another node has named. `address` is the leader's on this node's listener.
-    pub(super) fn learn_from_response(&mut self, epoch: LeaderEpoch, leader: NodeId, address: Option<Address>) {
+    pub(super) fn learn_from_response(
+        &mut self,
+        epoch: LeaderEpoch,
+        leader: NodeId,
+        address: Option<Address>,
+    ) -> Result<(), Trouble> {
         let listener = self.config.listener.clone();
         let endpoint = address.map(|Address { host, port }| VoterEndpoint { listener, host, port });
-        if let Err(fault) = self.learn(epoch, (leader.0 >= 0).then_some(leader), endpoint.into_iter().collect()) {
-            self.fault = Some(fault);
-        }
+        self.learn(epoch, (leader.0 >= 0).then_some(leader), endpoint.into_iter().collect())
     }
 
     /// The first other voter that `is_due`, and that a request can go to now.
@@ -237,9 +251,17 @@ impl Replica {
         self.reachable_voters().find(|(voter, to)| is_due(voter.id) && is_ready(voter, to))
     }
 
+    pub(super) fn awaits_vote_of(&self, voter: NodeId) -> bool {
+        let (Role::Prospective(ballot) | Role::Candidate(ballot)) = &self.role else { return false };
+        !ballot.granted.contains(&voter) && !ballot.rejected.contains(&voter)
+    }
+
     pub(super) fn next_vote_request(&self) -> Due {
-        let (Role::Prospective(ballot) | Role::Candidate(ballot)) = &self.role else { return None };
-        let (voter, to) = self.next_voter(|id| !ballot.granted.contains(&id) && !ballot.rejected.contains(&id))?;
+        let (voter, to) = self.next_voter(|id| self.awaits_vote_of(id))?;
+        Some((Purpose::Election(voter.id), to, self.vote_request(voter)))
+    }
+
+    pub(super) fn vote_request(&self, voter: &Voter) -> QuorumRequest {
         let node = &self.config.node;
         let partitions = vec![vote_request::PartitionData {
             partition_index: 0,
@@ -253,7 +275,7 @@ impl Replica {
         }];
         let topics = vec![vote_request::TopicData { topic_name: metadata_topic(), partitions }];
         let request = VoteRequest { cluster_id: Some(node.cluster_id.clone()), voter_id: voter.id.0, topics };
-        Some((Purpose::Election(voter.id), to, QuorumRequest::Vote(request)))
+        QuorumRequest::Vote(request)
     }
 
     pub(super) fn voted(&mut self, voter: NodeId, response: &VoteResponse) -> Result<(), Trouble> {
@@ -309,6 +331,11 @@ impl Replica {
     }
 
     pub(super) fn announced(&mut self, response: &BeginQuorumEpochResponse) -> Result<(), Trouble> {
+        // One voter's word deposes nobody. A true successor announces itself, and takes this leader's majority away.
+        let mut named = response.topics.iter().flat_map(|topic| &topic.partitions);
+        if let Some(other) = named.find(|it| it.leader_id >= 0 && it.leader_id != self.config.node.id.0) {
+            return Err(Trouble::OtherLeader(NodeId(other.leader_id), LeaderEpoch(other.leader_epoch)));
+        }
         let _accepted = current_partition!(self, response);
         Ok(())
     }

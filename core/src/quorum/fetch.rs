@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 
 use super::leader::Leader;
+use super::other_quorum::OTHER_QUORUM;
 use super::voters::ReplicaKey;
 use super::{Replica, is_metadata_partition, metadata_topic};
 use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
@@ -105,7 +106,11 @@ impl Replica {
             return FetchPlan::Answer(Self::fetch_error(ErrorCode::INVALID_REQUEST));
         }
         let sender = (sender_of(request, version), wanted.replica_directory_id);
-        let (end, time) = (self.log.end(), (self.now, self.wall));
+        if self.is_former_controller(sender.0, LeaderEpoch(wanted.current_leader_epoch), offset) {
+            return FetchPlan::Reject(OTHER_QUORUM);
+        }
+        let end = self.log.end();
+        let now = self.now;
         let epoch_start = match self.serve_follower(wanted.current_leader_epoch, sender) {
             Ok(leader) => leader.epoch_start,
             Err(error) => return FetchPlan::Answer(Self::fetch_error(error)),
@@ -127,7 +132,7 @@ impl Replica {
             return FetchPlan::Answer(Self::fetch_error(ErrorCode::UNKNOWN_SERVER_ERROR));
         }
         if let Some(leader) = self.leading_mut().filter(|_| sender.0 >= NodeId(0)) {
-            leader.followers.note_fetch(sender, offset, end, time);
+            leader.followers.note_fetch(sender, offset, end, now);
             self.advance_high_watermark();
         }
         if offset < end {

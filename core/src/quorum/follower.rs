@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::replica::Role;
 use super::requests::Purpose;
-use super::voters::entry_of;
+use super::voters::{entry_of, on_listener};
 use super::{Address, LogChange, QuorumFault, QuorumRequest, Replica, Trouble, metadata_topic};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, Uuid};
 use crate::limits::{METADATA_FETCH_BYTES_MAX, METADATA_FETCH_WAIT_MS, METADATA_SNAPSHOT_BYTES_MAX};
@@ -21,7 +21,7 @@ use crate::record::Batches;
 pub(super) struct Follower {
     /// A Fetch has succeeded, so this follower rejects pre-votes until its fetch timeout.
     pub(super) hears_leader: bool,
-    /// False after a Fetch that has not reached the leader.
+    /// False after a Fetch that has not reached the leader, and until the first of this run has.
     pub(super) is_leader_there: bool,
     /// A response that was under way must not restart the fetch timeout.
     pub(super) has_leader_resigned: bool,
@@ -41,10 +41,10 @@ struct Download {
 }
 
 impl Follower {
-    pub(super) fn new(now: Monotonic) -> Self {
+    pub(super) fn new(now: Monotonic, is_leader_there: bool) -> Self {
         Self {
             hears_leader: false,
-            is_leader_there: true,
+            is_leader_there,
             has_leader_resigned: false,
             next_own_change: now,
             has_updated_leader: false,
@@ -91,11 +91,13 @@ impl Replica {
         Some((Purpose::Fetch, to.clone(), QuorumRequest::Fetch(self.fetch_request(sender))))
     }
 
-    /// The addresses of the settings, and those of the voters in the log.
-    fn known_controllers(&self) -> Vec<Address> {
+    /// The addresses of the settings, and those of the voters.
+    pub(super) fn known_controllers(&self) -> Vec<Address> {
         let mut known: Vec<Address> = Vec::new();
         let is_own = |address: &Address| self.config.endpoints.iter().any(|own| Address::from(own) == *address);
-        for address in self.config.bootstrap_servers.iter().cloned().chain(self.reachable_voters().map(|(_, to)| to)) {
+        let entered = self.reachable_voters().filter_map(|(it, _)| on_listener(&it.endpoints, &self.config.listener));
+        let of_voters = self.reachable_voters().map(|(_, to)| to).chain(entered.map(Address::from));
+        for address in self.config.bootstrap_servers.iter().cloned().chain(of_voters) {
             if !known.contains(&address) && !is_own(&address) {
                 known.push(address);
             }
@@ -170,10 +172,14 @@ impl Replica {
         let named =
             named.and_then(|node| Some(Address { host: node.host.to_string(), port: node.port.try_into().ok()? }));
         // Only the leader answers without an error.
-        self.learn_from_response(epoch, leader, named.or_else(|| partition.error_code.is_none().then(|| from.clone())));
+        self.learn_from_response(
+            epoch,
+            leader,
+            named.or_else(|| partition.error_code.is_none().then(|| from.clone())),
+        )?;
         Trouble::check(partition.error_code)?;
         self.hear_leader(epoch, leader)?;
-        self.take_partition(partition)
+        self.take_partition(leader, partition)
     }
 
     /// Restarts the fetch timeout after a response without an error, if that is from the current leader.
@@ -189,10 +195,12 @@ impl Replica {
         Ok(())
     }
 
-    fn take_partition(&mut self, partition: PartitionData) -> Result<(), Trouble> {
+    fn take_partition(&mut self, leader: NodeId, partition: PartitionData) -> Result<(), Trouble> {
         let (diverging, snapshot, end) = (partition.diverging_epoch, partition.snapshot_id, self.log.end());
         if diverging.epoch >= LeaderEpoch(0) {
-            self.fault = self.log.truncate(diverging.epoch, diverging.end_offset).err();
+            self.log
+                .truncate(diverging.epoch, diverging.end_offset)
+                .map_err(|loss| self.reject_leader(leader, loss))?;
             if self.log.end() == end {
                 return Err(Trouble::Mismatch);
             }
@@ -202,8 +210,9 @@ impl Replica {
         if snapshot.end_offset >= Offset(0) {
             let (end_offset, epoch, committed) = (snapshot.end_offset, snapshot.epoch, self.log.high_watermark());
             if end_offset < committed {
-                self.fault = Some(QuorumFault::LostRecords { agreed: end_offset, committed });
-            } else if let Role::Follower(follower) = &mut self.role {
+                return Err(self.reject_leader(leader, QuorumFault::LostRecords { agreed: end_offset, committed }));
+            }
+            if let Role::Follower(follower) = &mut self.role {
                 follower.download = Some(Download { end_offset, epoch, bytes: BytesMut::new() });
             }
             return Ok(());
@@ -261,6 +270,9 @@ impl Replica {
     }
 
     fn load(&mut self, Download { end_offset, epoch, bytes }: Download) -> Result<(), Trouble> {
+        if epoch > self.state.epoch || end_offset < self.log.high_watermark() {
+            return Err(Trouble::Mismatch);
+        }
         let bytes = bytes.freeze();
         let loaded = self.log.load_snapshot(&metadata_snapshot_name(end_offset, epoch), bytes.clone());
         loaded.map_err(|error| Trouble::DamagedSnapshot(error.to_string()))?;

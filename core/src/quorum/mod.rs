@@ -19,16 +19,24 @@
 //! | `writes` | the changes that wait for the disk |
 //! | `log` | the uncommitted batches and the committed image |
 //! | `start` | decides whether a node that starts is the only voter |
+//! | `false_leader` | passes over a leader that lacks committed records |
+//! | `other_quorum` | stops an only voter that has forgotten the others, and shields a recovered one |
+//! | `moved_voters` | finds voters at new addresses without a leader |
+//! | `invariants` | assertions about the replica's own state |
 
 mod config;
 mod describe;
 mod early_election;
 mod election;
+mod false_leader;
 mod fetch;
 mod fetch_snapshot;
 mod follower;
+mod invariants;
 mod leader;
 mod log;
+mod moved_voters;
+mod other_quorum;
 mod progress;
 mod publication;
 mod replica;
@@ -47,7 +55,7 @@ pub use log::ReplicatedLog;
 pub use publication::MergedDeltas;
 pub use replica::Replica;
 pub use requests::{Outbound, QuorumRequest, QuorumResponse, RequestId, Trouble};
-pub use start::{LeadError, PreviousState, only_voter, placeholder_endpoint};
+pub use start::{LeadError, PreviousState, only_voter, other_controllers, placeholder_endpoint};
 pub use state::{QuorumState, QuorumStateError};
 pub use writes::LogChange;
 
@@ -136,10 +144,12 @@ pub enum QuorumFault {
     #[error("the cluster's metadata snapshot has {size} bytes, and this version takes {limit}")]
     LargeSnapshot { size: usize, limit: usize },
     #[error(
-        "the nodes {0} and {1} both lead the metadata log in epoch {2}, so two clusters have the same cluster id; \
-         compare the voters in the settings of all controllers"
+        "this node takes itself for the only voter, but node {witness} belongs to another quorum with the same cluster \
+         id. If this directory was restored or formatted again, empty it and add the node as a new voter \
+         (docs/operate/cluster.md, \"Replace a dead voter\"). If it has the right metadata, stop the other \
+         controllers for good, and start it once with --recover-quorum"
     )]
-    TwoLeaders(NodeId, NodeId, LeaderEpoch),
+    ForgottenVoters { witness: NodeId, address: Option<Address> },
     #[error("the metadata log has used up its leader epochs")]
     EpochsUsedUp,
 }

@@ -3,31 +3,31 @@
 use std::collections::BTreeMap;
 
 use super::voters::{ReplicaKey, key_of, names};
-use crate::base::{Monotonic, NodeId, Offset, Timestamp};
+use crate::base::{Monotonic, NodeId, Offset};
 use crate::limits::{METADATA_OBSERVER_EXPIRY_MS, METADATA_OBSERVERS_MAX};
 use crate::metadata::Voter;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress {
     pub(super) log_end: Offset,
-    pub(super) fetched_at: Timestamp,
-    /// The latest time at which the leader had no more than this replica has now; −1 if there is none.
-    pub(super) caught_up_at: Timestamp,
+    pub(super) fetched_at: Monotonic,
+    /// The latest time at which the leader had no more than this replica has now.
+    pub(super) caught_up_at: Option<Monotonic>,
     /// The end of the leader's log at the last fetch.
     leader_end: Offset,
     expires: Monotonic,
 }
 
 impl Progress {
-    fn after(before: Option<Self>, log_end: Offset, leader_end: Offset, (now, wall): (Monotonic, Timestamp)) -> Self {
+    fn after(before: Option<Self>, log_end: Offset, leader_end: Offset, now: Monotonic) -> Self {
         let caught_up_at = match before {
-            _ if log_end >= leader_end => wall,
-            Some(before) if log_end >= before.leader_end => before.fetched_at,
+            _ if log_end >= leader_end => Some(now),
+            Some(before) if log_end >= before.leader_end => Some(before.fetched_at),
             Some(before) => before.caught_up_at,
-            None => Timestamp::NONE,
+            None => None,
         };
         let expires = now.plus_ms(METADATA_OBSERVER_EXPIRY_MS);
-        Self { log_end, fetched_at: wall, caught_up_at, leader_end, expires }
+        Self { log_end, fetched_at: now, caught_up_at, leader_end, expires }
     }
 }
 
@@ -73,24 +73,22 @@ impl Followers {
     }
 
     /// Notes that a replica has the leader's log up to `log_end`.
-    pub(super) fn note_fetch(
-        &mut self,
-        sender: ReplicaKey,
-        log_end: Offset,
-        leader_end: Offset,
-        time: (Monotonic, Timestamp),
-    ) {
-        if self.note_contact(sender, time.0)
+    pub(super) fn note_fetch(&mut self, sender: ReplicaKey, log_end: Offset, leader_end: Offset, now: Monotonic) {
+        if self.note_contact(sender, now)
             && let Some(voter) = self.voters.get_mut(&sender.0)
         {
-            voter.progress = Some(Progress::after(voter.progress, log_end, leader_end, time));
+            voter.progress = Some(Progress::after(voter.progress, log_end, leader_end, now));
             return;
         }
-        let before = self.observer(sender, time.0).copied();
+        let before = self.observer(sender, now).copied();
         if before.is_none() {
-            self.free_capacity(time.0);
+            self.free_capacity(now);
         }
-        self.observers.insert(sender, Progress::after(before, log_end, leader_end, time));
+        self.observers.insert(sender, Progress::after(before, log_end, leader_end, now));
+    }
+
+    pub(super) fn count_silence_from(&mut self, now: Monotonic) {
+        self.voters.values_mut().for_each(|voter| voter.contact = now);
     }
 
     pub(super) fn voter(&self, id: NodeId) -> Option<&Progress> {

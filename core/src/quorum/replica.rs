@@ -11,26 +11,32 @@
 //! | leader | a stop, silent voters, its disk, or its removal from the voters | resigned |
 //! | resigned | the election timeout | unattached in the next epoch |
 //! | any | news of a later epoch, or of this epoch's leader | unattached or follower |
+//!
+//! A role's timer stands still while a controller waits for its own disk, because it can ask nobody meanwhile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::early_election::EarlyElection;
 use super::election::Ballot;
+use super::false_leader::FalseLeader;
 use super::follower::Follower;
+use super::invariants::Checked;
 use super::leader::{Appending, Leader};
+use super::other_quorum::OtherQuorum;
 use super::requests::Requests;
 use super::voters::{ReplicaKey, entry_of, names, on_listener};
 use super::writes::Writes;
-use super::{Address, QuorumFault, QuorumState, QuorumStatus, ReplicaConfig, ReplicatedLog, RoleName};
+use super::{Address, QuorumFault, QuorumState, QuorumStatus, ReplicaConfig, ReplicatedLog, RoleName, Trouble};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, Timestamp, Uuid};
+use crate::limits::ELECTION_TIMEOUT_DOUBLINGS_MAX;
 use crate::metadata::{
     METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSIONS, MetadataDelta, MetadataImage, RecoveredMetadata,
     Voter, VoterEndpoint,
 };
 
 /// Epochs that a recovered quorum skips. Surviving nodes would ignore it if they had seen a later epoch than its own.
-const RECOVERY_EPOCHS: i32 = 1_000;
+pub(super) const RECOVERY_EPOCHS: i32 = 1_000;
 
 #[derive(Debug)]
 pub(super) enum Role {
@@ -59,6 +65,13 @@ pub struct Replica {
     /// The end of the role's election timeout or fetch timeout.
     pub(super) deadline: Monotonic,
     pub(super) early_election: Option<EarlyElection>,
+    /// This node's candidacies since the last commit.
+    candidacies: u32,
+    pub(super) false_leader: FalseLeader,
+    pub(super) other_quorum: OtherQuorum,
+    /// Addresses of voters that take precedence over their entries.
+    pub(super) moved_voters: BTreeMap<NodeId, Address>,
+    pub(super) checked: Option<Checked>,
     /// The addresses of this epoch's leader that messages have named. They take precedence over its voter entry.
     leader_endpoints: Vec<VoterEndpoint>,
     pub(super) log: ReplicatedLog,
@@ -103,6 +116,11 @@ impl Replica {
             role_changes: 0,
             deadline: now,
             early_election: None,
+            candidacies: 0,
+            false_leader: FalseLeader::default(),
+            other_quorum: OtherQuorum::default(),
+            moved_voters: BTreeMap::new(),
+            checked: None,
             leader_endpoints: Vec::new(),
             log,
             // A process that was killed may have replaced the file without syncing it, so it is written again.
@@ -140,6 +158,9 @@ impl Replica {
         let has_unwritten_voters = std::mem::replace(&mut recovered.voters, voters) != recovered.voters;
         let mut replica = Self::new(config, ReplicatedLog::of_only_voter(recovered), written, time, 0);
         replica.has_unwritten_voters = has_unwritten_voters;
+        let log_end = (replica.log.last_epoch(), replica.log.end());
+        let has_led = written == Some(QuorumState::leading(replica.config.node.id, log_end.0));
+        replica.other_quorum.alone_since = (has_led || log_end.1 == Offset(0)).then_some(log_end);
         if replica.config.quorum.recovers {
             replica.state.epoch.0 = replica.state.epoch.0.saturating_add(RECOVERY_EPOCHS);
         }
@@ -163,11 +184,26 @@ impl Replica {
     }
 
     pub fn set_time(&mut self, now: Monotonic, wall: Timestamp) {
-        (self.now, self.wall) = (now, wall);
+        if self.deadline > self.now && self.waits_for_disk() {
+            self.deadline.0 = self.deadline.0.saturating_add(now.since_ns(self.now));
+        }
+        self.now = now;
+        self.wall = wall;
     }
 
     /// Makes the transitions that are due.
     pub fn run_timers(&mut self) {
+        if let Some(fault) = self.false_leader.overdue(self.now) {
+            self.fault = Some(fault);
+        }
+        if !self.is_only_voter() {
+            self.other_quorum.alone_since = None;
+        }
+        self.end_role_if_due();
+        self.assert_invariants();
+    }
+
+    fn end_role_if_due(&mut self) {
         self.early_election.take_if(|election| self.now >= election.until);
         let is_due = self.now >= self.deadline;
         match self.role {
@@ -199,19 +235,25 @@ impl Replica {
     pub fn next_timer(&self) -> Option<Monotonic> {
         let of_role = match &self.role {
             Role::Leader(leader) => self.leader_timers(leader),
+            _ if self.waits_for_disk() => Vec::new(),
             Role::Follower(follower) => vec![self.deadline, follower.next_own_change],
             _ => vec![self.deadline],
         };
         let early = self.early_election.as_ref().map(|election| election.until);
-        of_role.into_iter().chain(early).chain(self.requests.backoff_ends()).filter(|at| *at > self.now).min()
+        let ends = of_role.into_iter().chain(early).chain(self.false_leader.deadline());
+        ends.chain(self.requests.backoff_ends()).filter(|at| *at > self.now).min()
     }
 
     /// Takes a role, and starts its timer.
     pub(super) fn take_role(&mut self, role: Role) {
         let timeouts = self.config.quorum;
+        let doublings = match role {
+            Role::Candidate(_) => self.candidacies.min(ELECTION_TIMEOUT_DOUBLINGS_MAX),
+            _ => 0,
+        };
         let timeout_ms = match role {
             Role::Follower(_) => timeouts.fetch_timeout_ms,
-            _ => timeouts.election_timeout_ms + self.random_below(timeouts.election_timeout_ms),
+            _ => (timeouts.election_timeout_ms + self.random_below(timeouts.election_timeout_ms)) << doublings,
         };
         if matches!(self.role, Role::Leader(_)) {
             self.led_at = self.now;
@@ -223,7 +265,9 @@ impl Replica {
 
     /// Follows the leader of this epoch, if its address is known.
     pub(super) fn follow_or_wait(&mut self) {
-        let follower = self.leader_endpoint(&self.config.listener).map(|_| Follower::new(self.now));
+        // The leader that a start finds in `quorum-state` may be long gone.
+        let is_leader_there = self.known_at_start.is_some();
+        let follower = self.leader_endpoint(&self.config.listener).map(|_| Follower::new(self.now, is_leader_there));
         self.take_role(follower.map_or(Role::Unattached, Role::Follower));
     }
 
@@ -232,6 +276,7 @@ impl Replica {
         self.state = QuorumState { epoch, leader: None, voted: Some(self.config.node.key()) };
         self.leader_endpoints.clear();
         self.take_role(Role::Candidate(Ballot::of(self.config.node.id)));
+        self.candidacies = self.candidacies.saturating_add(1);
         self.count_votes();
     }
 
@@ -256,13 +301,16 @@ impl Replica {
     /// Learns an epoch, and perhaps its leader, from a message.
     ///
     /// # Errors
-    /// This replica knows another leader of that epoch.
+    /// This replica knows another leader of that epoch, or knows that this one lacks committed records.
     pub(super) fn learn(
         &mut self,
         epoch: LeaderEpoch,
         leader: Option<NodeId>,
         endpoints: Vec<VoterEndpoint>,
-    ) -> Result<(), QuorumFault> {
+    ) -> Result<(), Trouble> {
+        if let Some(leader) = leader.filter(|leader| self.false_leader.is(*leader, epoch)) {
+            return Err(Trouble::FalseLeader(leader));
+        }
         if epoch > self.state.epoch {
             self.enter_epoch(epoch);
         }
@@ -270,8 +318,8 @@ impl Replica {
         let leader = leader.filter(|leader| epoch == self.state.epoch && *leader != self.config.node.id);
         let Some(leader) = leader else { return Ok(()) };
         let is_news = match self.state.leader {
-            Some(known) if known != leader && self.config.is_controller => {
-                return Err(QuorumFault::TwoLeaders(known, leader, epoch));
+            Some(known) if known != leader && self.config.is_controller && !self.false_leader.is(known, epoch) => {
+                return Err(Trouble::OtherLeader(leader, epoch));
             }
             known => known != Some(leader),
         };
@@ -289,7 +337,7 @@ impl Replica {
 
     /// The address of this epoch's leader on a listener.
     pub(super) fn leader_endpoint(&self, listener: &str) -> Option<&VoterEndpoint> {
-        let leader = self.state.leader?;
+        let leader = self.state.leader.filter(|leader| !self.false_leader.is(*leader, self.state.epoch))?;
         if leader == self.config.node.id {
             return on_listener(&self.config.endpoints, listener);
         }
@@ -334,7 +382,10 @@ impl Replica {
     /// The other voters, each with its address if it has one on this node's listener.
     pub(super) fn reachable_voters(&self) -> impl Iterator<Item = (&Voter, Address)> {
         let others = self.voters().iter().filter(|voter| voter.id != self.config.node.id);
-        others.filter_map(|voter| Some((voter, on_listener(&voter.endpoints, &self.config.listener)?.into())))
+        others.filter_map(|voter| {
+            let entered = || on_listener(&voter.endpoints, &self.config.listener).map(Address::from);
+            Some((voter, self.moved_voters.get(&voter.id).cloned().or_else(entered)?))
+        })
     }
 
     /// The addresses of the other voters. A broker of a static quorum may only know the registered controllers.
@@ -356,6 +407,9 @@ impl Replica {
     /// Applies the records below a leader's high watermark.
     pub(super) fn commit(&mut self, high_watermark: Offset) {
         self.known_at_start.get_or_insert(high_watermark);
+        self.candidacies = 0;
+        self.moved_voters.clear();
+        self.false_leader.note_replaced();
         if let Err(fault) = self.log.commit(high_watermark).and_then(|()| self.check_version()) {
             self.fault = Some(fault);
         }

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use super::other_quorum::OTHER_QUORUM;
 use super::replica::Role;
 use super::{Address, Replica};
-use crate::base::{Monotonic, NodeId};
+use crate::base::{LeaderEpoch, Monotonic, NodeId};
 use crate::limits::CONTROLLER_BACKOFF_MS_MAX;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
@@ -62,6 +63,22 @@ pub enum Trouble {
     NotLeader,
     #[error("this controller belongs to another cluster; compare cluster.id in meta.properties")]
     OtherCluster,
+    #[error(
+        "this controller does not count this node among its voters. If it was restored, formatted again or recovered \
+         by mistake, replace it. If it was recovered on purpose, reset this node (docs/operate/cluster.md, \"Recover \
+         when a majority is gone for good\")"
+    )]
+    OtherQuorum,
+    #[error(
+        "it names node {0} as the leader in epoch {1}. If this outlasts an election, that node leads a quorum of its \
+         own; stop and replace it (docs/operate/cluster.md, \"Replace a dead voter\")"
+    )]
+    OtherLeader(NodeId, LeaderEpoch),
+    #[error(
+        "node {0} says that it leads, and lacks committed records. If it was restored or formatted again, stop and \
+         replace it (docs/operate/cluster.md, \"Replace a dead voter\")"
+    )]
+    FalseLeader(NodeId),
     #[error("the answer has error {0}")]
     Error(ErrorCode),
     #[error("the answer does not continue this node's log")]
@@ -79,6 +96,7 @@ impl Trouble {
             | ErrorCode::UNKNOWN_LEADER_EPOCH
             | ErrorCode::BROKER_NOT_AVAILABLE => Err(Self::NotLeader),
             ErrorCode::INCONSISTENT_CLUSTER_ID => Err(Self::OtherCluster),
+            OTHER_QUORUM => Err(Self::OtherQuorum),
             error => Err(Self::Error(error)),
         }
     }
@@ -92,6 +110,8 @@ pub(super) enum Purpose {
     Election(NodeId),
     /// A change of this node's own entry among the voters.
     OwnEntry,
+    /// The search for this voter, or the report of this node's own address. It goes to several addresses at once.
+    Search(NodeId),
 }
 
 type Lane = (Purpose, Address);
@@ -111,7 +131,8 @@ impl Requests {
 
     pub(super) fn is_ready(&self, purpose: Purpose, to: &Address, now: Monotonic) -> bool {
         let is_backing_off = self.backoffs.get(&(purpose, to.clone())).is_some_and(|(end, _)| now < *end);
-        !is_backing_off && self.in_flight.values().all(|(other, _)| *other != purpose)
+        let blocks = |(other, at): &Lane| *other == purpose && (at == to || !matches!(purpose, Purpose::Search(_)));
+        !is_backing_off && !self.in_flight.values().any(blocks)
     }
 
     pub(super) fn backoff_ends(&self) -> impl Iterator<Item = Monotonic> {
@@ -128,7 +149,8 @@ impl Replica {
         let (purpose, to, request) = match self.role {
             Role::Leader(_) if self.is_state_written() => self.next_announcement(),
             Role::Resigned { .. } if self.is_state_written() => self.next_resignation(),
-            Role::Prospective(_) | Role::Candidate(_) if self.is_written() => self.next_vote_request(),
+            Role::Prospective(_) if self.is_written() => self.next_vote_request().or_else(|| self.next_search()),
+            Role::Candidate(_) if self.is_written() => self.next_vote_request(),
             Role::Follower(_) | Role::Unattached => self.next_fetch().or_else(|| self.next_own_change()),
             _ => None,
         }?;
@@ -149,6 +171,8 @@ impl Replica {
             (Some(QuorumResponse::Vote(response)), Purpose::Election(voter)) => self.voted(voter, &response),
             (Some(QuorumResponse::BeginEpoch(response)), Purpose::Election(_)) => self.announced(&response),
             (Some(QuorumResponse::EndEpoch(response)), Purpose::Election(voter)) => self.resigned(voter, &response),
+            (Some(QuorumResponse::Vote(response)), Purpose::Search(voter)) => self.searched(voter, &lane.1, &response),
+            (_, Purpose::Search(_)) => Err(Trouble::NotLeader),
             (Some(QuorumResponse::AddVoter(response)), _) => Trouble::check(response.error_code),
             (Some(QuorumResponse::RemoveVoter(response)), _) => Trouble::check(response.error_code),
             (Some(QuorumResponse::UpdateVoter(response)), _) => self.own_entry_updated(response.error_code),

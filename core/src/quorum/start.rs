@@ -1,6 +1,9 @@
 //! Decides whether a controller that starts is the only voter, and refuses settings that would fork its cluster.
 
-use super::{QuorumState, ReplicaConfig};
+use std::collections::BTreeSet;
+
+use super::voters::on_listener;
+use super::{Address, QuorumState, ReplicaConfig};
 use crate::base::{NodeId, Offset, Uuid};
 use crate::metadata::{RecoveredMetadata, Voter, VoterEndpoint};
 
@@ -46,6 +49,24 @@ pub enum LeadError {
 #[must_use]
 pub fn placeholder_endpoint() -> VoterEndpoint {
     VoterEndpoint { listener: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 }
+}
+
+/// The controllers that a node asks before it leads alone.
+#[must_use]
+pub fn other_controllers(config: &ReplicaConfig, recovered: &RecoveredMetadata) -> BTreeSet<Address> {
+    // A single address is this node's own, perhaps under another name.
+    let named = config.bootstrap_servers.iter().filter(|_| config.bootstrap_servers.len() > 1).cloned();
+    let voters = recovered.voters.iter().filter(|voter| voter.id != config.node.id);
+    let voters = voters.filter_map(|voter| on_listener(&voter.endpoints, &config.listener)).map(Address::from);
+    // The log has static voters only as registered controllers.
+    let recovers_static = config.quorum.recovers && recovered.voters.is_empty();
+    let registered = recovered.image.controllers().filter(|it| recovers_static && it.controller_id != config.node.id);
+    let registered = registered
+        .flat_map(|controller| &controller.end_points)
+        .filter(|endpoint| endpoint.name.eq_ignore_ascii_case(&config.listener))
+        .map(|endpoint| Address { host: endpoint.host.to_string(), port: endpoint.port });
+    let is_other = |address: &Address| config.endpoints.iter().all(|own| Address::from(own) != *address);
+    named.chain(voters).chain(registered).filter(is_other).collect()
 }
 
 /// If this node is the only voter: the voters that the log must name, which are none if they stay in the settings.

@@ -9,7 +9,7 @@ use super::replica::Role;
 use super::requests::Purpose;
 use super::voters::{entry_of, key_of, listeners, on_listener};
 use super::{Address, QuorumRequest, Replica, Trouble};
-use crate::base::{NodeId, Offset, Timestamp, Uuid};
+use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use crate::limits::{REGISTRATION_ENTRIES_MAX, REGISTRATION_TEXT_BYTES_MAX};
 use crate::metadata::{KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 use crate::protocol::messages::update_raft_voter_request::KRaftVersionFeature;
@@ -58,7 +58,7 @@ impl Replica {
             return refuse(ErrorCode::INVALID_REQUEST, format!("node {id} does not support kraft.version 1"));
         }
         let progress = self.leading().and_then(|leader| leader.followers.observer((id, directory_id), self.now));
-        if progress.is_none_or(|progress| progress.caught_up_at == Timestamp::NONE) {
+        if progress.is_none_or(|progress| progress.caught_up_at.is_none()) {
             let message = format!("node {id} with directory {directory_id} has not caught up with the metadata log");
             return refuse(ErrorCode::REQUEST_TIMED_OUT, message);
         }
@@ -105,6 +105,9 @@ impl Replica {
             return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
         let (key, levels) = ((NodeId(request.voter_id), request.voter_directory_id), &request.kraft_version_feature);
+        if let Ok(address) = self.check_endpoints(&listeners!(from request.listeners)) {
+            self.note_reported_address(key, address);
+        }
         self.serve_follower(request.current_leader_epoch, key)?;
         let reported = Voter {
             kraft_version_min: levels.min_supported_version,
@@ -235,19 +238,7 @@ impl Replica {
         let (voter_id, voter_directory_id, is_static) = (own.id.0, own.directory_id, self.log.voters().is_empty());
         if let Some(entry) = entry_of(self.voters(), key_of(&own)) {
             let is_known = if is_static { has_updated_leader } else { *entry == own };
-            return (!is_known).then(|| {
-                QuorumRequest::UpdateVoter(UpdateRaftVoterRequest {
-                    cluster_id,
-                    current_leader_epoch: self.state.epoch.0,
-                    voter_id,
-                    voter_directory_id,
-                    listeners: listeners!(update_raft_voter_request::Listener, own.endpoints),
-                    kraft_version_feature: KRaftVersionFeature {
-                        min_supported_version: own.kraft_version_min,
-                        max_supported_version: own.kraft_version_max,
-                    },
-                })
-            });
+            return (!is_known).then(|| self.own_entry_request(self.state.epoch));
         }
         if is_static || !self.config.quorum.joins_automatically {
             return None;
@@ -266,6 +257,21 @@ impl Replica {
                 listeners: listeners!(add_raft_voter_request::Listener, own.endpoints),
                 ack_when_committed: false,
             }),
+        })
+    }
+
+    pub(super) fn own_entry_request(&self, epoch: LeaderEpoch) -> QuorumRequest {
+        let own = self.config.own_voter();
+        QuorumRequest::UpdateVoter(UpdateRaftVoterRequest {
+            cluster_id: Some(self.config.node.cluster_id.clone()),
+            current_leader_epoch: epoch.0,
+            voter_id: own.id.0,
+            voter_directory_id: own.directory_id,
+            listeners: listeners!(update_raft_voter_request::Listener, own.endpoints),
+            kraft_version_feature: KRaftVersionFeature {
+                min_supported_version: own.kraft_version_min,
+                max_supported_version: own.kraft_version_max,
+            },
         })
     }
 

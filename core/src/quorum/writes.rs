@@ -79,6 +79,11 @@ impl Replica {
     /// The file has this state now, and is synced.
     pub fn state_written(&mut self, state: QuorumState) {
         self.writes.state = Some(state);
+        // A new leader announces itself only now.
+        let now = self.now;
+        if let Some(leader) = self.leading_mut() {
+            leader.followers.count_silence_from(now);
+        }
         self.writes.has_failed &= !self.is_written();
     }
 
@@ -108,6 +113,11 @@ impl Replica {
     #[must_use]
     pub fn is_log_written(&self) -> bool {
         self.writes.changes.is_empty()
+    }
+
+    /// Whether a write that has not failed keeps a controller from asking other nodes.
+    pub(super) fn waits_for_disk(&self) -> bool {
+        self.config.is_controller && !self.writes.has_failed && !(self.is_state_written() && self.is_log_written())
     }
 
     /// Whether nothing waits for the disk.

@@ -65,6 +65,13 @@ impl QuorumLeader {
         }
     }
 
+    /// Resolves when no controller is active.
+    pub(crate) async fn lost(&self) {
+        while self.is_known() {
+            self.updated.next().await;
+        }
+    }
+
     /// Resolves at the next change of the active controller.
     pub(crate) async fn changed(&self) {
         self.updated.next().await;

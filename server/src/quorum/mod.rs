@@ -33,6 +33,7 @@ mod active;
 mod answers;
 mod commit_mark;
 mod first_files;
+mod other_quorum;
 mod publisher;
 mod sender;
 mod start;
@@ -91,6 +92,8 @@ pub(crate) struct Quorum<S: ShardSys> {
     driven: Signal,
     /// Raised when the role, the log's end or the committed image has changed, and when the node stops.
     advanced: Signal,
+    /// The start has found records in the log, and this node as their only voter.
+    has_restarted_alone: Cell<bool>,
     is_publishing: Cell<bool>,
     /// First offset of the metadata log that not every shard has applied.
     published_end: Cell<Offset>,
@@ -126,6 +129,7 @@ impl<S: ShardSys> Quorum<S> {
             next_full_resignation: Cell::default(),
             driven: Signal::default(),
             advanced: Signal::default(),
+            has_restarted_alone: Cell::new(false),
             is_publishing: Cell::new(false),
             published_end: Cell::new(Offset(0)),
             published_image: RefCell::default(),
@@ -308,7 +312,9 @@ impl<S: ShardSys> Quorum<S> {
     pub(crate) async fn failure(&self) -> String {
         loop {
             let failed = self.failed.next();
-            if let Some(why) = self.fault.borrow().clone() {
+            let fault = self.fault.borrow().clone();
+            if let Some(why) = fault {
+                self.remember_other_quorum().await;
                 return why;
             }
             failed.await;

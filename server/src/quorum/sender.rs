@@ -1,8 +1,9 @@
 //! The task that runs the replica's timers and sends its requests. Each request has a task and a connection of its own.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
+use std::mem::{Discriminant, discriminant};
 use std::rc::Rc;
 
 use corelane_core::limits::{CONTROLLER_LOGIN_MS_MIN, LEADERLESS_WARNING_MS, QUORUM_IDLE_CONNECTIONS_MAX};
@@ -21,8 +22,8 @@ const NOT_FOLLOWED: &str = "the metadata log of the cluster cannot be followed";
 pub(super) struct Peers<S: ShardSys> {
     /// Connections without a request, the oldest first.
     idle: RefCell<VecDeque<(Address, Channel<S>)>>,
-    /// The voters whose failure was logged.
-    failing: RefCell<BTreeSet<Address>>,
+    /// The voters whose failure was logged, each with the kinds of its failures.
+    failing: RefCell<Vec<(Address, Discriminant<Trouble>)>>,
 }
 
 impl<S: ShardSys> Default for Peers<S> {
@@ -104,13 +105,15 @@ impl<S: ShardSys> Quorum<S> {
         }
     }
 
-    /// Warns once that a voter fails.
+    /// Warns once of each way in which a voter fails.
     fn report_voter(&self, to: &Address, trouble: Option<(Trouble, String)>) {
         let mut failing = self.peers.failing.borrow_mut();
         match trouble {
-            None => drop(failing.remove(to)),
+            None => failing.retain(|(other, _)| other != to),
             Some((Trouble::NotLeader, _)) => {}
-            Some((_, why)) if failing.len() < QUORUM_IDLE_CONNECTIONS_MAX && failing.insert(to.clone()) => {
+            Some((trouble, _)) if failing.contains(&(to.clone(), discriminant(&trouble))) => {}
+            Some((trouble, why)) if failing.len() < QUORUM_IDLE_CONNECTIONS_MAX => {
+                failing.push((to.clone(), discriminant(&trouble)));
                 tracing::warn!(target: LOGGER, voter = %to, error = %why, "a request to a voter has failed; trying again");
             }
             Some(_) => {}

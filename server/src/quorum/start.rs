@@ -5,6 +5,7 @@
 //! | step | a crash here leaves |
 //! | --- | --- |
 //! | an empty log gets `bootstrap.checkpoint` and its first snapshot | an empty log; the next start writes what is missing |
+//! | a recovery writes `recovered-epoch` | a file whose epoch the log has not reached; the next start removes it |
 //! | the log is opened, and its first segment created | a log without the new epoch |
 //! | `quorum-state` is written; the only voter names its new epoch there | an epoch without records, which is never used again |
 //! | in a cluster, the data directory gets `.corelane_controller` | the same |
@@ -127,7 +128,12 @@ impl<S: ShardSys> Quorum<S> {
         let (ReadMetadata { recovered, snapshots: found, .. }, voters) =
             self.read_checked(&config, &mut previous, has_run).await?;
         let end = recovered.image.position.end_offset;
-        let replica = if let Some(voters) = voters {
+        let recovers = config.quorum.recovers;
+        let mut recovered_in = self.read_recovery(recovered.image.position.epoch).await.map_err(broken)?;
+        let mut replica = if let Some(voters) = voters {
+            if recovers || recovered_in.is_none() {
+                self.check_alone(&config, &recovered).await?;
+            }
             // Order: the next start must not trust the end of a log that this one writes to.
             forget_clean_stop(shard).await?;
             Replica::alone(config, recovered, voters, previous.state, (sys.now(), sys.wall()))
@@ -141,6 +147,13 @@ impl<S: ShardSys> Quorum<S> {
             let (log, _) = read_uncommitted(shard).await.map_err(broken)?;
             Replica::new(config, log, previous.state, (sys.now(), sys.wall()), sys.random())
         };
+        if recovers {
+            self.record_recovery(replica.status().epoch).await.map_err(broken)?;
+            recovered_in = Some(replica.status().epoch);
+        }
+        if let Some(epoch) = recovered_in {
+            replica.set_recovered_in(epoch);
+        }
         let partition = open_log(shard, true).await.map_err(broken)?;
         let log_end = partition.machine.borrow().log_end();
         if [end, replica.status().log_end] != [log_end; 2] {
@@ -223,7 +236,7 @@ async fn check_complete<S: ShardSys>(
     Err(StartError(format!("the metadata log in {} cannot be used: {lost}. {REPLACE_VOTER}", directory.display())))
 }
 
-fn unusable(directory: &Path, error: &io::Error) -> StartError {
+pub(super) fn unusable(directory: &Path, error: &io::Error) -> StartError {
     StartError(format!("the metadata log in {} cannot be used: {}", directory.display(), WithRemedy(error)))
 }
 

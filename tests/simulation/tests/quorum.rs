@@ -308,6 +308,25 @@ fn a_leader_with_a_full_disk_resigns() {
     }));
 }
 
+/// A vote takes four syncs in a row, which is longer than the first election timeout.
+#[test]
+fn voters_with_slow_syncs_replace_their_leader() {
+    let [leader, second, third] = NODES;
+    let cases = (1..=4).flat_map(|seed| [(seed, [600, 600]), (seed, [1_000, 1_000]), (seed, [0, 1_200])]);
+    run_all(cases.collect(), |&(seed, sync_ms)| {
+        Plan::of_corelane(seed, 3, seed > 2).run(async move |quorum| {
+            appoint(&quorum, leader).await;
+            quorum.node(second).machine.delay_syncs(sync_ms[0]);
+            quorum.node(third).machine.delay_syncs(sync_ms[1]);
+            let end = quorum.synced_end(leader);
+            quorum.crash(leader, Crash::Kill);
+            let commit = quorum.until("a new leader commits", || quorum.committed_end() > end);
+            assert!(quorum.executor().within(20_000, commit).await.is_some(), "the election takes too long");
+            NODES.into_iter().for_each(|id| quorum.node(id).machine.delay_syncs(0));
+        })
+    });
+}
+
 /// A leader and a follower of five voters are cut off. They append enough for several snapshots.
 #[test]
 fn images_and_snapshots_lack_the_records_of_a_minority() {

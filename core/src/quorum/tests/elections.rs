@@ -73,6 +73,26 @@ fn a_leader_that_stops_is_replaced_without_a_timeout() {
 }
 
 #[test]
+fn voters_that_have_moved_elect_a_leader() {
+    // The voters know either one new address, or all of them. In the second case none knows that it has moved.
+    for known in [&[11][..], &[11, 12, 13]] {
+        let mut nodes = Nodes::of(3, false);
+        for id in 1..=3 {
+            let mut node = nodes.nodes.remove(&id).unwrap();
+            let endpoints = controller(if known.len() == 1 { id + 10 } else { id }).endpoints;
+            let bootstrap_servers = known.iter().map(|it| Address::from(&controller(*it).endpoints[0])).collect();
+            node.restart(ReplicaConfig { endpoints, bootstrap_servers, ..controller(id) });
+            nodes.nodes.insert(id + 10, node);
+        }
+        let has_leader = |_| {
+            nodes.run(10);
+            (11..=13).any(|id| nodes.status(id).role == RoleName::Leader)
+        };
+        assert!((0..1_000).any(has_leader), "{known:?}");
+    }
+}
+
+#[test]
 fn a_leader_that_restarts_ends_its_epoch() {
     let mut nodes = Nodes::of(3, false);
     let old = nodes.elect();

@@ -85,7 +85,7 @@ fn begun() -> Observer {
     let mut observer = Observer::with(ReplicatedLog::default());
     let refused = PartitionData { error_code: ErrorCode::FENCED_LEADER_EPOCH, ..Default::default() };
     assert!(!observer.fetched(answer(refused, 1)));
-    assert_eq!(observer.replica.leader(), Some((LEADER, Some(Address { host: "c1".into(), port: 9093 }))));
+    assert_eq!(observer.replica.leader(), None, "no Fetch of this run has reached it");
     assert_eq!(next_fetch(&observer).current_leader_epoch, 1);
     let change = ControlRecord::LeaderChange { leader: LEADER, voters: vec![LEADER], granting_voters: vec![LEADER] };
     let first = control_batch(Offset(0), LeaderEpoch(1), Timestamp(1), &[change]).unwrap();
@@ -93,6 +93,7 @@ fn begun() -> Observer {
     let both = Bytes::from([first.bytes().as_ref(), &second].concat());
     assert!(observer.fetched(answer(sent(both, 3), 1)));
     assert!(observer.replica.is_caught_up());
+    assert_eq!(observer.replica.leader(), Some((LEADER, Some(Address { host: "c1".into(), port: 9093 }))));
     observer
 }
 

@@ -189,6 +189,19 @@ fn observers_are_described_until_they_fall_silent() {
 }
 
 #[test]
+fn the_silence_of_a_replica_does_not_depend_on_the_wall_clock() {
+    let mut node = Node::alone(controller(1));
+    node.pass(7_200_000);
+    node.answer(0, 0);
+    node.pass(6_000);
+    for wall in [3_600_000, 10_800_000] {
+        node.replica.set_time(node.replica.now, Timestamp(wall));
+        let observer = node.describe(2).topics.remove(0).partitions.remove(0).observers.remove(0);
+        assert_eq!(observer.last_fetch_timestamp, Timestamp(wall - 6_000));
+    }
+}
+
+#[test]
 fn the_voter_entry_follows_the_open_listeners() {
     let single = ReplicaConfig { endpoints: Vec::new(), ..controller(1) };
     let mut node = Node::alone(single.clone());

@@ -1,5 +1,6 @@
 //! Tests of replicas, request by request. The simulator has the random histories.
 
+mod confused;
 mod elections;
 mod follower;
 mod leader;

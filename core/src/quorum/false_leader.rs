@@ -1,0 +1,67 @@
+//! Passes over a node that says it leads, and lacks committed records.
+//!
+//! A node that was restored or formatted again may take itself for the only voter. A replica that asks it follows it,
+//! and the first Fetch shows the loss. The replica then looks for another leader, and the voters elect one.
+//!
+//! The only voter announces itself to nobody. So a leader that does was elected by other voters. This replica is then
+//! in the minority, and ends to keep its log.
+
+use super::{QuorumFault, QuorumState, Replica, Trouble};
+use crate::base::{LeaderEpoch, Monotonic, NodeId};
+use crate::limits::FALSE_LEADER_WAIT_MS_MAX;
+
+#[derive(Debug, Default)]
+pub(super) struct FalseLeader {
+    /// The last leader that has lacked committed records.
+    ignored: Option<(NodeId, LeaderEpoch)>,
+    /// The last leader that has announced itself to this node.
+    elected: Option<(NodeId, LeaderEpoch)>,
+    /// An observer has no vote. It ends at this time, unless it has found another leader.
+    give_up: Option<(Monotonic, QuorumFault)>,
+}
+
+impl FalseLeader {
+    pub(super) fn is(&self, leader: NodeId, epoch: LeaderEpoch) -> bool {
+        self.ignored == Some((leader, epoch))
+    }
+
+    pub(super) fn note_elected(&mut self, leader: NodeId, epoch: LeaderEpoch) {
+        self.elected = Some((leader, epoch));
+        self.ignored.take_if(|ignored| *ignored == (leader, epoch));
+    }
+
+    /// A leader continues this replica's log.
+    pub(super) fn note_replaced(&mut self) {
+        self.give_up = None;
+    }
+
+    pub(super) fn deadline(&self) -> Option<Monotonic> {
+        self.give_up.as_ref().map(|(at, _)| *at)
+    }
+
+    pub(super) fn overdue(&mut self, now: Monotonic) -> Option<QuorumFault> {
+        self.give_up.take_if(|(at, _)| now >= *at).map(|(_, fault)| fault)
+    }
+}
+
+impl Replica {
+    /// The leader of this epoch lacks committed records.
+    pub(super) fn reject_leader(&mut self, leader: NodeId, loss: QuorumFault) -> Trouble {
+        let epoch = self.state.epoch;
+        let has_other_voters = self.voters().len().max(self.voter_addresses().len()) > 1;
+        if !has_other_voters || self.false_leader.elected == Some((leader, epoch)) {
+            self.fault = Some(loss);
+            return Trouble::Mismatch;
+        }
+        self.false_leader.ignored = Some((leader, epoch));
+        if !self.is_among(self.voters()) {
+            self.false_leader.give_up.get_or_insert((self.now.plus_ms(FALSE_LEADER_WAIT_MS_MAX), loss));
+        }
+        // The true leader may have an earlier epoch. A broker has promised nothing, so it can go back.
+        if !self.config.is_controller {
+            self.state = QuorumState { epoch: self.log.last_epoch(), leader: None, voted: None };
+        }
+        self.follow_or_wait();
+        Trouble::FalseLeader(leader)
+    }
+}
