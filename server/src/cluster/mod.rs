@@ -60,12 +60,8 @@ pub(crate) async fn join<S: ShardSys>(
 ) -> Result<(), StartError> {
     let quorum = &cluster.quorum;
     let begun = async {
-        if shard.has_controller() {
-            // A voter waits for the others without a limit, because they may need its vote.
-            quorum.leader.found().await;
-        }
         let registration = registration(shard, meta, cleanly_stopped);
-        let epoch = register(shard, &cluster, &registration).await?;
+        let epoch = register_under_leader(shard, &cluster, &registration).await?;
         cluster.broker_epoch.set(epoch);
         // Order: the first image of the only voter has the registration, so the logs are opened in their roles.
         quorum.start_publishing();
@@ -76,6 +72,7 @@ pub(crate) async fn join<S: ShardSys>(
         shard.sys.spawn("heartbeats", heartbeats::send(Rc::clone(shard), Rc::clone(&cluster), registration));
         // The registration is a record of the metadata log, at the offset that is its epoch or after it.
         quorum.published_beyond(Offset(epoch.0)).await;
+        quorum.listen_for_other_leader().await;
         cluster.lifecycle.request(DesiredState::Unfenced);
         cluster.lifecycle.granted().await;
         if shard.has_controller() {
@@ -166,6 +163,24 @@ fn registration<S: ShardSys>(
         is_migrating_zk_broker: false,
         log_dirs: shard.catalog().start.directories.ids(),
         previous_broker_epoch: cleanly_stopped.unwrap_or(BrokerEpoch::NONE),
+    }
+}
+
+/// A controller waits for a leader without a limit, because the others may need its vote.
+async fn register_under_leader<S: ShardSys>(
+    shard: &Shard<S>,
+    cluster: &Cluster<S>,
+    registration: &BrokerRegistrationRequest,
+) -> Result<BrokerEpoch, StartError> {
+    if !shard.has_controller() {
+        return register(shard, cluster, registration).await;
+    }
+    let leader = &cluster.quorum.leader;
+    loop {
+        leader.found().await;
+        if let Either::First(registered) = first_of(register(shard, cluster, registration), leader.lost()).await {
+            return registered;
+        }
     }
 }
 
