@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use corelane_client::ErrorCode;
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
+use corelane_core::protocol::messages::MetadataRequest;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use corelane_core::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use serde::Serialize;
@@ -17,6 +18,8 @@ use crate::support::output::{line, note, print_json, table};
 
 /// The timeout for DescribeQuorum. A broker would keep looking for a controller for longer.
 const QUORUM_TIMEOUT_MS: u64 = 10_000;
+/// The time in which each broker must answer `--check`.
+const BROKER_TIMEOUT_MS: u64 = 5_000;
 /// Exit statuses of `--check`. Every command uses 1 for a failure and 2 for wrong arguments.
 const DEGRADED: u8 = 3;
 const UNAVAILABLE: u8 = 4;
@@ -93,16 +96,30 @@ pub(crate) fn status(admin: &mut Admin, json: bool, check: bool) -> Result<ExitC
         printed => printed?,
     }
     quorum_result?;
-    Ok(if check { health(&status) } else { ExitCode::SUCCESS })
+    Ok(if check { health(&status, &unreachable_brokers(admin, &status)) } else { ExitCode::SUCCESS })
+}
+
+/// A broker with a wrong address still reaches the controllers, so they take it for healthy.
+fn unreachable_brokers<'a>(admin: &mut Admin, status: &'a Status) -> Vec<&'a Broker> {
+    let is_unreachable = |Broker { id, host, port, .. }: &&Broker| {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        let answer = admin.within(BROKER_TIMEOUT_MS, |admin| admin.call(Destination::Node(NodeId(*id)), request));
+        if answer.is_err() {
+            note(format!("corelane: broker {id} does not answer at {host}:{port}; check that this is its address"));
+        }
+        answer.is_err()
+    };
+    status.brokers.iter().filter(|broker| !broker.fenced).filter(is_unreachable).collect()
 }
 
 /// The exit status of `--check`. Its reasons go to the standard error.
-fn health(status: &Status) -> ExitCode {
+fn health(status: &Status, unreachable: &[&Broker]) -> ExitCode {
     let leaderless = status.lacking.iter().filter(|each| each.leader.is_none()).count();
     let voters = status.quorum.iter().flat_map(|quorum| &quorum.voters);
     let counts = [
         ("partitions without a leader", leaderless),
         ("under-replicated partitions", status.lacking.len() - leaderless),
+        ("unreachable brokers", unreachable.len()),
         ("fenced brokers", status.brokers.iter().filter(|broker| broker.fenced).count()),
         ("voters away", voters.filter(|voter| voter.away).count()),
     ];
@@ -112,7 +129,8 @@ fn health(status: &Status) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     note(format!("corelane: the cluster is not healthy ({})", faults.join(", ")));
-    ExitCode::from(if leaderless > 0 { UNAVAILABLE } else { DEGRADED })
+    let is_unavailable = leaderless > 0 || unreachable.iter().any(|broker| broker.leads > 0);
+    ExitCode::from(if is_unavailable { UNAVAILABLE } else { DEGRADED })
 }
 
 fn print(status: &Status) -> Result<(), Failure> {
