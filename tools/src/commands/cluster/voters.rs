@@ -11,7 +11,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData;
 use corelane_core::protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, add_raft_voter_request};
 
-use super::quorum::{describe_quorum, endpoint, is_away};
+use super::quorum::{describe_quorum, endpoint, is_away, silence_ms};
 use super::refused;
 use super::settings::{self, Settings};
 use crate::commands::format::identity;
@@ -204,7 +204,7 @@ pub(super) fn removable(admin: &mut Admin, id: NodeId) -> Result<Uuid, Failure> 
         return Err(Failure::new("the voters come from controller.quorum.voters, and cannot be changed")
             .remedy("`kafka-features upgrade --feature kraft.version=1` moves them into the metadata log."));
     }
-    let present = count_running(admin, &quorum, |voter| voter != id)?;
+    let present = count_running(admin, |voter| voter != id)?;
     if 2 * present <= others.len() {
         let left = others.len();
         return Err(Failure::new(format!(
@@ -219,7 +219,7 @@ pub(super) fn removable(admin: &mut Admin, id: NodeId) -> Result<Uuid, Failure> 
 pub(super) fn check_leaves_no_vote(admin: &mut Admin, id: NodeId) -> Result<(), Failure> {
     let (quorum, _) = describe_quorum(admin)?;
     let Some(voter) = quorum.current_voters.iter().find(|voter| voter.replica_id == id) else { return Ok(()) };
-    if count_running(admin, &quorum, |voter| voter == id)? > 0 {
+    if count_running(admin, |voter| voter == id)? > 0 {
         return Ok(());
     }
     let first = match voter.replica_directory_id {
@@ -232,19 +232,17 @@ pub(super) fn check_leaves_no_vote(admin: &mut Admin, id: NodeId) -> Result<(), 
     )))
 }
 
-/// Counts the chosen voters that fetch after `before`, up to their majority. One that has just died is not away yet.
-fn count_running(
-    admin: &mut Admin,
-    before: &PartitionData,
-    is_chosen: impl Fn(NodeId) -> bool,
-) -> Result<usize, Failure> {
-    let before_ms = before.current_voters.iter().map(|voter| voter.last_fetch_timestamp.0).max().unwrap_or_default();
+/// Counts the chosen voters that fetch from now on, up to their majority. One that has just died is not away yet.
+fn count_running(admin: &mut Admin, is_chosen: impl Fn(NodeId) -> bool) -> Result<usize, Failure> {
     let begun = Instant::now();
     loop {
         std::thread::sleep(POLL_INTERVAL);
-        let mut others = describe_quorum(admin)?.0.current_voters;
-        others.retain(|voter| is_chosen(voter.replica_id));
-        let running = others.iter().filter(|it| it.last_fetch_timestamp.0 > before_ms + HELD_FETCH_MS).count();
+        // The leader's clock may be set at any moment, so only times of the same answer are compared.
+        let waited_ms = i64::try_from(begun.elapsed().as_millis()).unwrap_or(i64::MAX);
+        let (quorum, _) = describe_quorum(admin)?;
+        let others = Vec::from_iter(quorum.current_voters.iter().filter(|voter| is_chosen(voter.replica_id)));
+        let silences = others.iter().filter_map(|voter| silence_ms(&quorum, voter));
+        let running = silences.filter(|silence_ms| *silence_ms < waited_ms - HELD_FETCH_MS).count();
         if 2 * running > others.len() || begun.elapsed() >= FETCH_TIMEOUT {
             return Ok(running);
         }
