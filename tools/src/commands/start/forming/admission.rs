@@ -9,6 +9,7 @@ use corelane_core::protocol::messages::metadata_response::MetadataResponsePartit
 use super::controller_listener;
 use super::peers::{Members, Peers};
 use super::settings::{AUTHORIZER, LISTENERS, PROTOCOLS};
+use crate::commands::cluster::settings::Settings;
 use crate::support::failure::Failure;
 use crate::support::output::note;
 
@@ -17,8 +18,8 @@ const FENCING_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A node without the authorizer would let everybody in. One without a listener would be hidden from its clients.
-pub(super) fn check_access(members: &Members, config: &BrokerConfig) -> Result<(), Failure> {
-    let theirs = |name| members.settings.text(name).unwrap_or_default();
+pub(super) fn check_access(of_member: &Settings, config: &BrokerConfig) -> Result<(), Failure> {
+    let theirs = |name| of_member.text(name).unwrap_or_default();
     let own = |name| config.value(name).unwrap_or_default();
     let (mut wanted, present) =
         (listeners(theirs(LISTENERS), theirs(PROTOCOLS)), listeners(own(LISTENERS), own(PROTOCOLS)));

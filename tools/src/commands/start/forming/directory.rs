@@ -9,6 +9,8 @@
 //! | `join.key`, on the first node | the join file |
 //! | `node.p12`, `ca.p12` | the key store and the trust store |
 //! | `cluster.properties` | the settings |
+//!
+//! `.corelane_address` follows if the node has chosen its own address.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};

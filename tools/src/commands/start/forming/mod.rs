@@ -9,6 +9,7 @@ mod first_join;
 mod inherited;
 mod join_file;
 mod new_member;
+mod own_address;
 mod peers;
 mod settings;
 pub(crate) mod stored;
@@ -57,6 +58,10 @@ pub(super) struct Forming {
     /// the cluster].
     #[arg(long, value_name = "HOST", value_parser = parse_own_host, requires = "member", conflicts_with = "cluster")]
     host: Option<String>,
+    /// With --cluster or --join: this member has a new address. It keeps its data and its settings, and needs no
+    /// running cluster.
+    #[arg(long = "move", requires = "member")]
+    moves: bool,
     /// The port for clients. With --dev, 0 takes a free one. With --cluster or --join, the next one is for controllers,
     /// and the one after it for other brokers [default: 9092].
     #[arg(long, value_name = "PORT", requires = "mode", help_heading = None::<&str>)]
@@ -107,17 +112,15 @@ impl Forming {
         let Some(directory) = Directory::of(&user) else { return as_given() };
         let join_file = self.join_file.clone().unwrap_or_else(|| directory.path.join(JOIN_FILE));
         let is_stored = directory.settings()?.is_some();
-        if !is_stored && let Some(host) = self.own_host()? {
-            let _lock = directory.lock()?;
-            let place = Place { host, port: self.port.unwrap_or(DEFAULT_PORT) };
-            let new = NewMember { directory: &directory, user: &user, place, join_file: &join_file };
-            self.join.as_ref().map_or_else(|| new.found(), |address| new.join(address))?;
+        if !is_stored || self.moves {
+            self.store_member(&directory, &user, &join_file)?;
         }
         let Some(stored) = directory.settings()? else { return as_given() };
         let (config, notices) = settings::read(&directory.path, &stored, &user)?;
         if is_stored {
             settings::check_later_start(&config, &stored, &user)?;
             self.check_repeated(&directory, &config, &user)?;
+            own_address::check(&directory, &config, self.named_host().is_some())?;
         }
         let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file));
         let mut startup = Startup { config, notices, first_join: None, invitation };
@@ -127,9 +130,32 @@ impl Forming {
         Ok(startup)
     }
 
+    /// Writes the files of a new member, or of one that moves, if a flag asks for that.
+    fn store_member(&self, directory: &Directory, user: &[Setting], join_file: &Path) -> Result<(), Failure> {
+        let Some(host) = self.own_host()? else { return Ok(()) };
+        let _lock = directory.lock()?;
+        let stored = directory.settings()?;
+        let port = self.port.or_else(|| Some(Place::of(stored.as_ref()?)?.port)).unwrap_or(DEFAULT_PORT);
+        let new = NewMember { directory, user, place: Place { host, port }, join_file };
+        match (stored, &self.join) {
+            (Some(stored), controller) => new.relocate(stored, controller.as_ref())?,
+            (None, _) if self.moves => {
+                return Err(Failure::new(format!("--move: {} has no {SETTINGS}", directory.path.display()))
+                    .remedy("Name the member's directory with --override log.dirs=DIRECTORY, or leave --move out."));
+            }
+            (None, Some(address)) => new.join(address)?,
+            (None, None) => new.found()?,
+        }
+        own_address::record(directory, self.named_host().is_none().then_some(&new.place.host))
+    }
+
+    fn named_host(&self) -> Option<&String> {
+        self.cluster.as_ref().or(self.host.as_ref())
+    }
+
     /// The host of this node, if it is to become a member.
     fn own_host(&self) -> Result<Option<String>, Failure> {
-        match (self.cluster.as_ref().or(self.host.as_ref()), &self.join) {
+        match (self.named_host(), &self.join) {
             (Some(host), _) => Ok(Some(host.clone())),
             (None, Some(address)) => address_towards(address).map(|own| Some(own.to_string())).map_err(|error| {
                 Failure::new(format!("--join {address}: {error}")).remedy("Check the host, and the route to it.")
@@ -149,7 +175,7 @@ impl Forming {
                 return Err(of_other_cluster(directory, &identity.cluster_id, &wanted));
             }
         }
-        let host = self.cluster.as_ref().or(self.host.as_ref());
+        let host = self.named_host();
         if host.is_none() && self.port.is_none() {
             return Ok(());
         }
@@ -160,10 +186,10 @@ impl Forming {
             return Ok(());
         }
         let path = directory.path.display();
-        Err(Failure::new(format!("{path} belongs to node {}, which is at {current}", config.node_id)).remedy(format!(
-            "For a further node, name another directory with --override log.dirs=DIRECTORY. To move this one, remove \
-             {SETTINGS} from its directory, and repeat this command with the join file."
-        )))
+        Err(Failure::new(format!("{path} belongs to node {}, which is at {current}", config.node_id)).remedy(
+            "For a further node, name another directory with --override log.dirs=DIRECTORY. To move this one, repeat \
+             this command with --move and the join file.",
+        ))
     }
 }
 

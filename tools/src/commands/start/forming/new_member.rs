@@ -1,4 +1,4 @@
-//! The first start with `--cluster` or `--join`. It checks all that it can before it writes a file.
+//! The first start with `--cluster` or `--join`, and a move. It checks all that it can before it writes a file.
 
 use std::fs;
 use std::net::{TcpListener, ToSocketAddrs};
@@ -80,6 +80,17 @@ impl NewMember<'_> {
             return Err(of_other_cluster(self.directory, &identity.cluster_id, cluster_id));
         }
         let (stores, mut peers) = self.issue(&join_file, &config)?;
+        // The election of a leader may need this member's vote.
+        if let Some(identity) = identity.as_ref().filter(|_| has_metadata_log(&config))
+            && let Ok(theirs) = peers.settings_of_any()
+        {
+            admission::check_access(&theirs, &config)?;
+            let node_id = settings::chosen_id(self.user).unwrap_or(identity.node_id);
+            let own = settings::of_member(&self.place, node_id, cluster_id, &controllers);
+            let member = [own, inherited::settings(&theirs, self.user)].concat();
+            scan(&self.read(&member)?, cluster_id, &[self.join_file])?;
+            return self.store(&stores, member);
+        }
         let members = peers.await_members().map_err(|failure| {
             failure.during(&format!("--join {address}")).remedy(
                 "Name the controller listener of a running node (port 9093 by default) by the host that this node was \
@@ -89,7 +100,7 @@ impl NewMember<'_> {
         let chosen = settings::chosen_id(self.user);
         let node_id = chosen.or(identity.as_ref().map(|it| it.node_id)).unwrap_or_else(|| members.lowest_unused_id());
         controllers.extend(members.voter_addresses.values().filter(|voter| *voter != address).cloned());
-        admission::check_access(&members, &config)?;
+        admission::check_access(&members.settings, &config)?;
         let inherited = inherited::settings(&members.settings, self.user);
         let member = [settings::of_member(&self.place, node_id, cluster_id, &controllers), inherited.clone()].concat();
         let config = self.read(&member)?;
@@ -105,11 +116,23 @@ impl NewMember<'_> {
         self.store(&stores, member)
     }
 
+    /// Gives a member a certificate and listeners for its new place. It asks no other node.
+    pub(super) fn relocate(&self, stored: Vec<Setting>, controller: Option<&Address>) -> Result<(), Failure> {
+        let join_file = JoinFile::read(self.join_file)?;
+        let member = settings::moved(stored, &self.place, controller);
+        let config = self.read(&member)?;
+        if let Some(identity) = find_identity(&config)?.filter(|identity| identity.cluster_id != join_file.cluster_id) {
+            return Err(of_other_cluster(self.directory, &identity.cluster_id, &join_file.cluster_id));
+        }
+        self.check_addresses(&config)?;
+        self.write(&self.issue(&join_file, &config)?.0, &member)
+    }
+
     fn read(&self, member: &[Setting]) -> Result<BrokerConfig, Failure> {
         Ok(settings::read(&self.directory.path, member, self.user)?.0)
     }
 
-    /// Checks the settings and addresses, for which the ids do not matter. Later starts cannot change them by a flag.
+    /// Checks the settings and addresses, for which the ids do not matter.
     fn check(&self, controllers: &[Address]) -> Result<BrokerConfig, Failure> {
         let node_id = settings::chosen_id(self.user).unwrap_or(FIRST_ID);
         let config = self.read(&settings::of_member(&self.place, node_id, "", controllers))?;
@@ -117,6 +140,11 @@ impl NewMember<'_> {
         for doubt in settings::check(&config, &self.place, self.user)? {
             note(format!("corelane: {doubt}"));
         }
+        self.check_addresses(&config)?;
+        Ok(config)
+    }
+
+    fn check_addresses(&self, config: &BrokerConfig) -> Result<(), Failure> {
         (self.place.host.as_str(), 0).to_socket_addrs().map_err(|error| {
             Failure::new(format!("the host {} has no address: {error}", self.place.host))
                 .remedy("Give the name or address at which other machines reach this one.")
@@ -128,8 +156,7 @@ impl NewMember<'_> {
                     .remedy("A node needs three ports in a row. Choose the first with --port.")
             })
         });
-        bound.collect::<Result<Vec<_>, _>>()?;
-        Ok(config)
+        bound.collect::<Result<Vec<_>, _>>().map(drop)
     }
 
     /// Makes the stores of the node with this `config`, and opens them with its settings.
@@ -148,9 +175,13 @@ impl NewMember<'_> {
     }
 
     fn store(&self, stores: &NodeStores, member: Vec<Setting>) -> Result<(), Failure> {
+        self.write(stores, &settings::as_started(member, self.user))
+    }
+
+    fn write(&self, stores: &NodeStores, member: &[Setting]) -> Result<(), Failure> {
         self.directory.write(KEY_STORE, &stores.keys)?;
         self.directory.write(TRUST_STORE, &stores.trust)?;
-        self.directory.store_settings(&settings::as_started(member, self.user))
+        self.directory.store_settings(member)
     }
 }
 

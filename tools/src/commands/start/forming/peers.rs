@@ -108,6 +108,16 @@ impl Peers {
         Ok(Leader { admin, cluster_id: self.cluster_id.clone(), controllers })
     }
 
+    /// The settings of a known controller. This needs no leader.
+    pub(super) fn settings_of_any(&self) -> Result<Settings, Failure> {
+        let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
+        let mut any = connect(self.known.clone(), &self.to_controllers)?;
+        // A node describes only itself, and its registered address may be an old one.
+        let registered = any.call(Destination::Any, request)?.brokers;
+        let settings = registered.iter().find_map(|controller| of_connected(&mut any, controller.broker_id).ok());
+        settings.ok_or_else(|| Failure::new("the controller does not describe its settings"))
+    }
+
     /// As [`members`](Self::members), but it outlasts an election.
     pub(super) fn await_members(&mut self) -> Result<Members, Failure> {
         let begun = Instant::now();

@@ -41,6 +41,23 @@ pub(super) struct Place {
 }
 
 impl Place {
+    /// The place in the stored settings of a member.
+    pub(super) fn of(stored: &[Setting]) -> Option<Self> {
+        let mut advertised = list_elements(last_value(stored, ADVERTISED)?).filter_map(|it| Listener::parse(it).ok());
+        let Listener { host, port, .. } = advertised.find(|listener| listener.name == CONTROLLER)?;
+        Some(Self { host, port: port.saturating_sub(1) })
+    }
+
+    fn advertised(&self) -> [Listener; 3] {
+        [self.listener("PLAINTEXT", 0), self.listener(CONTROLLER, 1), self.listener(INTERNAL, 2)]
+    }
+
+    /// A machine's own name often resolves to a loopback address there, and a public address may belong to a router.
+    fn bound(&self) -> [Listener; 3] {
+        let host = if self.is_local() { self.host.as_str() } else { "" };
+        self.advertised().map(|listener| Listener { host: host.to_owned(), ..listener })
+    }
+
     fn listener(&self, name: &str, offset: u16) -> Listener {
         Listener { name: name.to_owned(), host: self.host.clone(), port: self.port.saturating_add(offset) }
     }
@@ -57,17 +74,13 @@ pub(super) fn common_name(cluster_id: &str) -> String {
 
 /// The settings of a new member. `controllers` are those that it asks first; the first node names none.
 pub(super) fn of_member(place: &Place, node_id: NodeId, cluster_id: &str, controllers: &[Address]) -> Vec<Setting> {
-    let advertised = [place.listener("PLAINTEXT", 0), place.listener(CONTROLLER, 1), place.listener(INTERNAL, 2)];
-    // A machine's own name often resolves to a loopback address there, and a public address may belong to a router.
-    let bound_host = if place.is_local() { place.host.as_str() } else { "" };
-    let bound = advertised.clone().map(|listener| Listener { host: bound_host.to_owned(), ..listener });
     let protocols = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL";
     let mut settings = vec![
         Setting::built_in("process.roles", "broker,controller"),
         Setting::built_in(NODE_ID, &node_id.to_string()),
         Setting::built_in("corelane.controller.listen", "true"),
-        Setting::built_in(LISTENERS, &comma_separated(&bound)),
-        Setting::built_in(ADVERTISED, &comma_separated(&advertised)),
+        Setting::built_in(LISTENERS, &comma_separated(&place.bound())),
+        Setting::built_in(ADVERTISED, &comma_separated(&place.advertised())),
         Setting::built_in(PROTOCOLS, &format!("{CONTROLLER}:SSL,{INTERNAL}:SSL,{protocols}")),
         Setting::built_in("controller.listener.names", CONTROLLER),
         Setting::built_in(INTER_BROKER, INTERNAL),
@@ -95,6 +108,29 @@ pub(super) fn of_member(place: &Place, node_id: NodeId, cluster_id: &str, contro
         settings.extend(tls.map(|(name, it)| Setting::built_in(&format!("listener.name.{listener}.ssl.{name}"), it)));
     }
     settings
+}
+
+/// The stored settings of a member at a new place. It asks `controller` first from now on.
+pub(super) fn moved(mut stored: Vec<Setting>, to: &Place, controller: Option<&Address>) -> Vec<Setting> {
+    let Some(from) = Place::of(&stored) else { return stored };
+    for (name, old, new) in [(LISTENERS, from.bound(), to.bound()), (ADVERTISED, from.advertised(), to.advertised())] {
+        let renew = |listener: Listener| match old.iter().position(|it| *it == listener) {
+            Some(index) => new[index].to_string(),
+            None if listener.host == from.host => Listener { host: to.host.clone(), ..listener }.to_string(),
+            None => listener.to_string(),
+        };
+        for setting in stored.iter_mut().filter(|setting| setting.name == name) {
+            let all = list_elements(&setting.value).map(|it| Listener::parse(it).map_or_else(|_| it.to_owned(), renew));
+            setting.value = comma_separated(&Vec::from_iter(all));
+        }
+    }
+    if let Some(first) = controller.map(Address::to_string) {
+        let others = list_elements(last_value(&stored, CONTROLLERS).unwrap_or_default()).filter(|it| *it != first);
+        let all = comma_separated(&Vec::from_iter(std::iter::once(first.as_str()).chain(others)));
+        stored.retain(|setting| setting.name != CONTROLLERS);
+        stored.push(Setting::built_in(CONTROLLERS, &all));
+    }
+    stored
 }
 
 fn comma_separated(all: &[impl ToString]) -> String {
