@@ -104,8 +104,7 @@ def test_a_quoted_decimal_must_be_corrected(site, tab, topic):
     site.registry.register(f"{topic}-value", {"schema": SCHEMAS["AVRO"][0]})
     for price in ("12.50", "5"):
         tab.open("/produce", topic=topic, partition=0)
-        tab.submit("Send", value=json.dumps({"sku": "a", "price": price}))
-        tab.sees("leave out the quotes")
+        tab.refused("Send", "leave out the quotes", value=json.dumps({"sku": "a", "price": price}))
 
 
 def test_another_format_needs_a_confirmation(site, tab, topic):
