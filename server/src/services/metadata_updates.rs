@@ -93,6 +93,7 @@ impl<S: ShardSys> Services<S> {
             self.coordination.transactions.refresh();
             self.coordination.groups.refresh();
         }
+        self.apply_min_isr(&before, &catalog, delta);
         let topics_gone = delta.topics.iter().filter(|change| change.after.is_none());
         let topics_gone = topics_gone.inspect(|gone| self.shard.counters.traffic.forget(gone.id));
         let topics_gone: Vec<_> = topics_gone.map(|gone| (KafkaString::copied(&gone.name), gone.id)).collect();
@@ -137,6 +138,19 @@ impl<S: ShardSys> Services<S> {
             }
         }
         (gone, new)
+    }
+
+    /// Applies a changed `min.insync.replicas` at once. Batches would otherwise be stored only to time out.
+    fn apply_min_isr(&self, before: &Catalog, catalog: &Catalog, delta: &MetadataDelta) {
+        let has_changed = |id| {
+            before.topic_by_id(id).and(catalog.topic_by_id(id)).is_some()
+                && before.min_insync_replicas(id) != catalog.min_insync_replicas(id)
+        };
+        if !catalog.has_defaults_of(before) || delta.topics.iter().any(|change| has_changed(change.id)) {
+            for log in self.shard.partitions.all().iter().filter(|log| has_changed(log.key.topic)) {
+                self.leading.advance(log);
+            }
+        }
     }
 
     /// Applies changed topic settings to the logs of this shard.
