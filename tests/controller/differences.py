@@ -7,6 +7,8 @@ A function of `UNSENT` recognises requests that are not sent at all. `Script.rou
 
 Fast failover is off here. It lets a restarted broker register sooner, and delays unclean elections for a session after
 the controller's start (`core/src/controller/suspects.rs`).
+
+The brokers here report no logs, as Kafka's do not. Unclean elections therefore follow Kafka's rule.
 """
 
 from collections import Counter
