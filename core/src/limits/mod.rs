@@ -4,6 +4,7 @@
 //! defect. Names end in their unit and `_MAX`.
 
 mod cleanup;
+mod directories;
 mod failover;
 mod quorum;
 mod share_fetch;
@@ -12,6 +13,7 @@ mod share_state;
 mod streams;
 
 pub use cleanup::*;
+pub use directories::*;
 pub use failover::*;
 pub use quorum::*;
 pub use share_fetch::*;
@@ -501,9 +503,6 @@ pub const LOGS_AT_ONCE_MAX: usize = 64;
 /// Time that a metadata update waits for slow logs that change role or are deleted. These then finish in the
 /// background.
 pub const SLOW_LOG_WAIT_MS_MAX: u64 = 2_000;
-
-/// Time between two writes of the checkpoint files.
-pub const CHECKPOINT_INTERVAL_MS: u64 = 60_000;
 
 /// Least interval between two writes of the offset up to which a broker knows the metadata log to be committed.
 pub const METADATA_COMMIT_MARK_INTERVAL_MS: u64 = 1_000;

@@ -147,6 +147,18 @@ impl From<&schema::PartitionRecord> for Partition {
 }
 
 impl Partition {
+    /// The data directory of the replica on `node`.
+    #[must_use]
+    pub fn assigned_directory(&self, node: NodeId) -> Option<Uuid> {
+        self.directories.get(self.replicas.iter().position(|replica| *replica == node)?).copied()
+    }
+
+    /// Whether controllers may elect `node` without the permission for an unclean election.
+    #[must_use]
+    pub fn counts_on(&self, node: NodeId) -> bool {
+        [&self.isr, &self.eligible_leader_replicas, &self.last_known_elr].iter().any(|ids| ids.contains(&node))
+    }
+
     /// The record that makes this partition.
     #[must_use]
     pub fn into_record(self, topic_id: TopicId, partition_id: PartitionIndex) -> schema::PartitionRecord {

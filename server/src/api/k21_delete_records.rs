@@ -2,7 +2,9 @@
 //!
 //! Before the response is sent, the new log start offsets are durable and the followers have deleted the same records.
 
-use corelane_core::base::Offset;
+use std::collections::{BTreeMap, BTreeSet};
+
+use corelane_core::base::{Offset, PartitionIndex};
 use corelane_core::limits::{DELETE_RECORDS_RETRY_MS, DELETE_RECORDS_TRIES_MAX};
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
@@ -22,6 +24,7 @@ use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::retention::DeleteRecordsItem;
+use crate::task_sync::all_of;
 
 /// The offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
@@ -45,12 +48,23 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let access = services.security.access(request);
     let is_allowed = |topic: &str| access.topic(Operation::DELETE, topic);
     let found = for_each_partition(shard, request, is_allowed, named, to_item, call).await;
-    let is_any_deleted =
-        found.iter().flat_map(|(_, partitions)| partitions).any(|(_, start)| matches!(start, Ok(Ok(_))));
-    let written = if is_any_deleted { write_checkpoints(shard).await } else { Ok(()) };
+    let directory_of = |name: &str, index: i32| {
+        let key = PartitionKey { topic: catalog.topic_by_name(name)?.image.id, index: PartitionIndex(index) };
+        catalog.start.log_locations.get(key).directory
+    };
+    let mut directories = BTreeSet::new();
+    for (name, partitions) in &found {
+        let deleted = partitions.iter().filter(|(_, start)| matches!(start, Ok(Ok(_))));
+        directories.extend(deleted.filter_map(|(index, _)| directory_of(name, *index)));
+    }
+    let written = all_of(directories.iter().map(|directory| write_checkpoints(shard, *directory)).collect()).await;
+    let written: BTreeMap<_, _> = directories.into_iter().zip(written).collect();
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, start)| {
-            let start = start.flatten().and_then(|start| written.map(|()| start));
+            let start = start.flatten().and_then(|start| {
+                let written = directory_of(name, partition_index).and_then(|directory| written.get(&directory));
+                written.copied().unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)).map(|()| start)
+            });
             DeleteRecordsPartitionResult {
                 partition_index,
                 low_watermark: start.unwrap_or(Offset(-1)),
@@ -78,10 +92,10 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
 }
 
 /// Checkpoints the log start offsets. Retries on a full disk, because the deletion is about to free space.
-async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>) -> Result<(), ErrorCode> {
+async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {
-        let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints).await else { return Ok(()) };
+        let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory)).await else { return Ok(()) };
         tries += 1;
         if tries == DELETE_RECORDS_TRIES_MAX || shard.stopping.get() {
             tracing::error!(%error, "where the logs begin could not be written down");

@@ -1,10 +1,9 @@
 //! DescribeLogDirs: lists the sizes of the logs in each data directory, and the space on its file system.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
-use corelane_core::limits::TOPIC_NAME_BYTES_MAX;
+use corelane_core::limits::{RESUME_FREE_BYTES, TOPIC_NAME_BYTES_MAX};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -16,6 +15,8 @@ use super::HandlerResult;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::files::log_directories::LogDirectory;
+use crate::task_sync::all_of;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeLogDirsRequest = request.decode()?;
@@ -45,29 +46,26 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             });
         }
     }
-    let mut results = Vec::new();
-    for (directory, topics) in start.directories.0.iter().zip(topics).filter(|(directory, _)| directory.has_partitions)
-    {
-        results.push(describe(shard, &directory.path, topics).await);
-    }
+    let directories = start.directories.0.iter().zip(topics).filter(|(directory, _)| directory.has_partitions);
+    let results = all_of(directories.map(|(directory, topics)| describe(shard, directory, topics)).collect()).await;
     request.respond(&DescribeLogDirsResponse { results, ..Default::default() })
 }
 
 async fn describe<S: ShardSys>(
     shard: &Shard<S>,
-    directory: &Path,
+    directory: &LogDirectory,
     topics: BTreeMap<String, Vec<DescribeLogDirsPartition>>,
 ) -> DescribeLogDirsResult {
-    let space = shard.sys.disk_space(directory.to_owned()).await;
-    if let Err(error) = &space {
-        tracing::warn!(%error, directory = %directory.display(), "the file system does not say what it holds");
-    }
+    let space = directory.space(&shard.sys).await;
+    // A full disk is no error: it serves readers, and tools would hide the sizes that show what to delete.
+    let works = space.is_some_and(|space| space.usable_bytes < RESUME_FREE_BYTES || !directory.is_failing());
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     DescribeLogDirsResult {
-        error_code: if space.is_ok() { ErrorCode::NONE } else { ErrorCode::KAFKA_STORAGE_ERROR },
-        log_dir: directory.display().to_string().into(),
+        error_code: if works { ErrorCode::NONE } else { ErrorCode::KAFKA_STORAGE_ERROR },
+        log_dir: directory.path.display().to_string().into(),
         topics: topics
             .into_iter()
+            .filter(|_| space.is_some())
             .map(|(name, mut partitions)| {
                 partitions.sort_by_key(|partition| partition.partition_index);
                 DescribeLogDirsTopic { name: name.into(), partitions }

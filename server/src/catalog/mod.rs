@@ -30,6 +30,7 @@ use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
+use crate::storage::files::log_locations::LogLocations;
 use crate::tls::TlsListeners;
 
 /// A topic with its effective settings.
@@ -66,6 +67,7 @@ pub(crate) type ApiRanges = BTreeMap<i16, RangeInclusive<i16>>;
 #[derive(Clone, Debug, Default)]
 pub struct StartFacts {
     pub(crate) directories: LogDirectories,
+    pub(crate) log_locations: Arc<LogLocations>,
     pub(crate) cluster_id: String,
     /// This node, if it is a broker. It holds the partitions that name it as a replica; any other node holds none.
     pub(crate) cluster_node: Option<NodeId>,
@@ -83,7 +85,7 @@ pub struct StartFacts {
     pub(crate) relocated: Arc<AtomicBool>,
     /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
-    /// Counts the times that logs were opened after the publication that brought them.
+    /// Counts the times that logs were opened after the publication that brought them, or were found lost.
     pub(crate) late_openings: Arc<AtomicUsize>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
     pub(crate) names_in_deletion: Arc<SharedSet<String>>,

@@ -5,7 +5,8 @@
 //! was replaced.
 //!
 //! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones
-//! (KIP-858). The controllers then take this one replica out of the in-sync replicas, and elect another.
+//! (KIP-858). The controllers then take this one replica out of the in-sync replicas, and elect another. A
+//! [lost log](crate::services::lost_logs) goes there too, until it is opened.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
-use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_TIMEOUT_MS};
+use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_TIMEOUT_MS, LOSS_REPORT_MS_MAX};
 use corelane_core::metadata::{MetadataImage, Partition, directory};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::AssignReplicasToDirsRequest;
@@ -27,72 +28,124 @@ use crate::task_sync::first_of;
 /// Logs whose directory is missing or wrong in the metadata: by directory, then by topic.
 type Misplaced = BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionIndex>>>;
 
+/// The result of a look at all logs.
+#[derive(Default)]
+struct Survey {
+    misplaced: Misplaced,
+    /// Those of them that have no other replica, and whose former directory is gone.
+    sole_replicas: Misplaced,
+    /// A lost log is not open yet.
+    has_unreported_loss: bool,
+    /// A log belongs to the lost directory, which a change of the metadata may end.
+    has_lost_assignment: bool,
+}
+
+/// Reports the lost logs of a start, and then their new directories. The broker is still fenced, so none of them is
+/// elected meanwhile.
+pub(super) async fn report_losses<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) {
+    let deadline = shard.sys.now().plus_ms(LOSS_REPORT_MS_MAX);
+    let mut found = survey(shard).await;
+    let mut is_pending = found.has_unreported_loss;
+    while is_pending && shard.sys.now() < deadline {
+        send(shard, cluster, found.misplaced).await;
+        found = survey(shard).await;
+        is_pending = found.has_unreported_loss || !found.misplaced.is_empty();
+    }
+    // Kafka's controllers elect when a broker is unfenced, and not when a replica gets a directory.
+    if !found.sole_replicas.is_empty() {
+        send(shard, cluster, found.sole_replicas).await;
+    }
+}
+
 /// Reports assignments until the node stops.
 pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
     let mut looked_at: Option<(Arc<MetadataImage>, usize)> = None;
+    let mut has_lost_assignment = false;
     let start = Arc::clone(&shard.catalog().start);
     while !shard.stopping.get() {
         let published = cluster.quorum.published.next();
         // The catalog of this thread may have partitions whose logs no shard has opened yet.
         let image = cluster.quorum.published_image();
-        let refused_changes = start.refused_logs.changes();
-        let changes = refused_changes + start.late_openings.load(Ordering::Acquire);
+        let changes = start.refused_logs.changes() + start.late_openings.load(Ordering::Acquire);
         // New partitions of a broker with one directory are assigned by the controllers themselves.
-        let ignores_image = refused_changes == 0 && start.directories.of_partitions().count() == 1;
+        let ignores_image = changes == 0 && !has_lost_assignment && start.directories.of_partitions().count() == 1;
         if looked_at.as_ref().is_some_and(|(seen, at)| *at == changes && (ignores_image || Arc::ptr_eq(seen, &image))) {
             first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
         let begun = shard.sys.now();
-        let misplaced = misplaced(&shard).await;
-        if misplaced.is_empty() {
+        let found = survey(&shard).await;
+        has_lost_assignment = found.has_lost_assignment;
+        if found.misplaced.is_empty() {
             looked_at = Some((image, changes));
             // The metadata may change constantly. Pause, so that scans of all logs take a small share of the time.
             let now = shard.sys.now();
             shard.sys.sleep_until(now.plus_ms((now.since_ns(begun) / 50_000).min(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
-        let request = request(&shard, &cluster, misplaced);
+        looked_at = None;
+        send(&shard, &cluster, found.misplaced).await;
+    }
+}
+
+/// Sends assignments, and waits a while for them to come back as metadata records.
+async fn send<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Misplaced) {
+    let published = cluster.quorum.published.next();
+    if !misplaced.is_empty() {
+        let request = request(shard, cluster, misplaced);
         let response =
-            cluster.requests.decide(&shard, &request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
+            cluster.requests.decide(shard, &request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
         match response.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),
             Err(error) => tracing::info!(%error, "the controllers do not know the data directories of partitions yet"),
         }
-        // Accepted assignments come back as metadata records. The others are sent again.
-        first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
     }
+    first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
 }
 
-async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
-    let checkpoint_offsets = shard.checkpoint_offsets(shard.all_shards()).await;
+async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>) -> Survey {
+    let logs = shard.checkpoint_offsets(shard.all_shards()).await;
     let catalog = shard.catalog();
     let node = shard.settings.config.node_id;
-    let mut misplaced = Misplaced::new();
-    let found = checkpoint_offsets.iter().filter_map(|checkpoint_offsets| {
-        let topic = &catalog.topic_by_name(&checkpoint_offsets.topic)?.image;
-        let partition = topic.partition(checkpoint_offsets.index)?;
-        let replica = partition.replicas.iter().position(|replica| *replica == node)?;
-        let directory = match checkpoint_offsets.availability {
+    let online = catalog.start.directories.ids();
+    let has_unreported_loss = logs.iter().any(|log| log.availability == Availability::Lost);
+    let mut survey = Survey { has_unreported_loss, ..Survey::default() };
+    let found = logs.iter().filter_map(|log| {
+        let topic = &catalog.topic_by_name(&log.topic)?.image;
+        let partition = topic.partition(log.index).filter(|partition| partition.replicas.contains(&node))?;
+        let assigned = partition.assigned_directory(node);
+        let is_known = |id| [directory::UNASSIGNED, directory::MIGRATING].contains(&id) || online.contains(&id);
+        let is_gone = !assigned.is_none_or(is_known);
+        let directory = match log.availability {
+            Availability::Lost => directory::LOST,
             Availability::Refused if partition.isr.contains(&node) && has_successor(partition, node) => directory::LOST,
             // The last replica that may lead must stay electable: its repaired log is the only one that has all
             // records.
             Availability::Refused => return None,
-            Availability::Open | Availability::Failed => {
-                catalog.start.directories.0.get(checkpoint_offsets.directory)?.id
-            }
+            _ if is_gone && awaits_successor(partition, node) => directory::LOST,
+            Availability::Open | Availability::Failed => catalog.start.directories.0.get(log.directory)?.id,
         };
-        (partition.directories.get(replica) != Some(&directory)).then_some((
+        survey.has_lost_assignment |= directory == directory::LOST;
+        (assigned != Some(directory)).then_some((
             directory,
             topic.id,
-            checkpoint_offsets.index,
+            log.index,
+            is_gone && partition.replicas.len() == 1,
         ))
     });
-    for (directory, topic, index) in found.take(ASSIGNMENTS_AT_ONCE_MAX) {
-        misplaced.entry(directory).or_default().entry(topic).or_default().push(index);
+    for (directory, topic, index, is_sole) in found.take(ASSIGNMENTS_AT_ONCE_MAX) {
+        if is_sole {
+            survey.sole_replicas.entry(directory).or_default().entry(topic).or_default().push(index);
+        }
+        survey.misplaced.entry(directory).or_default().entry(topic).or_default().push(index);
     }
-    misplaced
+    survey
+}
+
+/// Kafka's controllers keep a lost replica eligible. It gets no directory until a complete one leads.
+fn awaits_successor(partition: &Partition, node: NodeId) -> bool {
+    partition.leader.is_none() && partition.eligible_leader_replicas.contains(&node) && has_successor(partition, node)
 }
 
 /// Whether the controllers can elect another replica than `node` without a loss of committed records.

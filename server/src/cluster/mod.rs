@@ -73,6 +73,9 @@ pub(crate) async fn join<S: ShardSys>(
         // The registration is a record of the metadata log, at the offset that is its epoch or after it.
         quorum.published_beyond(Offset(epoch.0)).await;
         quorum.listen_for_other_leader().await;
+        if shard.settings.config.takes_members() {
+            assignments::report_losses(shard, &cluster).await;
+        }
         cluster.lifecycle.request(DesiredState::Unfenced);
         cluster.lifecycle.granted().await;
         if shard.has_controller() {

@@ -20,7 +20,7 @@ const LOGGER: &str = "corelane_server::node::first_publication";
 
 /// Renames the stray partitions of all data directories.
 pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
-    for root in shard.settings.directories() {
+    for root in catalog.start.directories.online().map(|(_, directory)| &directory.path) {
         // A stray that stays does no harm: a new topic of its name finds the other topic id in it.
         if let Err(error) = put_strays_aside(&shard.sys, catalog, root).await {
             let error = WithRemedy(&error);
@@ -41,27 +41,47 @@ async fn put_strays_aside<S: ShardSys>(sys: &S, catalog: &Catalog, root: &Path) 
         if known || directory.stage != DirectoryStage::Live {
             continue;
         }
-        let unique = format!("{:016x}{:016x}", sys.random(), sys.random());
-        let aside = PartitionDirectory { stage: DirectoryStage::Stray(unique), ..directory }.name();
-        tracing::warn!(
-            target: LOGGER, directory = entry.name,
-            aside,
-            "the metadata does not know this partition; its directory is put aside"
-        );
-        sys.rename(root.join(&entry.name), root.join(aside)).await?;
+        put_aside(sys, root, &entry.name, directory, "the metadata does not know this partition").await?;
     }
     sys.sync_directory(root.to_owned()).await
 }
 
+/// Renames a directory that has the name of a partition, and not its log.
+pub(super) async fn put_leftover_aside<S: ShardSys>(sys: &S, root: &Path, name: &str) {
+    if let Some(directory) = PartitionDirectory::parse(name)
+        && let Err(error) = put_aside(sys, root, name, directory, "this copy is empty or of a deleted topic").await
+    {
+        tracing::warn!(target: LOGGER, directory = %root.join(name).display(), %error, "directory could not be put aside");
+    }
+}
+
+async fn put_aside<S: ShardSys>(
+    sys: &S,
+    root: &Path,
+    name: &str,
+    directory: PartitionDirectory,
+    why: &str,
+) -> io::Result<()> {
+    let unique = format!("{:016x}{:016x}", sys.random(), sys.random());
+    let aside = PartitionDirectory { stage: DirectoryStage::Stray(unique), ..directory }.name();
+    tracing::warn!(target: LOGGER, directory = name, aside, "{why}; its directory is put aside");
+    sys.rename(root.join(name), root.join(aside)).await
+}
+
 /// Removes the record of a clean stop from all data directories, before anything is written to their logs.
 pub(crate) async fn forget_clean_stop<S: ShardSys>(shard: &Shard<S>) -> Result<(), StartError> {
-    for root in shard.settings.directories() {
+    let catalog = shard.catalog();
+    for (_, directory) in catalog.start.directories.online() {
+        let root = &directory.path;
         let removed = match shard.sys.remove_file(root.join(CLEAN_SHUTDOWN)).await {
             Ok(()) => shard.sys.sync_directory(root.to_owned()).await,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
         };
-        removed.map_err(|error| failed(root, "cannot be written", &error))?;
+        match removed.map_err(|error| failed(root, "cannot be written", &error)) {
+            Err(error) if *root != shard.settings.data_directory => directory.take_offline(&error),
+            removed => removed?,
+        }
     }
     Ok(())
 }

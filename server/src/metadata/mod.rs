@@ -4,6 +4,7 @@
 pub(crate) mod first_publication;
 pub(crate) mod internal_topics;
 pub(crate) mod log_options;
+mod log_search;
 pub(crate) mod publication;
 pub(crate) mod snapshots;
 

@@ -103,4 +103,6 @@ pub struct DirectoryReport {
     pub path: String,
     /// The size and free space of its file system; `None` if the query failed.
     pub space: Option<DiskSpace>,
+    /// It takes no records.
+    pub is_failing: bool,
 }

@@ -1,11 +1,12 @@
 //! Data directories at the start: the lock, the identity, the state of the last run, and the removal of leftovers.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::base::Uuid;
+use corelane_core::base::{Offset, Uuid};
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
 use corelane_core::log::{CleanShutdown, MetaProperties, PreviousRun, is_reserved_directory_id};
 use corelane_core::metadata::{BrokerEpoch, METADATA_TOPIC_NAME};
@@ -16,7 +17,7 @@ use crate::settings::Settings;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{Availability, Checkpoints};
 use crate::storage::files::directory::remove_tree;
-use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::files::log_directories::{LogDirectories, LogDirectory};
 use crate::storage::files::run_file::{CLEAN_SHUTDOWN, RunFile};
 
 const LOCK: &str = ".lock";
@@ -40,58 +41,125 @@ pub(super) struct AcquiredDirectory<S: ShardSys> {
 
 impl<S: ShardSys> AcquiredDirectory<S> {
     /// Builds the directory's entry for the catalog, and moves the checkpoints into it.
-    pub(super) fn take_directory(&mut self, settings: &Settings) -> LogDirectory {
+    fn take_directory(&mut self, settings: &Settings) -> LogDirectory {
         LogDirectory {
             path: self.path.clone(),
             id: self.meta.directory_id.unwrap_or(Uuid::ZERO),
             checkpoints: std::mem::take(&mut self.checkpoints),
             has_partitions: settings.log_directories.contains(&self.path),
-            failing_logs: Arc::default(),
+            shared: Arc::default(),
         }
     }
 }
 
-/// Acquires the other data directories, which must belong to the same node as the first. The last stop counts as clean
-/// only if all of them agree.
-pub(super) async fn acquire_others<S: ShardSys>(
-    shard: &Shard<S>,
-    first: &mut AcquiredDirectory<S>,
-) -> Result<Vec<AcquiredDirectory<S>>, StartError> {
-    let mut others: Vec<AcquiredDirectory<S>> = Vec::new();
-    for path in shard.settings.directories().skip(1) {
-        let one = acquire(shard, path).await?;
-        if one.meta.cluster_id != first.meta.cluster_id {
-            return Err(StartError(format!(
-                "{} belongs to the cluster {}, and {} to the cluster {}; take the wrong one out of log.dirs",
-                first.path.display(),
-                first.meta.cluster_id,
-                path.display(),
-                one.meta.cluster_id
-            )));
-        }
-        let is_same = |other: &&AcquiredDirectory<S>| other.meta.directory_id == one.meta.directory_id;
-        if let Some(other) = std::iter::once(&*first).chain(&others).find(is_same) {
-            return Err(StartError(format!(
-                "{} and {} have the same directory.id in {META_PROPERTIES}, so one is a copy of the other; take the copy out \
-                 of log.dirs",
-                other.path.display(),
-                path.display()
-            )));
-        }
-        if one.cleanly_stopped != first.cleanly_stopped {
-            first.cleanly_stopped = None;
-        }
-        others.push(one);
+/// Why a data directory was not acquired.
+enum AcquireError {
+    /// It does not fit this node, which only the operator can settle.
+    Refused(StartError),
+    /// It cannot be read or written.
+    Failed(StartError),
+}
+
+impl From<StartError> for AcquireError {
+    fn from(error: StartError) -> Self {
+        Self::Refused(error)
     }
-    Ok(others)
+}
+
+/// Acquires the directory of the metadata log, and those others that work. The last stop counts as clean only if all
+/// of them agree, and no log has gone since.
+pub(super) async fn acquire_all<S: ShardSys>(
+    shard: &Shard<S>,
+) -> Result<(AcquiredDirectory<S>, Vec<AcquiredDirectory<S>>, LogDirectories), StartError> {
+    let first = acquire(shard, &shard.settings.data_directory).await;
+    let mut first = first.map_err(|(AcquireError::Refused(error) | AcquireError::Failed(error))| error)?;
+    let mut directories = LogDirectories(vec![first.take_directory(&shard.settings)]);
+    let mut others = Vec::new();
+    let mut failure = None;
+    for path in shard.settings.directories().skip(1) {
+        let acquired = match read_text(&shard.sys, path.join(META_PROPERTIES)).await {
+            Ok(_) => acquire(shard, path).await,
+            Err(error) => Err(AcquireError::Failed(error)),
+        };
+        match acquired {
+            Ok(mut one) => {
+                check_same_node(&first, &others, &one)?;
+                directories.0.push(one.take_directory(&shard.settings));
+                others.push(one);
+            }
+            Err(AcquireError::Failed(error)) => {
+                directories.0.push(offline_directory(path, &error));
+                failure = Some(error);
+            }
+            Err(AcquireError::Refused(error)) => return Err(error),
+        }
+    }
+    let agree = failure.is_none() && others.iter().all(|one| one.cleanly_stopped == first.cleanly_stopped);
+    if !agree || (first.cleanly_stopped.is_some() && lacks_folder(shard, &directories).await) {
+        first.cleanly_stopped = None;
+    }
+    failure.filter(|_| directories.ids().is_empty()).map_or(Ok((first, others, directories)), Err)
+}
+
+fn offline_directory(path: &Path, error: &StartError) -> LogDirectory {
+    let directory = LogDirectory {
+        path: path.to_owned(),
+        id: Uuid::ZERO,
+        checkpoints: Checkpoints::default(),
+        has_partitions: true,
+        shared: Arc::default(),
+    };
+    directory.take_offline(error);
+    directory
+}
+
+/// Whether the checkpoints know records of a partition that has no folder. Kafka's controllers take a replica out of
+/// the eligible leader replicas only for an unclean stop.
+async fn lacks_folder<S: ShardSys>(shard: &Shard<S>, directories: &LogDirectories) -> bool {
+    let mut folders = BTreeSet::new();
+    for directory in &directories.0 {
+        folders.extend(shard.sys.list(directory.path.clone()).await.into_iter().flatten().map(|entry| entry.name));
+    }
+    let mut entries = directories.0.iter().flat_map(|directory| directory.checkpoints.entries());
+    entries.any(|((topic, index), offset)| {
+        offset > Offset(0)
+            && topic != METADATA_TOPIC_NAME
+            && !folders.contains(&PartitionDirectory::live(&topic, index).name())
+    })
+}
+
+/// Rejects a directory of another cluster, and the copy of a directory.
+fn check_same_node<S: ShardSys>(
+    first: &AcquiredDirectory<S>,
+    others: &[AcquiredDirectory<S>],
+    one: &AcquiredDirectory<S>,
+) -> Result<(), StartError> {
+    if one.meta.cluster_id != first.meta.cluster_id {
+        return Err(StartError(format!(
+            "{} belongs to the cluster {}, and {} to the cluster {}; take the wrong one out of log.dirs",
+            first.path.display(),
+            first.meta.cluster_id,
+            one.path.display(),
+            one.meta.cluster_id
+        )));
+    }
+    let is_same = |other: &&AcquiredDirectory<S>| other.meta.directory_id == one.meta.directory_id;
+    let Some(other) = std::iter::once(first).chain(others).find(is_same) else { return Ok(()) };
+    Err(StartError(format!(
+        "{} and {} have the same directory.id in {META_PROPERTIES}, so one is a copy of the other; take the copy out \
+         of log.dirs",
+        other.path.display(),
+        one.path.display()
+    )))
 }
 
 /// Locks a data directory, and checks that it fits this node's id and role.
-pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredDirectory<S>, StartError> {
+async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredDirectory<S>, AcquireError> {
     let sys = &shard.sys;
     let (config, is_of_cluster) = (&shard.settings.config, !shard.has_controller());
     let broken = |error: &io::Error| {
-        StartError(format!("the data directory {} cannot be used: {}", root.display(), WithRemedy(error)))
+        let message = format!("the data directory {} cannot be used: {}", root.display(), WithRemedy(error));
+        AcquireError::Failed(StartError(message))
     };
     // An empty directory may be the mount point of a missing disk, whose logs would then be created again elsewhere.
     if config.takes_members() || shard.settings.directories().count() > 1 {
@@ -108,10 +176,10 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
     let lock = match sys.lock(root.join(LOCK)).await {
         Ok(lock) => lock,
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            return Err(StartError(format!(
+            return Err(AcquireError::Refused(StartError(format!(
                 "the data directory {} is in use by another broker; stop that one, or name another with log.dirs",
                 root.display()
-            )));
+            ))));
         }
         Err(error) => return Err(broken(&error)),
     };
@@ -131,12 +199,14 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
     // Only existing single nodes can have coordinator records that need relocation.
     run.is_relocated |= is_new || config.takes_members();
     run.is_of_cluster = is_of_cluster;
+    let others_before = std::mem::replace(&mut run.other_directories, shard.settings.directories().count() - 1);
     let recovers_from_power_loss = previous == PreviousRun::OtherBoot;
     if !recovers_from_power_loss {
         run.boot_id.clone_from(&shard.settings.boot_id);
         run.write(sys, root).await.map_err(|error| broken(&error))?;
     }
-    let cleanly_stopped = clean.map(|clean| BrokerEpoch(clean.broker_epoch));
+    let cleanly_stopped =
+        clean.filter(|_| others_before <= run.other_directories).map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
     Ok(AcquiredDirectory { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
 }
@@ -144,9 +214,12 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
 /// Records this boot in the run file, so that the next start trusts the data written from now on. Every log must be
 /// recovered first. Otherwise a log whose recovery was interrupted or failed would later count as intact.
 pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &mut RunFile) -> io::Result<()> {
-    let checkpoint_offsets = shard.checkpoint_offsets(shard.all_shards()).await;
-    let recovered = checkpoint_offsets.iter().filter(|log| log.availability == Availability::Open).count();
-    if recovered < shard.catalog().held_partitions() {
+    let logs = shard.checkpoint_offsets(shard.all_shards()).await;
+    let catalog = shard.catalog();
+    let directories = &catalog.start.directories;
+    let Some((index, _)) = directories.online().find(|(_, directory)| directory.path == root) else { return Ok(()) };
+    let are_open = directories.logs_in(index, &logs).iter().all(|log| log.availability == Availability::Open);
+    if !are_open || logs.len() < catalog.held_partitions() {
         tracing::warn!("not every log could be recovered; the next start will check all of them again");
         return Ok(());
     }
@@ -169,7 +242,8 @@ async fn refuse_unformatted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
         ))),
         Ok(None) => Err(StartError(format!(
             "{} is not formatted; if its disk is mounted, run `corelane format --ignore-formatted --cluster-id ID` with the \
-             settings of this start (--config, --override); `corelane cluster describe` prints the ID of a running cluster",
+             settings of this start (--config, --override); `corelane cluster describe` prints the ID of a running cluster. \
+             To go on without a disk that is gone, take it out of log.dirs",
             root.display()
         ))),
         Err(error) => Err(failed(&path, "cannot be read", &error)),

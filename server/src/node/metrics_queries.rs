@@ -110,9 +110,10 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
     services.coordination.add_share_progress(&mut groups).await;
     let mut directories = Vec::new();
     if shard.sys.shard() == FIRST_SHARD {
-        for path in shard.settings.directories() {
+        for (index, path) in shard.settings.directories().enumerate() {
+            let is_failing = catalog.start.directories.0.get(index).is_some_and(|directory| directory.is_failing());
             let space = shard.sys.disk_space(path.clone()).await.ok();
-            directories.push(DirectoryReport { path: path.display().to_string(), space });
+            directories.push(DirectoryReport { path: path.display().to_string(), space, is_failing });
         }
     }
     let (traffic, topics) = shard.counters.traffic.counts();

@@ -24,9 +24,9 @@ pub(crate) mod mail;
 pub(crate) mod metrics_queries;
 pub mod process;
 pub(crate) mod serve;
+mod stop;
 
 use std::future::Future;
-use std::io;
 use std::iter::once;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -34,12 +34,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
-use corelane_core::base::{BrokerEpoch, ShardId, Uuid};
-use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS, STOP_WAIT_MS_MAX};
-use corelane_core::log::CleanShutdown;
+use corelane_core::base::{ShardId, Uuid};
+use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
 
-use self::data_directory::{acquire, acquire_others, note_recovered, remove_deleted};
+use self::data_directory::{acquire_all, note_recovered, remove_deleted};
 use self::listeners::{OpenListener, accept_all, listen};
 use self::metrics_queries::answer_queries;
 use crate::catalog::StartFacts;
@@ -47,19 +45,13 @@ use crate::connection::table::Connections;
 use crate::coordination::relocation;
 use crate::error_hints::failed;
 use crate::metrics::queries::{MetricsInbox, Phase};
-use crate::services::node::NodeServices;
 use crate::services::{Services, housekeeping};
 use crate::settings::Settings;
-use crate::shard::calls::{
-    AwaitFailure, CloseLogs, CloseMetadataLog, Join, Leave, LogStats, Mail, StopServing, TakeStartFacts,
-};
+use crate::shard::calls::{AwaitFailure, Join, Leave, LogStats, Mail, TakeStartFacts};
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
-use crate::storage::files::log_directories::LogDirectories;
-use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 use crate::task_sync::{Either, Slot, all_of, first_of};
 
 pub use crate::error_hints::StartError;
@@ -132,8 +124,10 @@ pub async fn run<S: ShardSys>(
     sys.spawn("feeds", Rc::clone(&services.fetches).keep_feeding());
     sys.spawn("housekeeping", run_housekeeping(Rc::clone(&connections)));
     sys.spawn("unopened logs", open_unopened(Rc::clone(&services)));
-    sys.spawn("retention", housekeeping::retain(Rc::clone(&services)));
-    sys.spawn("cleaner", housekeeping::clean(Rc::clone(&services)));
+    for directory in 0..shard.directories.len() {
+        sys.spawn("retention", housekeeping::retain(Rc::clone(&services), directory));
+        sys.spawn("cleaner", housekeeping::clean(Rc::clone(&services), directory));
+    }
     sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
     if sys.shard() != FIRST_SHARD {
         exit.take().await;
@@ -155,13 +149,11 @@ async fn lead<S: ShardSys>(
     let (shard, node) = (&connections.shard, connections.services.node());
     let (root, config, control) = (shard.settings.data_directory.clone(), &shard.settings.config, shard.sys.control());
     let mut stopped = pin!(first_of(stop, stop_requested(shard)));
-    let mut first = acquire(shard, &root).await?;
-    let mut others = acquire_others(shard, &mut first).await?;
+    let (mut first, mut others, directories) = acquire_all(shard).await?;
     let listeners = listen(shard, config.broker_listeners()).await?;
-    let directories = once(&mut first).chain(&mut others).map(|one| one.take_directory(&shard.settings));
-    let directories = LogDirectories(directories.collect());
     let facts = StartFacts {
         directories,
+        log_locations: Arc::default(),
         cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
         has_other_voters: Arc::default(),
@@ -177,13 +169,17 @@ async fn lead<S: ShardSys>(
         names_in_deletion: Arc::default(),
         relocated: Arc::new(AtomicBool::new(first.run.is_relocated)),
     };
-    node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
+    for (index, directory) in facts.directories.of_partitions() {
+        node.checkpoint_writer.note(index, directory.checkpoints.entries());
+    }
     let facts = Arc::new(facts);
     // Order: the catalogs come from the control thread, so all threads have the facts before it starts.
     all_of(shard.all_shards().chain([control]).map(|to| shard.call(to, TakeStartFacts(Arc::clone(&facts)))).collect())
         .await;
-    for directory in shard.settings.directories() {
-        remove_deleted(shard, directory).await.map_err(|error| failed(directory, "could not be tidied up", &error))?;
+    for (_, directory) in facts.directories.online() {
+        if let Err(error) = remove_deleted(shard, &directory.path).await {
+            tracing::warn!(path = %directory.path.display(), %error, "files of deleted topics could not be removed");
+        }
     }
 
     let mut joined = pin!(shard.call(control, Join(first.meta.clone(), first.cleanly_stopped)));
@@ -204,7 +200,10 @@ async fn lead<S: ShardSys>(
 
     for one in once(&mut first).chain(&mut others).filter(|one| one.recovers_from_power_loss) {
         let noted = note_recovered(shard, &one.path, &mut one.run).await;
-        noted.map_err(|error| failed(&one.path, "cannot be written", &error))?;
+        match noted.map_err(|error| failed(&one.path, "cannot be written", &error)) {
+            Err(error) if one.path != root => tracing::warn!(%error, "the next start will check its logs again"),
+            noted => noted?,
+        }
     }
     if !first.run.is_relocated {
         relocation::begin(shard, first.run).await;
@@ -228,11 +227,8 @@ async fn lead<S: ShardSys>(
         Either::Second(why) => Some(StartError(why)),
     };
     node.phase.set(Phase::Stopping);
-    let closed = close(shard, node).await;
-    match failure {
-        Some(failure) => Err(failure),
-        None => closed.map_err(|error| failed(&root, "could not be closed cleanly", &error)),
-    }
+    let closed = stop::close(shard, node).await;
+    failure.map_or(closed, Err)
 }
 
 /// Starts the tasks that run until the node stops: those that accept connections, and the periodic ones.
@@ -241,7 +237,13 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     accept_all(connections, listeners);
     shard.sys.spawn("tell", log_stats_on_signal(Rc::clone(shard)));
     services.node().checkpoint_writer.note_logs_opened();
-    shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services)));
+    for (index, _) in shard.catalog().start.directories.online() {
+        shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services), index));
+        // The metadata log notices a failure of its own directory.
+        if index > 0 {
+            shard.sys.spawn("directory probe", probe_directory(Rc::clone(shard), index));
+        }
+    }
     for listener in shard.settings.config.broker_listeners() {
         services.node().key_renewal.start(listener);
     }
@@ -261,15 +263,24 @@ async fn log_stats_on_signal<S: ShardSys>(shard: Rc<Shard<S>>) {
 }
 
 /// Writes the checkpoints now and then, so that a start after a crash of the machine has less to check.
-async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>) {
+async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>, index: usize) {
     let shard = &services.shard;
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(CHECKPOINT_INTERVAL_MS)).await;
-        if let Err(error) = services.node().checkpoint_writer.write().await
+        if let Err(error) = services.node().checkpoint_writer.write(index).await
             && !shard.stopping.get()
         {
-            tracing::warn!(%error, "checkpoints could not be written; a recovery will take longer");
+            let path = shard.catalog().start.directories.0[index].path.display().to_string();
+            tracing::warn!(%path, %error, "checkpoints could not be written; a recovery will take longer");
         }
+    }
+}
+
+async fn probe_directory<S: ShardSys>(shard: Rc<Shard<S>>, index: usize) {
+    let start = Arc::clone(&shard.catalog().start);
+    while !shard.stopping.get() {
+        start.directories.0[index].check(&shard.sys).await;
+        shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
     }
 }
 
@@ -283,7 +294,7 @@ async fn open_unopened<S: ShardSys>(services: Rc<Services<S>>) {
     }
 }
 
-/// Finds the data directories that fail writes, so that other brokers can lead their partitions.
+/// Finds the data directories that fail writes, so that new logs avoid them and other brokers lead their partitions.
 fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
     let shard = &services.shard;
     let catalog = shard.catalog();
@@ -313,54 +324,10 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
                 shard.catalog().start.refused_logs.add(log.key);
             }
         }
-        if shard.settings.config.takes_members() {
-            check_directories(services, &logs);
-        }
+        check_directories(services, &logs);
         services.shares.run_housekeeping();
         connections.close_idle_and_slow();
         connections.check_load();
         shard.report_file_shortage();
     }
-}
-
-/// Stops: no new connections, no new requests, then everything made durable.
-async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>) -> io::Result<()> {
-    let all_shards: Vec<ShardId> = shard.all_shards().collect();
-    let deadline = shard.sys.now().plus_ms(STOP_WAIT_MS_MAX);
-    let stopped = all_of(all_shards.iter().map(|to| shard.call(*to, StopServing)).collect());
-    if let Either::Second(()) = first_of(stopped, shard.sys.sleep_until(deadline)).await {
-        tracing::warn!("requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
-    }
-    // Order: the requests of clients may need the controller, and no publication may follow the close of the logs.
-    let control = shard.sys.control();
-    first_of(shard.call(control, StopServing), shard.sys.sleep_until(deadline)).await;
-    let metadata_log = shard.call(control, CloseMetadataLog).await;
-    let closed = all_of(all_shards.iter().map(|to| shard.call(*to, CloseLogs)).collect()).await;
-    // Order: a shard first finishes the logs that it is opening, and those need this mutex.
-    let _guard = node.checkpoint_writer.mutex.lock().await;
-    let mut checkpoint_offsets: Vec<CheckpointOffsets> = Vec::new();
-    for reply in closed {
-        checkpoint_offsets.extend(reply.map_err(io::Error::other)?);
-    }
-    let missing = shard.catalog().held_partitions().saturating_sub(checkpoint_offsets.len());
-    if missing > 0 {
-        // These logs were not recovered since the last crash. A clean-shutdown file would make the next start skip
-        // that.
-        let message = format!("logs that could not be opened: {missing}; the next start checks all logs again");
-        return Err(io::Error::other(message));
-    }
-    let (metadata_offsets, broker_epoch) = metadata_log?;
-    // The operator may remove a refused log. The controllers must not go on trusting that replica to be complete.
-    let has_refused = checkpoint_offsets.iter().any(|log| log.availability == Availability::Refused);
-    let is_complete = !has_refused || shard.catalog().is_only_broker();
-    let BrokerEpoch(broker_epoch) = if is_complete { broker_epoch } else { BrokerEpoch::NONE };
-    checkpoint_offsets.push(metadata_offsets);
-    let start = Arc::clone(&shard.catalog().start);
-    start.directories.write_checkpoints(&shard.sys, &shard.open_files, checkpoint_offsets).await?;
-    let clean = CleanShutdown { broker_epoch };
-    for directory in shard.settings.directories() {
-        let path = directory.join(CLEAN_SHUTDOWN);
-        shard.open_files.retry(&shard.sys, || shard.sys.replace_file(&path, Bytes::from(clean.to_text()))).await?;
-    }
-    Ok(())
 }

@@ -13,7 +13,8 @@ use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
     CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
     ListTransactions, LowerCheckpoints, MeasureShared, Permit, Producers, Publish, Read, RenewTokenKeys, Reply,
-    ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
+    ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints,
+    WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -116,8 +117,8 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
             keys.into_iter().filter_map(|key| cluster::log_reports::report(shard, key)).collect()
         },
         GetCheckpointOffsets(_) => shard.partitions.checkpoint_offsets(&shard.catalog()),
-        WriteCheckpoints(_) => services.node().checkpoint_writer.write().await,
-        LowerCheckpoints(LowerCheckpoints(ends)) => services.node().checkpoint_writer.lower(ends).await,
+        WriteCheckpoints(WriteCheckpoints(index)) => services.node().checkpoint_writer.write(index).await,
+        LowerCheckpoints(LowerCheckpoints(index, ends)) => services.node().checkpoint_writer.lower(index, ends).await,
         LogStats(_) => log_stats(&connections),
         StopServing(_) => {
             if shard.is_control() {

@@ -12,7 +12,8 @@
 //! | its entries are lowered | the old or the new entries | the same | nobody |
 //! | the log is served | the new entries | a log that is recovered from its own start | producers |
 //!
-//! A deletion does not write the files, because they list all partitions.
+//! A deletion does not write the files, because they list all partitions. Each data directory has its own files, and
+//! never waits for those of another.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -27,26 +28,41 @@ use crate::shard::errors::CheckpointError;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
-use crate::task_sync::{GroupCommit, Mutex, Signal};
+use crate::task_sync::{GroupCommit, Mutex, MutexGuard, Signal};
 
 /// The state of the checkpoint files, on shard 0.
 pub(crate) struct CheckpointWriter<S: ShardSys> {
     shard: Rc<Shard<S>>,
-    /// One task at a time writes the files.
-    pub(crate) mutex: Mutex,
-    /// Calls that arrive during a write share the next one.
-    writes: GroupCommit,
-    /// The highest offset that any file may have for a partition; 0 if it is missing.
-    highest: RefCell<BTreeMap<LogName, Offset>>,
+    directories: Vec<DirectoryFiles>,
     /// The start has opened its logs. A write before that would drop the entries of the others.
     are_logs_opened: Cell<bool>,
     logs_opened: Signal,
 }
 
+/// The checkpoint files of one data directory.
+#[derive(Default)]
+struct DirectoryFiles {
+    /// One task at a time writes the files.
+    mutex: Mutex,
+    /// Calls that arrive during a write share the next one.
+    writes: GroupCommit,
+    /// The highest offset that any file may have for a partition; 0 if it is missing.
+    highest: RefCell<BTreeMap<LogName, Offset>>,
+}
+
 impl<S: ShardSys> CheckpointWriter<S> {
     pub(super) fn new(shard: &Rc<Shard<S>>) -> Self {
-        let (mutex, writes, highest, are_logs_opened, logs_opened) = Default::default();
-        Self { shard: Rc::clone(shard), mutex, writes, highest, are_logs_opened, logs_opened }
+        let directories = shard.settings.directories().map(|_| DirectoryFiles::default()).collect();
+        Self { shard: Rc::clone(shard), directories, are_logs_opened: Cell::new(false), logs_opened: Signal::default() }
+    }
+
+    /// Keeps every other task from writing the files.
+    pub(crate) async fn lock_all(&self) -> Vec<MutexGuard> {
+        let mut guards = Vec::new();
+        for files in &self.directories {
+            guards.push(files.mutex.lock().await);
+        }
+        guards
     }
 
     /// Lets [`write`](Self::write) proceed.
@@ -56,71 +72,64 @@ impl<S: ShardSys> CheckpointWriter<S> {
     }
 
     /// Notes offsets that the files have, or are about to get.
-    pub(crate) fn note(&self, offsets: impl Iterator<Item = (LogName, Offset)>) {
-        let mut highest = self.highest.borrow_mut();
+    pub(crate) fn note(&self, directory: usize, offsets: impl Iterator<Item = (LogName, Offset)>) {
+        let mut highest = self.directories[directory].highest.borrow_mut();
         for (name, offset) in offsets.filter(|(_, offset)| *offset > Offset(0)) {
             highest.entry(name).and_modify(|known| *known = offset.max(*known)).or_insert(offset);
         }
     }
 
-    fn may_be_beyond(&self, name: &LogName, end: Offset) -> bool {
-        self.highest.borrow().get(name).is_some_and(|highest| *highest > end)
-    }
-
-    /// Checkpoints the offsets of all logs. On success, the durable offsets are at least as new as this call.
-    pub(crate) async fn write(&self) -> Result<(), CheckpointError> {
+    /// Checkpoints the logs of a directory. On success, the durable offsets are at least as new as this call.
+    pub(crate) async fn write(&self, directory: usize) -> Result<(), CheckpointError> {
         while !self.are_logs_opened.get() {
             self.logs_opened.next().await;
         }
-        self.writes.share(|| self.gather_and_write()).await
+        self.directories[directory].writes.share(|| self.gather_and_write(directory)).await
     }
 
-    async fn gather_and_write(&self) -> Result<(), CheckpointError> {
+    async fn gather_and_write(&self, directory: usize) -> Result<(), CheckpointError> {
+        let files = &self.directories[directory];
         // Order: offsets that are gathered after the wait are not older than those that were written before.
-        let _guard = self.mutex.lock().await;
+        let _guard = files.mutex.lock().await;
         if self.shard.stopping.get() {
             return Err(CheckpointError::Stopping);
         }
-        let checkpoint_offsets = self.shard.checkpoint_offsets(self.shard.all_shards()).await;
-        let highest: Vec<_> = checkpoint_offsets.iter().map(CheckpointOffsets::highest).collect();
         let start = Arc::clone(&self.shard.catalog().start);
-        let written =
-            start.directories.write_checkpoints(&self.shard.sys, &self.shard.open_files, checkpoint_offsets).await;
+        let logs = start.directories.logs_in(directory, &self.shard.checkpoint_offsets(self.shard.all_shards()).await);
+        let write = || checkpoints::write(&self.shard.sys, &start.directories.0[directory].path, &logs);
+        let written = self.shard.open_files.retry(&self.shard.sys, write).await;
         // After a failure, some files may still have the old entries.
         if written.is_ok() {
-            self.highest.take();
+            files.highest.take();
         }
-        self.note(highest.into_iter());
+        self.note(directory, logs.iter().map(CheckpointOffsets::highest));
         written.map_err(|error| CheckpointError::Io(Arc::new(error)))
     }
 
     /// Lowers the entries that lie beyond the ends of these logs. Touches no file if there are none.
-    pub(crate) async fn lower(&self, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
-        let _guard = self.mutex.lock().await;
-        ends.retain(|(name, end)| self.may_be_beyond(name, *end));
+    pub(crate) async fn lower(&self, directory: usize, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
+        let files = &self.directories[directory];
+        let _guard = files.mutex.lock().await;
+        ends.retain(|(name, end)| files.highest.borrow().get(name).is_some_and(|highest| highest > end));
         if ends.is_empty() {
             return Ok(());
         }
         let start = Arc::clone(&self.shard.catalog().start);
-        for (_, directory) in start.directories.of_partitions() {
-            self.shard
-                .open_files
-                .retry(&self.shard.sys, || checkpoints::lower(&self.shard.sys, &directory.path, &ends))
-                .await?;
-        }
-        self.highest.borrow_mut().extend(ends);
+        let lower = || checkpoints::lower(&self.shard.sys, &start.directories.0[directory].path, &ends);
+        self.shard.open_files.retry(&self.shard.sys, lower).await?;
+        files.highest.borrow_mut().extend(ends);
         Ok(())
     }
 }
 
 /// Returns the callback with which a log asks shard 0 to lower its checkpoint entries.
-pub(crate) fn lower_entries<S: ShardSys>(shard: &Rc<Shard<S>>) -> LowerEntries {
+pub(crate) fn lower_entries<S: ShardSys>(shard: &Rc<Shard<S>>, directory: usize) -> LowerEntries {
     let weak = Rc::downgrade(shard);
     Rc::new(move |name, end| {
         let shard = weak.upgrade();
         Box::pin(async move {
             let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
-            shard.call(FIRST_SHARD, LowerCheckpoints(vec![(name, end)])).await
+            shard.call(FIRST_SHARD, LowerCheckpoints(directory, vec![(name, end)])).await
         })
     })
 }

@@ -1,7 +1,8 @@
 //! The background tasks for retention and compaction.
 //!
-//! Each task handles one log of the shard at a time. Neither blocks requests: opens, uncached reads, syncs and renames
-//! run off the shard, and a helper thread scans the records.
+//! A shard has both for each data directory, so that a failed disk does not hold up the others. Each task handles one
+//! log at a time. Neither blocks requests: opens, uncached reads, syncs and renames run off the shard, and a helper
+//! thread scans the records.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,12 +20,12 @@ use crate::storage::PartitionLog;
 use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
 
 /// Periodically deletes segments that exceed the retention limits or lie below the log start offset.
-pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>) {
+pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
     let shard = &services.shard;
     let LogCleanupConfig { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_cleanup();
     shard.sys.sleep_until(shard.sys.now().plus_ms(initial_delay_ms)).await;
     while !shard.stopping.get() {
-        for log in shard.partitions.all() {
+        for log in logs_in(shard, directory) {
             retain_log(&services, &log).await;
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(retention_interval_ms)).await;
@@ -40,33 +41,34 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
 }
 
 /// Compacts logs until the node stops, the dirtiest first.
-pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>) {
+pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
     let shard = &services.shard;
     while !shard.stopping.get() {
         let config = shard.catalog().broker.log_cleanup();
-        if !(config.cleans && clean_dirtiest(&services, &config).await) {
+        if !(config.cleans && clean_dirtiest(&services, directory, &config).await) {
             shard.sys.sleep_until(shard.sys.now().plus_ms(config.cleaner_backoff_ms.max(1))).await;
         }
     }
 }
 
 /// Returns whether a log was cleaned. If so, the caller skips the backoff.
-async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanupConfig) -> bool {
+async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, config: &LogCleanupConfig) -> bool {
     let shard = &services.shard;
-    if dirtiest(shard).await.is_none() {
+    if dirtiest(shard, directory).await.is_none() {
         return false;
     }
     let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
     let _permit = permits.take(&shard.sys).await;
     // The logs may have changed during the wait.
-    let Some((log, dirty)) = dirtiest(shard).await else { return false };
+    let Some((log, dirty)) = dirtiest(shard, directory).await else { return false };
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
-    if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints).await {
+    if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory)).await {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
         return false;
     }
+    let cleaners = usize::from(shard.sys.shards()) * shard.settings.log_directories.len().max(1);
     let limits = CleaningLimits {
-        key_bytes: config.key_bytes / usize::from(shard.sys.shards()).min(CLEANINGS_AT_ONCE_MAX as usize),
+        key_bytes: config.key_bytes / cleaners.min(CLEANINGS_AT_ONCE_MAX as usize),
         key_load: config.key_load,
         bytes_per_second: config.bytes_per_second,
         cleaned_by_others: cleaned_by_others(shard, &log).await,
@@ -83,10 +85,10 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanup
     }
 }
 
-async fn dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>) -> Option<(Rc<PartitionLog<S>>, DirtyLog)> {
+async fn dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, directory: usize) -> Option<(Rc<PartitionLog<S>>, DirtyLog)> {
     let rank = |dirty: &DirtyLog| (dirty.is_overdue, dirty.cleanable.dirty_ratio);
     let mut dirtiest: Option<(Rc<PartitionLog<S>>, DirtyLog)> = None;
-    for log in shard.partitions.all() {
+    for log in logs_in(shard, directory) {
         match log.dirty().await {
             Ok(Some(dirty)) if dirtiest.as_ref().is_none_or(|(_, most)| rank(&dirty) > rank(most)) => {
                 dirtiest = Some((log, dirty));
@@ -98,4 +100,9 @@ async fn dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>) -> Option<(Rc<PartitionLog<
         }
     }
     dirtiest
+}
+
+fn logs_in<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<Rc<PartitionLog<S>>> {
+    let catalog = shard.catalog();
+    shard.partitions.all().into_iter().filter(|log| catalog.start.directories.index_of(log) == directory).collect()
 }

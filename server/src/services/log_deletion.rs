@@ -39,8 +39,11 @@ enum Files<S: ShardSys> {
 
 impl<S: ShardSys> Files<S> {
     fn refused(catalog: &Catalog, directory_index: usize, topic: &Topic) -> Self {
-        let root = catalog.start.directories.0[directory_index].path.clone();
-        Self::Refused { root, topic: topic.image.name.to_string() }
+        let directory = &catalog.start.directories.0[directory_index];
+        if directory.is_offline() {
+            return Self::Unopened;
+        }
+        Self::Refused { root: directory.path.clone(), topic: topic.image.name.to_string() }
     }
 }
 
@@ -62,13 +65,14 @@ impl<S: ShardSys> Services<S> {
             return None;
         }
         start.refused_logs.remove(&key);
+        start.log_locations.remove(key);
         let (name, files) = match log? {
             Ok(log) => {
                 self.give_up_roles(&log);
                 (log.name.clone(), self.close_files(log))
             }
             // The next topic of that name would be refused for the same files.
-            Err(UnopenedLog { directory_index, cause: OpenFailure::Content }) => {
+            Err(UnopenedLog { directory_index, cause: OpenFailure::Content | OpenFailure::Lost }) => {
                 let topic = before.topic_by_id(key.topic)?;
                 (topic.partition_name(key.index), Files::refused(before, directory_index, topic))
             }
@@ -81,6 +85,7 @@ impl<S: ShardSys> Services<S> {
 
     /// Deletes a log that left the shard while it was being opened.
     pub(super) fn delete_late(self: &Rc<Self>, key: PartitionKey, topic: &Topic, opened: Opened<S>) {
+        self.shard.catalog().start.log_locations.remove(key);
         let files = match opened {
             Ok(log) => self.close_files(log),
             Err((directory_index, error)) if is_unusable_log(&error) => {

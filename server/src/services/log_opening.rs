@@ -21,6 +21,7 @@ use corelane_core::protocol::ErrorCode;
 
 use super::Services;
 use super::checkpoint_writer::lower_entries;
+use super::lost_logs::{self, is_unreported_loss};
 use super::slow_logs::{for_each_log, while_progressing};
 use crate::catalog::{Catalog, Topic};
 use crate::error_hints::{WithRemedy, lacks_descriptors};
@@ -29,9 +30,11 @@ use crate::shard::ShardSys;
 use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::FIRST_SHARD;
+use crate::storage::files::directory::has_log;
+use crate::storage::files::log_locations::Location;
 use crate::storage::read::watches::WatchId;
 use crate::storage::recovery::open::{self, OpenOptions};
-use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log};
+use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log, unusable_log};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
@@ -113,7 +116,11 @@ impl<S: ShardSys> Services<S> {
     /// Serves the logs whose attempts have ended.
     async fn complete(self: Rc<Self>, new: Rc<NewLogs<S>>) {
         let attempts = new.ended.take();
-        self.lower_checkpoints(attempts.iter().filter_map(|attempt| attempt.opened.as_ref().ok()).collect()).await;
+        let directories = &new.catalog.start.directories;
+        for (index, _) in directories.of_partitions() {
+            let logs = attempts.iter().filter_map(|attempt| attempt.opened.as_ref().ok());
+            self.lower_checkpoints(index, logs.filter(|log| directories.index_of(log) == index).collect()).await;
+        }
         if !new.is_late.get() {
             return attempts.iter().for_each(|attempt| self.note_attempt(attempt));
         }
@@ -134,11 +141,11 @@ impl<S: ShardSys> Services<S> {
         self.take_first_roles(&kept).await;
     }
 
-    async fn lower_checkpoints(&self, logs: Vec<&Rc<PartitionLog<S>>>) {
+    async fn lower_checkpoints(&self, directory_index: usize, logs: Vec<&Rc<PartitionLog<S>>>) {
         let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
         let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
         // One call for all of them is enough, unless it fails.
-        if !logs.is_empty() && self.shard.call(FIRST_SHARD, LowerCheckpoints(ends)).await.is_err() {
+        if !logs.is_empty() && self.shard.call(FIRST_SHARD, LowerCheckpoints(directory_index, ends)).await.is_err() {
             all_of(logs.into_iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
         }
     }
@@ -187,30 +194,66 @@ impl<S: ShardSys> Services<S> {
     }
 
     async fn open_log(self: &Rc<Self>, catalog: &Catalog, key: PartitionKey, topic: &Topic) -> Opened<S> {
+        let start = &catalog.start;
+        let location = start.log_locations.get(key);
         let node = self.shard.settings.config.node_id;
-        let partition = topic.image.partition(key.index);
-        let sole_leadership = partition.and_then(|partition| catalog.sole_leadership(partition));
-        let wanted = partition.and_then(|partition| {
-            let replica = partition.replicas.iter().position(|id| *id == node)?;
-            partition.directories.get(replica).copied()
-        });
-        let (directories, name) = (&catalog.start.directories, topic.partition_name(key.index));
-        let directory_index = directories.choose(&self.shard.sys, &self.shard.directories, &name, wanted).await?;
-        if topic.settings.is_tiered {
-            return Err((directory_index, unusable::tiered_storage()));
+        let wanted = topic.image.partition(key.index).and_then(|partition| partition.assigned_directory(node));
+        let index = match location.directory {
+            Some(index) => index,
+            None => start.directories.choose(&self.shard.sys, &self.shard.directories, wanted).await,
+        };
+        // A failed attempt may leave files, so the next one stays in this directory.
+        start.log_locations.set(key, Location { directory: Some(index), ..location.clone() });
+        // Order: the next choice counts this log.
+        self.shard.directories[index].add_log();
+        let opened = match location.refusal {
+            _ if topic.settings.is_tiered => Err(unusable::tiered_storage()),
+            Some(refusal) => Err(unusable_log(refusal)),
+            None if start.directories.0[index].is_offline() => {
+                Err(unusable_log("all data directories are offline; repair one, and start the broker again"))
+            }
+            None if location.is_of_start => self.open_unless_lost(catalog, key, topic, index).await,
+            None => self.open_in(catalog, key, topic, index).await,
+        };
+        opened.inspect_err(|_| self.shard.directories[index].remove_log()).map_err(|error| (index, error))
+    }
+
+    async fn open_unless_lost(
+        self: &Rc<Self>,
+        catalog: &Catalog,
+        key: PartitionKey,
+        topic: &Topic,
+        directory_index: usize,
+    ) -> io::Result<Rc<PartitionLog<S>>> {
+        let folder = catalog.start.directories.0[directory_index].path.join(topic.partition_name(key.index));
+        let exists = has_log(&self.shard.sys, &folder, key).await?;
+        if !exists {
+            // Order: a new segment would hide the loss from the next start.
+            lost_logs::check(catalog, topic, key, directory_index, None)?;
         }
-        let (directory, of_shard) = (&directories.0[directory_index], &self.shard.directories[directory_index]);
-        let (root, root_syncs) = (&directory.path, &of_shard.syncs);
-        let was_tried = self.shard.partitions.open_failure(key).is_some();
+        let log = self.open_in(catalog, key, topic, directory_index).await?;
+        if exists {
+            lost_logs::check(catalog, topic, key, directory_index, Some(log.machine.borrow().log_end()))?;
+        }
+        Ok(log)
+    }
+
+    async fn open_in(
+        self: &Rc<Self>,
+        catalog: &Catalog,
+        key: PartitionKey,
+        topic: &Topic,
+        directory_index: usize,
+    ) -> io::Result<Rc<PartitionLog<S>>> {
+        let sole_leadership = topic.image.partition(key.index).and_then(|partition| catalog.sole_leadership(partition));
+        let directory = &catalog.start.directories.0[directory_index];
+        let root = &directory.path;
+        let root_syncs = &self.shard.directories[directory_index].syncs;
         // The last attempt may have failed to sync the new directory's name, and `open` assumes that an existing one is
         // durable.
-        if was_tried {
-            root_syncs
-                .share(|| self.shard.sys.sync_directory(root.clone()))
-                .await
-                .map_err(|error| (directory_index, error))?;
+        if self.shard.partitions.open_failure(key).is_some() {
+            root_syncs.share(|| self.shard.sys.sync_directory(root.clone())).await?;
         }
-        of_shard.add_log();
         let (fetches, shares) = (Rc::downgrade(&self.fetches), Rc::downgrade(&self.shares));
         let notify = Rc::new(move |watch| match watch {
             WatchId::Subscription { shard, subscription, row } => {
@@ -240,7 +283,7 @@ impl<S: ShardSys> Services<S> {
             node: self.shard.settings.config.node_id,
             checkpoints: &directory.checkpoints,
             is_cache: false,
-            lower_entries: lower_entries(&self.shard),
+            lower_entries: lower_entries(&self.shard, directory_index),
             stages: Rc::clone(&self.shard.counters.stages),
             traffic: self.shard.counters.traffic.of(key.topic),
             may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
@@ -250,10 +293,7 @@ impl<S: ShardSys> Services<S> {
             verify_with_coordinator,
             on_progress: sole_leadership.is_none().then(|| self.leading.on_progress()),
         };
-        open::open(&self.shard.sys, options)
-            .await
-            .inspect_err(|_| of_shard.remove_log())
-            .map_err(|error| (directory_index, error))
+        open::open(&self.shard.sys, options).await
     }
 
     /// Records the failure and logs it once. The open is retried every second, unless the log's content is refused.
@@ -261,6 +301,7 @@ impl<S: ShardSys> Services<S> {
         self.shard.open_files.close_files_after(error);
         let cause = match error {
             error if is_unusable_log(error) => OpenFailure::Content,
+            error if is_unreported_loss(error) => OpenFailure::Lost,
             error if lacks_descriptors(error) => OpenFailure::Busy,
             // Our own error for a name in deletion. EBUSY from the system is a failure of the device.
             error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
@@ -270,6 +311,9 @@ impl<S: ShardSys> Services<S> {
         if cause == OpenFailure::Content {
             report_unusable_log(name, error);
             self.shard.catalog().start.refused_logs.add(key);
+        } else if cause == OpenFailure::Lost {
+            // The task that reports directories looks at the logs again.
+            self.shard.catalog().start.late_openings.fetch_add(1, Ordering::Release);
         } else if is_first {
             let error = WithRemedy(error);
             tracing::error!(target: LOGGER, partition = %name, %error, "log could not be opened");

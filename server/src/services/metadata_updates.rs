@@ -1,12 +1,9 @@
 //! Keeps the logs of a shard in step with the metadata: opens those that are new, removes those that are gone.
 
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
-use corelane_core::log::PreviousRun;
-use corelane_core::log::names::PartitionDirectory;
 use corelane_core::metadata::{self, MetadataDelta};
 use corelane_core::protocol::KafkaString;
 
@@ -17,7 +14,7 @@ use crate::shard::ShardSys;
 use crate::shard::errors::CloseError;
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::owner_of;
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
+use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::recovery::unusable;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::subscription::state::Fetcher;
@@ -185,7 +182,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    pub(crate) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, CloseError> {
+    pub(crate) async fn close_logs(&self) -> (Vec<CheckpointOffsets>, Vec<CloseError>) {
         let _guard = loop {
             // Order: a log that is opened late needs the mutex, also if it was deleted meanwhile.
             self.shard.partitions.openings_ended().await;
@@ -199,40 +196,19 @@ impl<S: ShardSys> Services<S> {
         let logs = self.shard.partitions.all();
         self.shard.open_files.close_unneeded();
         // A log that is fenced or refused must not keep the others from being synced.
-        let mut all_closed = Ok(());
+        let mut errors = Vec::new();
+        let catalog = self.shard.catalog();
         for part in logs.chunks(LOGS_AT_ONCE_MAX) {
             let closed = all_of(part.iter().map(|log| log.close()).collect()).await;
             for (log, result) in part.iter().zip(closed) {
-                all_closed =
-                    all_closed.and(result.map_err(|source| CloseError { partition: log.name.clone(), source }));
+                let directory_index = catalog.start.directories.index_of(log);
+                errors.extend(result.err().map(|source| CloseError {
+                    partition: log.name.clone(),
+                    directory_index,
+                    source,
+                }));
             }
         }
-        all_closed?;
-        let catalog = self.shard.catalog();
-        let mut clean = Vec::new();
-        for checkpoint_offsets in self.shard.partitions.checkpoint_offsets(&catalog) {
-            if !self.needs_recovery(&catalog, &checkpoint_offsets).await {
-                clean.push(checkpoint_offsets);
-            }
-        }
-        Ok(clean)
-    }
-
-    /// Whether a log must be recovered by the next start, although all open logs are closed.
-    async fn needs_recovery(&self, catalog: &Catalog, checkpoint_offsets: &CheckpointOffsets) -> bool {
-        let directory = &catalog.start.directories.0[checkpoint_offsets.directory];
-        match checkpoint_offsets.availability {
-            Availability::Open => false,
-            Availability::Failed => true,
-            // A refused log is as the last run left it.
-            Availability::Refused if directory.checkpoints.previous == PreviousRun::Stopped => false,
-            // A topic that was always tiered has no files here.
-            Availability::Refused => {
-                let path = directory
-                    .path
-                    .join(PartitionDirectory::live(&checkpoint_offsets.topic, checkpoint_offsets.index).name());
-                !self.shard.sys.list(path).await.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-            }
-        }
+        (self.shard.partitions.checkpoint_offsets(&catalog), errors)
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod control;
 pub(crate) mod housekeeping;
 mod log_deletion;
 mod log_opening;
+mod lost_logs;
 mod metadata_updates;
 pub(crate) mod node;
 mod role_changes;

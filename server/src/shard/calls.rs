@@ -267,16 +267,16 @@ calls! { <File>
     ReportLogs(Vec<PartitionKey>) -> Vec<controller::log_reports::LogReport>;
     /// Returns the checkpoint offsets of the shard's logs.
     GetCheckpointOffsets -> Vec<CheckpointOffsets>;
-    /// Writes the checkpoint files of all logs. Goes to shard 0.
-    WriteCheckpoints -> Result<(), CheckpointError>;
-    /// Lowers the checkpoints that lie beyond the ends of these logs. Goes to shard 0.
-    LowerCheckpoints(Vec<(LogName, Offset)>) -> io::Result<()>;
+    /// Writes the checkpoint files of one data directory. Goes to shard 0.
+    WriteCheckpoints(usize) -> Result<(), CheckpointError>;
+    /// Lowers the checkpoints that lie beyond the ends of these logs of one data directory. Goes to shard 0.
+    LowerCheckpoints(usize, Vec<(LogName, Offset)>) -> io::Result<()>;
     /// Logs the shard's statistics.
     LogStats -> ();
     /// Answers the requests in progress, then ends every connection.
     StopServing -> ();
-    /// Finishes all appends, syncs everything and closes the logs. The error names what could not be synced.
-    CloseLogs -> Result<Vec<CheckpointOffsets>, CloseError>;
+    /// Finishes all appends, syncs everything and closes the logs. The errors name what could not be synced.
+    CloseLogs -> (Vec<CheckpointOffsets>, Vec<CloseError>);
 }
 
 /// A call that is being served.

@@ -63,5 +63,6 @@ pub enum CheckpointError {
 #[error("{partition}: {source}")]
 pub struct CloseError {
     pub(crate) partition: String,
+    pub(crate) directory_index: usize,
     pub(crate) source: io::Error,
 }

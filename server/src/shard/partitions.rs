@@ -39,6 +39,8 @@ pub(crate) enum OpenFailure {
     Busy,
     /// The log is [refused](crate::storage::recovery::unusable). It is not tried again.
     Content,
+    /// The log has [lost records](crate::services::lost_logs), and the controllers do not know that yet.
+    Lost,
 }
 
 /// The partitions of one shard.
@@ -174,10 +176,11 @@ impl<S: ShardSys> Partitions<S> {
         let unopened = unopened.iter().filter(|(key, _)| !matches!(openings.get(key), Some(Some(_))));
         let unopened = unopened.filter_map(|(key, log)| {
             let name = &catalog.topic_by_id(key.topic)?.image.name;
-            let mut known = start.directories.of_partitions().filter(|(_, it)| it.checkpoints.has(name, key.index));
             let (directory, availability) = match log.cause {
                 OpenFailure::Content => (log.directory_index, Availability::Refused),
-                OpenFailure::Device | OpenFailure::Busy => (known.next()?.0, Availability::Failed),
+                OpenFailure::Lost => (log.directory_index, Availability::Lost),
+                OpenFailure::Device => (log.directory_index, Availability::Failed),
+                OpenFailure::Busy => (start.log_locations.get(*key).directory?, Availability::Failed),
             };
             let checkpoint_offsets =
                 start.directories.0.get(directory)?.checkpoints.checkpoint_offsets(name, key.index, availability);

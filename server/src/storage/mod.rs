@@ -47,7 +47,8 @@
 //! | | `segment_lock` | keeps readers out while files are replaced |
 //! | | `leader_epoch_file` | stores the leader epochs of a partition |
 //! | | `directory` | creates, renames and removes the directory of a partition |
-//! | | `log_directories` | assigns logs to the node's data directories |
+//! | | `log_directories` | knows which data directories work, and chooses one for a new log |
+//! | | `log_locations` | holds the data directory of each log |
 //! | | `checkpoints` | stores the offsets of all partitions in a data directory |
 //!
 //! `report` describes the state of a log for metrics.

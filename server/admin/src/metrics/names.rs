@@ -127,7 +127,7 @@ metrics! {
         STABLE_OFFSET_LAG: Gauge "laststableoffsetlag", "Offsets that readers of committed data do not see yet.";
     }
     ["kafka_log_logmanager_"] {
-        OFFLINE_DIRECTORIES: Gauge "offlinelogdirectorycount", "Data directories with a log that takes no records.";
+        OFFLINE_DIRECTORIES: Gauge "offlinelogdirectorycount", "Data directories that take no records.";
     }
     ["kafka_log_logflushstats_"] {
         FLUSH_MS: Gauge "logflushrateandtimems", "Milliseconds that syncs of the last minutes took.";

@@ -119,7 +119,9 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     page.single(&n::ISR_SHRINKS, changes().map(|changes| changes.shrinks).sum::<u64>());
     page.single(&n::ISR_EXPANDS, changes().map(|changes| changes.expands).sum::<u64>());
     let failing = replicas.iter().filter_map(|replica| replica.log).filter(|log| log.is_failing);
-    let directories: BTreeSet<usize> = failing.map(|log| log.directory).collect();
+    let reported = reports.shards.iter().flat_map(|shard| &shard.directories).enumerate();
+    let failed = reported.filter(|(_, directory)| directory.is_failing).map(|(index, _)| index);
+    let directories: BTreeSet<usize> = failing.map(|log| log.directory).chain(failed).collect();
     page.single(&n::OFFLINE_DIRECTORIES, directories.len());
     write_unsynced(page, &replicas);
 

@@ -38,6 +38,8 @@ pub enum Availability {
     Failed,
     /// It was refused for its content, and stays offline until the next start.
     Refused,
+    /// It has lost records, and is opened once the controllers know that.
+    Lost,
 }
 
 /// The offsets of one partition that the checkpoint files have.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use corelane_core::base::PartitionIndex;
-use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
+use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile, SegmentFileKind};
 use corelane_core::log::partition_metadata::PartitionMetadata;
 use corelane_core::protocol::ErrorCode;
 
@@ -59,6 +59,21 @@ pub(in crate::storage) async fn ensure_owned<S: Sys>(
     root_syncs.share(|| sys.sync_directory(root.to_owned())).await
 }
 
+/// Whether a directory has a segment, and does not belong to another topic of the same name.
+pub(crate) async fn has_log<S: Sys>(sys: &S, directory: &Path, key: PartitionKey) -> io::Result<bool> {
+    let entries = match sys.list(directory.to_owned()).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        entries => entries?,
+    };
+    let mut files = entries.iter().filter_map(|entry| SegmentFile::parse(&entry.name));
+    Ok(files.any(|file| file.kind == SegmentFileKind::Log) && !is_of_other_topic(sys, directory, key).await?)
+}
+
+async fn is_of_other_topic<S: Sys>(sys: &S, directory: &Path, key: PartitionKey) -> io::Result<bool> {
+    let metadata = sys.read_file(directory.join(PARTITION_METADATA)).await?.unwrap_or_default();
+    Ok(PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|found| found.topic_id != key.topic))
+}
+
 /// Makes the name of a renamed directory unique.
 fn unique<S: Sys>(sys: &S) -> String {
     format!("{:016x}{:016x}", sys.random(), sys.random())
@@ -81,8 +96,7 @@ pub(crate) async fn retire_refused<S: Sys>(
     key: PartitionKey,
 ) -> io::Result<Option<PathBuf>> {
     let directory = root.join(PartitionDirectory::live(topic, key.index).name());
-    let metadata = sys.read_file(directory.join(PARTITION_METADATA)).await?.unwrap_or_default();
-    if PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|found| found.topic_id != key.topic) {
+    if is_of_other_topic(sys, &directory, key).await? {
         return Ok(None);
     }
     match rename_as_deleted(sys, root, topic, key.index).await {

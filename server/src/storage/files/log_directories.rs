@@ -1,37 +1,98 @@
-//! The data directories of a node, and which of them the log of a partition is in.
+//! The data directories of a node: which of them work, and which gets a new log.
 //!
-//! Most nodes have one; there may be one for each disk. Nothing moves between them.
+//! Most nodes have one; there may be one for each disk. Nothing moves between them. A directory is *failing* while it
+//! takes no records. It is *offline* if the start could not use it, and is then not touched until the next start.
 
 use std::cell::Cell;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::{fmt, io};
 
-use corelane_core::base::{ShardId, Uuid};
+use corelane_core::base::{Offset, PartitionIndex, ShardId, Uuid};
+use corelane_core::limits::{DIRECTORY_PROBE_MS_MAX, RESUME_FREE_BYTES};
+use corelane_core::log::PreviousRun;
 
-use super::checkpoints::{self, CheckpointOffsets, Checkpoints};
-use super::open_files::OpenFiles;
+use super::checkpoints::{Availability, CheckpointOffsets, Checkpoints, LogName};
+use super::run_file;
+use crate::error_hints::{WithRemedy, lacks_descriptors};
+use crate::shared_set::SharedSet;
 use crate::storage::PartitionLog;
-use crate::sys::Sys;
-use crate::task_sync::GroupCommit;
+use crate::sys::{DiskSpace, OpenMode, Sys};
+use crate::task_sync::{Either, GroupCommit, all_of, first_of};
 
 /// A data directory as the start found it.
 #[derive(Clone, Debug)]
 pub(crate) struct LogDirectory {
     pub(crate) path: PathBuf,
-    /// The id that the metadata uses for it (`directory.id`).
+    /// The id that the metadata uses for it (`directory.id`); zero if it could not be read.
     pub(crate) id: Uuid,
     pub(crate) checkpoints: Checkpoints,
     /// Partitions are kept here. Only a directory of `metadata.log.dir` may have none.
     pub(crate) has_partitions: bool,
-    /// The number of logs in it that refuse appends, across all shards.
-    pub(crate) failing_logs: Arc<AtomicUsize>,
+    pub(crate) shared: Arc<DirectoryState>,
+}
+
+/// The state of a data directory that all shards share.
+#[derive(Debug, Default)]
+pub(crate) struct DirectoryState {
+    /// The number of logs in it that refuse appends.
+    failing_logs: AtomicUsize,
+    has_failed_probe: AtomicBool,
+    is_offline: AtomicBool,
+    /// Refused logs of another directory that have a copy here.
+    pub(crate) duplicates: SharedSet<LogName>,
 }
 
 impl LogDirectory {
-    fn is_failing(&self) -> bool {
-        self.failing_logs.load(Ordering::Relaxed) > 0
+    pub(crate) fn is_failing(&self) -> bool {
+        self.shared.failing_logs.load(Ordering::Relaxed) > 0
+            || self.shared.has_failed_probe.load(Ordering::Relaxed)
+            || self.is_offline()
+    }
+
+    pub(crate) fn is_offline(&self) -> bool {
+        self.shared.is_offline.load(Ordering::Relaxed)
+    }
+
+    /// Gives the directory up for this run. None of its logs may be open.
+    pub(crate) fn take_offline(&self, error: &dyn fmt::Display) {
+        self.shared.is_offline.store(true, Ordering::Relaxed);
+        tracing::error!(path = %self.path.display(), %error,
+            "this data directory is offline; repair or replace its disk, or take it out of log.dirs, and start again");
+    }
+
+    /// A file system that the kernel has shut down or made read-only still reports its space, but opens no file for
+    /// writing.
+    async fn probe<S: Sys>(&self, sys: &S) -> io::Result<DiskSpace> {
+        match sys.open(self.path.join(run_file::NAME), OpenMode::Write).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound && !lacks_descriptors(&error) => Err(error),
+            _ => sys.disk_space(self.path.clone()).await,
+        }
+    }
+
+    /// Notices a failure of the file system, or its end, also if no log writes to it.
+    pub(crate) async fn check<S: Sys>(&self, sys: &S) {
+        let probed = self.probe(sys).await;
+        let had_failed = self.shared.has_failed_probe.swap(probed.is_err(), Ordering::Relaxed);
+        if let Some(error) = probed.err().filter(|_| !had_failed) {
+            tracing::error!(path = %self.path.display(), error = %WithRemedy(&error), "this data directory has failed");
+        }
+    }
+
+    /// The space on the file system; `None` if that has failed or hangs.
+    pub(crate) async fn space<S: Sys>(&self, sys: &S) -> Option<DiskSpace> {
+        if self.is_offline() {
+            return None;
+        }
+        match first_of(self.probe(sys), sys.sleep_until(sys.now().plus_ms(DIRECTORY_PROBE_MS_MAX))).await {
+            Either::First(space) => space.ok(),
+            Either::Second(()) => None,
+        }
+    }
+
+    async fn takes_records<S: Sys>(&self, sys: &S) -> bool {
+        !self.is_failing() && self.space(sys).await.is_some_and(|space| space.usable_bytes >= RESUME_FREE_BYTES)
     }
 }
 
@@ -73,9 +134,14 @@ impl LogDirectories {
         self.0.iter().enumerate().filter(|(_, directory)| directory.has_partitions)
     }
 
+    /// The directories that are not offline, with their indexes.
+    pub(crate) fn online(&self) -> impl Iterator<Item = (usize, &LogDirectory)> {
+        self.0.iter().enumerate().filter(|(_, directory)| !directory.is_offline())
+    }
+
     /// The ids of the directories that hold partitions, as a broker registration lists them.
     pub(crate) fn ids(&self) -> Vec<Uuid> {
-        let mut ids: Vec<Uuid> = self.of_partitions().map(|(_, directory)| directory.id).collect();
+        let mut ids: Vec<Uuid> = self.online().filter(|(_, it)| it.has_partitions).map(|(_, it)| it.id).collect();
         ids.sort_unstable();
         ids
     }
@@ -93,16 +159,16 @@ impl LogDirectories {
         for ((directory, of_shard), now) in self.0.iter().zip(uses).zip(failing) {
             let before = of_shard.failing_logs.replace(*now);
             if *now > before {
-                directory.failing_logs.fetch_add(now - before, Ordering::Relaxed);
+                directory.shared.failing_logs.fetch_add(now - before, Ordering::Relaxed);
             } else if *now < before {
-                directory.failing_logs.fetch_sub(before - now, Ordering::Relaxed);
+                directory.shared.failing_logs.fetch_sub(before - now, Ordering::Relaxed);
             }
         }
     }
 
-    /// The directories in which a log refuses appends.
+    /// The directories that take no records, as far as their ids are known.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &LogDirectory> {
-        self.0.iter().filter(|directory| directory.is_failing())
+        self.0.iter().filter(|directory| directory.is_failing() && directory.id != Uuid::ZERO)
     }
 
     /// Whether this log, or another one in its directory, takes no records.
@@ -110,57 +176,48 @@ impl LogDirectories {
         self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_failing)
     }
 
-    /// Chooses the directory for the log whose folder is called `name`. Prefers the one that has the folder, then the
-    /// `wanted` one, then the one in which this shard has the fewest logs.
-    ///
-    /// # Errors
-    /// The directory at the returned index cannot be read. The log may be there, and an empty one elsewhere would hide
-    /// it.
-    pub(crate) async fn choose<S: Sys>(
-        &self,
-        sys: &S,
-        uses: &[DirectoryUse],
-        name: &str,
-        wanted: Option<Uuid>,
-    ) -> Result<usize, (usize, io::Error)> {
-        if self.0.len() == 1 {
-            return Ok(0);
+    /// Chooses the directory for a new log. Prefers those that take records, then the `wanted` one, then the one in
+    /// which this shard has the fewest logs.
+    pub(crate) async fn choose<S: Sys>(&self, sys: &S, uses: &[DirectoryUse], wanted: Option<Uuid>) -> usize {
+        let candidates: Vec<_> = self.of_partitions().collect();
+        if let [(only, _)] = *candidates {
+            return only;
         }
-        for (index, directory) in self.of_partitions() {
-            match sys.list(directory.path.join(name)).await {
-                Ok(_) => return Ok(index),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err((index, error)),
-            }
-        }
-        if let Some((index, _)) = self.of_partitions().find(|(_, directory)| Some(directory.id) == wanted) {
-            return Ok(index);
-        }
+        let work = all_of(candidates.iter().map(|(_, directory)| directory.takes_records(sys)).collect()).await;
         // Shards begin at different directories, so that their first logs do not meet in one.
         let ShardId(shard) = sys.shard();
         let rotated = |index: usize| (index + usize::from(shard)) % self.0.len();
         let logs = |index: usize| uses.get(index).map_or(0, |of_shard| of_shard.logs.get());
-        let fewest = self.of_partitions().min_by_key(|(index, _)| (logs(*index), rotated(*index)));
-        Ok(fewest.map_or(0, |(index, _)| index))
+        let best = candidates.into_iter().zip(work).min_by_key(|((index, directory), works)| {
+            let has_failed = directory.shared.has_failed_probe.load(Ordering::Relaxed);
+            (directory.is_offline(), has_failed, !works, Some(directory.id) != wanted, logs(*index), rotated(*index))
+        });
+        best.map_or(0, |((index, _), _)| index)
     }
 
-    /// Replaces the checkpoint files of each directory with the offsets of its logs.
-    ///
-    /// # Errors
-    /// A directory cannot be written. The directories before it were written.
-    pub(crate) async fn write_checkpoints<S: Sys>(
-        &self,
-        sys: &S,
-        open_files: &OpenFiles<S>,
-        mut checkpoint_offsets: Vec<CheckpointOffsets>,
-    ) -> io::Result<()> {
-        checkpoint_offsets.sort_by_key(|checkpoint_offsets| checkpoint_offsets.directory);
-        for (index, directory) in self.0.iter().enumerate() {
-            let from = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory < index);
-            let to = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory <= index);
-            let checkpoint_offsets = checkpoint_offsets.get(from..to).unwrap_or_default();
-            open_files.retry(sys, || checkpoints::write(sys, &directory.path, checkpoint_offsets)).await?;
+    /// Selects the logs of one directory. The second copy of a refused log keeps the offsets that the start found.
+    pub(crate) fn logs_in(&self, index: usize, logs: &[CheckpointOffsets]) -> Vec<CheckpointOffsets> {
+        let LogDirectory { checkpoints, shared, .. } = &self.0[index];
+        let select = |log: &CheckpointOffsets| match log.availability {
+            _ if log.directory == index => Some(log.clone()),
+            Availability::Refused if shared.duplicates.contains(&(log.topic.clone(), log.index)) => {
+                let found = checkpoints.checkpoint_offsets(&log.topic, log.index, log.availability);
+                Some(CheckpointOffsets { directory: index, ..found })
+            }
+            _ => None,
+        };
+        logs.iter().filter_map(select).collect()
+    }
+
+    /// The offset that the log in directory `index` had reached in an earlier run, as far as the checkpoints know.
+    pub(crate) fn checkpointed_end(&self, index: usize, topic: &str, partition: PartitionIndex) -> Offset {
+        let own = &self.0[index].checkpoints;
+        let end = |it: &Checkpoints| it.recovery_point(topic, partition).max(it.high_watermark(topic, partition));
+        if own.has(topic, partition) {
+            return end(own);
         }
-        Ok(())
+        // It may have been moved by hand. After a crash, an entry elsewhere may be that of a deleted topic.
+        let stopped = self.0.iter().map(|it| &it.checkpoints).filter(|it| it.previous == PreviousRun::Stopped);
+        stopped.map(end).max().unwrap_or(Offset(0))
     }
 }

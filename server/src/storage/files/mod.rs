@@ -5,6 +5,7 @@ pub(crate) mod directory;
 pub(crate) mod leader_epoch_file;
 pub(crate) mod log_directories;
 pub(crate) mod log_files;
+pub(crate) mod log_locations;
 pub(crate) mod open_files;
 pub(crate) mod run_file;
 pub(crate) mod segment_lock;

@@ -5,6 +5,7 @@
 //!   [relocation](crate::coordination::relocation). Releases of that format replace the file at each start, so the line
 //!   also goes when one of them has used the directory in between.
 //! - A broker of a cluster adds [`OF_CLUSTER`], because nothing else says so before it has partitions.
+//! - A node with several data directories counts the others, so that its next start notices one that was taken out.
 
 use std::io;
 use std::path::Path;
@@ -16,13 +17,16 @@ use crate::sys::Sys;
 /// Kafka's record of a clean stop, in each data directory.
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-const NAME: &str = ".corelane_run";
+pub(super) const NAME: &str = ".corelane_run";
 
 /// The second line.
 const RELOCATED: &str = "coordinators=kafka";
 
 /// The line of a broker of a cluster.
 const OF_CLUSTER: &str = "roles=broker";
+
+/// Precedes the number of other data directories.
+const OTHER_DIRECTORIES: &str = "other.directories=";
 
 /// The content of the file. The default is that of a missing file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,13 +37,20 @@ pub(crate) struct RunFile {
     pub(crate) is_relocated: bool,
     /// The node was a broker of a cluster.
     pub(crate) is_of_cluster: bool,
+    pub(crate) other_directories: usize,
 }
 
 impl RunFile {
     fn parse(text: &str) -> Self {
         let boot_id = text.lines().next().unwrap_or_default().to_owned();
         let has = |wanted: &str| text.lines().skip(1).any(|line| line == wanted);
-        Self { boot_id, is_relocated: has(RELOCATED), is_of_cluster: has(OF_CLUSTER) }
+        let others = text.lines().find_map(|line| line.strip_prefix(OTHER_DIRECTORIES)?.parse().ok());
+        Self {
+            boot_id,
+            is_relocated: has(RELOCATED),
+            is_of_cluster: has(OF_CLUSTER),
+            other_directories: others.unwrap_or(0),
+        }
     }
 
     fn to_text(&self) -> String {
@@ -47,6 +58,9 @@ impl RunFile {
         for (_, line) in [(self.is_relocated, RELOCATED), (self.is_of_cluster, OF_CLUSTER)].iter().filter(|(is, _)| *is)
         {
             text = format!("{}\n{line}\n", text.trim_end());
+        }
+        if self.other_directories > 0 {
+            text = format!("{}\n{OTHER_DIRECTORIES}{}\n", text.trim_end(), self.other_directories);
         }
         text
     }
@@ -75,8 +89,10 @@ mod tests {
 
     #[test]
     fn the_text_comes_back() {
-        for (is_relocated, is_of_cluster) in [(false, false), (true, false), (true, true), (false, true)] {
-            let run = RunFile { boot_id: "79e05564-ad94".to_owned(), is_relocated, is_of_cluster };
+        for (is_relocated, is_of_cluster, other_directories) in
+            [(false, false, 0), (true, false, 1), (true, true, 12), (false, true, 0)]
+        {
+            let run = RunFile { boot_id: "79e05564-ad94".to_owned(), is_relocated, is_of_cluster, other_directories };
             assert_eq!(RunFile::parse(&run.to_text()), run);
         }
         assert_eq!(RunFile::parse(""), RunFile::default());

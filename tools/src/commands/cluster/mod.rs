@@ -3,6 +3,7 @@
 //! Most output has the layout of the corresponding kafka-*.sh tool.
 
 mod elect;
+mod failed_directories;
 pub(crate) mod features;
 mod grow;
 mod local;
@@ -63,8 +64,8 @@ enum Action {
     Status {
         #[command(flatten)]
         common: Common,
-        /// Report the health in the exit status: 0 if all is well, 3 if a broker, voter or replica is missing, 4 if a
-        /// partition has no leader, and 1 if the brokers or controllers do not answer.
+        /// Report the health in the exit status: 0 if all is well, 3 if a broker, voter, disk or replica is missing, 4
+        /// if a partition has no leader, and 1 if the brokers or controllers do not answer.
         #[arg(long)]
         check: bool,
     },

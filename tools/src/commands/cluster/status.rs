@@ -11,6 +11,7 @@ use corelane_core::protocol::messages::describe_quorum_response::{PartitionData,
 use serde::Serialize;
 
 use super::describe_registered_brokers;
+use super::failed_directories::{self, FailedDirectory};
 use super::quorum::{describe_quorum, is_away, lag, silence_ms};
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
@@ -31,6 +32,7 @@ struct Status {
     brokers: Vec<Broker>,
     /// Partitions that are under-replicated or have no leader.
     lacking: Vec<Lacking>,
+    failed_directories: Vec<FailedDirectory>,
     /// `None` if no controller answers.
     quorum: Option<Quorum>,
 }
@@ -120,6 +122,7 @@ fn health(status: &Status, unreachable: &[&Broker]) -> ExitCode {
         ("partitions without a leader", leaderless),
         ("under-replicated partitions", status.lacking.len() - leaderless),
         ("unreachable brokers", unreachable.len()),
+        ("failed or full data directories", status.failed_directories.len()),
         ("fenced brokers", status.brokers.iter().filter(|broker| broker.fenced).count()),
         ("voters away", voters.filter(|voter| voter.away).count()),
     ];
@@ -150,6 +153,7 @@ fn print(status: &Status) -> Result<(), Failure> {
     });
     print_table(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "REPLICAS"], brokers)?;
     line("")?;
+    failed_directories::print(&status.failed_directories)?;
     if status.lacking.is_empty() {
         return line("All replicas are in sync.");
     }
@@ -289,5 +293,13 @@ fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
     };
     let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
     brokers.sort_by_key(|broker| broker.id);
-    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking, quorum: None })
+    let failed_directories = failed_directories::find(admin, brokers.iter().filter(|it| !it.fenced).map(|it| it.id));
+    Ok(Status {
+        cluster_id: cluster.cluster_id.to_string(),
+        controllers: Vec::new(),
+        brokers,
+        lacking,
+        failed_directories,
+        quorum: None,
+    })
 }

@@ -186,7 +186,11 @@ impl<'a> Directories<'a> {
         let voters = if is_standalone { vec![voters::standalone(config)?] } else { Vec::new() };
         let levels = Levels::default_for(config);
         let mut directories = Self { config, cluster_id, formatted, empty, voters, levels, users };
-        for directory in all(config) {
+        let usable = usable(config);
+        for failed in all(config).iter().filter(|directory| !usable.contains(directory)) {
+            note(format!("corelane: {} cannot be read, and is left as it is", failed.display()));
+        }
+        for directory in usable {
             match identity(&directory)? {
                 None => directories.empty.push(directory),
                 Some(found) => {
@@ -353,6 +357,16 @@ pub(crate) fn all(config: &BrokerConfig) -> Vec<PathBuf> {
     let mut directories: Vec<PathBuf> = config.log_dirs.iter().map(PathBuf::from).chain([metadata]).collect();
     directories.sort();
     directories.dedup();
+    directories
+}
+
+/// As [`all`], without the failed disks of a node that is formatted. The broker starts without those.
+pub(crate) fn usable(config: &BrokerConfig) -> Vec<PathBuf> {
+    let read = |directory: &Path| fs::read(directory.join(META_PROPERTIES));
+    let mut directories = all(config);
+    if read(Path::new(config.metadata_log_dir())).is_ok() {
+        directories.retain(|directory| read(directory).err().is_none_or(|error| error.kind() == ErrorKind::NotFound));
+    }
     directories
 }
 

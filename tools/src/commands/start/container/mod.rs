@@ -17,7 +17,7 @@ use rustix::fs::{Access, access};
 
 use self::quorum::INITIAL_CONTROLLERS;
 use self::secrets::Secrets;
-use crate::commands::format::{Directories, all, identity, random_id};
+use crate::commands::format::{Directories, identity, random_id, usable};
 use crate::support::broker_settings::{BrokerSettings, configure_with, read_file, read_small_text, refused};
 use crate::support::failure::Failure;
 use crate::support::java_options::JavaOptions;
@@ -129,7 +129,7 @@ impl Container {
 
     /// Formats new data directories if a cluster id or SCRAM users are given, or the node belongs to a cluster.
     pub(super) fn prepare(&self, config: &BrokerConfig) -> Result<(), Failure> {
-        let directories = all(config);
+        let directories = usable(config);
         directories.iter().try_for_each(|directory| check_writable(directory))?;
         let is_new = identity(Path::new(config.metadata_log_dir()))?.is_none();
         let initial = self.environment.initial_controllers.as_deref();
@@ -188,7 +188,9 @@ fn data_directory(mounts: &str) -> &'static str {
 /// A volume often belongs to the user of another image.
 fn check_writable(directory: &Path) -> Result<(), Failure> {
     let Some(existing) = directory.ancestors().find(|path| path.exists()) else { return Ok(()) };
-    if access(existing, Access::WRITE_OK | Access::EXEC_OK).is_ok() {
+    let allowed = access(existing, Access::WRITE_OK | Access::EXEC_OK);
+    // The kernel makes a file system read-only after errors. The broker starts without it, or names the cause.
+    if allowed.is_ok() || (allowed == Err(rustix::io::Errno::ROFS) && identity(directory)?.is_some()) {
         return Ok(());
     }
     let (owner, user) = (fs::metadata(existing)?.uid(), rustix::process::geteuid().as_raw());

@@ -22,7 +22,7 @@ use corelane_core::metadata::METADATA_TOPIC_NAME;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::settings;
-use crate::commands::format::{all, identity, write_secret};
+use crate::commands::format::{all, identity, usable, write_secret};
 use crate::support::broker_settings::read_file;
 use crate::support::failure::Failure;
 
@@ -150,7 +150,7 @@ pub(super) fn check_order(config: &BrokerConfig) -> Result<(), Failure> {
 
 /// The identity of the node, if one of its data directories has it.
 pub(super) fn find_identity(config: &BrokerConfig) -> Result<Option<MetaProperties>, Failure> {
-    all(config).iter().find_map(|directory| identity(directory).transpose()).transpose()
+    usable(config).iter().find_map(|directory| identity(directory).transpose()).transpose()
 }
 
 /// Refuses to format a directory with other files than `expected` and those that an interrupted start leaves.

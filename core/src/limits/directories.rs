@@ -1,0 +1,10 @@
+//! The bounds for data directories: their checkpoints, their failures and lost logs.
+
+/// Time after which a new log, or DescribeLogDirs, takes a data directory that does not answer for a failed one.
+pub const DIRECTORY_PROBE_MS_MAX: u64 = 4_000;
+
+/// Time for which a start tries to have the controllers record its lost logs. The other logs are served after it.
+pub const LOSS_REPORT_MS_MAX: u64 = 30_000;
+
+/// Time between two writes of the checkpoint files.
+pub const CHECKPOINT_INTERVAL_MS: u64 = 60_000;

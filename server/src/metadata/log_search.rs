@@ -1,0 +1,124 @@
+//! Searches the data directories for the log of each partition, once at each start.
+//!
+//! | the log is in | and | result |
+//! | --- | --- | --- |
+//! | one directory | | it is opened there, also after a move by hand |
+//! | several | | it is refused: either copy may have records that the other lacks |
+//! | none | a directory cannot be read | it is refused: an empty log would hide the one that may be there |
+//! | none | all can be read | it is new or [lost](crate::services::lost_logs) |
+
+use std::collections::BTreeSet;
+
+use corelane_core::metadata::{Partition, directory};
+
+use crate::catalog::{Catalog, Topic};
+use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
+use crate::storage::files::directory::has_log;
+use crate::storage::files::log_locations::Location;
+
+struct Search<'a, S: ShardSys> {
+    shard: &'a Shard<S>,
+    catalog: &'a Catalog,
+    /// The names in each data directory that could be read, with its index.
+    listings: Vec<(usize, BTreeSet<String>)>,
+    /// The first data directory that could not.
+    unreadable: Option<usize>,
+}
+
+/// Sets the location of every log of the first catalog.
+pub(super) async fn locate_logs<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
+    let has_choice = catalog.start.directories.of_partitions().count() > 1;
+    let search = if has_choice { Some(Search::begin(shard, catalog).await) } else { None };
+    for topic in catalog.topics() {
+        for (index, partition) in topic.image.partitions() {
+            let key = PartitionKey { topic: topic.image.id, index };
+            if !catalog.holds(key) {
+                continue;
+            }
+            let (directory, refusal) = match &search {
+                Some(search) => search.locate(topic, key, partition).await,
+                None => (None, None),
+            };
+            catalog.start.log_locations.set(key, Location { directory, is_of_start: true, refusal });
+        }
+    }
+}
+
+impl<'a, S: ShardSys> Search<'a, S> {
+    async fn begin(shard: &'a Shard<S>, catalog: &'a Catalog) -> Self {
+        let mut search = Self { shard, catalog, listings: Vec::new(), unreadable: None };
+        for (index, directory) in catalog.start.directories.of_partitions() {
+            if !directory.is_offline() {
+                match shard.open_files.retry(&shard.sys, || shard.sys.list(directory.path.clone())).await {
+                    Ok(entries) => search.listings.push((index, entries.into_iter().map(|it| it.name).collect())),
+                    Err(error) => directory.take_offline(&error),
+                }
+            }
+            if directory.is_offline() {
+                search.unreadable.get_or_insert(index);
+            }
+        }
+        search
+    }
+
+    /// Returns the data directory of a log, and the reason to refuse it.
+    async fn locate(&self, topic: &Topic, key: PartitionKey, partition: &Partition) -> (Option<usize>, Option<String>) {
+        let directories = &self.catalog.start.directories.0;
+        let name = topic.partition_name(key.index);
+        let copies = self.copies(&name, key).await;
+        match (copies.as_slice(), self.unreadable) {
+            ([], Some(unreadable)) if !self.is_new(partition) => {
+                let refusal = format!(
+                    "the log may be in {}, which is offline; repair or replace that disk, or take it out of log.dirs, \
+                     and start the broker again",
+                    directories[unreadable].path.display()
+                );
+                (Some(unreadable), Some(refusal))
+            }
+            ([], _) => (None, None),
+            ([only], _) => (Some(*only), None),
+            ([first, others @ ..], _) => {
+                for other in others {
+                    directories[*other].shared.duplicates.add((topic.image.name.to_string(), key.index));
+                }
+                let folders = copies.iter().map(|index| directories[*index].path.join(&name).display().to_string());
+                let refusal = format!(
+                    "the partition has a log in {}; stop the broker, compare them with `corelane log dump`, and move \
+                     all but one out of the data directories",
+                    folders.collect::<Vec<_>>().join(" and in ")
+                );
+                (Some(*first), Some(refusal))
+            }
+        }
+    }
+
+    /// The data directories that have the log. A folder without segments, or of a deleted topic, is no copy.
+    async fn copies(&self, name: &str, key: PartitionKey) -> Vec<usize> {
+        let listed = self.listings.iter().filter(|(_, names)| names.contains(name));
+        let listed: Vec<usize> = listed.map(|(index, _)| *index).collect();
+        if listed.len() == 1 && self.unreadable.is_none() {
+            return listed;
+        }
+        let mut copies = Vec::new();
+        for index in listed {
+            let root = &self.catalog.start.directories.0[index].path;
+            if has_log(&self.shard.sys, &root.join(name), key).await.unwrap_or(true) {
+                copies.push(index);
+            } else {
+                // Kafka does not start with two folders of one name.
+                super::first_publication::put_leftover_aside(&self.shard.sys, root, name).await;
+            }
+        }
+        copies
+    }
+
+    /// Whether the replica was assigned while the node was away, so that nobody counts on its records.
+    fn is_new(&self, partition: &Partition) -> bool {
+        let node = self.shard.settings.config.node_id;
+        let is_placeable = |id| id == directory::UNASSIGNED || self.catalog.start.directories.ids().contains(&id);
+        partition.replicas.len() > 1
+            && !partition.counts_on(node)
+            && partition.assigned_directory(node).is_some_and(is_placeable)
+    }
+}

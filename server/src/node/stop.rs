@@ -1,0 +1,114 @@
+//! The end of a node's run. Each data directory records a clean stop by itself, so a failed disk costs the others no
+//! recovery.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use corelane_core::base::BrokerEpoch;
+use corelane_core::limits::STOP_WAIT_MS_MAX;
+use corelane_core::log::names::PartitionDirectory;
+use corelane_core::log::{CleanShutdown, PreviousRun};
+
+use crate::error_hints::{StartError, failed};
+use crate::services::node::NodeServices;
+use crate::shard::calls::{CloseLogs, CloseMetadataLog, StopServing};
+use crate::shard::errors::CloseError;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::files::checkpoints::{self, Availability, CheckpointOffsets};
+use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::files::run_file::CLEAN_SHUTDOWN;
+use crate::task_sync::{Either, all_of, first_of};
+
+const LOGGER: &str = "corelane_server::node";
+const UNCLEAN: &str = "could not be closed cleanly";
+
+/// Stops: no new connections, no new requests, then everything made durable.
+pub(super) async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>) -> Result<(), StartError> {
+    let deadline = shard.sys.now().plus_ms(STOP_WAIT_MS_MAX);
+    let stopped = all_of(shard.all_shards().map(|to| shard.call(to, StopServing)).collect());
+    if let Either::Second(()) = first_of(stopped, shard.sys.sleep_until(deadline)).await {
+        tracing::warn!(target: LOGGER, "requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
+    }
+    // Order: the requests of clients may need the controller, and no publication may follow the close of the logs.
+    let control = shard.sys.control();
+    first_of(shard.call(control, StopServing), shard.sys.sleep_until(deadline)).await;
+    let metadata_log = shard.call(control, CloseMetadataLog).await;
+    let closed = all_of(shard.all_shards().map(|to| shard.call(to, CloseLogs)).collect()).await;
+    // Order: a shard first finishes the logs that it is opening, and those need these mutexes.
+    let _guards = node.checkpoint_writer.lock_all().await;
+    let mut logs = Vec::new();
+    let mut errors = Vec::new();
+    for (offsets, failures) in closed {
+        logs.extend(offsets);
+        errors.extend(failures);
+    }
+    let of_node = |error| failed(&shard.settings.data_directory, UNCLEAN, &error);
+    check_recovered(shard.catalog().held_partitions().saturating_sub(logs.len())).map_err(of_node)?;
+    let (metadata_offsets, broker_epoch) = metadata_log.map_err(of_node)?;
+    // The operator may remove a refused log. The controllers must not go on trusting that replica to be complete.
+    let are_all_open = logs.iter().all(|log| log.availability == Availability::Open);
+    let is_complete = errors.is_empty() && (are_all_open || shard.catalog().is_only_broker());
+    let BrokerEpoch(broker_epoch) = if is_complete { broker_epoch } else { BrokerEpoch::NONE };
+    logs.push(metadata_offsets);
+    close_directories(shard, &logs, &errors, CleanShutdown { broker_epoch }).await
+}
+
+/// The error names each directory that could not be closed.
+async fn close_directories<S: ShardSys>(
+    shard: &Shard<S>,
+    logs: &[CheckpointOffsets],
+    errors: &[CloseError],
+    clean: CleanShutdown,
+) -> Result<(), StartError> {
+    let start = Arc::clone(&shard.catalog().start);
+    let mut failures = Vec::new();
+    for (index, directory) in start.directories.online() {
+        let closed = match errors.iter().find(|error| error.directory_index == index) {
+            Some(error) => Err(io::Error::other(error.to_string())),
+            None => close_directory(shard, directory, &start.directories.logs_in(index, logs), clean).await,
+        };
+        failures.extend(closed.err().map(|error| failed(&directory.path, UNCLEAN, &error).0));
+    }
+    if failures.is_empty() { Ok(()) } else { Err(StartError(failures.join("; "))) }
+}
+
+async fn close_directory<S: ShardSys>(
+    shard: &Shard<S>,
+    directory: &LogDirectory,
+    logs: &[CheckpointOffsets],
+    clean: CleanShutdown,
+) -> io::Result<()> {
+    let sys = &shard.sys;
+    let mut unrecovered = 0;
+    for log in logs {
+        unrecovered += usize::from(needs_recovery(sys, directory, log).await);
+    }
+    check_recovered(unrecovered)?;
+    shard.open_files.retry(sys, || checkpoints::write(sys, &directory.path, logs)).await?;
+    let path = directory.path.join(CLEAN_SHUTDOWN);
+    shard.open_files.retry(sys, || sys.replace_file(&path, Bytes::from(clean.to_text()))).await
+}
+
+/// A clean-shutdown file would make the next start skip logs that were not recovered since the last crash.
+fn check_recovered(unrecovered: usize) -> io::Result<()> {
+    if unrecovered == 0 {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("logs that could not be opened: {unrecovered}; the next start checks all logs again")))
+}
+
+/// Whether a log must be recovered by the next start, although all open logs are closed.
+async fn needs_recovery<S: ShardSys>(sys: &S, directory: &LogDirectory, log: &CheckpointOffsets) -> bool {
+    match log.availability {
+        Availability::Open => false,
+        Availability::Failed | Availability::Lost => true,
+        // A refused log is as the last run left it.
+        Availability::Refused if directory.checkpoints.previous == PreviousRun::Stopped => false,
+        // A topic that was always tiered has no files here.
+        Availability::Refused => {
+            let path = directory.path.join(PartitionDirectory::live(&log.topic, log.index).name());
+            !sys.list(path).await.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Notices that a log has lost records while the node was down, and keeps it closed while controllers may elect it.
+//!
+//! A log is lost if it has no segment, or ends below its checkpoints. As a leader it would make the other replicas cut
+//! their logs.
+//!
+//! | step | on this disk | in the metadata | after a crash here |
+//! | --- | --- | --- | --- |
+//! | the loss is noticed, and the log stays closed | no segment, or the old checkpoints | the replica may lead | it is noticed again |
+//! | it is [reported](crate::cluster) | the same | its directory is the lost one, so it cannot lead | the next step follows |
+//! | the log is opened | a log, and lowered checkpoints | the same | the next step follows |
+//! | its directory is reported | the same | our controller no longer counts the replica as complete | nothing is left to do |
+
+use std::io;
+
+use corelane_core::base::{NodeId, Offset};
+use corelane_core::metadata::{Partition, directory};
+
+use crate::catalog::{Catalog, Topic};
+use crate::storage::PartitionKey;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the log has lost records, and the controllers do not know that yet")]
+struct UnreportedLoss;
+
+/// Whether an error is from [`check`].
+pub(super) fn is_unreported_loss(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<UnreportedLoss>())
+}
+
+/// Checks a log that the node had at its start. `end` is `None` if it has no segment.
+///
+/// # Errors
+/// The log must stay closed until the metadata has its loss.
+pub(super) fn check(
+    catalog: &Catalog,
+    topic: &Topic,
+    key: PartitionKey,
+    directory_index: usize,
+    end: Option<Offset>,
+) -> io::Result<()> {
+    let known_end = catalog.start.directories.checkpointed_end(directory_index, &topic.image.name, key.index);
+    let Some((node, partition)) = catalog.start.cluster_node.zip(topic.image.partition(key.index)) else {
+        return Ok(());
+    };
+    if end.is_some_and(|end| end >= known_end) {
+        return Ok(());
+    }
+    let is_sole = partition.replicas.len() == 1;
+    let is_online = is_assigned_online(catalog, partition, node);
+    if !is_sole && is_online && partition.counts_on(node) {
+        return Err(io::Error::other(UnreportedLoss));
+    }
+    // Otherwise the replica may have been assigned while the node was down.
+    if is_sole || !is_online || known_end > Offset(0) {
+        let outcome = if is_sole {
+            "no other replica has its records. If a disk is missing from log.dirs, stop the broker, add it, and remove \
+             this folder"
+        } else {
+            "the broker fetches the records from the next leader"
+        };
+        let folder = catalog.start.directories.0[directory_index].path.join(topic.partition_name(key.index));
+        let end = end.map(|end| end.0);
+        let checkpoint = (known_end > Offset(0)).then_some(known_end.0);
+        tracing::warn!(folder = %folder.display(), end, checkpoint, "log is missing or has lost its end; {outcome}");
+    }
+    Ok(())
+}
+
+/// Whether the controllers believe the replica to be in a data directory that works.
+fn is_assigned_online(catalog: &Catalog, partition: &Partition, node: NodeId) -> bool {
+    partition.assigned_directory(node).is_none_or(|id| {
+        [directory::UNASSIGNED, directory::MIGRATING].contains(&id)
+            || catalog.start.directories.of_partitions().any(|(_, own)| own.id == id)
+    })
+}
