@@ -31,7 +31,7 @@ pub(crate) async fn cleaned_by_others<S: ShardSys>(shard: &Shard<S>, log: &Parti
         match within(&shard.sys, CLEANED_QUERY_MS_MAX, ask(shard, log, &partition, replica)).await {
             Ok(cleaned) => lowest = lowest.min(cleaned),
             Err(error) => {
-                tracing::info!(target: loggers::LOG_CLEANUP, partition = %log.name, %replica, %error,
+                tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %replica, %error,
                     "tombstones and markers are kept for a replica; if it is gone for good, run `corelane cluster move --from {replica}`");
                 return Offset(0);
             }
