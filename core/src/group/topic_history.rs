@@ -104,7 +104,7 @@ mod tests {
             after: None,
             partitions: Vec::new(),
         };
-        Arc::new(MetadataDelta { topics: names.iter().map(change).collect(), configs: Vec::new() })
+        Arc::new(MetadataDelta { topics: names.iter().map(change).collect(), ..Default::default() })
     }
 
     #[test]

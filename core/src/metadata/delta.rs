@@ -17,6 +17,7 @@ use crate::base::{PartitionIndex, TopicId};
 pub struct Touched {
     topics: BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
     configs: BTreeSet<ConfigResource>,
+    removed: BTreeSet<TopicId>,
     /// Some record may have changed more than the position.
     is_changed: bool,
 }
@@ -37,7 +38,10 @@ impl Touched {
         self.is_changed |= !matches!(record, MetadataRecord::NoOp(_));
         match record {
             MetadataRecord::Topic(topic) => drop(self.topics.entry(topic.topic_id).or_default()),
-            MetadataRecord::RemoveTopic(topic) => drop(self.topics.entry(topic.topic_id).or_default()),
+            MetadataRecord::RemoveTopic(topic) => {
+                self.topics.entry(topic.topic_id).or_default();
+                self.removed.insert(topic.topic_id);
+            }
             MetadataRecord::Partition(partition) => self.partition(partition.topic_id, partition.partition_id),
             MetadataRecord::PartitionChange(change) => self.partition(change.topic_id, change.partition_id),
             MetadataRecord::ClearElr(cleared) => {
@@ -90,6 +94,7 @@ impl Touched {
             self.topics.entry(topic).or_default().append(&mut partitions);
         }
         self.configs.extend(later.configs);
+        self.removed.extend(later.removed);
         self.is_changed |= later.is_changed;
     }
 
@@ -106,6 +111,8 @@ pub struct MetadataDelta {
     pub topics: Vec<TopicChange>,
     /// Resources other than topics whose settings were set.
     pub configs: Vec<ConfigResource>,
+    /// The topics that a record has deleted, also those that the earlier image lacks.
+    pub removed: BTreeSet<TopicId>,
 }
 
 /// A topic that differs between two images.
@@ -146,7 +153,9 @@ impl MetadataDelta {
         let changes = touched.topics.into_iter().filter_map(change);
         let (mut topics, mut rest): (Vec<_>, Vec<_>) = changes.partition(|change| change.after.is_none());
         topics.append(&mut rest);
-        Self { topics, configs }
+        // The record may belong to an aborted transaction.
+        touched.removed.retain(|id| after.topic_by_id(*id).is_none());
+        Self { topics, configs, removed: touched.removed }
     }
 }
 

@@ -44,11 +44,13 @@ impl Unpublished {
 pub struct MergedDeltas {
     topics: BTreeMap<TopicId, TopicChange>,
     configs: BTreeSet<ConfigResource>,
+    removed: BTreeSet<TopicId>,
 }
 
 impl MergedDeltas {
     pub fn add(&mut self, later: &MetadataDelta) {
         self.configs.extend(later.configs.iter().cloned());
+        self.removed.extend(&later.removed);
         for mut change in later.topics.iter().cloned() {
             if let Some(earlier) = self.topics.remove(&change.id) {
                 change.before = earlier.before;
@@ -70,6 +72,6 @@ impl MergedDeltas {
     pub fn into_delta(self) -> MetadataDelta {
         let mut topics: Vec<TopicChange> = self.topics.into_values().collect();
         topics.sort_by_key(|change| change.after.is_some());
-        MetadataDelta { topics, configs: self.configs.into_iter().collect() }
+        MetadataDelta { topics, configs: self.configs.into_iter().collect(), removed: self.removed }
     }
 }
