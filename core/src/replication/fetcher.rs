@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::PartitionKey;
 use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
+use super::no_room::NO_ROOM_BYTES;
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
 use crate::limits::REPLICA_STEP_WAIT_MS_MAX;
 use crate::log::epochs::EpochEnd;
@@ -154,6 +155,8 @@ pub struct Fetcher {
     performing: usize,
     /// Partitions that are left out of requests for now.
     held_back: BTreeSet<PartitionKey>,
+    /// Partitions for which only offsets are requested.
+    without_room: BTreeSet<PartitionKey>,
     /// The whole connection backs off until then.
     retry_at: Option<Monotonic>,
     in_flight: Option<InFlight>,
@@ -173,6 +176,7 @@ impl Fetcher {
             resting: BTreeSet::new(),
             performing: 0,
             held_back: BTreeSet::new(),
+            without_room: BTreeSet::new(),
             retry_at: None,
             in_flight: None,
             responses: 0,
@@ -237,6 +241,12 @@ impl Fetcher {
     pub fn hold_back(&mut self, partitions: BTreeSet<PartitionKey>) {
         self.changed.extend(self.held_back.symmetric_difference(&partitions));
         self.held_back = partitions;
+    }
+
+    /// Asks for the offsets of these partitions only, and for the records of all others.
+    pub fn set_without_room(&mut self, partitions: BTreeSet<PartitionKey>) {
+        self.changed.extend(self.without_room.symmetric_difference(&partitions));
+        self.without_room = partitions;
     }
 
     /// Number of partitions.
@@ -334,7 +344,8 @@ impl Fetcher {
         }
         let wanted = |key| {
             let fetchable = self.partitions.get(&key).filter(|_| !self.held_back.contains(&key));
-            (key, fetchable.and_then(|followed| followed.wanted(settings)))
+            let bytes_max = if self.without_room.contains(&key) { NO_ROOM_BYTES } else { settings.partition_bytes_max };
+            (key, fetchable.and_then(|followed| followed.wanted(settings)).map(|wanted| Wanted { bytes_max, ..wanted }))
         };
         self.session.fill_request(&mut request, changed.into_iter().map(wanted));
         self.in_flight = Some(InFlight::Fetch);
@@ -538,10 +549,11 @@ impl Fetcher {
         self.listing.remove(&partition);
         let Some(followed) = self.partitions.get_mut(&partition) else { return };
         if let Phase::Resting(at) = followed.phase {
-            self.resting.remove(&(at, partition));
+            let had_timer = self.resting.remove(&(at, partition));
+            assert!(had_timer, "a resting partition has a timer");
         }
         if std::mem::replace(&mut followed.phase, phase) == Phase::Performing {
-            self.performing = self.performing.saturating_sub(1);
+            self.performing = self.performing.checked_sub(1).expect("each step in progress is counted");
         }
         match phase {
             Phase::Resting(at) => drop(self.resting.insert((at, partition))),
@@ -549,6 +561,8 @@ impl Fetcher {
             Phase::Performing => self.performing = self.performing.saturating_add(1),
             Phase::Fetching | Phase::Stopped => {}
         }
+        let waiting = self.resting.len() + self.listing.len() + self.performing;
+        assert!(waiting <= self.partitions.len(), "a partition is in one phase at a time");
     }
 }
 

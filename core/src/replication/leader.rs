@@ -13,6 +13,9 @@
 //! A change of the ISR is pending from [`expand`](LeaderReplicas::expand) or [`shrink`](LeaderReplicas::shrink) until
 //! the controller or a metadata record settles it. Meanwhile the high watermark counts the replicas of both versions,
 //! since either may be the one that the controller elects from.
+//!
+//! Each transition asserts the invariants that this type keeps itself. Metadata and fetches come from other nodes, so
+//! nothing is asserted about them: a controller may even name a leader outside the ISR.
 
 use super::alter_partition::{IsrAnswer, IsrChange, IsrMember};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
@@ -48,6 +51,8 @@ pub struct FollowerFetch {
     pub offset: Offset,
     /// Where its log begins.
     pub log_start: Offset,
+    /// False if it asks for offsets only, because its disk takes no records.
+    pub has_room: bool,
 }
 
 /// A replica other than the leader.
@@ -61,6 +66,9 @@ struct Follower {
     last_fetch: Option<LastFetch>,
     /// When it last had everything that the leader had.
     caught_up: Option<Monotonic>,
+    has_room: bool,
+    /// The controller has removed it from the ISR or refused it, and it has sent no fetch since.
+    is_removed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +89,10 @@ pub struct LeaderReplicas {
     followers: Vec<Follower>,
     /// As committed by the controller.
     isr: Vec<NodeId>,
+    /// The eligible leader replicas (KIP-966); unknown between a change of the ISR and its metadata record.
+    elr: Option<Vec<NodeId>>,
+    /// Followers without room have shown that no earlier leader had a higher high watermark.
+    is_confirmed: bool,
     /// Proposed to the controller, and not known to be rejected.
     pending: Option<IsrChange>,
 }
@@ -93,7 +105,8 @@ impl LeaderReplicas {
     /// if none follows.
     #[must_use]
     pub fn lead(me: NodeId, partition: &Partition, log: LeaderLog, before: Option<Self>, now: Monotonic) -> Self {
-        match before {
+        let known_epoch = before.as_ref().map(|before| before.partition_epoch);
+        let this = match before {
             // The AlterPartition response may arrive before its metadata record.
             Some(newer) if newer.partition_epoch > partition.partition_epoch => newer,
             Some(mut same) if same.leader_epoch == partition.leader_epoch => {
@@ -101,7 +114,19 @@ impl LeaderReplicas {
                 same
             }
             before => Self::begin(me, partition, log, before, now),
-        }
+        };
+        assert!(Some(this.partition_epoch) >= known_epoch, "the partition epoch never falls");
+        this.assert_invariants();
+        this
+    }
+
+    fn assert_invariants(&self) {
+        assert!(self.follower(self.me).is_none(), "a leader does not follow itself");
+        let Some(change) = &self.pending else { return };
+        let epochs = (self.leader_epoch, self.partition_epoch);
+        assert_eq!((change.leader_epoch, change.partition_epoch), epochs, "a pending change builds on the known ISR");
+        let keeps_leader = change.members.iter().any(|member| member.id == self.me);
+        assert_eq!(keeps_leader, self.isr.contains(&self.me), "a leader never changes its own place in the ISR");
     }
 
     fn begin(me: NodeId, partition: &Partition, log: LeaderLog, before: Option<Self>, now: Monotonic) -> Self {
@@ -116,6 +141,8 @@ impl LeaderReplicas {
             high_watermark: log.high_watermark.max(known).min(log.end),
             followers: before.map(|before| before.followers).unwrap_or_default(),
             isr: partition.isr.clone(),
+            elr: Some(partition.eligible_leader_replicas.clone()),
+            is_confirmed: false,
             pending: None,
         };
         this.set_replicas(&partition.replicas);
@@ -123,17 +150,28 @@ impl LeaderReplicas {
             follower.last_fetch = None;
             follower.caught_up = partition.isr.contains(&follower.id).then_some(now);
         }
+        assert!(this.high_watermark <= this.epoch_start, "an epoch begins at or above the high watermark");
         this
     }
 
     fn update(&mut self, partition: &Partition) {
         self.set_replicas(&partition.replicas);
+        self.elr = Some(partition.eligible_leader_replicas.clone());
         // A record with the epoch of the last response adds nothing, so a change proposed since stays pending.
         if partition.partition_epoch > self.partition_epoch {
             self.partition_epoch = partition.partition_epoch;
-            self.isr.clone_from(&partition.isr);
-            self.pending = None;
+            self.settle(partition.isr.clone());
         }
+    }
+
+    /// Takes the ISR that the controller has decided on.
+    fn settle(&mut self, isr: Vec<NodeId>) {
+        let removed: Vec<NodeId> = self.maximal_isr().filter(|id| !isr.contains(id)).collect();
+        for follower in self.followers.iter_mut().filter(|follower| removed.contains(&follower.id)) {
+            follower.is_removed = true;
+        }
+        self.isr = isr;
+        self.pending = None;
     }
 
     fn set_replicas(&mut self, replicas: &[NodeId]) {
@@ -161,6 +199,12 @@ impl LeaderReplicas {
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
+    }
+
+    /// Whether an earlier leader may have reported a higher high watermark.
+    #[must_use]
+    pub fn may_be_behind(&self) -> bool {
+        self.high_watermark < self.epoch_start && !self.is_confirmed
     }
 
     /// The in-sync replicas that the controller has committed.
@@ -200,6 +244,7 @@ impl LeaderReplicas {
         follower.log_end = Some(fetch.offset);
         follower.log_start = Some(fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
+        follower.has_room = fetch.has_room;
         Ok(())
     }
 
@@ -225,6 +270,7 @@ impl LeaderReplicas {
 
     /// The ISR with a follower that has just fetched, if it may join. The change is pending from now on.
     pub fn expand(&mut self, follower: NodeId, image: &MetadataImage) -> Option<IsrChange> {
+        self.followers.iter_mut().find(|known| known.id == follower)?.is_removed = false;
         if self.pending.is_some() || self.isr.contains(&follower) {
             return None;
         }
@@ -250,6 +296,7 @@ impl LeaderReplicas {
     }
 
     fn propose(&mut self, isr: Vec<NodeId>) -> IsrChange {
+        assert!(self.pending.is_none(), "one change of the ISR is pending at a time");
         let member =
             |id: NodeId| IsrMember { id, broker_epoch: self.follower(id).and_then(|follower| follower.broker_epoch) };
         let change = IsrChange {
@@ -258,6 +305,7 @@ impl LeaderReplicas {
             members: isr.into_iter().map(member).collect(),
         };
         self.pending = Some(change.clone());
+        self.assert_invariants();
         change
     }
 
@@ -270,14 +318,15 @@ impl LeaderReplicas {
         match answer {
             IsrAnswer::Committed { leader_epoch, partition_epoch, isr } => {
                 if leader_epoch == self.leader_epoch && partition_epoch >= self.partition_epoch {
+                    self.elr.take_if(|_| partition_epoch > self.partition_epoch);
                     self.partition_epoch = partition_epoch;
-                    self.isr = isr;
-                    self.pending = None;
+                    self.settle(isr);
                 }
             }
-            IsrAnswer::Refused => self.pending = None,
+            IsrAnswer::Refused => self.settle(self.isr.clone()),
             IsrAnswer::Undecided => {}
         }
+        self.assert_invariants();
     }
 
     /// Raises the high watermark to the lowest log end of all replicas that are in sync, or may soon be. Returns
@@ -291,9 +340,9 @@ impl LeaderReplicas {
         image: &MetadataImage,
         now: Monotonic,
     ) -> bool {
-        // Replicas that leave an ISR below its minimum remain electable (KIP-966), so the high watermark must wait.
+        // Replicas that leave an ISR below its minimum remain electable (KIP-966), so the ISR alone commits nothing.
         if self.isr.len() < self.min_isr(rules) {
-            return false;
+            return self.advance_on_full_disks(own_end, rules, image);
         }
         let mut lowest = own_end;
         for id in self.maximal_isr().filter(|id| *id != self.me) {
@@ -304,9 +353,48 @@ impl LeaderReplicas {
         let joining = self.followers.iter().filter(|follower| follower.log_end.is_some_and(|end| end < lowest));
         let joining = joining.filter(|follower| follower.is_caught_up(own_end, rules, now) && follower.may_join(image));
         let lowest = joining.filter_map(|follower| follower.log_end).fold(lowest, Offset::min);
-        let has_moved = lowest > self.high_watermark;
-        self.high_watermark = self.high_watermark.max(lowest);
-        has_moved
+        self.raise_high_watermark(lowest, own_end)
+    }
+
+    /// Counts the followers that cannot join the ISR for lack of room. Otherwise records above the last known high
+    /// watermark could be neither read nor deleted, and the disks would stay full.
+    ///
+    /// A record is committed once every electable replica has it, and at least `min.insync.replicas` replicas.
+    fn advance_on_full_disks(&mut self, own_end: Offset, rules: &ReplicaRules, image: &MetadataImage) -> bool {
+        let Some(elr) = self.elr.as_ref().filter(|_| self.pending.is_none()) else { return false };
+        let mut ends = vec![own_end];
+        let mut electable = 1;
+        let mut lowest = own_end;
+        for follower in &self.followers {
+            let is_in_sync = self.isr.contains(&follower.id);
+            let end = follower.log_end.filter(|_| (is_in_sync || !follower.has_room) && follower.is_active(image));
+            ends.extend(end);
+            if is_in_sync || elr.contains(&follower.id) {
+                let Some(end) = end else { return false };
+                lowest = lowest.min(end);
+                electable += 1;
+            }
+        }
+        ends.sort_unstable();
+        let min_isr = self.min_isr(rules);
+        let Some(on_enough) = ends.iter().rev().nth(min_isr.saturating_sub(1)).copied() else { return false };
+        self.is_confirmed |= lowest <= on_enough || ends.len() > self.followers.len();
+        if electable < min_isr {
+            // A new acknowledgement promises that many replicas which the controller can elect.
+            lowest = lowest.min(self.epoch_start);
+        }
+        self.raise_high_watermark(lowest.min(on_enough), own_end)
+    }
+
+    fn raise_high_watermark(&mut self, offset: Offset, own_end: Offset) -> bool {
+        if offset <= self.high_watermark {
+            return false;
+        }
+        assert!(offset <= own_end, "the high watermark stays within the log");
+        let mut behind = self.followers.iter().filter(|follower| follower.log_end < Some(offset));
+        assert!(!behind.any(|follower| self.isr.contains(&follower.id)), "the ISR has every committed record");
+        self.high_watermark = offset;
+        true
     }
 
     /// Whether records with acks=all may be appended.
@@ -349,7 +437,16 @@ impl LeaderReplicas {
 
 impl Follower {
     fn unknown(id: NodeId) -> Self {
-        Self { id, log_end: None, log_start: None, broker_epoch: None, last_fetch: None, caught_up: None }
+        Self {
+            id,
+            log_end: None,
+            log_start: None,
+            broker_epoch: None,
+            last_fetch: None,
+            caught_up: None,
+            has_room: true,
+            is_removed: false,
+        }
     }
 
     fn is_caught_up(&self, leader_end: Offset, rules: &ReplicaRules, now: Monotonic) -> bool {
@@ -357,9 +454,14 @@ impl Follower {
         self.log_end == Some(leader_end) || self.caught_up.is_some_and(is_recent)
     }
 
-    /// Whether the controller would accept it into the ISR. Its log end must come from the broker's current
-    /// incarnation, because an earlier one may have had more records (KIP-903).
+    /// Whether the controller would accept it into the ISR, and leave it there.
     fn may_join(&self, image: &MetadataImage) -> bool {
+        self.has_room && !self.is_removed && self.is_active(image)
+    }
+
+    /// Whether its broker serves. Its log end must come from the broker's current incarnation, because an earlier one
+    /// may have had more records (KIP-903).
+    fn is_active(&self, image: &MetadataImage) -> bool {
         let Some(broker) = image.broker(self.id) else { return false };
         let is_same_life = self.broker_epoch.is_none_or(|epoch| epoch == broker.broker_epoch);
         self.log_end.is_some() && is_same_life && !broker.fenced && !broker.in_controlled_shutdown

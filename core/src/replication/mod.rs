@@ -22,6 +22,7 @@ mod fetcher;
 mod follower_log;
 mod follower_session;
 mod leader;
+mod no_room;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -30,6 +31,7 @@ pub use alter_partition::{IsrAnswer, IsrChange, IsrMember, IsrRequests};
 pub use fetcher::{Fetcher, FetcherSettings, FollowerStep, FollowerTask, ReplicaRequest};
 pub use follower_log::{FollowerLog, LeaderOffsets, RecordsFault, ReplicatedRecords, split_records, truncation_point};
 pub use leader::{FollowerFetch, LeaderLog, LeaderReplicas, ReplicaRules};
+pub use no_room::{NO_ROOM_BYTES, no_room_feature, serves_followers_without_room};
 pub use throttle::{Throttle, Throttles};
 
 use crate::base::{PartitionIndex, TopicId};

@@ -9,7 +9,7 @@ use std::task::{Context, Waker};
 use corelane_core::base::{LeaderEpoch, Offset, ShardId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::NOTICES_PER_FETCH_MAX;
-use corelane_core::replication::FollowerFetch;
+use corelane_core::replication::{FollowerFetch, NO_ROOM_BYTES};
 
 use super::state::{EntryState, Feed, FeedEntry, Fetches};
 use crate::replication::throttling;
@@ -23,7 +23,8 @@ use crate::storage::read::{self, ReadItem, ReadResult};
 impl Reader {
     fn follower_fetch(&self, wanted: &Wanted) -> Option<FollowerFetch> {
         let Wanted { offset, log_start, .. } = *wanted;
-        self.replica.map(|(replica, broker_epoch)| FollowerFetch { replica, broker_epoch, offset, log_start })
+        let has_room = wanted.bytes_max != NO_ROOM_BYTES;
+        self.replica.map(|(replica, broker_epoch)| FollowerFetch { replica, broker_epoch, offset, log_start, has_room })
     }
 
     fn interest(&self, wanted: &Wanted) -> Interest {
@@ -213,7 +214,8 @@ impl<S: ShardSys> Fetches<S> {
             committed_only: reader.committed_only,
             from_any_replica: reader.from_any_replica,
             follower,
-            is_held_back: follower.is_some_and(|fetch| throttling::holds_back(&self.shard, partition, fetch.replica)),
+            is_held_back: follower
+                .is_some_and(|fetch| !fetch.has_room || throttling::holds_back(&self.shard, partition, fetch.replica)),
         };
         let (log, interest) = (self.shard.partitions.served(partition), reader.interest(&wanted));
         let before = log.as_ref().ok().map(|log| (Rc::clone(log), log.view(interest)));

@@ -86,8 +86,8 @@ MISTAKES = {
     "6": Mistake(
         "the high watermark moves with too few replicas in sync",
         [Edit(
-            LEADER, "        if self.isr.len() < self.min_isr(rules) {\n            return false;",
-            "        if !PLANTED && self.isr.len() < self.min_isr(rules) {\n            return false;",
+            LEADER, "        if self.isr.len() < self.min_isr(rules) {\n            return self",
+            "        if !PLANTED && self.isr.len() < self.min_isr(rules) {\n            return self",
         )],
         provoked("a_leader_that_is_alone_shows_nothing_new"),
     ),

@@ -311,8 +311,13 @@ impl Broker {
             return refused(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         data.records = Some(log.read(wanted.offset, 1 + random.below(4)));
-        let fetch =
-            FollowerFetch { replica, broker_epoch: Some(broker_epoch), offset: wanted.offset, log_start: Offset(0) };
+        let fetch = FollowerFetch {
+            replica,
+            broker_epoch: Some(broker_epoch),
+            offset: wanted.offset,
+            log_start: Offset(0),
+            has_room: true,
+        };
         if let Err(code) = leading.replicas.fetched(fetch, log.end, &self.view.image, now) {
             return refused(code);
         }

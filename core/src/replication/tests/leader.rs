@@ -26,7 +26,13 @@ fn lead(view: &View) -> LeaderReplicas {
 
 fn fetch(replica: NodeId, offset: i64) -> FollowerFetch {
     let broker_epoch = Some(BrokerEpoch(i64::from(replica.0) - 1));
-    FollowerFetch { replica, broker_epoch, offset: Offset(offset), log_start: Offset(i64::from(replica.0)) }
+    FollowerFetch {
+        replica,
+        broker_epoch,
+        offset: Offset(offset),
+        log_start: Offset(i64::from(replica.0)),
+        has_room: true,
+    }
 }
 
 fn ids(change: Option<IsrChange>) -> Option<Vec<i32>> {
@@ -171,5 +177,65 @@ fn a_new_epoch_keeps_offsets_only_if_nobody_led_in_between() {
         assert_eq!(replicas.epoch_start(), Offset(100));
         replicas.advance_high_watermark(Offset(100), &RULES, &view.image, NOW);
         assert_eq!(replicas.high_watermark(), Offset(high_watermark));
+    }
+}
+
+#[test]
+fn a_removed_follower_holds_nothing_back_until_it_fetches_again() {
+    let view = view(&[ME, B, C]);
+    let record = Partition { partition_epoch: PartitionEpoch(1), isr: vec![ME, B], ..view.partition.clone() };
+    let mut replicas = LeaderReplicas::lead(ME, &record, LOG, Some(lead(&view)), NOW);
+    let appended = |replicas: &mut LeaderReplicas, end| {
+        replicas.fetched(fetch(B, end), Offset(end), &view.image, NOW).unwrap();
+        replicas.advance_high_watermark(Offset(end), &RULES, &view.image, NOW);
+        replicas.high_watermark().0
+    };
+    // This fetch has waited at the leader since before the removal.
+    replicas.fetched(fetch(C, 100), Offset(100), &view.image, NOW).unwrap();
+    assert_eq!(appended(&mut replicas, 200), 200);
+    replicas.fetched(fetch(C, 150), Offset(200), &view.image, NOW).unwrap();
+    assert_eq!(replicas.expand(C, &view.image), None);
+    assert_eq!(appended(&mut replicas, 300), 200, "it is on its way back");
+    replicas.fetched(FollowerFetch { has_room: false, ..fetch(C, 200) }, Offset(300), &view.image, NOW).unwrap();
+    assert_eq!(replicas.expand(C, &view.image), None);
+    assert_eq!(appended(&mut replicas, 400), 400);
+}
+
+#[test]
+fn followers_without_room_commit_what_all_electable_replicas_have() {
+    let outcome = |elr: &[NodeId], ends: &[(NodeId, i64)], has_room| {
+        let mut view = view(&[ME]);
+        view.partition.eligible_leader_replicas = elr.to_vec();
+        let mut replicas = lead(&view);
+        for (id, end) in ends {
+            replicas.fetched(FollowerFetch { has_room, ..fetch(*id, *end) }, Offset(200), &view.image, NOW).unwrap();
+        }
+        replicas.advance_high_watermark(Offset(200), &RULES, &view.image, NOW);
+        (replicas.high_watermark().0, replicas.may_be_behind())
+    };
+    assert_eq!(outcome(&[B], &[(B, 150)], false), (150, false));
+    assert_eq!(outcome(&[B], &[(B, 150)], true), (90, true), "a follower with room joins first");
+    assert_eq!(outcome(&[B], &[(C, 150)], false), (90, true), "B can be elected, and its log is unknown");
+    assert_eq!(outcome(&[B], &[(B, 95), (C, 150)], false), (95, false));
+    assert_eq!(outcome(&[], &[(B, 95)], false), (95, true), "C may have acknowledged more");
+    assert_eq!(outcome(&[], &[(B, 95), (C, 98)], false), (98, false));
+    assert_eq!(outcome(&[], &[(B, 150)], false), (100, false), "new records need two electable replicas");
+}
+
+#[test]
+fn no_record_of_a_controller_reaches_an_assertion() {
+    for isr in [&[][..], &[B], &[B, B, ME, ME], &[NodeId(9), C]] {
+        let view = view(isr);
+        let mut replicas = lead(&view);
+        for id in [ME, B, C] {
+            let fetched = replicas.fetched(fetch(id, i64::MAX), Offset(200), &view.image, NOW);
+            assert_eq!(fetched.is_ok(), id != ME);
+            if let Some(change) = replicas.expand(id, &view.image) {
+                replicas.answered(&change, committed(0, isr));
+            }
+            replicas.advance_high_watermark(Offset(200), &RULES, &view.image, NOW);
+        }
+        replicas.shrink(Offset(200), &RULES, NOW.plus_ms(31_000));
+        assert!(replicas.high_watermark() <= Offset(200));
     }
 }

@@ -36,7 +36,7 @@ pub struct ReadItem {
     pub from_any_replica: bool,
     /// The reader is a follower of the partition. It reads above the high watermark too.
     pub follower: Option<FollowerFetch>,
-    /// The follower gets no records now, because the replication throttle is exceeded.
+    /// The follower gets no records now, because it has no room or the replication throttle is exceeded.
     pub is_held_back: bool,
 }
 
