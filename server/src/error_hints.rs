@@ -15,6 +15,11 @@ pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
     error.raw_os_error() == Some(TOO_MANY_OPEN_FILES)
 }
 
+/// Whether an operation failed because the disk, or this user's part of it, is full.
+pub(crate) fn lacks_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// Displays an I/O error, followed by its remedy if one is known.
 pub(crate) struct WithRemedy<'a>(pub(crate) &'a io::Error);
 

@@ -20,7 +20,7 @@ class PatientCluster(Cluster):
         self.controller.settings["broker.session.timeout.ms"] = HOUR_MS
 
     def settings_of(self, _number: int) -> dict[str, object]:
-        return {"replica.lag.time.max.ms": HOUR_MS}
+        return {"replica.lag.time.max.ms": HOUR_MS, "broker.session.timeout.ms": HOUR_MS}
 
     def start(self) -> "PatientCluster":
         super().start()

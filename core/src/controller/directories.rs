@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::changes::{Cause, Changes};
+use super::disk_marks::readable_mark;
 use super::heartbeats::unchanged;
 use super::log_reports::sends_reports;
 use super::requests::Context;
@@ -24,13 +25,32 @@ pub(super) fn is_online(broker: &BrokerRegistration, id: Uuid) -> bool {
     }
 }
 
+/// Handles the `offline_log_dirs` of a heartbeat.
+///
+/// A directory that is readable stays registered, and keeps the partitions of which it has the last replica in sync.
+/// The other disks may be full too. Consumers and DeleteRecords then need a leader, and one that changed with each
+/// heartbeat would use up the reserved space.
+pub(super) fn take_offline(changes: &mut Changes<'_>, broker: &BrokerRegistration, reported: &[Uuid]) {
+    let reported: BTreeSet<Uuid> = reported.iter().copied().collect();
+    let offline = broker.log_dirs.iter().copied().filter(|id| reported.contains(id));
+    let (readable, failed): (Vec<Uuid>, Vec<Uuid>) = offline.partition(|id| reported.contains(&readable_mark(*id)));
+    remove_failed(changes, broker, &failed);
+    if !readable.is_empty() {
+        changes.settle();
+        changes.revise(Cause::Leaves(broker.broker_id), |partition| {
+            partition.isr.len() > 1
+                && partition.isr.contains(&broker.broker_id)
+                && partition.directories.iter().any(|id| readable.contains(id))
+        });
+    }
+}
+
 /// Takes the broker out of the ISRs of the partitions in directories that have newly failed.
 ///
 /// A record cannot say that no directory is left. A broker in that state stays registered with its directories, and
 /// each of its heartbeats comes here again.
-pub(super) fn take_offline(changes: &mut Changes<'_>, broker: &BrokerRegistration, reported: &[Uuid]) {
-    let reported: BTreeSet<&Uuid> = reported.iter().collect();
-    let (failed, mut log_dirs): (Vec<Uuid>, Vec<Uuid>) = broker.log_dirs.iter().partition(|id| reported.contains(id));
+fn remove_failed(changes: &mut Changes<'_>, broker: &BrokerRegistration, failed: &[Uuid]) {
+    let mut log_dirs: Vec<Uuid> = broker.log_dirs.iter().copied().filter(|id| !failed.contains(id)).collect();
     if failed.is_empty() {
         return;
     }

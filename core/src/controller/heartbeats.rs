@@ -2,6 +2,7 @@
 
 use super::changes::{Cause, Changes};
 use super::directories;
+use super::disk_marks::METADATA_DISK_FULL;
 use super::only_broker::is_only_broker;
 use super::requests::{Context, Sender};
 use super::sessions::{NOTHING_APPLIED, Sessions, offset_of_last, registered};
@@ -124,7 +125,8 @@ fn next_step(
             Step::Stay
         };
     }
-    let may_lack_leaders = session.has_caused_elections && request.offline_log_dirs.is_empty();
+    let may_lack_leaders =
+        session.has_caused_elections && request.offline_log_dirs.iter().all(|id| *id == METADATA_DISK_FULL);
     match (broker.fenced, request.want_fence, request.want_shut_down) {
         (false, false, true) if leads() => Step::HandOver,
         (_, _, true) => Step::Stop,

@@ -6,6 +6,7 @@
 mod cleanup;
 mod directories;
 mod failover;
+mod full_disk;
 mod quorum;
 mod share_fetch;
 mod share_group;
@@ -15,6 +16,7 @@ mod streams;
 pub use cleanup::*;
 pub use directories::*;
 pub use failover::*;
+pub use full_disk::*;
 pub use quorum::*;
 pub use share_fetch::*;
 pub use share_group::*;
@@ -105,9 +107,6 @@ pub const METADATA_SNAPSHOT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// Fetched batches of the metadata log that a controller syncs one by one. For more, it notes where the write begins.
 pub const METADATA_SINGLE_SYNCS_MAX: usize = 4;
-
-/// Least interval between two resignations of a controller whose disk has only the reserved space left.
-pub const FULL_DISK_RESIGNATION_INTERVAL_MS: u64 = 30_000;
 
 /// Connections to other controllers that are kept open without a request.
 pub const QUORUM_IDLE_CONNECTIONS_MAX: usize = 32;
@@ -744,9 +743,6 @@ pub const DELETE_RECORDS_TRIES_MAX: u32 = 30;
 
 /// Backoff between those attempts.
 pub const DELETE_RECORDS_RETRY_MS: u64 = 100;
-
-/// Disk space that the metadata log reserves for changes that free space: a few thousand topic deletions.
-pub const METADATA_RESERVE_BYTES: u64 = 256 * 1024;
 
 /// Interval of the check whether coordinator records have been relocated, during the one start that moves them.
 pub const RELOCATION_CHECK_INTERVAL_MS: u64 = 1;

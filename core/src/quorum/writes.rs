@@ -109,6 +109,27 @@ impl Replica {
         self.writes.has_failed = true;
     }
 
+    /// A write does not end. The replica goes on as after a failed one, so that its broker learns of new leaders.
+    ///
+    /// The append of an ended leadership becomes a follower's change, which is repeated until it is durable. Its own
+    /// outcome must not be reported: see [`is_appending`](Self::is_appending).
+    pub fn write_hangs(&mut self) {
+        if self.leading().is_some() || self.is_written() {
+            return;
+        }
+        if let Some(append) = self.appending.take() {
+            self.writes.push(LogChange::Append(vec![append.batch.clone()]));
+            self.log.push(append.batch, append.effect);
+        }
+        self.write_failed();
+    }
+
+    /// Whether the replica awaits the outcome of a leader's append.
+    #[must_use]
+    pub fn is_appending(&self) -> bool {
+        self.appending.is_some()
+    }
+
     /// Whether the files have all records that this replica has fetched.
     #[must_use]
     pub fn is_log_written(&self) -> bool {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use corelane_core::base::Uuid;
+use corelane_core::controller::{METADATA_DISK_FULL, readable_mark};
 use corelane_core::limits::{HEARTBEAT_URGENT_MS, LIVENESS_INTERVAL_MS};
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::ErrorCode;
@@ -25,6 +27,15 @@ fn knows_cordons<S: ShardSys>(shard: &Shard<S>) -> bool {
     !shard.decides_alone() && shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS
 }
 
+/// The offline directories, and the marks that tell our controllers more about them.
+fn with_marks<S: ShardSys>(shard: &Shard<S>, offline: &BTreeSet<Uuid>) -> Vec<Uuid> {
+    let catalog = shard.catalog();
+    let directories = &catalog.start.directories;
+    let readable = directories.0.iter().filter(|directory| offline.contains(&directory.id) && !directory.is_broken());
+    let full = (shard.has_controller() && directories.metadata().is_full()).then_some(METADATA_DISK_FULL);
+    offline.iter().copied().chain(readable.map(|directory| readable_mark(directory.id))).chain(full).collect()
+}
+
 /// Sends heartbeats until the node stops.
 pub(super) async fn send<S: ShardSys>(
     shard: Rc<Shard<S>>,
@@ -44,7 +55,7 @@ pub(super) async fn send<S: ShardSys>(
         if !shard.has_controller() {
             pulse.all_run().await;
         }
-        let is_stuck = pulse.is_missing() && !shard.catalog().is_only_broker();
+        let is_stuck = (pulse.is_missing() || cluster.quorum.is_disk_hanging()) && !shard.catalog().is_only_broker();
         let changed = cluster.lifecycle.changed.next();
         let desired = cluster.lifecycle.desired.get();
         let offline = cluster.offline.borrow().clone();
@@ -55,7 +66,7 @@ pub(super) async fn send<S: ShardSys>(
             current_metadata_offset: cluster.quorum.published_end().0 - 1,
             want_fence: desired == DesiredState::Fenced || is_stuck,
             want_shut_down: desired == DesiredState::ShutDown,
-            offline_log_dirs: offline.iter().copied().collect(),
+            offline_log_dirs: with_marks(&shard, &offline),
             cordoned_log_dirs: knows_cordons(&shard).then(Vec::new),
         };
         match channel.decide(&shard, &request, interval_ms, |response| response.error_code).await {

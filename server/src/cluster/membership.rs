@@ -82,7 +82,7 @@ impl<S: ShardSys> Cluster<S> {
         }
         for directory in directories.failing().filter(|directory| !self.offline.borrow().contains(&directory.id)) {
             let path = directory.path.display();
-            tracing::error!(%path, "this data directory takes no records; other brokers lead its partitions until it does");
+            tracing::error!(%path, "this data directory takes no records; other brokers lead its partitions until it does. Its disk is full, has failed or hangs");
         }
         *self.offline.borrow_mut() = failing;
         self.lifecycle.changed.raise();

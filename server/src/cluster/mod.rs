@@ -37,6 +37,7 @@ use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features};
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
 use corelane_core::protocol::messages::broker_registration_request::{Feature, Listener};
 use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::replication::no_room_feature;
 
 use self::membership::{Cluster, DesiredState};
 use crate::error_hints::{StartError, WithRemedy};
@@ -150,7 +151,11 @@ fn registration<S: ShardSys>(
         let security_protocol = settings.config.security.get(index)?.protocol.number();
         Some(Listener { name: listener.name.clone().into(), host: host.into(), port, security_protocol })
     });
-    let announced = [announced_feature(&settings.config), controller::log_reports::announced_feature(&settings.config)];
+    let announced = [
+        announced_feature(&settings.config),
+        controller::log_reports::announced_feature(&settings.config),
+        no_room_feature(&settings.config),
+    ];
     let features = cluster_features().into_iter().chain(announced.into_iter().flatten()).map(|feature| Feature {
         name: feature.name,
         min_supported_version: feature.min_supported_version,

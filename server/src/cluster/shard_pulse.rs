@@ -18,7 +18,7 @@ pub(super) struct ShardPulse {
 impl ShardPulse {
     /// Pings the shards until the node stops.
     pub(super) async fn take<S: ShardSys>(self: Rc<Self>, shard: Rc<Shard<S>>, interval_ms: u64) {
-        let session_ms = shard.settings.config.value("broker.session.timeout.ms").and_then(|text| text.parse().ok());
+        let session_ms = shard.settings.session_ms();
         let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(interval_ms));
         while !shard.stopping.get() {
             let mut pings = pin!(all_of(shard.all_shards().map(|to| shard.call(to, Ping)).collect()));
@@ -26,7 +26,7 @@ impl ShardPulse {
             let mut waited_ms = 0;
             while let Either::Second(()) = first_of(pings.as_mut(), pause()).await {
                 waited_ms += interval_ms;
-                if session_ms.is_some_and(|ms: u64| waited_ms >= ms) && !self.is_missing.replace(true) {
+                if waited_ms >= session_ms && !self.is_missing.replace(true) {
                     tracing::warn!(
                         "a shard has stood still for broker.session.timeout.ms; other brokers get the partitions of \
                          this one until it runs"

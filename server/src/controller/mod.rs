@@ -148,6 +148,9 @@ impl<S: ShardSys> Controller<S> {
         if let Request::ElectLeaders(request) = &request {
             self.await_replicas(request, precedence).await?;
         }
+        if let Request::BrokerHeartbeat(request) = &request {
+            self.quorum.note_heartbeat(request);
+        }
         let _pending = match &request {
             Request::BrokerHeartbeat(request) => Some(self.failover.heartbeat(request.broker_id, request.broker_epoch)),
             // A running broker sends this in place of a heartbeat.

@@ -77,9 +77,11 @@ impl<S: ShardSys> Controller<S> {
     /// Keeps the log moving while somebody follows it, so that their lag can be measured (KIP-835).
     async fn write_no_ops(self: Rc<Self>, interval_ms: u64) {
         while self.pause(interval_ms).await {
-            if self.quorum.status().voters > 1 || self.quorum.observer_count() > 0 {
-                let how = Proposal { is_atomic: true, may_use_reserve: false };
-                // A full disk refuses these records, and nobody misses them.
+            let is_followed = self.quorum.status().voters > 1 || self.quorum.observer_count() > 0;
+            // A voter with a full disk would spend its reserved space on these records.
+            if is_followed && self.quorum.full_voters() == 0 {
+                // The few records before a full disk is noticed must not cost the leadership.
+                let how = Proposal { is_atomic: true, may_use_reserve: true };
                 if let Ok(commit) = self.quorum.propose(&[NoOpRecord::default().into()], how) {
                     let _ = commit.await;
                 }

@@ -4,9 +4,11 @@
 //! then, so that the controllers can still elect it after the next start. Stray partitions are detected here because no
 //! log is open yet: later, a directory may belong to a topic that the catalog does not list yet.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use corelane_core::base::TopicId;
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
 use corelane_core::metadata::METADATA_TOPIC_NAME;
 
@@ -14,13 +16,17 @@ use crate::catalog::Catalog;
 use crate::error_hints::{StartError, WithRemedy, failed};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
+use crate::storage::files::directory::remove_topics;
 use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 
 const LOGGER: &str = "corelane_server::node::first_publication";
 
-/// Renames the stray partitions of all data directories.
-pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
+/// Deletes the partitions of the `removed` topics in all data directories, and renames the stray ones.
+pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog, removed: &BTreeSet<TopicId>) {
     for root in catalog.start.directories.online().map(|(_, directory)| &directory.path) {
+        if let Err(error) = remove_topics(&shard.sys, root, removed).await {
+            tracing::warn!(target: LOGGER, directory = %root.display(), %error, "files of a deleted topic could not be removed");
+        }
         // A stray that stays does no harm: a new topic of its name finds the other topic id in it.
         if let Err(error) = put_strays_aside(&shard.sys, catalog, root).await {
             let error = WithRemedy(&error);

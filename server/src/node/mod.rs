@@ -18,6 +18,7 @@
 mod absent_members;
 mod control;
 mod data_directory;
+mod disk_space;
 mod listeners;
 pub(crate) mod log_stats;
 pub(crate) mod mail;
@@ -52,6 +53,7 @@ use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
+use crate::storage::files::log_directories::FailingLogs;
 use crate::task_sync::{Either, Slot, all_of, first_of};
 
 pub use crate::error_hints::StartError;
@@ -211,6 +213,7 @@ async fn lead<S: ShardSys>(
 
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard)));
     let listening = listening.chain(controller_listeners).collect();
+    disk_space::reserve_and_watch(shard).await;
     start_tasks(connections, listeners);
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
@@ -299,15 +302,23 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
     let shard = &services.shard;
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
-    let mut failing = vec![0; directories.0.len()];
+    let session_ms = shard.settings.session_ms();
+    let mut failing: Vec<_> =
+        shard.directories.iter().map(|it| FailingLogs { all: it.stalled_openings.get(), broken: 0 }).collect();
+    let mut count = |index: usize, is_broken: bool| {
+        failing[index].all += 1;
+        failing[index].broken += usize::from(is_broken);
+    };
     // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
     for log in logs.iter().filter(|log| !log.is_refused()) {
-        if log.is_failing() || services.leading.delayed.borrow().contains(&log.key) {
-            failing[directories.index_of(log)] += 1;
+        if log.sample_stall_ms() > session_ms {
+            count(directories.index_of(log), false);
+        } else if log.is_failing() || services.leading.delayed.borrow().contains(&log.key) {
+            count(directories.index_of(log), !log.lacks_space());
         }
     }
     for log in shard.partitions.open_failures().iter().filter(|log| log.cause == OpenFailure::Device) {
-        failing[log.directory_index] += 1;
+        count(log.directory_index, !log.lacks_space);
     }
     directories.note_failing(&shard.directories, &failing);
 }

@@ -17,6 +17,7 @@ use crate::shard::errors::CloseError;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{self, Availability, CheckpointOffsets};
 use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 use crate::task_sync::{Either, all_of, first_of};
 
@@ -87,7 +88,8 @@ async fn close_directory<S: ShardSys>(
     check_recovered(unrecovered)?;
     shard.open_files.retry(sys, || checkpoints::write(sys, &directory.path, logs)).await?;
     let path = directory.path.join(CLEAN_SHUTDOWN);
-    shard.open_files.retry(sys, || sys.replace_file(&path, Bytes::from(clean.to_text()))).await
+    let reserve = Reserve::beside(sys, &path, Priority::Start);
+    shard.open_files.retry(sys, || reserve.replace_file(&path, Bytes::from(clean.to_text()))).await
 }
 
 /// A clean-shutdown file would make the next start skip logs that were not recovered since the last crash.

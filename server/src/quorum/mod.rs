@@ -32,6 +32,7 @@
 mod active;
 mod answers;
 mod commit_mark;
+mod disks;
 mod first_files;
 mod other_quorum;
 mod publisher;
@@ -49,12 +50,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset};
+use corelane_core::base::{LeaderEpoch, NodeId, Offset};
 use corelane_core::config::QuorumConfig;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::quorum::{Address, QuorumStatus, Replica, RoleName};
 
 pub(crate) use self::active::{ActiveController, QuorumLeader};
+use self::disks::Disks;
 use self::publisher::Publication;
 use self::sender::Peers;
 use self::store::MetadataStore;
@@ -86,8 +88,7 @@ pub(crate) struct Quorum<S: ShardSys> {
     waiters: Waiters,
     /// Why the records that open this node's epoch could not be written.
     opening_error: RefCell<Option<Arc<io::Error>>>,
-    /// The earliest time at which a full disk makes this node resign again.
-    next_full_resignation: Cell<Monotonic>,
+    disks: Disks,
     /// Raised after each call that may have given the replica something to send or to write.
     driven: Signal,
     /// Raised when the role, the log's end or the committed image has changed, and when the node stops.
@@ -126,7 +127,7 @@ impl<S: ShardSys> Quorum<S> {
             formatted: RefCell::default(),
             waiters: Waiters::default(),
             opening_error: RefCell::default(),
-            next_full_resignation: Cell::default(),
+            disks: Disks::default(),
             driven: Signal::default(),
             advanced: Signal::default(),
             has_restarted_alone: Cell::new(false),

@@ -24,6 +24,7 @@ use super::{LOGGER, Quorum, store};
 use crate::error_hints::StartError;
 use crate::inter_node::channel::within;
 use crate::shard::ShardSys;
+use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::task_sync::all_of;
 
 const OTHER_QUORUM: &str = "other-quorum";
@@ -140,7 +141,10 @@ impl<S: ShardSys> Quorum<S> {
     }
 
     async fn write_mark(&self, name: &str, text: String) -> io::Result<()> {
-        self.shard.sys.replace_file(&store::directory(&self.shard).join(name), text.into()).await
+        let directory = store::directory(&self.shard);
+        Reserve::beside(&self.shard.sys, &directory, Priority::Start)
+            .replace_file(&directory.join(name), text.into())
+            .await
     }
 
     async fn remove_mark(&self, name: &str) -> io::Result<()> {

@@ -27,6 +27,7 @@ use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{Contents, FoundSnapshots, Snapshots};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::CheckpointOffsets;
+use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::read::{self, ReadItem};
 use crate::storage::recovery::open;
 use crate::storage::{PartitionLog, State};
@@ -90,20 +91,33 @@ impl<S: ShardSys> MetadataStore<S> {
     }
 
     pub(super) async fn write_state(&self, text: String) -> io::Result<()> {
-        self.partition.sys.replace_file(&self.directory.join(QUORUM_STATE), text.into()).await
+        let reserve = Reserve::beside(&self.partition.sys, &self.directory, Priority::Start);
+        reserve.replace_file(&self.directory.join(QUORUM_STATE), text.into()).await
+    }
+
+    /// Reserves space for an append, and renews the log's own reserve behind it.
+    async fn reserve_free_space(&self, bytes: u64) -> io::Result<()> {
+        if self.partition.disk_is_full().await {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.partition.reserve_ahead(bytes + METADATA_RESERVE_BYTES).await
+    }
+
+    /// Makes sure that an append fits, because after a failed write the log waits for free space.
+    async fn reserve_any_space(&self, bytes: u64) -> io::Result<()> {
+        if self.reserve_free_space(bytes).await.is_ok() {
+            return Ok(());
+        }
+        self.partition.reserve().write(|| self.partition.reserve_ahead(bytes)).await
     }
 
     /// Writes and syncs a batch of the leader.
     pub(super) async fn append(&self, append: Append) -> Result<(), AppendFailure> {
         let Append { may_use_reserve, mut bytes, .. } = append;
         let len = bytes.len() as u64;
-        let mut reserved = self.partition.reserve_ahead(len + METADATA_RESERVE_BYTES).await;
-        if !may_use_reserve && self.partition.disk_is_full().await {
-            reserved = Err(io::ErrorKind::StorageFull.into());
-        }
-        if let Err(error) = reserved
-            && !may_use_reserve
-        {
+        if may_use_reserve {
+            self.reserve_any_space(len).await.map_err(AppendFailure::Refused)?;
+        } else if let Err(error) = self.reserve_free_space(len).await {
             let message = format!("{}; deleting topics or records gives room, too", WithRemedy(&error));
             return Err(AppendFailure::Withheld(io::Error::new(error.kind(), message)));
         }
@@ -159,8 +173,7 @@ impl<S: ShardSys> MetadataStore<S> {
                 let end = self.partition.machine.borrow().log_end();
                 batches.retain(|batch| batch.header().base_offset() >= end);
                 let bytes: u64 = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
-                // Without new space, the write may still fit into the space that is reserved already.
-                let _ = self.partition.reserve_ahead(bytes + METADATA_RESERVE_BYTES).await;
+                self.reserve_any_space(bytes).await?;
                 if batches.len() > METADATA_SINGLE_SYNCS_MAX && self.mark(UnfinishedWrite::Append(end)).await.is_ok() {
                     self.append_batches(batches).await?;
                 } else {
@@ -194,7 +207,7 @@ impl<S: ShardSys> MetadataStore<S> {
 
     async fn mark(&self, write: UnfinishedWrite) -> io::Result<()> {
         self.is_marked.set(true);
-        write.begin(&self.partition.sys, &self.directory).await
+        self.partition.reserve().write(|| write.begin(&self.partition.sys, &self.directory)).await
     }
 
     async fn change(&self, change: LogChange) -> io::Result<()> {
@@ -203,10 +216,15 @@ impl<S: ShardSys> MetadataStore<S> {
             LogChange::Truncate(offset) => self.partition.truncate_to(offset).await,
             LogChange::Snapshot { end_offset, epoch, bytes } => {
                 let position = MetadataPosition { end_offset, epoch, ..MetadataPosition::default() };
-                self.snapshots.store(&self.partition.sys, position, vec![bytes]).await?;
+                let store = || self.snapshots.store(&self.partition.sys, position, vec![bytes.clone()]);
+                self.partition.reserve().write(store).await?;
                 self.partition.truncate_fully_and_start_at(end_offset).await
             }
         }
+    }
+
+    pub(super) fn log_end(&self) -> Offset {
+        self.partition.machine.borrow().log_end()
     }
 
     pub(super) fn log_start(&self) -> Offset {

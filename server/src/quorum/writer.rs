@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::Offset;
-use corelane_core::limits::{FULL_DISK_RESIGNATION_INTERVAL_MS, RESUME_INTERVAL_MS};
+use corelane_core::limits::RESUME_INTERVAL_MS;
 use corelane_core::metadata::MetadataRecord;
 use corelane_core::quorum::{Proposal, ProposeError, Replica};
 
@@ -84,7 +84,7 @@ impl<S: ShardSys> Quorum<S> {
     /// Writes `quorum-state`, if it has changed.
     pub(super) async fn write_state(&self) -> io::Result<()> {
         let Some((state, text)) = self.replica().unwritten_state() else { return Ok(()) };
-        self.store().write_state(text).await?;
+        self.watched(self.store().write_state(text)).await?;
         self.drive(|replica| replica.state_written(state));
         Ok(())
     }
@@ -101,7 +101,13 @@ impl<S: ShardSys> Quorum<S> {
             Ok(Some(append)) => {
                 // The append has a timeout.
                 self.driven.raise();
-                (append.end_offset, self.store().append(append).await)
+                let batch_end = append.end_offset;
+                let appended = self.watched(self.store().append(append)).await;
+                if !self.replica().is_appending() {
+                    // It has hung, and is a follower's change now.
+                    return true;
+                }
+                (batch_end, appended)
             }
             Err(error) => (proposed_end, Err(AppendFailure::Unknown(io::Error::other(error)))),
         };
@@ -114,14 +120,13 @@ impl<S: ShardSys> Quorum<S> {
 
     async fn append_failed(&self, batch_end: Offset, failure: AppendFailure) {
         let (is_opening, durable_end) = (self.active_epoch().is_none(), self.status().log_end);
-        let now = self.shard.sys.now();
         let (error, consequence): (_, fn(&mut Replica)) = match failure {
-            // If all disks are full, some leader must stay long enough to delete topics.
-            AppendFailure::Withheld(error) if now < self.next_full_resignation.get() => (Arc::new(error), |_| {}),
-            AppendFailure::Withheld(error) => {
-                self.next_full_resignation.set(now.plus_ms(FULL_DISK_RESIGNATION_INTERVAL_MS));
+            AppendFailure::Withheld(error) if self.take_resignation() => {
+                // The senders repeat their requests to the next leader.
+                self.waiters.end_all();
                 (Arc::new(error), Replica::resign)
             }
+            AppendFailure::Withheld(error) => (Arc::new(error), |_| {}),
             AppendFailure::Refused(error) => (Arc::new(error), Replica::resign),
             AppendFailure::Unknown(error) => {
                 // A single node goes on serving records. In a cluster, nobody would be fenced or elected any more.
@@ -147,7 +152,7 @@ impl<S: ShardSys> Quorum<S> {
     async fn copy_next(&self) -> bool {
         let next = self.replica().next_change();
         let Some(change) = next.filter(|_| !self.shard.stopping.get()) else { return false };
-        match self.store().copy(change).await {
+        match self.watched(self.store().copy(change)).await {
             Ok(()) => self.drive(Replica::changed),
             Err(AppendFailure::Unknown(error)) => {
                 self.fail_log(&error);

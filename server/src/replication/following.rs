@@ -7,14 +7,16 @@ use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
+use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId};
 use corelane_core::limits::{
     REPLICA_BACKOFF_MS_MIN, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_TIMEOUT_MS,
     REPLICA_UNSTORED_RESPONSES_MAX, RESUME_INTERVAL_MS,
 };
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
-use corelane_core::replication::{Fetcher, FetcherSettings, FollowerTask, ReplicaRequest};
+use corelane_core::replication::{
+    Fetcher, FetcherSettings, FollowerTask, ReplicaRequest, serves_followers_without_room,
+};
 
 use super::roles::{Following, Leader};
 use super::steps::{self, state_of};
@@ -63,16 +65,34 @@ pub(super) fn fetcher_settings<S: ShardSys>(shard: &Shard<S>) -> FetcherSettings
     }
 }
 
-/// The partitions whose data directory has failed, and when to check again. Their fetches would bring them back into
-/// the ISR, where they hold up producers until the next heartbeat removes them.
-fn offline_from<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
+/// The partitions that cannot store records. An ordinary fetch would bring them back into the ISR, where they hold up
+/// producers.
+#[derive(Default)]
+struct Unwritable {
+    /// Only their offsets are fetched.
+    without_room: BTreeSet<PartitionKey>,
+    /// They are not fetched at all.
+    offline: BTreeSet<PartitionKey>,
+}
+
+fn unwritable_from<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Unwritable {
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
-    directories.failing().next()?;
-    let is_offline =
-        |key: &PartitionKey| shard.partitions.get(*key).is_some_and(|log| directories.has_failed_under(&log));
-    let offline = leader.fetcher.borrow().partitions().filter(is_offline).collect();
-    Some((offline, shard.sys.now().plus_ms(RESUME_INTERVAL_MS)))
+    let mut unwritable = Unwritable::default();
+    if directories.failing().next().is_none() && catalog.start.refused_logs.changes() == 0 {
+        return unwritable;
+    }
+    let serves_offsets = serves_followers_without_room(&catalog.image, leader.id);
+    let fetcher = leader.fetcher.borrow();
+    let logs = fetcher.partitions().filter_map(|key| shard.partitions.get(key));
+    for log in logs.filter(|log| log.is_refused() || directories.has_failed_under(log)) {
+        if serves_offsets && log.is_intact() && !directories.is_broken_under(&log) {
+            unwritable.without_room.insert(log.key);
+        } else {
+            unwritable.offline.insert(log.key);
+        }
+    }
+    unwritable
 }
 
 /// The registration of a leader, if there is anything to fetch from it.
@@ -178,8 +198,11 @@ async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<
     while !shard.stopping.get() {
         let changed = leader.changed.next();
         leader.fetcher.borrow_mut().set_settings(fetcher_settings(shard));
+        let Unwritable { without_room, offline } = unwritable_from(shard, leader);
+        leader.fetcher.borrow_mut().set_without_room(without_room);
+        let offline = (!offline.is_empty()).then(|| (offline, shard.sys.now().plus_ms(RESUME_INTERVAL_MS)));
         let (held_back, held_until): (Vec<_>, Vec<_>) =
-            held_back_from(shard, leader).into_iter().chain(offline_from(shard, leader)).unzip();
+            held_back_from(shard, leader).into_iter().chain(offline).unzip();
         leader.fetcher.borrow_mut().hold_back(held_back.into_iter().flatten().collect());
         let request = leader.fetcher.borrow_mut().next_request(shard.sys.now());
         if request.is_some() {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::config::LogCleanupConfig;
-use corelane_core::limits::CLEANINGS_AT_ONCE_MAX;
+use corelane_core::limits::{CLEANINGS_AT_ONCE_MAX, RESUME_INTERVAL_MS};
 
 use super::Services;
 use crate::logging::loggers;
@@ -23,12 +23,24 @@ use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
 pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
     let shard = &services.shard;
     let LogCleanupConfig { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_cleanup();
-    shard.sys.sleep_until(shard.sys.now().plus_ms(initial_delay_ms)).await;
+    await_retention(shard, directory, initial_delay_ms).await;
     while !shard.stopping.get() {
         for log in logs_in(shard, directory) {
             retain_log(&services, &log).await;
         }
-        shard.sys.sleep_until(shard.sys.now().plus_ms(retention_interval_ms)).await;
+        await_retention(shard, directory, retention_interval_ms).await;
+    }
+}
+
+/// Waits for `ms`, or only a moment while the disk is full. The logs that fill it may not be those that wait for room.
+async fn await_retention<S: ShardSys>(shard: &Shard<S>, directory: usize, ms: u64) {
+    let due = shard.sys.now().plus_ms(ms);
+    loop {
+        let was_full = shard.catalog().start.directories.0.get(directory).is_some_and(|it| it.is_full());
+        shard.sys.sleep_until(due.min(shard.sys.now().plus_ms(RESUME_INTERVAL_MS))).await;
+        if was_full || shard.sys.now() >= due {
+            return;
+        }
     }
 }
 

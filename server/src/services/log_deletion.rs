@@ -71,8 +71,11 @@ impl<S: ShardSys> Services<S> {
                 self.give_up_roles(&log);
                 (log.name.clone(), self.close_files(log))
             }
-            // The next topic of that name would be refused for the same files.
-            Err(UnopenedLog { directory_index, cause: OpenFailure::Content | OpenFailure::Lost }) => {
+            // The next topic of that name would be refused for the same files, and a full disk needs their space.
+            Err(
+                UnopenedLog { directory_index, cause: OpenFailure::Content | OpenFailure::Lost, .. }
+                | UnopenedLog { directory_index, lacks_space: true, .. },
+            ) => {
                 let topic = before.topic_by_id(key.topic)?;
                 (topic.partition_name(key.index), Files::refused(before, directory_index, topic))
             }

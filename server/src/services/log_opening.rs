@@ -12,6 +12,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,12 +25,13 @@ use super::checkpoint_writer::lower_entries;
 use super::lost_logs::{self, is_unreported_loss};
 use super::slow_logs::{for_each_log, while_progressing};
 use crate::catalog::{Catalog, Topic};
-use crate::error_hints::{WithRemedy, lacks_descriptors};
+use crate::error_hints::{WithRemedy, lacks_descriptors, lacks_space};
 use crate::metadata::publication;
 use crate::shard::ShardSys;
 use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::FIRST_SHARD;
+use crate::storage::append::stall::unless_stalled;
 use crate::storage::files::directory::has_log;
 use crate::storage::files::log_locations::Location;
 use crate::storage::read::watches::WatchId;
@@ -213,9 +215,24 @@ impl<S: ShardSys> Services<S> {
                 Err(unusable_log("all data directories are offline; repair one, and start the broker again"))
             }
             None if location.is_of_start => self.open_unless_lost(catalog, key, topic, index).await,
-            None => self.open_in(catalog, key, topic, index).await,
+            None => self.watch_creation(index, self.open_in(catalog, key, topic, index)).await,
         };
         opened.inspect_err(|_| self.shard.directories[index].remove_log()).map_err(|error| (index, error))
+    }
+
+    /// Counts the directory as failing while the creation of a log hangs. That takes several syncs, so it gets two
+    /// sessions.
+    async fn watch_creation<T>(&self, directory_index: usize, creation: impl Future<Output = T>) -> T {
+        let mut creation = pin!(creation);
+        let ms = self.shard.settings.session_ms().saturating_mul(2);
+        if let Some(outcome) = unless_stalled(&self.shard.sys, ms, creation.as_mut(), || ()).await {
+            return outcome;
+        }
+        let stalled = &self.shard.directories[directory_index].stalled_openings;
+        stalled.update(|count| count + 1);
+        let outcome = creation.await;
+        stalled.update(|count| count - 1);
+        outcome
     }
 
     async fn open_unless_lost(
@@ -307,7 +324,10 @@ impl<S: ShardSys> Services<S> {
             error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
             _ => OpenFailure::Device,
         };
-        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { directory_index, cause });
+        let is_first = self
+            .shard
+            .partitions
+            .not_opened(key, UnopenedLog { directory_index, cause, lacks_space: lacks_space(error) });
         if cause == OpenFailure::Content {
             report_unusable_log(name, error);
             self.shard.catalog().start.refused_logs.add(key);

@@ -41,6 +41,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// `broker.session.timeout.ms`: the time after which a shard or a disk that stands still counts as failed.
+    pub(crate) fn session_ms(&self) -> u64 {
+        self.config.value("broker.session.timeout.ms").and_then(|text| text.parse().ok()).unwrap_or(u64::MAX)
+    }
+
     /// All data directories, that of the metadata log first.
     pub(crate) fn directories(&self) -> impl Iterator<Item = &PathBuf> {
         let others = self.log_directories.iter().filter(|directory| **directory != self.data_directory);

@@ -28,6 +28,8 @@ pub(crate) struct UnopenedLog {
     /// The index of its data directory.
     pub(crate) directory_index: usize,
     pub(crate) cause: OpenFailure,
+    /// The error was that of a full disk.
+    pub(crate) lacks_space: bool,
 }
 
 /// Why a log could not be opened.

@@ -17,6 +17,7 @@
 //! | | `direct_io` | writes past the page cache |
 //! | | `reserved_space` | reserves disk space after the log's end |
 //! | | `write_failure` | reopens a log after a failed write |
+//! | | `stall` | notices appends that wait for a hanging disk |
 //! | | `replica` | appends as a follower, and applies changes of leadership |
 //! | `sync` | | syncs written records by group commit |
 //! | | `unsynced` | tracks the files and bytes that the next sync must cover |
@@ -49,6 +50,7 @@
 //! | | `directory` | creates, renames and removes the directory of a partition |
 //! | | `log_directories` | knows which data directories work, and chooses one for a new log |
 //! | | `log_locations` | holds the data directory of each log |
+//! | | `reserve_file` | keeps space for the small writes that a full disk needs |
 //! | | `checkpoints` | stores the offsets of all partitions in a data directory |
 //!
 //! `report` describes the state of a log for metrics.
@@ -76,6 +78,7 @@ use self::append::direct_io::DirectIo;
 use self::append::pending::PendingAppends;
 use self::append::queue::AppendQueue;
 use self::append::reserved_space::ReservedSpace;
+use self::append::stall::Stall;
 use self::append::write_batching::WriteBatcher;
 use self::append::write_failure::WriteFailure;
 use self::cleanup::cleaner::CleaningState;
@@ -139,6 +142,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     pending: PendingAppends,
     pub(crate) markers: MarkersInProgress,
     write_failure: WriteFailure,
+    stall: Stall,
     truncation: Cell<TruncationState>,
     truncations_in_progress: TruncationsInProgress,
     cut_records: CutRecords,
@@ -212,6 +216,16 @@ impl<S: Sys> PartitionLog<S> {
             State::Paused => self.write_failure.is_lasting(),
             State::Serving | State::Closed => false,
         }
+    }
+
+    /// Whether the log waits for free disk space.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.state.get() == State::Paused && self.write_failure.lacks_space()
+    }
+
+    /// Whether the files have every record up to the log's end.
+    pub(crate) fn is_intact(&self) -> bool {
+        matches!(self.state.get(), State::Serving | State::Paused) && self.truncation.get() == TruncationState::Done
     }
 
     /// Does the work that is due by time. Called several times a second.

@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Monotonic, ShardId, Timestamp};
 use corelane_core::config::TrustStore;
-use corelane_core::limits::EXACT_RECEIVE_BYTES_MIN;
+use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, RESUME_FREE_BYTES};
 use corelane_core::log::Block;
 
 /// Whether the rest of a frame is received directly into its buffer. That requires a large frame and enough capacity.
@@ -83,6 +83,13 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     /// Bytes that this process may still use.
     pub usable_bytes: u64,
+}
+
+impl DiskSpace {
+    /// Whether less is free than a log needs to accept appends.
+    pub(crate) fn is_full(self) -> bool {
+        self.usable_bytes < RESUME_FREE_BYTES
+    }
 }
 
 /// A shard's use of time and buffers since its start.

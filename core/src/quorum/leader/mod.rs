@@ -48,8 +48,8 @@ pub struct Append {
 /// The append in flight.
 #[derive(Debug)]
 pub(super) struct Appending {
-    batch: Batch,
-    effect: Option<Effect>,
+    pub(super) batch: Batch,
+    pub(super) effect: Option<Effect>,
     since: Monotonic,
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod pending;
 pub(crate) mod queue;
 pub(crate) mod replica;
 pub(crate) mod reserved_space;
+pub(crate) mod stall;
 pub(crate) mod task;
 pub(crate) mod write_batching;
 pub(crate) mod write_failure;

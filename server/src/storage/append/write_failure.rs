@@ -30,7 +30,7 @@ use corelane_core::partition::Segment;
 use corelane_core::protocol::ErrorCode;
 
 use super::AppendError;
-use crate::error_hints::WithRemedy;
+use crate::error_hints::{WithRemedy, lacks_space};
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
@@ -47,6 +47,8 @@ pub(in crate::storage) struct WriteFailure {
     tried_at: Cell<Monotonic>,
     /// That attempt failed.
     is_lasting: Cell<bool>,
+    /// It failed because the disk is full.
+    lacks_space: Cell<bool>,
 }
 
 impl WriteFailure {
@@ -57,6 +59,7 @@ impl WriteFailure {
             message: RefCell::default(),
             tried_at: Cell::new(now),
             is_lasting: Cell::new(false),
+            lacks_space: Cell::new(false),
         }
     }
 
@@ -76,6 +79,10 @@ impl WriteFailure {
     /// Whether the log could not be opened again at once, as on a full disk.
     pub(in crate::storage) fn is_lasting(&self) -> bool {
         self.is_lasting.get()
+    }
+
+    pub(in crate::storage) fn lacks_space(&self) -> bool {
+        self.lacks_space.get()
     }
 
     fn is_retry_due(&self, now: Monotonic) -> bool {
@@ -157,6 +164,7 @@ impl<S: Sys> PartitionLog<S> {
             };
             self.write_failure.tried_at.set(self.sys.now());
             self.write_failure.is_lasting.set(reopened.is_err());
+            self.write_failure.lacks_space.set(reopened.as_ref().is_err_and(lacks_space));
             reopened?;
             tracing::warn!(target: LOGGER, partition = %self.name, "log opened again after a failed write");
             // The state is no longer `Paused` if a sync has failed meanwhile, or the log is being closed.
@@ -191,9 +199,13 @@ impl<S: Sys> PartitionLog<S> {
     async fn check_free_space(&self) -> io::Result<()> {
         let log = self.files.active_log();
         let end = self.truncate_to_written().await?;
-        self.sys.reserve(&log, FilePosition(end), RESUME_FREE_BYTES).await?;
+        // On ext4 a failed trial takes all free blocks, also those that the reserve file has just released.
+        if self.disk_is_full().await {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let reserved = self.sys.reserve(&log, FilePosition(end), RESUME_FREE_BYTES).await;
         // The space is released at once, so that no zeros stay behind the log.
-        self.sys.truncate(&log, end).await
+        self.sys.truncate(&log, end).await.and(reserved)
     }
 
     /// Changes the state if it is still `from`.

@@ -13,16 +13,16 @@
 //! DeleteRecords, and a follower that applies its leader's log start, only do the first step. A task of the log does
 //! the others once no cleaning holds the segments.
 //!
-//! Nothing here needs space, because deleting is a way out when the disk is full. Files are removed without delay then.
+//! Deleting is a way out when the disk is full, so it needs only reserved space. Files are removed without delay then.
 //! The leader epochs are written after the removal, so until then the file may name offsets below the log's start.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, Offset, Timestamp};
-use corelane_core::limits::RESUME_FREE_BYTES;
+use corelane_core::limits::DELETED_FILES_CHECK_INTERVAL_MS;
 use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::log::retention::Expired;
 use corelane_core::protocol::ErrorCode;
@@ -30,7 +30,7 @@ use corelane_core::protocol::ErrorCode;
 use crate::storage::files::segments::{SEGMENT_FILES, path_of, remove_all, staged_path_of};
 use crate::storage::read::{LogOrError, readable};
 use crate::storage::{PartitionKey, PartitionLog, State};
-use crate::sys::Sys;
+use crate::sys::{DiskSpace, Sys};
 use crate::task_sync::LocalBoxFuture;
 
 const LOGGER: &str = "corelane_server::storage::retention";
@@ -107,7 +107,18 @@ impl<S: Sys> PartitionLog<S> {
             let file = self.segment_file(base, SegmentFileKind::Log).await?;
             modified.insert(base, self.sys.modified(&file)?);
         }
+        // Kafka keeps an active segment whose records are all deleted. It may be the one that fills the disk.
+        if self.wholly_deleted().is_some() && (self.lacks_space() || self.disk_is_full().await) {
+            return Ok(self.wholly_deleted());
+        }
         Ok(self.machine.borrow().expired(&modified, self.sys.wall()))
+    }
+
+    /// All segments, if the log's start has passed the last record of the active one.
+    fn wholly_deleted(&self) -> Option<Expired> {
+        let machine = self.machine.borrow();
+        let all = Expired { segments: machine.segments().len(), includes_active: true, log_start: machine.log_start() };
+        (machine.written_bytes() > 0 && machine.log_start() >= machine.log_end()).then_some(all)
     }
 
     /// Has the task of the append queue end the active segment, and waits until it has tried.
@@ -171,8 +182,10 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn remove_unneeded_segments(self: &Rc<Self>) -> io::Result<()> {
+        let mut was_full = self.lacks_space();
         loop {
             let Some(base) = self.machine.borrow().removable() else { return Ok(()) };
+            was_full = was_full || self.disk_is_full().await;
             let deleted = {
                 let _write_guard = self.segment_lock.write().await;
                 self.files.close(base);
@@ -183,7 +196,11 @@ impl<S: Sys> PartitionLog<S> {
             };
             self.sync_directory().await?;
             tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
-            self.remove_after_delay(deleted).await?;
+            if was_full {
+                remove_all(&self.sys, deleted).await?;
+            } else {
+                self.remove_after_delay(deleted).await?;
+            }
         }
     }
 
@@ -196,7 +213,8 @@ impl<S: Sys> PartitionLog<S> {
         let mut renamed = Vec::new();
         for kind in kinds.iter().copied() {
             let deleted = staged_path_of(&self.directory, base, kind, FileStage::Deleted);
-            match self.sys.rename(path_of(&self.directory, base, kind), deleted.clone()).await {
+            let rename = || self.sys.rename(path_of(&self.directory, base, kind), deleted.clone());
+            match self.reserve().write(rename).await {
                 Ok(()) => renamed.push(deleted),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -205,7 +223,7 @@ impl<S: Sys> PartitionLog<S> {
         Ok(renamed)
     }
 
-    /// Removes `.deleted` files after `file.delete.delay.ms`, or at once if the disk is full. The next start removes
+    /// Removes `.deleted` files after `file.delete.delay.ms`, or as soon as the disk is full. The next start removes
     /// any that are left.
     pub(in crate::storage) async fn remove_after_delay(&self, deleted: Vec<PathBuf>) -> io::Result<()> {
         let delay_ms = self.machine.borrow().settings().file_delete_delay_ms;
@@ -213,8 +231,12 @@ impl<S: Sys> PartitionLog<S> {
             return remove_all(&self.sys, deleted).await;
         }
         let (sys, name) = (self.sys.clone(), self.name.clone());
+        let directory = self.directory.clone();
         self.sys.spawn("remove segment", async move {
-            sys.sleep_until(sys.now().plus_ms(delay_ms)).await;
+            let due = sys.now().plus_ms(delay_ms);
+            while sys.now() < due && !is_full(&sys, &directory).await {
+                sys.sleep_until(due.min(sys.now().plus_ms(DELETED_FILES_CHECK_INTERVAL_MS))).await;
+            }
             if let Err(error) = remove_all(&sys, deleted).await {
                 tracing::warn!(target: LOGGER, partition = %name, %error, "files of a deleted segment could not be removed; the next start will");
             }
@@ -224,7 +246,10 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Whether the disk has less space than a log needs to accept appends.
     pub(crate) async fn disk_is_full(&self) -> bool {
-        let space = self.sys.disk_space(self.directory.clone()).await;
-        space.is_ok_and(|space| space.usable_bytes < RESUME_FREE_BYTES)
+        is_full(&self.sys, &self.directory).await
     }
+}
+
+async fn is_full<S: Sys>(sys: &S, directory: &Path) -> bool {
+    sys.disk_space(directory.to_owned()).await.is_ok_and(DiskSpace::is_full)
 }

@@ -14,6 +14,7 @@ use corelane_core::base::{Offset, PartitionIndex};
 use corelane_core::log::recovery::CrashScope;
 use corelane_core::log::{OffsetCheckpoint, PreviousRun};
 
+use super::reserve_file::{Priority, Reserve};
 use crate::sys::Sys;
 
 const LOGGER: &str = "corelane_server::storage::checkpoints";
@@ -180,6 +181,10 @@ async fn read<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<OffsetChec
     }))
 }
 
+async fn replace<S: Sys>(sys: &S, path: &Path, contents: Bytes) -> io::Result<()> {
+    Reserve::beside(sys, path, Priority::Partition).replace_file(path, contents).await
+}
+
 /// Replaces all files.
 pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, checkpoint_offsets: &[CheckpointOffsets]) -> io::Result<()> {
     let checkpoint = |offset: fn(&CheckpointOffsets) -> Offset| {
@@ -188,10 +193,10 @@ pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, checkpoint_offsets: &[Ch
         });
         Bytes::from(OffsetCheckpoint { offsets: offsets.collect() }.to_text())
     };
-    sys.replace_file(&root.join(RECOVERY_POINTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.recovery_point))
+    replace(sys, &root.join(RECOVERY_POINTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.recovery_point))
         .await?;
-    sys.replace_file(&root.join(LOG_STARTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.log_start)).await?;
-    sys.replace_file(&root.join(HIGH_WATERMARKS), checkpoint(|checkpoint_offsets| checkpoint_offsets.high_watermark))
+    replace(sys, &root.join(LOG_STARTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.log_start)).await?;
+    replace(sys, &root.join(HIGH_WATERMARKS), checkpoint(|checkpoint_offsets| checkpoint_offsets.high_watermark))
         .await?;
     let cleaned: BTreeMap<_, _> = checkpoint_offsets
         .iter()
@@ -204,7 +209,7 @@ pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, checkpoint_offsets: &[Ch
         return Ok(());
     }
     let text = OffsetCheckpoint { offsets: cleaned }.to_text();
-    sys.replace_file(&root.join(CLEANED), Bytes::from(text)).await
+    replace(sys, &root.join(CLEANED), Bytes::from(text)).await
 }
 
 /// Lowers the entries that lie beyond the ends of these logs, to the values that the logs assumed when they were
@@ -224,7 +229,7 @@ pub(crate) async fn lower<S: Sys>(sys: &S, root: &Path, ends: &[(LogName, Offset
             }
         }
         if has_changed {
-            sys.replace_file(&root.join(file), Bytes::from(checkpoint.to_text())).await?;
+            replace(sys, &root.join(file), Bytes::from(checkpoint.to_text())).await?;
         }
     }
     // An earlier try may have replaced a file, and failed before its name was on the device.

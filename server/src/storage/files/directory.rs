@@ -1,14 +1,16 @@
 //! The directory of a partition: bound to a topic id when the log is opened, and renamed when the topic is deleted.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use corelane_core::base::PartitionIndex;
+use corelane_core::base::{PartitionIndex, TopicId};
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile, SegmentFileKind};
 use corelane_core::log::partition_metadata::PartitionMetadata;
 use corelane_core::protocol::ErrorCode;
 
+use super::reserve_file::{Priority, Reserve};
 use super::segments::remove_all;
 use crate::storage::append::AppendError;
 use crate::storage::recovery::unusable::unusable_log;
@@ -84,7 +86,9 @@ async fn rename_as_deleted<S: Sys>(sys: &S, root: &Path, topic: &str, index: Par
     let live = PartitionDirectory::live(topic, index);
     let from = root.join(live.name());
     let to = root.join(PartitionDirectory { stage: DirectoryStage::Deleted(unique(sys)), ..live }.name());
-    sys.rename(from, to.clone()).await.map(|()| to)
+    // The longer name may need another block in the data directory.
+    Reserve::beside(sys, &from, Priority::MetadataLog).write(|| sys.rename(from.clone(), to.clone())).await?;
+    Ok(to)
 }
 
 /// Renames the directory of a deleted log that was never opened, and returns its new path. `None` if there is no
@@ -104,6 +108,26 @@ pub(crate) async fn retire_refused<S: Sys>(
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Removes the partitions of topics that were deleted while this node was down. No log may be open.
+pub(crate) async fn remove_topics<S: Sys>(sys: &S, root: &Path, removed: &BTreeSet<TopicId>) -> io::Result<()> {
+    if removed.is_empty() {
+        return Ok(());
+    }
+    let entries = sys.list(root.to_owned()).await?;
+    let folders = entries.iter().filter(|it| it.is_directory).filter_map(|it| PartitionDirectory::parse(&it.name));
+    for folder in folders.filter(|folder| folder.stage == DirectoryStage::Live) {
+        let metadata = sys.read_file(root.join(folder.name()).join(PARTITION_METADATA)).await?.unwrap_or_default();
+        if PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|it| removed.contains(&it.topic_id))
+        {
+            let deleted = rename_as_deleted(sys, root, &folder.topic, folder.partition).await?;
+            // Order: a folder that had its name and no topic id would pass for the log of the next such topic.
+            sys.sync_directory(root.to_owned()).await?;
+            remove_tree(sys, deleted).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes a partition's directory and the files in it.

@@ -84,7 +84,12 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(());
         }
         let epochs = self.machine.borrow().epochs().clone();
-        self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await
+        self.replace_leader_epochs(&epochs).await
+    }
+
+    async fn replace_leader_epochs(&self, epochs: &LeaderEpochs) -> io::Result<()> {
+        let replace = || self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone());
+        self.reserve().write(|| self.retry_opening(replace)).await
     }
 
     pub(in crate::storage) fn has_unwritten_epoch_below(&self, end: Offset) -> bool {
@@ -97,7 +102,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut epochs = self.machine.borrow().epochs().clone();
         epochs.truncate_to(offset);
         // Order: while the file has such an epoch, the leader must find it in each fetch, and send no records.
-        self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await?;
+        self.replace_leader_epochs(&epochs).await?;
         self.machine.borrow_mut().truncate_epochs(offset);
         Ok(())
     }

@@ -38,6 +38,10 @@ pub(crate) struct LogDirectory {
 pub(crate) struct DirectoryState {
     /// The number of logs in it that refuse appends.
     failing_logs: AtomicUsize,
+    /// The number of those whose cause is neither a full nor a hanging disk.
+    broken_logs: AtomicUsize,
+    /// The file system has too little space for appends.
+    pub(crate) is_full: AtomicBool,
     has_failed_probe: AtomicBool,
     is_offline: AtomicBool,
     /// Refused logs of another directory that have a copy here.
@@ -46,7 +50,16 @@ pub(crate) struct DirectoryState {
 
 impl LogDirectory {
     pub(crate) fn is_failing(&self) -> bool {
-        self.shared.failing_logs.load(Ordering::Relaxed) > 0
+        self.shared.failing_logs.load(Ordering::Relaxed) > 0 || self.is_broken()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.shared.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether it fails for a cause that may keep it from serving readers too.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.shared.broken_logs.load(Ordering::Relaxed) > 0
             || self.shared.has_failed_probe.load(Ordering::Relaxed)
             || self.is_offline()
     }
@@ -107,11 +120,24 @@ pub(crate) struct DirectoryUse {
     pub(crate) syncs: GroupCommit,
     /// Logs that this shard has there.
     logs: Cell<usize>,
-    /// The number of those logs that refuse appends.
-    failing_logs: Cell<usize>,
+    failing_logs: Cell<FailingLogs>,
+    /// New logs whose creation hangs.
+    pub(crate) stalled_openings: Cell<usize>,
+}
+
+/// The logs of one shard and directory that take no records.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct FailingLogs {
+    pub(crate) all: usize,
+    /// Those whose cause is neither a full nor a hanging disk.
+    pub(crate) broken: usize,
 }
 
 impl DirectoryUse {
+    pub(crate) fn logs(&self) -> usize {
+        self.logs.get()
+    }
+
     /// Counts a log that is opened.
     pub(crate) fn add_log(&self) {
         self.logs.set(self.logs.get() + 1);
@@ -155,13 +181,12 @@ impl LogDirectories {
     }
 
     /// Takes note of how many of a shard's logs take no records in each directory.
-    pub(crate) fn note_failing(&self, uses: &[DirectoryUse], failing: &[usize]) {
+    pub(crate) fn note_failing(&self, uses: &[DirectoryUse], failing: &[FailingLogs]) {
         for ((directory, of_shard), now) in self.0.iter().zip(uses).zip(failing) {
             let before = of_shard.failing_logs.replace(*now);
-            if *now > before {
-                directory.shared.failing_logs.fetch_add(now - before, Ordering::Relaxed);
-            } else if *now < before {
-                directory.shared.failing_logs.fetch_sub(before - now, Ordering::Relaxed);
+            if *now != before {
+                directory.shared.broken_logs.fetch_add(now.broken.wrapping_sub(before.broken), Ordering::Relaxed);
+                directory.shared.failing_logs.fetch_add(now.all.wrapping_sub(before.all), Ordering::Relaxed);
             }
         }
     }
@@ -174,6 +199,10 @@ impl LogDirectories {
     /// Whether this log, or another one in its directory, takes no records.
     pub(crate) fn has_failed_under<S: Sys>(&self, log: &PartitionLog<S>) -> bool {
         self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_failing)
+    }
+
+    pub(crate) fn is_broken_under<S: Sys>(&self, log: &PartitionLog<S>) -> bool {
+        self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_broken)
     }
 
     /// Chooses the directory for a new log. Prefers those that take records, then the `wanted` one, then the one in

@@ -7,6 +7,7 @@ pub(crate) mod log_directories;
 pub(crate) mod log_files;
 pub(crate) mod log_locations;
 pub(crate) mod open_files;
+pub(crate) mod reserve_file;
 pub(crate) mod run_file;
 pub(crate) mod segment_lock;
 pub(crate) mod segments;

@@ -12,6 +12,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use super::reserve_file::{Priority, Reserve};
 use crate::sys::Sys;
 
 /// Kafka's record of a clean stop, in each data directory.
@@ -79,7 +80,8 @@ impl RunFile {
     /// # Errors
     /// It cannot be written.
     pub(crate) async fn write<S: Sys>(&self, sys: &S, root: &Path) -> io::Result<()> {
-        sys.replace_file(&root.join(NAME), Bytes::from(self.to_text())).await
+        let path = root.join(NAME);
+        Reserve::beside(sys, &path, Priority::Start).replace_file(&path, Bytes::from(self.to_text())).await
     }
 }
 

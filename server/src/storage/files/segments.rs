@@ -104,11 +104,11 @@ impl<S: Sys> PartitionLog<S> {
         // Order: recovery notices a time entry too many, but not one too few.
         if !time_entries.is_empty() {
             let file = self.opened_file(base, SegmentFileKind::TimeIndex, OpenMode::Create).await?;
-            self.sys.write_at(&file, time_position, vec![time_entries]).await?;
+            self.reserve().write(|| self.sys.write_at(&file, time_position, vec![time_entries.clone()])).await?;
         }
         if !offset_entries.is_empty() {
             let file = self.opened_file(base, SegmentFileKind::OffsetIndex, OpenMode::Create).await?;
-            self.sys.write_at(&file, offset_position, vec![offset_entries]).await?;
+            self.reserve().write(|| self.sys.write_at(&file, offset_position, vec![offset_entries.clone()])).await?;
         }
         Ok(())
     }
@@ -135,7 +135,7 @@ impl<S: Sys> PartitionLog<S> {
         let (ended, log) = (self.machine.borrow().active().base, self.files.active_log());
         let indexes = [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
         self.unsynced.add_files(indexes.map(|kind| (ended, kind)));
-        let next_log = self.create_segment(base).await?;
+        let next_log = self.reserve().write(|| self.create_segment(base)).await?;
         self.unsynced.add_name();
         self.files.begin_segment(base, next_log);
         self.unsynced.add_ended_log(ended, log, ended_log_permit);
@@ -152,7 +152,7 @@ impl<S: Sys> PartitionLog<S> {
         // Readers at the end of the log will want the rest of it.
         self.open_files.note_opened(&self.sys, &self.files, ended);
         if reserved > 0
-            && let Err(error) = self.reserve_ahead(reserved).await
+            && let Err(error) = self.reserve().write(|| self.reserve_ahead(reserved)).await
         {
             tracing::warn!(target: LOGGER, partition = %self.name, %error, "no room could be reserved; tried again with the next change");
         }

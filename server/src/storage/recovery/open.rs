@@ -20,6 +20,7 @@ use crate::storage::append::direct_io::DirectIo;
 use crate::storage::append::pending::PendingAppends;
 use crate::storage::append::queue::AppendQueue;
 use crate::storage::append::reserved_space::ReservedSpace;
+use crate::storage::append::stall::Stall;
 use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::append::write_failure::WriteFailure;
 use crate::storage::cleanup::cleaner::CleaningState;
@@ -30,6 +31,7 @@ use crate::storage::files::directory;
 use crate::storage::files::leader_epoch_file::LeaderEpochFile;
 use crate::storage::files::log_files::LogFiles;
 use crate::storage::files::open_files::OpenFiles;
+use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::segment_lock::SegmentLock;
 use crate::storage::files::segments::{path_of, sync_file};
 use crate::storage::read::watches::{Notify, Watches};
@@ -90,7 +92,8 @@ pub(crate) fn open<'a, S: Sys>(
         let is_replica = options.on_progress.is_some();
         let scope =
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
-        let log = recover(sys, &directory, &settings, scope).await?;
+        let reserve = Reserve::beside(sys, &directory, Priority::of(key));
+        let log = reserve.write(|| recover(sys, &directory, &settings, scope)).await?;
         let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
         // Retention writes the epochs last. A follower cannot truncate its log to an epoch that ends below the log's
@@ -113,7 +116,7 @@ pub(crate) fn open<'a, S: Sys>(
             let known = checkpoints.high_watermark(topic, key.index);
             machine.set_replicated(known.min(machine.log_end()).max(machine.log_start()));
         }
-        leader_epoch_file.update(sys, &directory, machine.epochs().clone()).await?;
+        reserve.write(|| leader_epoch_file.update(sys, &directory, machine.epochs().clone())).await?;
         // A checkpoint beyond the log belongs to another topic that had this name.
         let cleaned_to = machine.settings().compaction.and_then(|_| checkpoints.cleaned_to(topic, key.index));
         let cleaned_to = cleaned_to.filter(|cleaned| *cleaned <= machine.log_end());
@@ -134,6 +137,7 @@ pub(crate) fn open<'a, S: Sys>(
             verification: PendingVerifications::new(options.verify_with_coordinator),
             pending: PendingAppends::default(),
             write_failure: WriteFailure::none(sys.now()),
+            stall: Stall::default(),
             truncation: Cell::new(TruncationState::Done),
             truncations_in_progress: TruncationsInProgress::default(),
             cut_records: CutRecords::new(checkpoints.previous, &machine),
@@ -212,7 +216,8 @@ impl<S: Sys> PartitionLog<S> {
             };
             // Everything written is in the page cache or on the device, as after a kill on the same boot.
             let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
-            let log = match self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope)).await {
+            let read_files = || self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope));
+            let log = match self.reserve().write(read_files).await {
                 Err(error) if is_unusable_log(&error) => {
                     self.refuse(&error);
                     return Err(error);

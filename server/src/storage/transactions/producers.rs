@@ -73,9 +73,9 @@ impl<S: Sys> PartitionLog<S> {
             self.write_leader_epochs().await?;
         }
         let path = path_of(&self.directory, end, SegmentFileKind::ProducerSnapshot);
-        let file = self.open_files.open(&self.sys, path, OpenMode::Create).await?;
+        let file = self.reserve().write(|| self.open_files.open(&self.sys, path.clone(), OpenMode::Create)).await?;
         self.sys.truncate(&file, 0).await?;
-        self.sys.write_at(&file, FilePosition(0), vec![contents]).await?;
+        self.reserve().write(|| self.sys.write_at(&file, FilePosition(0), vec![contents.clone()])).await?;
         self.unsynced.add_files([(end, SegmentFileKind::ProducerSnapshot)]);
         self.producer_snapshots.add(end);
         while let Some(oldest) = self.producer_snapshots.take_surplus() {

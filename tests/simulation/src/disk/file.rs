@@ -39,6 +39,8 @@ pub struct File {
     /// In order, each with the number of the change; a sync covers those below a number.
     unsynced: Vec<(u64, Unsynced)>,
     changes: u64,
+    /// It got its length without a write, so it consists of preallocated space.
+    pub(super) is_preallocated: bool,
 }
 
 impl File {
@@ -95,6 +97,7 @@ impl File {
 
     /// Sets the length.
     pub fn truncate(&mut self, len: usize) {
+        self.is_preallocated |= self.changes == 0 && self.cached.is_empty() && len > 0;
         if len != self.cached.len() {
             self.change(Unsynced::Length(len));
         }

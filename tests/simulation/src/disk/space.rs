@@ -23,7 +23,8 @@ impl Disk {
     /// Bytes that may still be written; `None` without a limit. Only a limit makes this walk over all files.
     pub(super) fn capacity_left(&self) -> Option<usize> {
         let capacity = usize::try_from(self.faults.capacity_bytes?).ok()?;
-        Some(capacity.saturating_sub(self.files.values().map(|file| file.cached().len()).sum()))
+        let written = self.files.values().filter(|file| !file.is_preallocated);
+        Some(capacity.saturating_sub(written.map(|file| file.cached().len()).sum()))
     }
 
     /// Gives a file blocks up to `end` without changing its length.
