@@ -75,19 +75,35 @@ def own_mounts() -> list[str]:
     pytest.skip(f"a mount namespace cannot be made here: {'; '.join(reasons)}")
 
 
+def ext4_image(path: Path, size_bytes: int) -> Path:
+    """Makes a file system in a file. Skips the test where that cannot be mounted."""
+    if shutil.which("mkfs.ext4") is None:
+        pytest.skip("there is no mkfs.ext4 here")
+    path.touch()
+    os.truncate(path, size_bytes)
+    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", "-m", "0", path], check=True)
+    tried = subprocess.run([*own_mounts(), "mount", "-o", "loop", path, path.parent], capture_output=True, text=True)
+    if tried.returncode != 0:
+        pytest.skip(f"a loop device cannot be mounted here: {tried.stderr.strip()}")
+    return path
+
+
 class SmallDisk:
-    """A file system in memory of a given size, in a mount namespace of its own, which lives as long as this object.
+    """A tmpfs or an ext4 of a given size, in a mount namespace of its own, which lives as long as this object.
 
     `inside` goes before a command that is to see it; `outside` is how this process gets at the same files.
     """
 
-    def __init__(self, mount_point: Path, size_bytes: int):
+    def __init__(self, mount_point: Path, size_bytes: int, file_system: str = "tmpfs"):
         mount_point.mkdir(parents=True)
         self.mount_point = mount_point
         self.filled = mount_point / "ballast"
-        script = 'mount -t tmpfs -o size="$1",mode=0755 none "$2" && echo mounted && exec sleep infinity'
+        source = ["-t", "tmpfs", "-o", f"size={size_bytes},mode=0755", "none"]
+        if file_system == "ext4":
+            source = ["-o", "loop", str(ext4_image(mount_point.with_suffix(".image"), size_bytes))]
+        script = 'mount "$@" && echo mounted && exec sleep infinity'
         self.holder = subprocess.Popen(
-            [*own_mounts(), "sh", "-c", script, "sh", str(size_bytes), str(mount_point)],
+            [*own_mounts(), "sh", "-c", script, "sh", *source, str(mount_point)],
             stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True,
         )
         assert self.holder.stdout.readline() == "mounted\n", "the small disk was not mounted"

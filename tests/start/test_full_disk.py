@@ -10,6 +10,7 @@ from harness.broker import Broker
 from harness.errors import KAFKA_STORAGE_ERROR
 from harness.session import Session, until_ready
 from harness.topics import create_topic
+from harness.waiting import until
 
 pytestmark = pytest.mark.one_of("kind")
 
@@ -58,23 +59,18 @@ class Ledger:
         (self.refused if error else self.acknowledged)[topic, partition].append(value)
         return error
 
-    def check(self, session: Session, may_fail: bool = False) -> None:
-        """`may_fail`: a partition may also refuse to be read, for as long as its disk has no room."""
+    def check(self, session: Session) -> None:
         for (topic, partition), values in self.acknowledged.items():
-            found = read_all(session, topic, partition, may_fail)
-            if found is None:
-                continue
+            found = read_all(session, topic, partition)
             # What was answered with an error may be there all the same, as whenever a client is left in doubt.
             in_doubt = set(self.refused[topic, partition])
             assert [value for value in found if value not in in_doubt] == values, (topic, partition)
 
 
-def read_all(session: Session, topic: str, partition: int, may_fail: bool) -> list[bytes] | None:
+def read_all(session: Session, topic: str, partition: int) -> list[bytes]:
     values = []
     while True:
         answer = session.fetch(topic, len(values), partition=partition)
-        if may_fail and answer.error == KAFKA_STORAGE_ERROR:
-            return None
         assert answer.error == 0, (topic, partition, answer.error)
         batches = decode_all(answer.records)
         if not batches:
@@ -114,7 +110,7 @@ def test_full_at_the_first_start(disk, broker_on, kind):
 @pytest.mark.parametrize("spare_bytes", [0, 4 << 10, 16 << 10, 64 << 10])
 @pytest.mark.parametrize("end", [Broker.stop, Broker.kill], ids=["stopped", "killed"])
 def test_full_at_a_later_start(disk, broker_on, kind, end, spare_bytes):
-    """It starts or it does not, as far as the room goes; in either case nothing is lost, and with room it serves."""
+    """It starts and serves readers, and with room it serves producers too."""
     broker = broker_on(kind).start()
     create_topic(broker, "t", partitions=2)
     ledger = Ledger(("t", 0), ("t", 1))
@@ -123,20 +119,13 @@ def test_full_at_a_later_start(disk, broker_on, kind, end, spare_bytes):
             assert ledger.produce(session, "t", number % 2) == 0
     end(broker)
     disk.fill(spare_bytes)
-    try:
-        broker.start()
-    except AssertionError:
-        said = broker.output_tail(3)
-        assert "No space left on device" in said and "make room" in said and str(broker.directory) in said
-        assert spare_bytes < 64 << 10
-    else:
-        with Session(broker.address) as session:
-            ledger.check(session, may_fail=True)
-            disk.free()
-            until_it_takes_records(ledger, session, ("t", 0), ("t", 1))
-            ledger.check(session)
-        broker.kill()
-    disk.free()
+    broker.start()
+    with Session(broker.address) as session:
+        ledger.check(session)
+        disk.free()
+        until_it_takes_records(ledger, session, ("t", 0), ("t", 1))
+        ledger.check(session)
+    broker.kill()
     broker.start()
     with Session(broker.address) as session:
         ledger.check(session)
@@ -174,9 +163,7 @@ def test_it_fills_up_while_it_is_written_to(disk, broker_on, kind, ends):
             until_it_takes_records(ledger, session, *partitions)
             ledger.check(session)
     if ends == "stopped":
-        process, broker.process = broker.process, None
-        process.terminate()
-        assert process.wait(30) in (0, 1)
+        broker.stop()
     else:
         broker.kill()
     disk.free()
@@ -259,6 +246,20 @@ def test_retention_gives_a_full_disk_room(disk, broker_on, kind, segment_bytes):
         assert session.list_offset("t", -2).offset > 0
         assert session.end_offset("t") >= taken
     assert disk.room() > 1 << 20
+    broker.stop()
+
+
+@CORELANE
+def test_retention_of_an_idle_topic_gives_a_full_disk_room(disk, broker_on, kind):
+    broker = broker_on(kind, **{"log.initial.task.delay.ms": 3_600_000}).start()
+    create_topic(broker, "idle", retention_ms=1)
+    create_topic(broker, "busy")
+    with Session(broker.address) as session:
+        for _ in range(100):
+            assert session.produce("idle", Batch([(b"key", bytes(RECORD_BYTES))])).error == 0
+        disk.fill()
+        takes_records_again(session, "busy")
+        until("the idle topic is emptied", lambda: session.list_offset("idle", -2).offset == 100)
     broker.stop()
 
 

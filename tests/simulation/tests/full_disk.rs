@@ -104,7 +104,7 @@ impl World {
         match self.delete(DOOMED).await {
             None => {}
             Some(ErrorCode::NONE) => self.observed.borrow_mut().not_there.extend([DOOMED]),
-            // A start on a full disk reserves nothing.
+            // A loss of power may take the reserved space.
             Some(_) if crashes > 0 => {}
             Some(code) => {
                 self.observed.borrow_mut().wrong.push(format!("a full disk keeps a topic from being deleted: {code}"))

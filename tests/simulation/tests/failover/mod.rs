@@ -1,6 +1,7 @@
 //! Fast failover. Times are virtual, so a bound on them holds on any machine. `--nocapture` prints them.
 
 mod clients;
+mod disks;
 mod false_evidence;
 mod pauses;
 mod times;
