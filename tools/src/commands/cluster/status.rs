@@ -11,7 +11,7 @@ use corelane_core::protocol::messages::describe_quorum_response::{PartitionData,
 use serde::Serialize;
 
 use super::describe_registered_brokers;
-use super::failed_directories::{self, FailedDirectory};
+use super::failed_directories;
 use super::quorum::{describe_quorum, is_away, lag, silence_ms};
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
@@ -32,7 +32,6 @@ struct Status {
     brokers: Vec<Broker>,
     /// Partitions that are under-replicated or have no leader.
     lacking: Vec<Lacking>,
-    failed_directories: Vec<FailedDirectory>,
     /// `None` if no controller answers.
     quorum: Option<Quorum>,
 }
@@ -98,7 +97,13 @@ pub(crate) fn status(admin: &mut Admin, json: bool, check: bool) -> Result<ExitC
         printed => printed?,
     }
     quorum_result?;
-    Ok(if check { health(&status, &unreachable_brokers(admin, &status)) } else { ExitCode::SUCCESS })
+    if !check {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let unreachable = unreachable_brokers(admin, &status);
+    let reachable = status.brokers.iter().filter(|it| !it.fenced && unreachable.iter().all(|other| other.id != it.id));
+    let failed: usize = reachable.map(|broker| failed_directories::report(admin, broker.id)).sum();
+    Ok(health(&status, &unreachable, failed))
 }
 
 /// A broker with a wrong address still reaches the controllers, so they take it for healthy.
@@ -115,14 +120,14 @@ fn unreachable_brokers<'a>(admin: &mut Admin, status: &'a Status) -> Vec<&'a Bro
 }
 
 /// The exit status of `--check`. Its reasons go to the standard error.
-fn health(status: &Status, unreachable: &[&Broker]) -> ExitCode {
+fn health(status: &Status, unreachable: &[&Broker], failed_directories: usize) -> ExitCode {
     let leaderless = status.lacking.iter().filter(|each| each.leader.is_none()).count();
     let voters = status.quorum.iter().flat_map(|quorum| &quorum.voters);
     let counts = [
         ("partitions without a leader", leaderless),
         ("under-replicated partitions", status.lacking.len() - leaderless),
         ("unreachable brokers", unreachable.len()),
-        ("failed or full data directories", status.failed_directories.len()),
+        ("failed or full data directories", failed_directories),
         ("fenced brokers", status.brokers.iter().filter(|broker| broker.fenced).count()),
         ("voters away", voters.filter(|voter| voter.away).count()),
     ];
@@ -153,7 +158,6 @@ fn print(status: &Status) -> Result<(), Failure> {
     });
     print_table(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "REPLICAS"], brokers)?;
     line("")?;
-    failed_directories::print(&status.failed_directories)?;
     if status.lacking.is_empty() {
         return line("All replicas are in sync.");
     }
@@ -293,13 +297,5 @@ fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
     };
     let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
     brokers.sort_by_key(|broker| broker.id);
-    let failed_directories = failed_directories::find(admin, brokers.iter().filter(|it| !it.fenced).map(|it| it.id));
-    Ok(Status {
-        cluster_id: cluster.cluster_id.to_string(),
-        controllers: Vec::new(),
-        brokers,
-        lacking,
-        failed_directories,
-        quorum: None,
-    })
+    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking, quorum: None })
 }
