@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::directories::is_online;
+use super::disk_marks::readable_mark;
 use super::log_reports::{LogEnd, LogReport};
 use super::requests::Context;
 use super::sessions::registered;
@@ -78,7 +79,9 @@ impl KnownLogs {
     pub(super) fn note_heartbeat(&mut self, context: &Context<'_>, request: &BrokerHeartbeatRequest) {
         let id = request.broker_id;
         let Some(broker) = registered(context.image, id, request.broker_epoch) else { return };
-        let failing = broker.log_dirs.iter().copied().filter(|it| request.offline_log_dirs.contains(it));
+        // A replica on a full disk can lead until the others have copied its records.
+        let is_listed = |id: Uuid| request.offline_log_dirs.contains(&id);
+        let failing = broker.log_dirs.iter().copied().filter(|it| is_listed(*it) && !is_listed(readable_mark(*it)));
         self.failing.insert(id, failing.collect());
         if !broker.fenced || request.want_shut_down {
             self.end_start(id);

@@ -1,7 +1,7 @@
 //! Elections among replicas of which none is known to be complete.
 
 use super::*;
-use crate::controller::{UNCLEAN_DRY_RUN, explained_leader};
+use crate::controller::{UNCLEAN_DRY_RUN, explained_leader, readable_mark};
 
 /// All replicas of partition 0 are down. Broker 3 has led last.
 fn after_outage(has_elr: bool) -> World {
@@ -179,6 +179,16 @@ fn the_setting_elects_the_best_replica_that_works() {
         world.ask(BrokerHeartbeatRequest { offline_log_dirs, want_fence: !has_failed_disk, ..world.heartbeat(1) });
         assert_eq!([world.report(1, 0, 9), world.report(2, 0, 5), world.report(3, 0, 6)], [None, None, Some(3)]);
     }
+}
+
+#[test]
+fn the_setting_elects_the_best_replica_also_on_a_full_disk() {
+    let mut world = after_outage(true);
+    world.set("unclean.leader.election.enable", "true");
+    recover(&mut world, &[1, 2]);
+    let offline_log_dirs = vec![directory(2, 0), readable_mark(directory(2, 0))];
+    world.ask(BrokerHeartbeatRequest { offline_log_dirs, ..world.heartbeat(2) });
+    assert_eq!([world.report(1, 0, 5), world.report(2, 0, 6)], [None, Some(2)]);
 }
 
 #[test]
