@@ -114,7 +114,7 @@ def test_a_quoted_decimal_does_not_pass_unnoticed(cli, topic):
     assert "leave out the quotes" in cli.errors("produce", topic, stdin='{"amount": "12.50"}')
     assert cli.errors("produce", topic, stdin='{"amount": "5"}\n' * 2, status=0).count("means 0.53") == 1
     # A bare value that does not fit must not pass as a string.
-    register(cli, f"{topic}-bare-value", decimal)
+    cli.run("schemas", "register", f"{topic}-bare-value", "-", "--type", "avro", stdin=json.dumps(decimal))
     assert "does not fit" in cli.errors("produce", f"{topic}-bare", stdin="1e-3")
 
 

@@ -6,12 +6,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from harness.batch import decode_all
-from harness.drivers import CLIENTS, Round
+from harness.drivers import CLIENTS, Confluent, Round
 from harness.errors import NOT_ENOUGH_REPLICAS, NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER
 from harness.produce_gate import ProduceGate
 from harness.records import Record
-from harness.waiting import until
+from harness.waiting import NotYet, until
 
 TOPIC = "orders"
 IN_FLIGHT = 5
@@ -52,11 +51,20 @@ class Scene(ExitStack):
         else:
             self.delivery = submit(self.client.transact, self.gates[3].address, TOPIC, "till", [Round(records)])
 
+    def until(self, what, holds):
+        def check():
+            if not holds():
+                assert not self.delivery.done(), self.delivery.result()
+                raise NotYet({number: (gate.requests, gate.errors) for number, gate in self.gates.items()})
+            return True
+
+        until(what, check)
+
     def assert_stored_once(self, *partitions):
         self.delivery.result()
         for index in partitions:
-            batches = [batch for batch in decode_all(self.cluster.log(3, TOPIC, index)) if batch.base_sequence >= 0]
-            assert [int(value) for batch in batches for value in batch.values] == list(range(BATCHES))
+            records = Confluent().consume(self.gates[3].address, TOPIC, index)
+            assert [int(record.value) for record in records] == list(range(BATCHES))
         assert not any(OUT_OF_ORDER_SEQUENCE_NUMBER in gate.errors for gate in self.gates.values())
 
 
@@ -73,14 +81,15 @@ def test_a_leader_is_lost_with_unanswered_batches(scene, library, loss):
     lost.allow(answers=1)
     healthy.allow(requests=1)
     scene.produce(0, 1)
-    until("both windows are full", lambda: len(lost.errors) > IN_FLIGHT and healthy.requests > IN_FLIGHT)
+    scene.until("both windows are full", lambda: min(lost.held, healthy.held) >= IN_FLIGHT)
     getattr(scene.cluster, loss)(1)
     if loss == "kill":
         lost.close()
     scene.cluster.await_leader(TOPIC, 3)
     scene.cluster.settle()
+    sent = healthy.requests
     healthy.allow()
-    until("the healthy leader answers", lambda: len(healthy.errors) > IN_FLIGHT)
+    scene.until("the healthy leader answers", lambda: len(healthy.errors) >= sent)
     if loss == "pause":
         assert healthy.errors[1] == (0 if library == "java" else NOT_LEADER_OR_FOLLOWER), "the prompt"
     lost.close()
@@ -96,13 +105,14 @@ def test_only_the_first_batch_of_a_window_is_refused(scene):
     gate = scene.gates[2]
     gate.allow(requests=1)
     scene.produce(1)
-    until("the window is full", lambda: gate.requests > IN_FLIGHT)
+    scene.until("the window is full", lambda: gate.held >= IN_FLIGHT)
+    sent = gate.requests
     scene.cluster.kill(1)
     scene.cluster.await_isr(TOPIC, 2, 3, index=1)
     require_replicas(3)
     gate.allow(requests=2, answers=1)
-    until("the next batch is answered", lambda: len(gate.errors) == 2)
+    scene.until("the next batch is answered", lambda: len(gate.errors) == 2)
     require_replicas(2)
     gate.allow()
     scene.assert_stored_once(1)
-    assert gate.errors[: 1 + IN_FLIGHT] == [0, NOT_ENOUGH_REPLICAS] + [NOT_LEADER_OR_FOLLOWER] * (IN_FLIGHT - 1)
+    assert sent > 2 and gate.errors[:sent] == [0, NOT_ENOUGH_REPLICAS] + [NOT_LEADER_OR_FOLLOWER] * (sent - 2)

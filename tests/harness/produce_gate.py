@@ -35,6 +35,7 @@ class ProduceGate:
 
     def __init__(self, broker_port: int):
         self.requests = 0
+        self._blocked: list[SimpleQueue[tuple[int, bytes] | None]] = []
         self.errors: list[int] = []
         self._requests_max = self._answers_max = inf
         self._changed = threading.Condition()
@@ -42,6 +43,12 @@ class ProduceGate:
         self.address = f"127.0.0.1:{listener.getsockname()[1]}"
         self._sockets = [listener]
         spawn(self._accept, listener, broker_port)
+
+    @property
+    def held(self) -> int:
+        """The frames that wait here. Other requests behind a Produce take places in a client's window too."""
+        with self._changed:
+            return sum(1 + queue.qsize() for queue in self._blocked)
 
     def allow(self, requests: float = inf, answers: float = inf) -> None:
         """Lets so many pass, counted from the first."""
@@ -95,7 +102,9 @@ class ProduceGate:
                 for number, frame in iter(held.get, None):
                     with self._changed:
                         while number > limit():
+                            self._blocked.append(held)
                             self._changed.wait()
+                            self._blocked.remove(held)
                     target.sendall(frame)
             shut(target)
 

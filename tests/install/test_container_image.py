@@ -6,6 +6,8 @@ import re
 import subprocess
 import tarfile
 
+import pytest
+
 from harness.paths import KAFKA
 
 BOOTSTRAP = ("--bootstrap-server", "localhost:9092")
