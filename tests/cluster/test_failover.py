@@ -123,6 +123,7 @@ def test_a_topic_is_renewed_meanwhile(death):
     assert death.visible(death.renewed) == [b"after"]
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_replicas_agree_in_the_end(life):
     """Whatever only the victim had is gone: a record of its own, and the log of a topic that was deleted."""
     for topic in life.topics:
@@ -132,6 +133,7 @@ def test_replicas_agree_in_the_end(life):
     assert life.listed("--under-replicated-partitions") == []
 
 
+@pytest.mark.default_cases(death=DEFAULT_DEATHS)
 def test_the_preferred_leader_leads_again(life):
     life.cluster.tool(
         "org.apache.kafka.tools.LeaderElectionCommand", "--election-type", "preferred", "--topic", life.led,
