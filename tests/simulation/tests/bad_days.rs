@@ -125,7 +125,7 @@ fn accusations_after_a_loss_of_all(configs: &'static [(&str, &str)]) -> Vec<Stri
         cluster.until("the brokers end", || brokers().all(|machine| !machine.runs_process())).await;
         brokers().for_each(|machine| machine.put(&segment, Some("".into())));
     });
-    assert_eq!(report.may_have_lost, 1);
+    assert_eq!(report.excused, usize::from(report.violations.is_empty()), "{report}");
     report.violations
 }
 

@@ -123,7 +123,7 @@ pub struct Report {
     pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
-    /// Those of them that did lose some.
+    /// Partitions that did lose some.
     pub excused: usize,
     /// Fencings of brokers that had neither crashed nor begun to stop.
     pub live_fencings: usize,
@@ -464,7 +464,7 @@ pub struct Outcome {
     pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
-    /// Those of them that did lose some.
+    /// Partitions that did lose some.
     pub excused: usize,
     /// Fencings of brokers that had neither crashed nor begun to stop.
     pub live_fencings: usize,

@@ -76,6 +76,10 @@ impl Controller {
     }
 
     fn check_fetch(&self, request: &FetchRequest) {
+        // With other topics, a broker reports where its logs end.
+        if request.topics.iter().all(|topic| topic.topic_id != Uuid::METADATA_TOPIC) {
+            return;
+        }
         let (id, epoch) = (request.replica_state.replica_id, request.replica_state.replica_epoch);
         if epoch != -1 {
             self.fault(format!("broker {id} follows the metadata log with the broker epoch {epoch}"));
