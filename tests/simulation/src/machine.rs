@@ -62,6 +62,7 @@ impl Simulation {
             boots: Cell::new(0),
             mail_count: Cell::new(0),
             stalls_mail: Cell::new(false),
+            has_long_stalls: Cell::new(true),
             slow_sync_ms_max: Cell::new(0),
             sync_delay_ms: Cell::new(0),
             syncs_hang_until_ns: Cell::new(0),
@@ -112,6 +113,7 @@ pub(crate) struct MachineInner {
     /// Messages that its shards have posted.
     pub(crate) mail_count: Cell<usize>,
     pub(crate) stalls_mail: Cell<bool>,
+    pub(crate) has_long_stalls: Cell<bool>,
     pub(crate) slow_sync_ms_max: Cell<u64>,
     pub(crate) sync_delay_ms: Cell<u64>,
     pub(crate) syncs_hang_until_ns: Cell<u64>,
@@ -202,6 +204,11 @@ impl Machine {
     /// Makes some messages between its shards take longer than a round trip to a client.
     pub fn stall_mail(&self) {
         self.0.stalls_mail.set(true);
+    }
+
+    /// One write in a thousand stalls for 30 to 120 ms. This ends that, for tests that look for waits in the broker.
+    pub fn end_long_stalls(&self) {
+        self.0.has_long_stalls.set(false);
     }
 
     /// Makes each sync from now on take up to so much longer.

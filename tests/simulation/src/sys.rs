@@ -90,6 +90,15 @@ impl SimulatedSys {
         self.machine().random.borrow_mut().latency_ns(typical_ns)
     }
 
+    fn disk_delay_ns(&self, typical_ns: u64) -> u64 {
+        let drawn_ns = self.latency_ns(typical_ns);
+        match typical_ns {
+            SYNC_NS => drawn_ns + self.slow_sync_ns(),
+            STALLED_WRITE_NS if !self.machine().has_long_stalls.get() => drawn_ns.min(2 * STALLED_WRITE_NS),
+            _ => drawn_ns,
+        }
+    }
+
     /// The time that a sync takes in addition to the usual.
     fn slow_sync_ns(&self) -> u64 {
         let ms_max = self.machine().slow_sync_ms_max.get();
@@ -130,7 +139,7 @@ impl SimulatedSys {
             };
         };
         let slot = Slot::default();
-        let delay_ns = self.latency_ns(typical_ns) + if typical_ns == SYNC_NS { self.slow_sync_ns() } else { 0 };
+        let delay_ns = self.disk_delay_ns(typical_ns);
         let (filled, completing) = (slot.clone(), self.clone());
         machine.executor.after(self.process.0.operations, delay_ns, move || {
             let completed = completing.machine().disk.borrow_mut().complete(id);

@@ -68,6 +68,10 @@ fn node_id(broker: usize) -> NodeId {
 
 impl Trial {
     async fn begin(cluster: Script, role: Role) -> Self {
+        (0..3)
+            .map(|it| cluster.machine(it))
+            .chain([cluster.controller().machine()])
+            .for_each(|it| it.end_long_stalls());
         let active = (0..3).find(|broker| node_id(*broker) == cluster.controller().id()).unwrap_or(0);
         let victim = (active + usize::from(role == Role::OtherVoter)) % 3;
         let trial = Self { cluster, role, victim, survivors: [(victim + 1) % 3, (victim + 2) % 3] };

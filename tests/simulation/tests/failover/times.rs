@@ -54,7 +54,8 @@ async fn acknowledge_all(trial: &Trial, brokers: &[usize], partitions: usize) {
 fn a_killed_node() {
     for_each_role(async |trial: &Trial| {
         let ms_max = match trial.role {
-            Role::ActiveController | Role::OtherVoter => 150,
+            Role::ActiveController => 150,
+            Role::OtherVoter => 100,
             // Its heartbeat must also be 200 ms overdue.
             Role::Broker => 300,
         };
