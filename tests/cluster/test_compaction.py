@@ -94,6 +94,28 @@ def test_a_returning_replica_revives_no_deleted_or_aborted_record(cluster):
     await_removal(cluster, "t", fill, ABORT_MARKER)
 
 
+def restart_with(cluster, number, settings):
+    broker = cluster.brokers[number]
+    broker.stop()
+    broker.settings |= settings
+    broker.write_properties()
+    cluster.start_broker(number)
+
+
+def test_a_warning_names_the_replica_in_sync_that_cannot_compact(cluster):
+    fill = partial(write, cluster)
+    warned = partial(logged, cluster.brokers[1], "t")
+    restart_with(cluster, 2, {"log.cleaner.enable": "false"})
+    cluster.create_topic("t", [1, 2], **COMPACTED)
+    write(cluster, b"account", b"balance=100")
+    write_until("the leader warns", fill, lambda: warned("replica=2 error=its cleaner is off"))
+    with open(cluster.brokers[2].directory / "t-0" / f"{0:020}.log", "r+b") as segment:
+        segment.seek(segment.read().index(b"balance=100"))
+        segment.write(b"balance=900")
+    restart_with(cluster, 2, {"log.cleaner.enable": "true"})
+    write_until("the leader warns", fill, lambda: warned("replica=2 error=its log is damaged"))
+
+
 def throttle(cluster, number, rate):
     configs = [{"name": "follower.replication.throttled.rate", "operation": 0, "value": str(rate)}]
     resources = [{"type": BROKER_RESOURCE, "name": str(number), "configs": configs}]
@@ -102,10 +124,7 @@ def throttle(cluster, number, rate):
 
 def test_a_new_replica_copies_a_value_from_one_leader_and_its_tombstone_from_the_next(cluster):
     late = cluster.brokers[1]
-    late.stop()
-    late.settings["log.cleaner.enable"] = "false"
-    late.write_properties()
-    cluster.start_broker(1)
+    restart_with(cluster, 1, {"log.cleaner.backoff.ms": 24 * 3_600_000})
     cluster.create_topic("t", [1, 2], follower_replication_throttled_replicas="*", **COMPACTED)
     write(cluster, b"deleted", b"old value" * 10_000)
     await_passes(cluster.brokers[2], "t", partial(write, cluster))

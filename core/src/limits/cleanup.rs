@@ -3,6 +3,9 @@
 /// Bytes of a log that the cleaner reads at once, unless a batch is larger.
 pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
 
+/// Wait after a pass that found its log damaged. The next one reports the damage again, unless it was deleted.
+pub const CLEANER_DAMAGE_RETRY_MS: u64 = 3_600_000;
+
 /// Longest that a pass of compaction waits for another replica to say how far it has compacted.
 pub const CLEANED_QUERY_MS_MAX: u64 = 2_000;
 

@@ -48,6 +48,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         if is_repeated {
             return Err(ErrorCode::INVALID_REQUEST);
         }
+        if asks_cleaned && !services.shard.catalog().broker.log_cleanup().cleans {
+            return Err(ErrorCode::INVALID_CONFIG);
+        }
         Ok(ListItem {
             partition: key?,
             target: if asks_cleaned { ListTarget::Cleaned } else { target(partition.timestamp, request.version)? },

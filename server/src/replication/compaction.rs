@@ -10,9 +10,9 @@ use corelane_core::base::{NodeId, Offset};
 use corelane_core::limits::CLEANED_QUERY_MS_MAX;
 use corelane_core::log::compaction::{ALL_CLEANED, CLEANED_TIMESTAMP, cleaned_by_answer};
 use corelane_core::metadata::Partition;
-use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::ListOffsetsRequest;
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use crate::inter_node::channel::{Channel, within};
 use crate::logging::loggers;
@@ -67,5 +67,9 @@ async fn ask<S: ShardSys>(
     let response = channel.call_with_version(LIST_OFFSETS_VERSION, &request).await?;
     let answer = response.topics.first().and_then(|topic| topic.partitions.first());
     let answer = answer.ok_or_else(|| io::Error::other("its answer lacks the partition"))?;
-    cleaned_by_answer(answer).map_err(|error| io::Error::other(error.to_string()))
+    cleaned_by_answer(answer).map_err(|error| match error {
+        ErrorCode::CORRUPT_MESSAGE => io::Error::other("its log is damaged; its own error names the remedy"),
+        ErrorCode::INVALID_CONFIG => io::Error::other("its cleaner is off; set log.cleaner.enable=true there"),
+        _ => io::Error::other(error.to_string()),
+    })
 }

@@ -19,7 +19,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Monotonic, Offset, Timestamp};
-use corelane_core::limits::CLEANER_PIECE_BYTES;
+use corelane_core::limits::{CLEANER_DAMAGE_RETRY_MS, CLEANER_PIECE_BYTES};
 use corelane_core::log::aborted::to_bytes;
 use corelane_core::log::compaction::{
     Cleanable, CleaningError, CompactedLog, Copying, KeyMap, KeyWalk, PendingExpiry, Step, group,
@@ -86,7 +86,7 @@ pub(in crate::storage) struct CleaningState {
     pending_expiry: RefCell<PendingExpiry>,
     /// No pass begins before.
     retry_at: Cell<Monotonic>,
-    /// A pass found the log damaged.
+    /// A pass found the log damaged, and none has succeeded since.
     is_damaged: Cell<bool>,
     /// A pass holds the maintenance mutex, or waits for it.
     is_running: Cell<bool>,
@@ -123,8 +123,12 @@ impl CleaningState {
         self.is_running.get()
     }
 
+    pub(in crate::storage) fn is_damaged(&self) -> bool {
+        self.is_damaged.get()
+    }
+
     fn may_begin(&self, now: Monotonic) -> bool {
-        !self.is_damaged.get() && now >= self.retry_at.get()
+        now >= self.retry_at.get()
     }
 }
 
@@ -257,6 +261,7 @@ impl<S: Sys> PartitionLog<S> {
             Err(PassError::Interrupted) => Ok(false),
             Err(PassError::Damaged(error)) => {
                 self.cleaning.is_damaged.set(true);
+                self.cleaning.retry_at.set(self.sys.now().plus_ms(CLEANER_DAMAGE_RETRY_MS));
                 tracing::error!(target: LOGGER, partition = %self.name, %error, "log cannot be cleaned any more; it is served as it is");
                 Ok(true)
             }
@@ -305,6 +310,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         self.check_interrupted()?;
         self.cleaning.cleaned_to.set(Some(end));
+        self.cleaning.is_damaged.set(false);
         let (from, took_ms) = (cleanable.from.0, self.sys.now().since_ns(begun) / 1_000_000);
         tracing::info!(target: LOGGER, partition = %self.name, from, to = end.0, keys, bytes_before, bytes_after, took_ms, "log cleaned");
         Ok(())

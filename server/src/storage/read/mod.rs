@@ -303,6 +303,7 @@ pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> L
             let end = if item.is_follower { log.machine.borrow().own_end() } else { end };
             return ListResult { error: ErrorCode::NONE, timestamp: Timestamp::NONE, offset: end, epoch };
         }
+        ListTarget::Cleaned if log.cleaning.is_damaged() => return failed(ErrorCode::CORRUPT_MESSAGE),
         ListTarget::Cleaned => {
             return found(Timestamp::NONE, log.cleaning.cleaned_to().unwrap_or(log_start).max(log_start));
         }
