@@ -67,6 +67,7 @@ def values(cluster, topic):
 
 @pytest.mark.parametrize("elr_version", [1, 0])
 @pytest.mark.parametrize("lose", [take_the_disk_out, remove_the_folder, empty_the_folder, cut_the_last_batch])
+@pytest.mark.one_of("elr_version")
 def test_a_complete_replica_leads_and_a_sole_one_too(cluster_with, controller_kind, lose, elr_version):
     if controller_kind == "kafka" and not elr_version:
         pytest.skip("Kafka's controller then elects only the last replica that was in sync")
@@ -122,6 +123,21 @@ def test_a_kill_before_the_loss_is_reported_does_not_hide_it(cluster_with):
     cluster.start_broker(COMPLETE)
     cluster.await_isr("t", LOSER, COMPLETE)
     assert values(cluster, "t") == [b"first", b"second"]
+
+
+@pytest.mark.only_controller("corelane")
+def test_a_short_log_can_be_elected_if_the_complete_one_never_returns(cluster_with):
+    cluster = cluster_with()
+    folder = create_on_second_disk(cluster, "t", [LOSER, COMPLETE])
+    for value in [b"first", b"second"]:
+        write(cluster, "t", value)
+    for number in [COMPLETE, LOSER]:
+        cluster.brokers[number].stop()
+    cut_the_last_batch(cluster.brokers[LOSER], folder)
+    cluster.start_broker(LOSER)
+    assert cluster.partition("t").leader_id == -1
+    cluster.corelane("elect", "--unclean")
+    until("the short log leads", lambda: cluster.partition("t").leader_id == LOSER)
 
 
 def test_a_failed_disk_is_handed_over_and_replaced(cluster_with):

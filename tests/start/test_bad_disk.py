@@ -205,4 +205,25 @@ def test_a_log_that_is_moved_by_hand_is_served_once_its_original_is_gone(broker,
     broker.start()
     assert offsets(broker, "t", index) == (0, RECORDS)
     broker.stop()
-    assert "log is missing" not in broker.log_path.read_text()
+    assert "has lost its" not in broker.log_path.read_text()
+
+
+def test_doubtful_folders_affect_only_their_logs(broker, good, bad):
+    format_and_start(broker)
+    for topic in ["twice", "file", "headless"]:
+        create_filled(broker, topic, segment_bytes=1 << 20)
+    broker.stop()
+    twice, file, headless = (min(good.glob(f"{topic}-?")) for topic in ["twice", "file", "headless"])
+    shutil.copytree(twice, bad / twice.name)
+    shutil.rmtree(file)
+    file.touch()
+    min(headless.glob("*.log")).unlink()
+    broker.start()
+    assert offsets(broker, "file", first_on(good, "file")) == KAFKA_STORAGE_ERROR
+    assert offsets(broker, "headless", first_on(good, "headless")) == (1, RECORDS)
+    corelane(broker, "topics", "delete", "twice")
+    until("both copies are gone", lambda: not [*good.glob("twice-*"), *bad.glob("twice-*")])
+    assert directory_errors(broker) == [0, 0]
+    broker.stop()
+    assert "move that file out" in broker.log_path.read_text()
+    assert broker.log_path.read_text().count("has lost its oldest segments") == 1

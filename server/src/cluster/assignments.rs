@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
+use corelane_core::controller::log_reports::takes_reports;
 use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_TIMEOUT_MS, LOSS_REPORT_MS_MAX};
 use corelane_core::metadata::{MetadataImage, Partition, directory};
 use corelane_core::protocol::ErrorCode;
@@ -44,11 +45,11 @@ struct Survey {
 /// elected meanwhile.
 pub(super) async fn report_losses<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) {
     let deadline = shard.sys.now().plus_ms(LOSS_REPORT_MS_MAX);
-    let mut found = survey(shard).await;
+    let mut found = survey(shard, cluster).await;
     let mut is_pending = found.has_unreported_loss;
     while is_pending && shard.sys.now() < deadline {
         send(shard, cluster, found.misplaced).await;
-        found = survey(shard).await;
+        found = survey(shard, cluster).await;
         is_pending = found.has_unreported_loss || !found.misplaced.is_empty();
     }
     // Kafka's controllers elect when a broker is unfenced, and not when a replica gets a directory.
@@ -74,7 +75,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
             continue;
         }
         let begun = shard.sys.now();
-        let found = survey(&shard).await;
+        let found = survey(&shard, &cluster).await;
         has_lost_assignment = found.has_lost_assignment;
         if found.misplaced.is_empty() {
             looked_at = Some((image, changes));
@@ -104,11 +105,12 @@ async fn send<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Mi
     first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
 }
 
-async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>) -> Survey {
+async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Survey {
     let logs = shard.checkpoint_offsets(shard.all_shards()).await;
     let catalog = shard.catalog();
     let node = shard.settings.config.node_id;
     let online = catalog.start.directories.ids();
+    let knows_losses = cluster.quorum.status().leader.is_some_and(|leader| takes_reports(&catalog.image, leader));
     let has_unreported_loss = logs.iter().any(|log| log.availability == Availability::Lost);
     let mut survey = Survey { has_unreported_loss, ..Survey::default() };
     let found = logs.iter().filter_map(|log| {
@@ -123,7 +125,7 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>) -> Survey {
             // The last replica that may lead must stay electable: its repaired log is the only one that has all
             // records.
             Availability::Refused => return None,
-            _ if is_gone && awaits_successor(partition, node) => directory::LOST,
+            _ if is_gone && !knows_losses && awaits_successor(partition, node) => directory::LOST,
             Availability::Open | Availability::Failed => catalog.start.directories.0.get(log.directory)?.id,
         };
         survey.has_lost_assignment |= directory == directory::LOST;

@@ -30,7 +30,8 @@ struct Deletion<S: ShardSys> {
 enum Files<S: ShardSys> {
     Open(Rc<PartitionLog<S>>),
     Refused {
-        root: PathBuf,
+        /// The data directories that have a copy.
+        roots: Vec<PathBuf>,
         topic: String,
     },
     /// The log could not be created. The next topic of its name, or the next start, puts its remains aside.
@@ -38,12 +39,16 @@ enum Files<S: ShardSys> {
 }
 
 impl<S: ShardSys> Files<S> {
-    fn refused(catalog: &Catalog, directory_index: usize, topic: &Topic) -> Self {
-        let directory = &catalog.start.directories.0[directory_index];
-        if directory.is_offline() {
-            return Self::Unopened;
+    fn refused(catalog: &Catalog, directory_index: usize, topic: &Topic, key: PartitionKey) -> Self {
+        let name = (topic.image.name.to_string(), key.index);
+        let mut roots = Vec::new();
+        for (index, directory) in catalog.start.directories.online() {
+            if index == directory_index || directory.shared.duplicates.contains(&name) {
+                directory.shared.duplicates.remove(&name);
+                roots.push(directory.path.clone());
+            }
         }
-        Self::Refused { root: directory.path.clone(), topic: topic.image.name.to_string() }
+        Self::Refused { roots, topic: name.0 }
     }
 }
 
@@ -77,7 +82,7 @@ impl<S: ShardSys> Services<S> {
                 | UnopenedLog { directory_index, lacks_space: true, .. },
             ) => {
                 let topic = before.topic_by_id(key.topic)?;
-                (topic.partition_name(key.index), Files::refused(before, directory_index, topic))
+                (topic.partition_name(key.index), Files::refused(before, directory_index, topic, key))
             }
             Err(_) => return None,
         };
@@ -92,7 +97,7 @@ impl<S: ShardSys> Services<S> {
         let files = match opened {
             Ok(log) => self.close_files(log),
             Err((directory_index, error)) if is_unusable_log(&error) => {
-                Files::refused(&self.shard.catalog(), directory_index, topic)
+                Files::refused(&self.shard.catalog(), directory_index, topic, key)
             }
             Err(_) => Files::Unopened,
         };
@@ -109,15 +114,20 @@ impl<S: ShardSys> Services<S> {
     async fn delete(self: Rc<Self>, Deletion { key, name, files }: Deletion<S>) {
         // Order: a change of role may still replace a file by its path.
         self.shard.partitions.role_changes.ended(&key).await;
-        let renamed = match files {
-            Files::Open(log) => Some(log.retire().await),
-            Files::Refused { root, topic } => retire_refused(&self.shard.sys, &root, &topic, key).await.transpose(),
-            Files::Unopened => None,
-        };
+        let mut renamed = Vec::new();
+        match files {
+            Files::Open(log) => renamed.push(log.retire().await),
+            Files::Refused { roots, topic } => {
+                for root in roots {
+                    renamed.extend(retire_refused(&self.shard.sys, &root, &topic, key).await.transpose());
+                }
+            }
+            Files::Unopened => {}
+        }
         self.shard.catalog().start.names_in_deletion.remove(&name);
         self.shard.partitions.deletions.end(key);
-        if let Some(renamed) = renamed {
-            self.remove_files(name, renamed);
+        for renamed in renamed {
+            self.remove_files(name.clone(), renamed);
         }
     }
 

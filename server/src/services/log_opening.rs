@@ -214,7 +214,12 @@ impl<S: ShardSys> Services<S> {
             None if start.directories.0[index].is_offline() => {
                 Err(unusable_log("all data directories are offline; repair one, and start the broker again"))
             }
-            None if location.is_of_start => self.open_unless_lost(catalog, key, topic, index).await,
+            None if location.is_of_start => {
+                let folder = start.directories.0[index].path.join(topic.partition_name(key.index));
+                self.open_unless_lost(catalog, key, topic, index)
+                    .await
+                    .map_err(|error| unusable::if_of_folder(&folder, error))
+            }
             None => self.watch_creation(index, self.open_in(catalog, key, topic, index)).await,
         };
         opened.inspect_err(|_| self.shard.directories[index].remove_log()).map_err(|error| (index, error))
@@ -251,6 +256,7 @@ impl<S: ShardSys> Services<S> {
         let log = self.open_in(catalog, key, topic, directory_index).await?;
         if exists {
             lost_logs::check(catalog, topic, key, directory_index, Some(log.machine.borrow().log_end()))?;
+            lost_logs::warn_of_missing_start(&catalog.start.directories.0[directory_index], &log);
         }
         Ok(log)
     }

@@ -16,7 +16,9 @@ use corelane_core::base::{NodeId, Offset};
 use corelane_core::metadata::{Partition, directory};
 
 use crate::catalog::{Catalog, Topic};
-use crate::storage::PartitionKey;
+use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::{PartitionKey, PartitionLog};
+use crate::sys::Sys;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the log has lost records, and the controllers do not know that yet")]
@@ -64,6 +66,16 @@ pub(super) fn check(
         tracing::warn!(folder = %folder.display(), end, checkpoint, "log is missing or has lost its end; {outcome}");
     }
     Ok(())
+}
+
+/// Warns if the oldest segments were removed by hand. That counts as a deletion: no follower fetches below its end.
+pub(super) fn warn_of_missing_start<S: Sys>(directory: &LogDirectory, log: &PartitionLog<S>) {
+    let start = log.machine.borrow().log_start();
+    let at_stop = directory.checkpoints.log_start_at_stop(&log.topic, log.key.index);
+    if let Some(before) = at_stop.filter(|before| *before < start) {
+        tracing::warn!(folder = %directory.path.join(&log.name).display(), start = start.0, checkpoint = before.0,
+            "log has lost its oldest segments; the other replicas delete those records too once this one leads");
+    }
 }
 
 /// Whether the controllers believe the replica to be in a data directory that works.

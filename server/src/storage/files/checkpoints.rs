@@ -165,6 +165,12 @@ impl Checkpoints {
         self.high_watermarks.offsets.get(&(topic.to_owned(), index)).copied().unwrap_or(Offset(0))
     }
 
+    /// The start of a partition's log at a clean stop. Kafka leaves it out if it is that of the first segment.
+    pub(crate) fn log_start_at_stop(&self, topic: &str, index: PartitionIndex) -> Option<Offset> {
+        let entry = self.log_starts.offsets.get(&(topic.to_owned(), index));
+        entry.copied().filter(|_| self.previous == PreviousRun::Stopped)
+    }
+
     /// The start of a partition's log, if it is not that of the first segment; 0 otherwise.
     pub(crate) fn log_start(&self, topic: &str, index: PartitionIndex) -> Offset {
         self.log_starts.offsets.get(&(topic.to_owned(), index)).copied().unwrap_or(Offset(0))

@@ -4,6 +4,7 @@
 //! count as failed. Reading the log again would give the same result, so that is left to the next start.
 
 use std::io;
+use std::path::Path;
 
 use corelane_core::protocol::ErrorCode;
 
@@ -21,6 +22,16 @@ pub(crate) fn unusable_log(message: impl Into<String>) -> io::Error {
 /// Whether an error is from [`unusable_log`]. The operating system reports no error of this kind.
 pub(crate) fn is_unusable_log(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
+}
+
+/// Turns an error that concerns only the folder of one log, and not its disk, into a refusal.
+pub(crate) fn if_of_folder(folder: &Path, error: io::Error) -> io::Error {
+    let remedy = match error.kind() {
+        io::ErrorKind::NotADirectory => "move that file out of the data directory",
+        io::ErrorKind::PermissionDenied => "give this user the folder and its files",
+        _ => return error,
+    };
+    unusable_log(format!("{}: {error}; {remedy}, and start the broker again", folder.display()))
 }
 
 /// The error for a partition whose topic has `remote.storage.enable=true`.
