@@ -58,7 +58,8 @@ pub(super) fn check(
             "no other replica has its records. If a disk is missing from log.dirs, stop the broker, add it, and remove \
              this folder"
         } else {
-            "the broker fetches the records from the next leader"
+            "the broker fetches the records from the next leader. Beside Kafka or an earlier Corelane it may lead \
+             instead: then stop it before you start the other replicas, and run `corelane cluster elect --unclean`"
         };
         let folder = catalog.start.directories.0[directory_index].path.join(topic.partition_name(key.index));
         let end = end.map(|end| end.0);
