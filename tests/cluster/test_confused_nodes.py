@@ -1,6 +1,7 @@
 """Does a node that was restored, formatted again or recovered by mistake harm only itself?"""
 
 import shutil
+import subprocess
 
 import pytest
 
@@ -121,8 +122,8 @@ def test_a_voter_that_starts_long_before_the_others_waits_for_them(quorum_with):
         voter.kill()
     early.settings["initial.broker.registration.timeout.ms"] = 5_000
     cluster.spawn(early)
-    # Each round takes at least 3 s, and the first begins after 2 s.
-    until("the timeout has passed", lambda: not early.is_alive() or early.said().count("prospective") >= 3)
-    assert early.is_alive(), early.said()
+    early.await_output("a controller cannot be reached")
+    with pytest.raises(subprocess.TimeoutExpired):
+        early.process.wait(6)
     cluster.spawn(late)
     assert cluster.voter_ids() == {1, 2, 3}

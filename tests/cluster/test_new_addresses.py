@@ -27,7 +27,8 @@ def test_voters_move_together_without_a_leader(machines, way):
     for machine in others:
         machine.kill()
         machine.host += "0"
-    until("the leader has resigned", lambda: "resigned" in first.output())
+    state = first.directory / "__cluster_metadata-0" / "quorum-state"
+    until("nobody leads", lambda: '"leaderId":-1' in state.read_text())
     if way == "all move":
         first.kill()
         first.host += "0"
