@@ -9,8 +9,14 @@ pub const MOVED_VOTER_SEARCH_MS: u64 = 5_000;
 /// Time for which an observer looks for another leader than one that lacks committed records.
 pub const FALSE_LEADER_WAIT_MS_MAX: u64 = 30_000;
 
-/// Fetch timeouts after which a leader of an earlier epoch must have a majority. Without one it resigns after 1.5.
-pub const OTHER_LEADER_FETCH_TIMEOUTS: u64 = 3;
+/// Fetch timeouts after which a leader of an earlier epoch must have a majority.
+pub const OTHER_LEADER_FETCH_TIMEOUTS: u64 = 4;
+
+/// Fetch timeouts for the first batch of an epoch. It takes three syncs, because `leader-epoch-checkpoint` changes too.
+pub const EPOCH_OPENING_FETCH_TIMEOUTS: u64 = 2;
+
+const _: () =
+    assert!(3 * EPOCH_OPENING_FETCH_TIMEOUTS < 2 * OTHER_LEADER_FETCH_TIMEOUTS, "a lone leader resigns first");
 
 /// Time for which the only voter listens for another leader before it serves. By default, that one announces itself
 /// every second.

@@ -27,6 +27,7 @@ use super::replica::Role;
 use super::voters::reached_by_majority;
 use super::{QuorumState, Replica};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
+use crate::limits::EPOCH_OPENING_FETCH_TIMEOUTS;
 use crate::metadata::{
     ControlRecord, EncodeBatchError, KRAFT_VERSION_DYNAMIC, MetadataImage, MetadataRecord, Voter, control_batch,
     data_batch, encode_record,
@@ -278,7 +279,8 @@ impl Replica {
     }
 
     fn resignation_times(&self, leader: &Leader) -> impl Iterator<Item = Monotonic> + use<> {
-        let timeout_ms = self.config.quorum.fetch_timeout_ms;
+        let timeouts = if leader.proposals.is_some() { 1 } else { EPOCH_OPENING_FETCH_TIMEOUTS };
+        let timeout_ms = timeouts * self.config.quorum.fetch_timeout_ms;
         let contact = |voter: &Voter| leader.followers.contact(voter.id).unwrap_or(self.now);
         let silent = reached_by_majority(self.voters(), contact).map(|at| at.plus_ms(timeout_ms + timeout_ms / 2));
         silent.into_iter().chain(self.appending.as_ref().map(|append| append.since.plus_ms(timeout_ms)))
