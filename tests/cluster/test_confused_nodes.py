@@ -46,7 +46,7 @@ def test_a_first_node_from_an_early_copy_stops_and_remembers_why(machines, tmp_p
     restore(first, tmp_path / "copy")
     first.spawn()
     assert_only_it_ends(first, others)
-    for machine in others:
+    for machine in (first, *others):
         machine.kill()
     assert FORGOTTEN in refusal(first)
     first.flags = ["--recover-quorum"]

@@ -6,7 +6,9 @@
 //! The only voter announces itself to nobody. So a leader that does was elected by other voters. This replica is then
 //! in the minority, and ends to keep its log.
 
-use super::{QuorumFault, QuorumState, Replica, Trouble};
+use std::collections::BTreeSet;
+
+use super::{Address, QuorumFault, QuorumState, Replica, Trouble};
 use crate::base::{LeaderEpoch, Monotonic, NodeId};
 use crate::limits::FALSE_LEADER_WAIT_MS_MAX;
 
@@ -18,6 +20,8 @@ pub(super) struct FalseLeader {
     elected: Option<(NodeId, LeaderEpoch)>,
     /// An observer has no vote. It ends at this time, unless it has found another leader.
     give_up: Option<(Monotonic, QuorumFault)>,
+    /// The controllers that have answered with another cluster id since the last commit.
+    of_other_cluster: BTreeSet<Address>,
 }
 
 impl FalseLeader {
@@ -33,6 +37,7 @@ impl FalseLeader {
     /// A leader continues this replica's log.
     pub(super) fn note_replaced(&mut self) {
         self.give_up = None;
+        self.of_other_cluster.clear();
     }
 
     pub(super) fn deadline(&self) -> Option<Monotonic> {
@@ -45,6 +50,16 @@ impl FalseLeader {
 }
 
 impl Replica {
+    /// A broker ends once most controllers have another cluster id. A single one may have been formatted again.
+    pub(super) fn note_other_cluster(&mut self, from: &Address) {
+        self.false_leader.of_other_cluster.insert(from.clone());
+        let is_majority = 2 * self.false_leader.of_other_cluster.len() > self.known_controllers().len();
+        // The address of a former voter may serve another cluster by now.
+        if is_majority && self.config.bootstrap_servers.contains(from) {
+            self.fault = Some(QuorumFault::OtherCluster(self.config.node.cluster_id.clone()));
+        }
+    }
+
     /// The leader of this epoch lacks committed records.
     pub(super) fn reject_leader(&mut self, leader: NodeId, loss: QuorumFault) -> Trouble {
         let epoch = self.state.epoch;

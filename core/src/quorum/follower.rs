@@ -9,7 +9,9 @@ use super::requests::Purpose;
 use super::voters::{entry_of, on_listener};
 use super::{Address, LogChange, QuorumFault, QuorumRequest, Replica, Trouble, metadata_topic};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, Uuid};
-use crate::limits::{METADATA_FETCH_BYTES_MAX, METADATA_FETCH_WAIT_MS, METADATA_SNAPSHOT_BYTES_MAX};
+use crate::limits::{
+    LEADERLESS_WARNING_MS, METADATA_FETCH_BYTES_MAX, METADATA_FETCH_WAIT_MS, METADATA_SNAPSHOT_BYTES_MAX,
+};
 use crate::log::names::metadata_snapshot_name;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use crate::protocol::messages::fetch_response::PartitionData;
@@ -157,9 +159,8 @@ impl Replica {
     pub(super) fn fetched(&mut self, from: &Address, response: FetchResponse) -> Result<(), Trouble> {
         let is_broker = !self.config.is_controller;
         Trouble::check(response.error_code).inspect_err(|trouble| {
-            // The address of a former voter may serve another cluster by now.
-            if *trouble == Trouble::OtherCluster && is_broker && self.config.bootstrap_servers.contains(from) {
-                self.fault = Some(QuorumFault::OtherCluster(self.config.node.cluster_id.clone()));
+            if *trouble == Trouble::OtherCluster && is_broker {
+                self.note_other_cluster(from);
             }
         })?;
         let partition = response.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
@@ -177,6 +178,11 @@ impl Replica {
             leader,
             named.or_else(|| partition.error_code.is_none().then(|| from.clone())),
         )?;
+        // A voter would raise the epoch of the others by its pre-vote.
+        let is_left_out = !is_broker && !self.is_among(self.voters()) && self.leaderless_ms() >= LEADERLESS_WARNING_MS;
+        if is_left_out && leader >= NodeId(0) && epoch < self.state.epoch {
+            return Err(Trouble::EarlierEpoch(self.state.epoch));
+        }
         Trouble::check(partition.error_code)?;
         self.hear_leader(epoch, leader)?;
         self.take_partition(leader, partition)

@@ -79,6 +79,11 @@ pub enum Trouble {
          replace it (docs/operate/cluster.md, \"Replace a dead voter\")"
     )]
     FalseLeader(NodeId),
+    #[error(
+        "its leader has not reached epoch {0}, which this node may have from a node that led by mistake. If this \
+         lasts, stop this node, and delete the files in __cluster_metadata-0 and .corelane_controller beside it"
+    )]
+    EarlierEpoch(LeaderEpoch),
     #[error("the answer has error {0}")]
     Error(ErrorCode),
     #[error("the answer does not continue this node's log")]

@@ -93,8 +93,8 @@ pub(crate) struct Quorum<S: ShardSys> {
     driven: Signal,
     /// Raised when the role, the log's end or the committed image has changed, and when the node stops.
     advanced: Signal,
-    /// The start has found records in the log, and this node as their only voter.
-    has_restarted_alone: Cell<bool>,
+    /// This node has started as the only voter, and its cluster may have run before.
+    may_have_forgotten_voters: Cell<bool>,
     is_publishing: Cell<bool>,
     /// First offset of the metadata log that not every shard has applied.
     published_end: Cell<Offset>,
@@ -130,7 +130,7 @@ impl<S: ShardSys> Quorum<S> {
             disks: Disks::default(),
             driven: Signal::default(),
             advanced: Signal::default(),
-            has_restarted_alone: Cell::new(false),
+            may_have_forgotten_voters: Cell::new(false),
             is_publishing: Cell::new(false),
             published_end: Cell::new(Offset(0)),
             published_image: RefCell::default(),

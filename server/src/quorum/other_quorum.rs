@@ -64,7 +64,9 @@ impl<S: ShardSys> Quorum<S> {
                 return Err(second_beginning(&address));
             }
         }
-        self.has_restarted_alone.set(position.end_offset > Offset(0));
+        // `--cluster` names no controllers, and gives an empty log a new cluster id.
+        let may_be_formatted_again = config.static_voters.is_empty() && !config.bootstrap_servers.is_empty();
+        self.may_have_forgotten_voters.set(position.end_offset > Offset(0) || may_be_formatted_again);
         Ok(())
     }
 
@@ -97,7 +99,7 @@ impl<S: ShardSys> Quorum<S> {
     /// Gives the leader of forgotten voters the time to announce itself. Never resolves if one does.
     pub(crate) async fn listen_for_other_leader(&self) {
         let sys = &self.shard.sys;
-        if self.has_restarted_alone.get() {
+        if self.may_have_forgotten_voters.get() {
             sys.sleep_until(sys.now().plus_ms(OTHER_LEADER_WAIT_MS)).await;
         }
         if self.fault.borrow().is_some() {

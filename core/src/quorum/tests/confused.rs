@@ -88,6 +88,18 @@ fn a_broker_that_finds_no_leader_with_its_records_ends() {
 }
 
 #[test]
+fn a_broker_ends_only_if_most_controllers_have_another_cluster_id() {
+    let mut nodes = cluster();
+    for id in [1, 2] {
+        nodes.get(id).replica.config.node.cluster_id = "other".into();
+        nodes.get(9).restart(ReplicaConfig { listener: "FIRST".into(), ..broker(9) });
+        nodes.run(20_000);
+        assert_eq!(nodes.get(9).replica.fault().is_some(), id == 2);
+        nodes.isolated.insert(3);
+    }
+}
+
+#[test]
 #[should_panic(expected = "a controller's epoch never falls")]
 fn an_epoch_that_falls_is_noticed() {
     let mut nodes = cluster();
