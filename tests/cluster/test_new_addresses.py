@@ -56,6 +56,7 @@ def test_voters_move_together_without_a_leader(machines, way):
     until("the log has the new addresses", has_new_addresses)
 
 
+@pytest.mark.full_only
 def test_a_node_does_not_start_without_the_address_that_it_has_chosen(machines):
     with closing(Network()) as network:
         network.add_hosts([2])
