@@ -98,6 +98,7 @@ impl ClusterControl {
                 answer(producer_ids::allocate(context.image, &request), Response::AllocateProducerIds)
             }
             Request::AssignReplicasToDirs(request) => {
+                self.warnings.extend(unclean::uncompared_warning(context.image, request.broker_id, false));
                 answer(directories::assign_replicas(context, &request), Response::AssignReplicasToDirs)
             }
             Request::LogReports(request) => answer(
@@ -132,6 +133,7 @@ impl ClusterControl {
         sender: Sender,
     ) -> (Vec<MetadataRecord>, BrokerRegistrationResponse) {
         let id = request.broker_id;
+        let has_crashed = registered(context.image, id, request.previous_broker_epoch).is_none();
         let is_repeated = registration::same_incarnation(context.image, &request).is_some();
         let decided =
             registration::register_broker(context, &self.cluster_id, &mut self.sessions, request, version, sender);
@@ -140,7 +142,10 @@ impl ClusterControl {
                 self.has_new_candidates = true;
                 self.next_check = context.now;
             }
-            ErrorCode::NONE => self.logs.note_start(id, context.now),
+            ErrorCode::NONE => {
+                self.logs.note_start(id, context.now);
+                self.warnings.extend(unclean::uncompared_warning(context.image, id, has_crashed));
+            }
             _ => {}
         }
         decided

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::best_copy::{Obstacle, Occasion, choose};
 use super::changes::Changes;
+use super::directories::is_online;
 use super::known_logs::KnownLogs;
 use super::log_reports::{are_compared, from_request};
 use super::partition_change::Election;
@@ -14,7 +15,7 @@ use super::requests::Context;
 use super::sessions::registered;
 use crate::base::{BrokerEpoch, NodeId, PartitionIndex, TopicId};
 use crate::limits::LOG_REPORTS_AT_ONCE_MAX;
-use crate::metadata::{MetadataRecord, Partition, Topic};
+use crate::metadata::{ELR_VERSION, MetadataImage, MetadataRecord, Partition, Topic};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 
@@ -78,6 +79,28 @@ pub(super) fn explain(
         "the logs were not compared, because not every replica's broker can report its log".to_owned()
     };
     format!("broker {leader} ({reason})")
+}
+
+/// A warning if Kafka's rule takes a broker for complete although it has crashed, or has lost a log. That happens to
+/// the last member of an ISR in a cluster without an ELR, and its election counts as clean.
+pub(super) fn uncompared_warning(image: &MetadataImage, id: NodeId, has_crashed: bool) -> Option<String> {
+    let broker = image.broker(id).filter(|_| image.feature_level(ELR_VERSION) == 0)?;
+    let is_at_risk = |it: &Partition| {
+        let mut assigned = it.replicas.iter().zip(&it.directories);
+        it.isr == [id]
+            && it.replicas.len() > 1
+            && !are_compared(image, &it.replicas)
+            && (has_crashed || assigned.any(|(replica, directory)| *replica == id && !is_online(broker, *directory)))
+    };
+    let mut at_risk = image.topics().flat_map(|topic| {
+        topic.partitions().filter(|(_, it)| is_at_risk(it)).map(move |(index, _)| (&topic.name, index))
+    });
+    let (topic, index) = at_risk.next()?;
+    Some(format!(
+        "broker {id} may have lost records, and will lead {topic}-{index} and {} other partitions all the same: the \
+         logs are not compared, because not every replica's broker can report its log",
+        at_risk.count()
+    ))
 }
 
 /// The winner in the message that an unclean election or its dry run returns for a partition.

@@ -159,13 +159,15 @@ fn a_sole_replica_leads_without_its_log() {
 
 #[test]
 fn beside_a_broker_without_reports_the_last_known_leader_leads_with_a_warning() {
-    let mut world = after_outage(true);
-    world.has_reports = false;
-    recover(&mut world, &[1]);
-    world.has_reports = true;
-    recover(&mut world, &[2, 3]);
-    assert_eq!(world.state(), "3 3 - -");
-    assert!(world.control.take_warnings().concat().contains("not compared"));
+    for has_elr in [true, false] {
+        let mut world = after_outage(has_elr);
+        world.has_reports = false;
+        recover(&mut world, &[1]);
+        world.has_reports = true;
+        recover(&mut world, &[2, 3]);
+        assert_eq!(world.state(), "3 3 - -");
+        assert!(world.control.take_warnings().concat().contains("not compared"));
+    }
 }
 
 #[test]
