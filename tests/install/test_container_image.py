@@ -133,6 +133,18 @@ def test_a_mounted_settings_file_is_read_or_named(containers, path):
     container.wait_for(f"{path}: it is not read", container.start({"KAFKA_NODE_ID": "7"}))
 
 
+def test_a_sample_file_hides_neither_settings_nor_data(containers):
+    container = containers()
+    container.run("touch", "/var/lib/kafka/data/meta.properties")
+    for path, text, said in [
+        ("/etc/kafka/server.properties", "log.dirs=/tmp/kafka-logs", "has this node's data"),
+        ("/etc/kafka/kafka.properties", "num.partitions=5", "kafka.properties differ"),
+    ]:
+        container.run("sh", "-c", f"cat >{path}", given=text)
+        assert container.start().wait(120) == 1
+        assert said in container.said()
+
+
 def test_variables_mean_what_they_mean_in_apaches_image(containers, tmp_path):
     container = containers()
     file = "num.partitions=5\nlog.segment.bytes=2000000\n"

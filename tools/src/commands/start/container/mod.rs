@@ -4,6 +4,7 @@ mod client_files;
 pub(super) mod output;
 mod quorum;
 mod secrets;
+mod settings_file;
 mod stores;
 mod users;
 
@@ -17,29 +18,14 @@ use rustix::fs::{Access, access};
 
 use self::quorum::INITIAL_CONTROLLERS;
 use self::secrets::Secrets;
+use self::settings_file::SettingsFile;
 use crate::commands::format::{Directories, identity, random_id, usable};
-use crate::support::broker_settings::{BrokerSettings, configure_with, read_file, read_small_text, refused};
+use crate::support::broker_settings::{BrokerSettings, configure_with, read_small_text, refused};
 use crate::support::failure::Failure;
 use crate::support::java_options::JavaOptions;
 use crate::support::local_controller;
 use crate::support::output::note;
 
-/// The paths of the settings in the images of apache/kafka, Bitnami and Confluent. The first file that exists is read.
-const SETTINGS: &[&str] = &[
-    "/mnt/shared/config/server.properties",
-    "/bitnami/kafka/config/server.properties",
-    "/opt/bitnami/kafka/config/server.properties",
-    "/opt/kafka/config/server.properties",
-    "/etc/kafka/docker/server.properties",
-    "/etc/kafka/server.properties",
-    "/bitnami/kafka/config/kraft/server.properties",
-    "/opt/bitnami/kafka/config/kraft/server.properties",
-    "/opt/kafka/config/kraft/server.properties",
-    "/etc/kafka/kraft/server.properties",
-    "/etc/kafka/kafka.properties",
-];
-/// The first line of the file that packaging/container/confluent/configure writes. Nobody has mounted that file.
-const GENERATED: &str = "# Written by /etc/confluent/docker/configure";
 /// The data directory of apache/kafka's image.
 const DATA_DIRECTORY: &str = "/var/lib/kafka/data";
 /// The data directory of Bitnami's image. It is used if one of `BITNAMI_VOLUMES` is mounted.
@@ -61,7 +47,7 @@ const FROM_FILES: &[&str] = &[
 /// The broker's configuration in the container's environment.
 pub(super) struct Container {
     environment: Environment,
-    settings_file: Option<PathBuf>,
+    settings_file: Option<SettingsFile>,
     secrets: Secrets,
     java: JavaOptions,
 }
@@ -84,7 +70,7 @@ impl Container {
         let java =
             JavaOptions::of(|name| variables.get(name).cloned()).or_jaas_file(secrets.mounted("kafka_jaas.conf"));
         environment.notices.extend(java.notice());
-        let settings_file = find_settings(mounted.as_deref(), &mut environment.notices);
+        let settings_file = SettingsFile::find(mounted.as_deref(), &mut environment.notices);
         let mut container = Self { environment, settings_file, secrets, java };
         if container.settings_file.is_some() {
             container.environment.notices.extend(container.secrets.drop_users());
@@ -94,17 +80,21 @@ impl Container {
 
     /// The settings of the broker: a file, then the variables, then the command line.
     pub(super) fn settings(&self, arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
+        let default_directory = data_directory(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default());
+        let mut mounted = None;
         let file = match (arguments.file()?, &self.settings_file) {
             (Some(settings), _) => settings,
-            (None, Some(path)) => read_file(path)?,
+            (None, Some(file)) => mounted.insert(file).read()?,
             (None, None) => Vec::new(),
         };
         let mut settings = self.environment.over(file);
         if !settings.iter().any(|setting| matches!(setting.name.as_str(), "log.dirs" | "log.dir")) {
-            let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-            settings.push(Setting::built_in("log.dirs", data_directory(&mounts)));
+            settings.push(Setting::built_in("log.dirs", default_directory));
         }
         settings.extend(arguments.overrides()?);
+        if let Some(file) = mounted {
+            file.check_keeps_data(&settings, default_directory)?;
+        }
         local_controller::remove(&mut settings, "--from-environment")?;
         Ok(settings)
     }
@@ -160,23 +150,6 @@ impl Container {
         users.iter().for_each(|user| directories.add_user(user));
         directories.empty.iter().try_for_each(|directory| directories.format(directory))
     }
-}
-
-/// The mounted settings file. `folder` comes from a variable. Each further file with other settings gets a notice.
-fn find_settings(folder: Option<&Path>, notices: &mut Vec<Notice>) -> Option<PathBuf> {
-    let named = folder.map(|folder| folder.join("server.properties"));
-    let paths = named.into_iter().chain(SETTINGS.iter().map(PathBuf::from));
-    // A file that cannot be looked up fails the start when it is read.
-    let existing = paths.filter(|path| path.try_exists().unwrap_or(true) || path.is_symlink());
-    let mut files = existing
-        .map(|path| (read_small_text(&path).unwrap_or_default(), path))
-        .filter(|(text, _)| !text.starts_with(GENERATED));
-    let (chosen_text, chosen) = files.next()?;
-    for (_, path) in files.filter(|(text, _)| *text != chosen_text) {
-        let message = format!("it is not read, because {} exists; mount only one of them", chosen.display());
-        notices.push(secrets::notice(&path.to_string_lossy(), message));
-    }
-    Some(chosen)
 }
 
 /// Chooses the data directory from the text of `/proc/self/mountinfo`, whose fifth field is the mount point.
