@@ -207,7 +207,7 @@ fn too_many_producers_push_out_the_one_that_wrote_least_recently() {
     }
     assert_eq!(states.len(), PARTITION_PRODUCERS_MAX);
     assert_eq!(code(&states.check(batch(-7 + 1, 0, 0, 1).header())), 0, "no producer");
-    assert_eq!(code(&states.check(batch(9_999_999, 0, 0, 1).header())), 89);
+    assert_eq!(code(&states.check(batch(9_999_999, 0, 0, 1).header())), 19);
 }
 
 #[test]
