@@ -4,6 +4,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use corelane_core::base::{LeaderEpoch, NodeId};
+use corelane_core::protocol::messages::AlterClientQuotasRequest;
+use corelane_core::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use corelane_core::record::Batches;
 use corelane_simulation::controller::NO_FAST_FAILOVER;
 use corelane_simulation::disk::Crash;
@@ -296,12 +298,19 @@ fn an_emptied_disk_does_not_count_for_a_commit() {
 }
 
 #[test]
-fn a_leader_with_a_full_disk_resigns() {
+fn a_leader_with_a_full_disk_resigns_only_for_a_withheld_change() {
     let leader = NODES[0];
-    // An idle record may not use the reserved space.
     assert_good(&three_voters(true, &[("metadata.max.idle.interval.ms", "500")]).run(async move |quorum| {
         appoint(&quorum, leader).await;
         quorum.node(leader).machine.fill_disk();
+        let epoch = quorum.epoch();
+        quorum.executor().sleep_ms(3000).await;
+        assert_eq!(quorum.epoch(), epoch, "an idle record has cost the leadership");
+        // A quota frees no space, so it may not use the reserve.
+        let entity = vec![EntityData { entity_type: "user".into(), entity_name: Some("alice".into()) }];
+        let ops = vec![OpData { key: "producer_byte_rate".into(), value: 1000.0, remove: false }];
+        let request = AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false };
+        quorum.call(leader, 1, &request).await;
         quorum.until("another voter leads", || quorum.leader().is_some_and(|other| other != leader)).await;
         assert_ne!(quorum.commit_change().await, leader);
         quorum.node(leader).machine.free_disk();
