@@ -46,7 +46,7 @@ impl ClusterCase {
         case
     }
 
-    /// Plans an incident, and gives the nodes a second data directory if it needs one.
+    /// Plans an incident, and adapts the nodes to it.
     pub fn add_incident(&mut self, wait_ms: u64, incident: Incident) {
         self.has_second_directory |= matches!(
             incident,
@@ -54,6 +54,10 @@ impl ClusterCase {
                 | Incident::Mishap { damage: Damage::DiskTakenOut, .. }
                 | Incident::Outage { damage: Some(Damage::DiskTakenOut), .. }
         );
+        if matches!(incident, Incident::SlowElection { .. }) {
+            // A new segment takes four more syncs. With one for each batch, every leader would resign.
+            self.controller_settings.retain(|(name, _)| *name != "internal.metadata.log.segment.bytes");
+        }
         self.faults.push((wait_ms, Fault::Incident(incident)));
     }
 

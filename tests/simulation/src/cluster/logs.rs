@@ -78,9 +78,13 @@ pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &Rep
 
 /// Finds a batch below the recovery point that the device lacks. Recovery after a loss of power would not check it.
 pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
-    let text = machine.synced_file(format!("{}/recovery-point-offset-checkpoint", directory_of(machine, partition)))?;
-    let points = OffsetCheckpoint::parse(std::str::from_utf8(&text).ok()?).ok()?;
-    let point = points.offsets.get(&(partition.0.to_owned(), PartitionIndex(partition.1)))?.0;
+    let checkpoint = |name: &str| {
+        let text = machine.synced_file(format!("{}/{name}-offset-checkpoint", directory_of(machine, partition)))?;
+        let file = OffsetCheckpoint::parse(std::str::from_utf8(&text).ok()?).ok()?;
+        file.offsets.get(&(partition.0.to_owned(), PartitionIndex(partition.1))).map(|offset| offset.0)
+    };
+    // The point follows the log's start over deleted records, and recovery then trusts nothing.
+    let point = checkpoint("recovery-point").filter(|point| Some(*point) > checkpoint("log-start"))?;
     let synced = read_by(machine, partition, |path| machine.synced_file(path));
     let (offset, _) = log.range(..point).find(|(offset, batch)| synced.get(offset) != Some(batch))?;
     Some(format!("the recovery point is {point}, and the device lacks the batch at offset {offset}"))
@@ -223,4 +227,28 @@ pub(super) fn transactions(log: &ReplicaLog) -> BTreeMap<Bytes, Option<bool>> {
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::Simulation;
+
+    #[test]
+    fn a_recovery_point_may_pass_unsynced_batches_only_up_to_the_start_of_the_log() {
+        let simulation = Simulation::new(0);
+        let machine = simulation.machine("broker");
+        machine.make_directory("/data");
+        machine.make_directory(DIRECTORY);
+        let put = |name: &str, offset: i64| {
+            let text = format!("0\n1\norders 0 {offset}\n");
+            machine.put(format!("{DIRECTORY}/{name}-offset-checkpoint"), Some(text.into()));
+        };
+        let unsynced = ReplicaLog::from([(0, (0, Bytes::new()))]);
+        put("log-start", 5);
+        for (point, is_ahead) in [(5, false), (6, true)] {
+            put("recovery-point", point);
+            assert_eq!(recovery_point_ahead(&machine, ("orders", 0), &unsynced).is_some(), is_ahead);
+        }
+    }
 }
