@@ -110,6 +110,26 @@ fn a_replica_is_away_during_compaction() {
     withstands_in(eager, Incident::AwayDuringCompaction { broker: 2, end: None, ms: 8000 });
 }
 
+/// Only a part of a write fits. The kernel may have written that part back, so its removal needs a sync.
+#[test]
+fn the_remains_of_a_failed_write_are_gone_from_the_device() {
+    let case = ClusterCase { topics: Vec::new(), rest_ms: 0, ..ClusterCase::quiet(0, Software::Corelane) };
+    let report = case.run_script(async |cluster: Script| {
+        let follower = cluster.machine(1);
+        cluster.create("full", &[&[0, 1, 2]], &[]).await;
+        cluster.settle().await;
+        cluster.fill(("full", 0), 1, 0).await;
+        follower.fill_disk();
+        cluster.produce(("full", 0), 1, 900_000).await;
+        cluster.until("a write fails", || follower.failed_at().is_some()).await;
+        let segment = cluster.path("full-0/00000000000000000000.log");
+        cluster.until("the cut is synced", || follower.synced_file(&segment) == follower.file(&segment)).await;
+        assert_eq!(cluster.stored(1, ("full", 0)).len(), 1);
+        follower.free_disk();
+    });
+    assert!(report.violations.is_empty(), "{report}");
+}
+
 /// The violations if all replicas lose power, and come back with empty segments.
 fn accusations_after_a_loss_of_all(configs: &'static [(&str, &str)]) -> Vec<String> {
     let case = ClusterCase { topics: Vec::new(), rest_ms: 0, ..ClusterCase::quiet(0, Software::Corelane) };

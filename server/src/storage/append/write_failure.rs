@@ -12,7 +12,7 @@
 //! | the write fails | the producers' states count the batches that were not written | a part of them behind the good end | any part of that | their producers: an error |
 //! | ended segments are removed ([`retention`](crate::storage::cleanup::retention)) | the log's start is raised | their files are gone | gone, the oldest first | readers: `OFFSET_OUT_OF_RANGE` below the start |
 //! | the active segment has expired too: the log is reopened and the segment ends | the next segment, after the last written batch | the part is truncated, an empty segment is there | the ended segment, synced before it is removed | nothing |
-//! | space is free: the log is reopened | the state from the files | the part is truncated | likewise with the next sync | producers: nothing, they are served again |
+//! | space is free: the log is reopened | the state from the files | the part is truncated | likewise, before the next write | producers: nothing, they are served again |
 //!
 //! A crash at any step leaves a log that begins where it did or later, and ends with the last batch that was written
 //! whole.

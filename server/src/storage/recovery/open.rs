@@ -198,10 +198,16 @@ impl<S: Sys> PartitionLog<S> {
     /// Truncates the remains of a failed write in the active segment, and returns the segment's length.
     pub(in crate::storage) async fn truncate_to_written(&self) -> io::Result<u64> {
         let log = self.files.active_log();
+        let file_bytes = self.sys.len(&log)?;
         // After a failed truncation, the file may be shorter than the partition's state says.
-        let bytes = self.sys.len(&log)?.min(self.machine.borrow().written_bytes());
+        let bytes = file_bytes.min(self.machine.borrow().written_bytes());
         self.reserved_space.release(bytes);
         self.sys.truncate(&log, bytes).await?;
+        if bytes < file_bytes {
+            // Order: the device may have whole batches of that write. A loss of power must not bring them back in
+            // place of the batches that get their offsets.
+            self.sys.sync_data(&log).await.inspect_err(|error| self.fence("sync", error))?;
+        }
         Ok(bytes)
     }
 
