@@ -9,6 +9,7 @@ use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
 use super::logs::{self, Cleanup, ReplicaLog};
 use super::nodes::DIRECTORIES;
 use super::{Cluster, broker_of};
+use crate::machine::Machine;
 use crate::promises::Partition;
 use crate::random::Random;
 
@@ -119,12 +120,25 @@ impl Cluster {
         }
         // No replica is moved in these runs, so every other folder is in use.
         for (at, node) in self.nodes.iter().enumerate() {
-            let names = DIRECTORIES.into_iter().flat_map(|directory| node.machine().names(directory));
-            for name in names.filter(|name| name.ends_with("-stray") && !name.starts_with(BALLAST_TOPIC)) {
+            for name in strays(node.machine(), node.has_ever_crashed()) {
                 self.clients.violation(format!("broker {} has put a live partition aside: {name}", at + 1));
             }
         }
     }
+}
+
+/// The folders that were wrongly put aside. A crash can leave one without segments, which is no log.
+fn strays(machine: &Machine, has_crashed: bool) -> Vec<String> {
+    let mut found = Vec::new();
+    for directory in DIRECTORIES {
+        for name in machine.names(directory).into_iter().filter(|name| name.ends_with("-stray")) {
+            let has_segments = machine.names(format!("{directory}/{name}")).iter().any(|file| file.ends_with(".log"));
+            if !name.starts_with(BALLAST_TOPIC) && (has_segments || !has_crashed) {
+                found.push(name);
+            }
+        }
+    }
+    found
 }
 
 /// Describes a partition that lacks a leader, or a replica in its ISR.
@@ -136,4 +150,24 @@ pub(super) fn out_of_sync(image: &MetadataImage) -> Option<String> {
 
 fn partitions(image: &MetadataImage) -> impl Iterator<Item = ((&str, i32), &PartitionImage)> {
     image.topics().flat_map(|topic| topic.partitions().map(|(index, is)| ((&*topic.name, index.0), is.as_ref())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::Simulation;
+
+    #[test]
+    fn a_crash_excuses_only_a_stray_without_segments() {
+        let simulation = Simulation::new(0);
+        let machine = simulation.machine("broker");
+        let folder = "/data/corelane/orders-0.1-stray";
+        for directory in ["/data", "/data/corelane", folder] {
+            machine.make_directory(directory);
+        }
+        assert_eq!(strays(&machine, true).len(), 0);
+        assert_eq!(strays(&machine, false).len(), 1);
+        machine.put(format!("{folder}/00000000000000000000.log"), Some(Bytes::new()));
+        assert_eq!(strays(&machine, true).len(), 1);
+    }
 }

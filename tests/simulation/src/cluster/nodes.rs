@@ -69,6 +69,8 @@ struct Inner {
     ready: RefCell<Signal>,
     /// The process has ended with an error.
     has_failed: Cell<bool>,
+    /// Some process has ended without a clean stop, or its data were damaged.
+    has_ever_crashed: Cell<bool>,
     /// The process runs, and no stop was requested.
     runs: Cell<bool>,
 }
@@ -108,6 +110,7 @@ impl Node {
             gets_empty_disk: Cell::new(false),
             ready: RefCell::default(),
             has_failed: Cell::new(false),
+            has_ever_crashed: Cell::new(false),
             runs: Cell::new(false),
         }));
         node.format();
@@ -146,7 +149,12 @@ impl Node {
         self.0.directories.set(&[DIRECTORY]);
     }
 
+    pub(super) fn has_ever_crashed(&self) -> bool {
+        self.0.has_ever_crashed.get()
+    }
+
     pub(super) fn note_loss(&self, loss: Loss) {
+        self.0.has_ever_crashed.set(true);
         let now = self.0.machine.0.executor.now();
         self.0.history.borrow_mut().stopped(self.0.id, loss, now, &self.0.controller.image());
     }
