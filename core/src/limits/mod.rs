@@ -5,6 +5,7 @@
 
 mod cleanup;
 mod directories;
+mod elections;
 mod failover;
 mod full_disk;
 mod quorum;
@@ -15,6 +16,7 @@ mod streams;
 
 pub use cleanup::*;
 pub use directories::*;
+pub use elections::*;
 pub use failover::*;
 pub use full_disk::*;
 pub use quorum::*;
@@ -60,16 +62,6 @@ pub const PERIODIC_ELECTIONS_MAX: usize = 1_000;
 
 /// Pause before the next such decision while elections remain.
 pub const PERIODIC_ELECTIONS_PAUSE_MS: u64 = 10;
-
-/// Logs of leaderless partitions that a broker reports in one request, and so the elections that it can cause.
-pub const LOG_REPORTS_AT_ONCE_MAX: usize = 1_000;
-
-/// The pause between two rounds of such reports. New metadata shortens it.
-pub const LOG_REPORT_PAUSE_MS_MIN: u64 = 50;
-pub const LOG_REPORT_PAUSE_MS_MAX: u64 = 500;
-
-/// The wait of a requested unclean election for replicas that are not ready. It exceeds the default session.
-pub const UNCLEAN_ELECTION_WAIT_MS_MAX: u64 = 10_000;
 
 /// Registered brokers of a cluster, and also its registered controllers.
 pub const REGISTERED_NODES_MAX: usize = 4_096;

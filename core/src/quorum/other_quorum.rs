@@ -42,7 +42,7 @@ impl Replica {
             && self.committed().controllers().any(|controller| controller.controller_id == sender)
     }
 
-    /// Whether a candidate belongs to another quorum. One with later records of this log would know that it has no vote.
+    /// Whether a candidate belongs to another quorum. One with later records of this log knows that it has no vote.
     pub(super) fn rejects_candidate(&mut self, voter_id: i32, wanted: &vote_request::PartitionData) -> bool {
         if self.is_from_former_voter(wanted.last_offset_epoch) {
             return true;
