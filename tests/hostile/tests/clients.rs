@@ -249,6 +249,8 @@ fn a_fetch_that_waits_goes_with_its_connection() {
         let long = |number| {
             frame(FETCH_VERSION, number, &FetchRequest { max_wait_ms: 300_000, session_epoch: -1, ..fetch(0, 0) })
         };
+        // The reserve file grows for the new topic, and a simulated file is memory.
+        clients.sleep_ms(CLOSE_MS + 1_000).await;
         let mark = Mark::here();
         for _ in 0..200 {
             let raw = clients.raw().await;
