@@ -30,17 +30,17 @@ pytestmark = [
 class Scene(ExitStack):
     """Node 1 leads partition 0, and node 2 partition 1. Clients reach the nodes through gates."""
 
-    def start(self, cluster, library, mode):
+    def start(self, cluster, library, mode, api="Produce", replicas=([1, 3, 2], [2, 3, 1])):
         self.cluster = cluster
         self.mode = mode
         self.client = CLIENTS[library]()
         self.callback(self.client.close)
-        self.gates = {number: ProduceGate(node.port) for number, node in cluster.brokers.items()}
+        self.gates = {number: ProduceGate(node.port, api) for number, node in cluster.brokers.items()}
         for number, node in cluster.brokers.items():
             self.callback(self.gates[number].close)
             listeners = node.settings["advertised.listeners"]
             node.settings["advertised.listeners"] = listeners.replace(node.address, self.gates[number].address)
-        cluster.start().create_topic(TOPIC, [1, 3, 2], [2, 3, 1], min_insync_replicas=2)
+        cluster.start().create_topic(TOPIC, *replicas, min_insync_replicas=min(2, len(replicas[0])))
 
     def produce(self, *partitions):
         values = [str(number).encode().ljust(RECORD_BYTES) for number in range(BATCHES)]
@@ -107,6 +107,8 @@ def test_only_the_first_batch_of_a_window_is_refused(scene):
     scene.produce(1)
     scene.until("the window is full", lambda: gate.held >= IN_FLIGHT)
     sent = gate.requests
+    # An open gate would accept connections and close them, which franz-go takes for a wrong setting.
+    scene.gates[1].close()
     scene.cluster.kill(1)
     scene.cluster.await_isr(TOPIC, 2, 3, index=1)
     require_replicas(3)

@@ -3,16 +3,21 @@
 import socket
 import struct
 import threading
+import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from math import inf
 from queue import SimpleQueue
+from types import SimpleNamespace
 
 from harness.broker import free_port
 from harness.connection import decode_answer
-from harness.messages import APIS
+from harness.messages import APIS, Api
 
-PRODUCE = APIS["Produce"]
+RECORDED = {APIS[name].key: APIS[name] for name in ("Metadata", "EndTxn")}
+# The API and the version of each request whose answer is to be recorded, by correlation id.
+Pending = dict[int, tuple[Api, int]]
 
 
 def frames(source: socket.socket) -> Iterator[bytes]:
@@ -31,18 +36,32 @@ def shut(connection: socket.socket) -> None:
 
 
 class ProduceGate:
-    """`requests` counts the Produce requests of clients. `errors` has the broker's code for each of their batches."""
+    """`requests` counts the Produce requests of clients, or those of another `api`.
 
-    def __init__(self, broker_port: int):
+    `answers` has the broker's answers to them, to Metadata and to EndTxn, by API name. Each has its `arrived_at`.
+    """
+
+    def __init__(self, broker_port: int, api: str = "Produce"):
         self.requests = 0
+        self.answers: dict[str, list[SimpleNamespace]] = defaultdict(list)
+        self._api = APIS[api]
         self._blocked: list[SimpleQueue[tuple[int, bytes] | None]] = []
-        self.errors: list[int] = []
         self._requests_max = self._answers_max = inf
         self._changed = threading.Condition()
         listener = socket.create_server(("127.0.0.1", free_port()))
         self.address = f"127.0.0.1:{listener.getsockname()[1]}"
         self._sockets = [listener]
         spawn(self._accept, listener, broker_port)
+
+    @property
+    def partitions(self) -> list[SimpleNamespace]:
+        """The broker's answer for each partition of the counted requests."""
+        topics = [topic for answer in self.answers[self._api.name] for topic in getattr(answer, "topics", [])]
+        return [partition for topic in topics for partition in topic.partitions]
+
+    @property
+    def errors(self) -> list[int]:
+        return [partition.error for partition in self.partitions]
 
     @property
     def held(self) -> int:
@@ -56,6 +75,12 @@ class ProduceGate:
             self._requests_max = requests
             self._answers_max = answers
             self._changed.notify_all()
+
+    def disconnect(self) -> None:
+        """Everything that is held gets lost, and clients may connect again."""
+        for each in self._sockets[1:]:
+            shut(each)
+        self.allow()
 
     def close(self) -> None:
         """Everything that is held gets lost."""
@@ -73,25 +98,29 @@ class ProduceGate:
                 if broker.connect_ex(("127.0.0.1", broker_port)):
                     shut(client)
                     continue
-                versions: dict[int, int] = {}
-                spawn(self._relay, self._count_requests(client, versions), broker, lambda: self._requests_max)
-                spawn(self._relay, self._count_answers(broker, versions), client, lambda: self._answers_max)
+                pending: Pending = {}
+                spawn(self._relay, self._count_requests(client, pending), broker, lambda: self._requests_max)
+                spawn(self._relay, self._count_answers(broker, pending), client, lambda: self._answers_max)
 
-    def _count_requests(self, client: socket.socket, versions: dict[int, int]) -> Iterator[tuple[int, bytes]]:
+    def _count_requests(self, client: socket.socket, pending: Pending) -> Iterator[tuple[int, bytes]]:
         for frame in frames(client):
             key, version, correlation_id = struct.unpack_from(">hhi", frame, 4)
-            if key == PRODUCE.key:
-                versions[correlation_id] = version
+            if key == self._api.key:
+                pending[correlation_id] = self._api, version
                 self.requests += 1
-            yield self.requests if key == PRODUCE.key else 0, frame
+            elif key in RECORDED:
+                pending[correlation_id] = RECORDED[key], version
+            yield self.requests if key == self._api.key else 0, frame
 
-    def _count_answers(self, broker: socket.socket, versions: dict[int, int]) -> Iterator[tuple[int, bytes]]:
+    def _count_answers(self, broker: socket.socket, pending: Pending) -> Iterator[tuple[int, bytes]]:
         for frame in frames(broker):
             (correlation_id,) = struct.unpack_from(">i", frame, 4)
-            if version := versions.pop(correlation_id, None):
-                topics = decode_answer(PRODUCE, version, frame[4:], correlation_id).topics
-                self.errors += [partition.error for topic in topics for partition in topic.partitions]
-            yield len(self.errors) if version else 0, frame
+            api, version = pending.pop(correlation_id, (None, 0))
+            if api:
+                answer = decode_answer(api, version, frame[4:], correlation_id)
+                answer.arrived_at = time.monotonic()
+                self.answers[api.name].append(answer)
+            yield len(self.answers[self._api.name]) if api is self._api else 0, frame
 
     def _relay(self, numbered: Iterator[tuple[int, bytes]], target: socket.socket, limit: Callable[[], float]) -> None:
         """Reads on while a frame is held, so that the frames behind it are counted."""
