@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from cluster.test_forming import create, refusal
+from cluster.test_forming import corelane, create, refusal
 from harness.waiting import until
 
 FORGOTTEN = "takes itself for the only voter"
@@ -66,6 +66,30 @@ def test_the_others_pass_over_a_restored_node_that_has_started_before_them(machi
     for machine in others:
         machine.wait_until_ready()
     assert_only_it_ends(first, others)
+
+
+@pytest.mark.full_only
+def test_a_copy_from_just_after_a_recovery_stops_too(machines, tmp_path):
+    first, others = cluster_with_early_copy(machines, tmp_path / "before")
+    for machine in (*others, first):
+        machine.kill()
+    first.flags = ["--recover-quorum"]
+    first.start().stop()
+    shutil.copytree(first.directory, tmp_path / "copy")
+    first.start()
+    for machine in others:
+        (machine.directory / ".corelane_controller").unlink()
+        for path in (machine.directory / "__cluster_metadata-0").iterdir():
+            path.unlink()
+        machine.start()
+    until("the others vote", lambda: corelane("cluster", "grow", "-b", first.address) and len(first.voters()) == 3)
+    first.stop()
+    assert others[0].voters() == [1, 2, 3]
+    restore(first, tmp_path / "copy")
+    first.spawn()
+    assert_only_it_ends(first, others)
+    first.kill()
+    assert FORGOTTEN in refusal(first)
 
 
 def test_a_voter_that_is_formatted_as_the_only_one_does_not_begin_the_cluster_again(quorum_with):

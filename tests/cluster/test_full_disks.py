@@ -222,3 +222,24 @@ def test_minutes_on_full_disks_cost_no_election_and_few_records(filled):
         restart(filled, end)
     delete_topic(filled)
     filled.assert_healed()
+
+
+@pytest.mark.full_only
+def test_a_full_voter_without_a_broker_pauses_the_no_op_records(quorum_with, tmp_path, request):
+    cluster = quorum_with(is_combined=False, settings={"metadata.max.idle.interval.ms": 50})
+    disks = {number: SmallDisk(tmp_path / f"disk-{number}", DISK_BYTES) for number in cluster.voters}
+    for number, disk in disks.items():
+        request.addfinalizer(disk.unmount)
+        cluster.voters[number].live_on(disk)
+    disk = disks[cluster.start().standbys()[0].node_id]
+
+    def grows():
+        before = cluster.quorum().high_watermark
+        time.sleep(2)
+        return cluster.quorum().high_watermark > before
+
+    until("no-op records are written", grows)
+    disk.fill()
+    until("they pause", lambda: not grows())
+    disk.free()
+    until("they go on", grows)

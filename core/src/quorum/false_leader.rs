@@ -18,6 +18,8 @@ pub(super) struct FalseLeader {
     ignored: Option<(NodeId, LeaderEpoch)>,
     /// The last leader that has announced itself to this node.
     elected: Option<(NodeId, LeaderEpoch)>,
+    /// The last epoch that this node has learnt of, and its state before that.
+    pub(super) state_before: Option<(LeaderEpoch, QuorumState)>,
     /// An observer has no vote. It ends at this time, unless it has found another leader.
     give_up: Option<(Monotonic, QuorumFault)>,
     /// The controllers that have answered with another cluster id since the last commit.
@@ -75,8 +77,21 @@ impl Replica {
         // The true leader may have an earlier epoch. A broker has promised nothing, so it can go back.
         if !self.config.is_controller {
             self.state = QuorumState { epoch: self.log.last_epoch(), leader: None, voted: None };
+        } else if let Some(before) = self.state_to_return_to() {
+            self.state = before;
+            self.leader_endpoints.clear();
+            self.checked = None;
         }
         self.follow_or_wait();
         Trouble::FalseLeader(leader)
+    }
+
+    /// A controller without a vote cannot raise the epoch of the others. So it goes back, as if it had never heard of
+    /// this epoch. That is safe if it has neither voted nor stored a record since.
+    fn state_to_return_to(&self) -> Option<QuorumState> {
+        let (entered, before) = self.false_leader.state_before?;
+        let has_promised = self.state.voted.is_some() || self.log.last_epoch() > before.epoch;
+        let is_observer = !self.is_among(self.voters()) && before.leader != Some(self.config.node.id);
+        (entered == self.state.epoch && is_observer && !has_promised).then_some(before)
     }
 }

@@ -52,6 +52,7 @@ pub use fetch::{FetchPlan, LogView};
 pub use fetch_snapshot::{SnapshotPart, SnapshotPlan};
 pub use leader::{Append, Proposal, ProposeError};
 pub use log::ReplicatedLog;
+pub use other_quorum::LaterLeader;
 pub use publication::MergedDeltas;
 pub use replica::Replica;
 pub use requests::{Outbound, QuorumRequest, QuorumResponse, RequestId, Trouble};

@@ -23,12 +23,46 @@ pub(super) struct OtherQuorum {
     pub(super) alone_since: Option<(LeaderEpoch, Offset)>,
     /// The times of the first and the last in a steady series of announcements.
     announcements: Option<(Monotonic, Monotonic)>,
+    /// The leader that has removed itself, and so left this node as the only voter.
+    removed_leader: Option<(NodeId, LeaderEpoch)>,
+    later_leader: Option<LaterLeader>,
+    /// The earliest time at which another such leader is noted.
+    next_inquiry: Monotonic,
+}
+
+/// A leader that names a recovered voter as one of several, in an epoch after the recovery. Former voters may have
+/// learnt that epoch. But if its log has the recovery, this node is a copy from before the next voter was added.
+#[derive(Debug)]
+pub struct LaterLeader {
+    pub id: NodeId,
+    pub epoch: LeaderEpoch,
+    pub address: Address,
+    pub recovered_in: LeaderEpoch,
 }
 
 impl Replica {
     /// `--recover-quorum` has made this node the only voter in that epoch.
     pub fn set_recovered_in(&mut self, epoch: LeaderEpoch) {
         self.other_quorum.recovered_in = Some(epoch);
+    }
+
+    /// The leader whose log the caller should ask for the recovery.
+    pub fn take_later_leader(&mut self) -> Option<LaterLeader> {
+        self.other_quorum.later_leader.take()
+    }
+
+    /// The log of that leader has this node's recovery.
+    pub fn note_continued_by(&mut self, leader: LaterLeader) {
+        if self.is_only_voter() {
+            self.fault = Some(QuorumFault::ForgottenVoters { witness: leader.id, address: Some(leader.address) });
+        }
+    }
+
+    /// Call this before the node begins an epoch of its own.
+    pub(super) fn note_removed_leader(&mut self) {
+        if let Some(leader) = self.state.leader.filter(|it| *it != self.config.node.id && self.is_only_voter()) {
+            self.other_quorum.removed_leader = Some((leader, self.state.epoch));
+        }
     }
 
     /// Whether a request about an election is from a former voter. `epoch` is that of a leader or of a candidate's log.
@@ -63,20 +97,32 @@ impl Replica {
         request: &BeginQuorumEpochRequest,
         begun: &begin_quorum_epoch_request::PartitionData,
     ) -> bool {
-        if self.is_from_former_voter(begun.leader_epoch) {
-            return true;
-        }
-        if request.cluster_id.is_none() || !self.is_only_voter() || self.leading().is_none() {
+        let id = NodeId(begun.leader_id);
+        let epoch = LeaderEpoch(begun.leader_epoch);
+        // Kafka's leader of a single voter never resigns for its silence (`LeaderState`). It needs the next epoch.
+        if self.other_quorum.removed_leader == Some((id, epoch)) && epoch < self.state.epoch {
             return false;
         }
-        let epoch = LeaderEpoch(begun.leader_epoch);
+        if request.cluster_id.is_none() || !self.is_only_voter() || self.leading().is_none() {
+            return self.is_from_former_voter(epoch.0);
+        }
+        if !self.was_member_as((NodeId(request.voter_id), begun.voter_directory_id)) {
+            return true;
+        }
+        let endpoints = listeners!(from request.leader_endpoints);
+        let address = on_listener(&endpoints, &self.config.listener).map(Address::from);
         let is_later = epoch >= self.state.epoch || self.other_quorum.alone_since.is_some_and(|(own, _)| epoch > own);
-        if self.was_member_as((NodeId(request.voter_id), begun.voter_directory_id))
-            && (is_later || self.outlasts(epoch))
-        {
-            let endpoints = listeners!(from request.leader_endpoints);
-            let address = on_listener(&endpoints, &self.config.listener).map(Address::from);
-            self.fault = Some(QuorumFault::ForgottenVoters { witness: NodeId(begun.leader_id), address });
+        let recovered_in = self.other_quorum.recovered_in;
+        if recovered_in.is_some_and(|first| epoch <= first) || !(is_later || self.outlasts(epoch)) {
+            return true;
+        }
+        match (recovered_in, address) {
+            (None, address) => self.fault = Some(QuorumFault::ForgottenVoters { witness: id, address }),
+            (Some(recovered_in), Some(address)) if self.now >= self.other_quorum.next_inquiry => {
+                self.other_quorum.next_inquiry = self.now.plus_ms(self.config.quorum.request_timeout_ms);
+                self.other_quorum.later_leader = Some(LaterLeader { id, epoch, address, recovered_in });
+            }
+            (Some(_), _) => {}
         }
         true
     }

@@ -73,7 +73,7 @@ pub struct Replica {
     pub(super) moved_voters: BTreeMap<NodeId, Address>,
     pub(super) checked: Option<Checked>,
     /// The addresses of this epoch's leader that messages have named. They take precedence over its voter entry.
-    leader_endpoints: Vec<VoterEndpoint>,
+    pub(super) leader_endpoints: Vec<VoterEndpoint>,
     pub(super) log: ReplicatedLog,
     pub(super) writes: Writes,
     /// The leader's batch that is being written. It outlives the leadership.
@@ -273,6 +273,7 @@ impl Replica {
 
     pub(super) fn become_candidate(&mut self) {
         let Some(epoch) = self.next_epoch() else { return };
+        self.note_removed_leader();
         self.state = QuorumState { epoch, leader: None, voted: Some(self.config.node.key()) };
         self.leader_endpoints.clear();
         self.take_role(Role::Candidate(Ballot::of(self.config.node.id)));
@@ -292,6 +293,7 @@ impl Replica {
         // Otherwise a candidate with a short log could keep this node from ever becoming one.
         let kept = matches!(self.role, Role::Unattached | Role::Prospective(_) | Role::Candidate(_));
         let kept = kept.then_some(self.deadline);
+        self.false_leader.state_before = Some((epoch, self.state));
         self.state = QuorumState { epoch, leader: None, voted: None };
         self.leader_endpoints.clear();
         self.take_role(Role::Unattached);

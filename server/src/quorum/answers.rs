@@ -20,6 +20,7 @@ use crate::task_sync::first_of;
 impl<S: ShardSys> Quorum<S> {
     /// Answers a Fetch. It waits for records if there are none.
     pub(crate) async fn fetch(&self, request: FetchRequest, version: i16, listener: usize) -> FetchResponse {
+        self.note_fetch(&request);
         match self.fetch_partition(&request, version).await {
             Ok(partition) => {
                 let received = (&request, version, self.listener_name(listener));

@@ -7,8 +7,9 @@ use std::pin::pin;
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::controller::METADATA_DISK_FULL;
 use corelane_core::limits::{FULL_DISK_REPORT_MS_MAX, FULL_DISK_RESIGNATION_INTERVAL_MS};
-use corelane_core::protocol::messages::BrokerHeartbeatRequest;
+use corelane_core::protocol::messages::{BrokerHeartbeatRequest, FetchRequest};
 use corelane_core::quorum::Replica;
+use corelane_core::replication::NO_ROOM_BYTES;
 
 use super::{LOGGER, Quorum};
 use crate::shard::ShardSys;
@@ -25,9 +26,27 @@ pub(super) struct Disks {
 }
 
 impl<S: ShardSys> Quorum<S> {
+    /// Reports a full disk, also without a broker. Leaders of the metadata log have no other use for this field.
+    pub(super) fn mark_if_full(&self, request: &mut FetchRequest) {
+        if self.shard.catalog().start.directories.metadata().is_full() {
+            let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            partitions.for_each(|it| it.partition_max_bytes = NO_ROOM_BYTES);
+        }
+    }
+
+    pub(super) fn note_fetch(&self, request: &FetchRequest) {
+        let wanted = request.topics.first().and_then(|topic| topic.partitions.first());
+        let is_full = wanted.is_some_and(|it| it.partition_max_bytes == NO_ROOM_BYTES);
+        self.note_report(NodeId(request.replica_state.replica_id), is_full);
+    }
+
+    /// A voter whose writes fail fetches without its id, so only its broker can report then.
     pub(crate) fn note_heartbeat(&self, request: &BrokerHeartbeatRequest) {
-        let id = request.broker_id;
-        let is_full_voter = request.offline_log_dirs.contains(&METADATA_DISK_FULL)
+        self.note_report(request.broker_id, request.offline_log_dirs.contains(&METADATA_DISK_FULL));
+    }
+
+    fn note_report(&self, id: NodeId, is_full: bool) {
+        let is_full_voter = is_full
             && id != self.shard.settings.config.node_id
             && self.replica().voters().iter().any(|voter| voter.id == id);
         if is_full_voter {
@@ -49,7 +68,7 @@ impl<S: ShardSys> Quorum<S> {
     }
 
     /// Decides whether a leader resigns for a change that its full disk withholds. That helps only if a majority has
-    /// room. Voters without a broker report nothing, so some leader must also stay long enough to delete topics.
+    /// room. Not every voter can report, so some leader must also stay long enough to delete topics.
     pub(super) fn take_resignation(&self) -> bool {
         let now = self.shard.sys.now();
         let majority_has_room = 2 * (self.other_full_voters() + 1) < self.replica().voters().len();

@@ -10,14 +10,16 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use corelane_core::limits::OTHER_LEADER_WAIT_MS;
 use corelane_core::metadata::{METADATA_TOPIC_NAME, RecoveredMetadata};
+use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelane_core::protocol::messages::{DescribeQuorumRequest, FetchRequest};
-use corelane_core::quorum::{Address, QuorumFault, ReplicaConfig, other_controllers};
+use corelane_core::quorum::{Address, LaterLeader, QuorumFault, ReplicaConfig, other_controllers};
 
 use super::start::unusable;
 use super::{LOGGER, Quorum, store};
@@ -40,7 +42,12 @@ struct Answer {
 
 impl<S: ShardSys> Quorum<S> {
     /// Refuses to lead alone if another quorum is known or answers. The log is unchanged so far.
-    pub(super) async fn check_alone(&self, config: &ReplicaConfig, log: &RecoveredMetadata) -> Result<(), StartError> {
+    pub(super) async fn check_alone(
+        &self,
+        config: &ReplicaConfig,
+        log: &RecoveredMetadata,
+        was_recovered: bool,
+    ) -> Result<(), StartError> {
         let known = self.read_mark(OTHER_QUORUM).await.map_err(|it| unusable(&store::directory(&self.shard), &it))?;
         let known = known.as_deref().map(parse_witness);
         let mut others = other_controllers(config, log);
@@ -53,6 +60,10 @@ impl<S: ShardSys> Quorum<S> {
         }
         if !self.shard.settings.config.takes_members() {
             return Ok(());
+        }
+        if was_recovered {
+            // The answers of its former voters would prove nothing.
+            others.clear();
         }
         let position = log.image.position;
         for Answer { address, epoch, leader } in self.ask_all(config, others).await {
@@ -83,9 +94,8 @@ impl<S: ShardSys> Quorum<S> {
         let sys = &self.shard.sys;
         let timeout_ms = config.quorum.request_timeout_ms;
         let mut channel = self.connect(&address).await.ok()?;
-        let partitions = vec![FetchPartition { current_leader_epoch: 0, last_fetched_epoch: 0, ..Default::default() }];
-        let topics = vec![FetchTopic { topic: METADATA_TOPIC_NAME.into(), topic_id: Uuid::METADATA_TOPIC, partitions }];
-        let fetch = FetchRequest { cluster_id: Some(config.node.cluster_id.clone()), topics, ..Default::default() };
+        let wanted = FetchPartition { current_leader_epoch: 0, last_fetched_epoch: 0, ..Default::default() };
+        let fetch = anonymous_fetch(Some(config.node.cluster_id.clone()), wanted);
         let fetched = within(sys, timeout_ms, channel.call(&fetch)).await.ok()?;
         let epoch = fetched.responses.first()?.partitions.first()?.current_leader.leader_epoch;
         let partitions = vec![PartitionData { partition_index: 0 }];
@@ -94,6 +104,24 @@ impl<S: ShardSys> Quorum<S> {
         let mut quorums = described.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
         let leader = quorums.find(|it| it.current_voters.len() > 1).map(|it| it.leader_id);
         Some(Answer { address, epoch, leader })
+    }
+
+    /// Stops this node if the log of that leader has its recovery. A Fetch beyond the log gets the end of the last
+    /// epoch that is not above the named one.
+    pub(super) async fn ask_later_leader(self: Rc<Self>, leader: LaterLeader) {
+        let Ok(mut channel) = self.connect(&leader.address).await else { return };
+        let wanted = FetchPartition {
+            current_leader_epoch: leader.epoch.0,
+            last_fetched_epoch: leader.recovered_in.0,
+            fetch_offset: i64::MAX,
+            ..Default::default()
+        };
+        let fetch = anonymous_fetch(None, wanted);
+        let fetched = within(&self.shard.sys, self.config().request_timeout_ms, channel.call(&fetch)).await;
+        let mut partitions = fetched.iter().flat_map(|it| &it.responses).flat_map(|it| &it.partitions);
+        if partitions.any(|it| it.error_code.is_none() && it.diverging_epoch.epoch == leader.recovered_in) {
+            self.drive(|replica| replica.note_continued_by(leader));
+        }
     }
 
     /// Gives the leader of forgotten voters the time to announce itself. Never resolves if one does.
@@ -155,6 +183,12 @@ impl<S: ShardSys> Quorum<S> {
             removed => removed,
         }
     }
+}
+
+fn anonymous_fetch(cluster_id: Option<KafkaString>, wanted: FetchPartition) -> FetchRequest {
+    let partitions = vec![wanted];
+    let topics = vec![FetchTopic { topic: METADATA_TOPIC_NAME.into(), topic_id: Uuid::METADATA_TOPIC, partitions }];
+    FetchRequest { cluster_id, topics, ..Default::default() }
 }
 
 fn parse_witness(text: &str) -> (NodeId, Option<Address>) {

@@ -52,6 +52,9 @@ impl<S: ShardSys> Peers<S> {
 pub(super) async fn run<S: ShardSys>(quorum: Rc<Quorum<S>>) {
     let sys = &quorum.shard.sys;
     while !quorum.shard.stopping.get() {
+        if let Some(leader) = quorum.without_effects(Replica::take_later_leader) {
+            sys.spawn("later leader", Rc::clone(&quorum).ask_later_leader(leader));
+        }
         let (requests, timer) = quorum.drive(|replica| {
             replica.run_timers();
             (Vec::from_iter(std::iter::from_fn(|| replica.next_request())), replica.next_timer())
@@ -70,7 +73,10 @@ pub(super) async fn run<S: ShardSys>(quorum: Rc<Quorum<S>>) {
 }
 
 impl<S: ShardSys> Quorum<S> {
-    async fn send(self: Rc<Self>, outbound: Outbound) {
+    async fn send(self: Rc<Self>, mut outbound: Outbound) {
+        if let QuorumRequest::Fetch(request) = &mut outbound.request {
+            self.mark_if_full(request);
+        }
         let (response, failure) = match self.exchange(&outbound).await {
             Ok(response) => (Some(response), None),
             Err(error) => (None, Some(error)),

@@ -131,9 +131,7 @@ impl<S: ShardSys> Quorum<S> {
         let recovers = config.quorum.recovers;
         let mut recovered_in = self.read_recovery(recovered.image.position.epoch).await.map_err(broken)?;
         let mut replica = if let Some(voters) = voters {
-            if recovers || recovered_in.is_none() {
-                self.check_alone(&config, &recovered).await?;
-            }
+            self.check_alone(&config, &recovered, recovered_in.is_some()).await?;
             // Order: the next start must not trust the end of a log that this one writes to.
             forget_clean_stop(shard).await?;
             Replica::alone(config, recovered, voters, previous.state, (sys.now(), sys.wall()))

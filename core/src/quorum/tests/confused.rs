@@ -76,6 +76,23 @@ fn a_recovered_voter_and_its_former_voters_leave_each_other_alone() {
 }
 
 #[test]
+fn a_controller_without_a_vote_does_not_keep_the_epoch_of_a_false_leader() {
+    let mut nodes = cluster();
+    nodes.nodes.insert(4, Node::newcomer(controller(4)));
+    nodes.run(500);
+    let epoch = nodes.status(4).epoch;
+    nodes.isolated.extend([2, 3]);
+    forget_others(&mut nodes, 1, 9);
+    nodes.run(10_000);
+    assert!(nodes.get(4).replica.false_leader.deadline().is_some(), "it has met the false leader");
+    assert_eq!(nodes.get(4).state.as_ref().map(|(written, _)| written.epoch), Some(epoch));
+    nodes.nodes.remove(&1);
+    nodes.isolated.clear();
+    nodes.run(2 * FALSE_LEADER_WAIT_MS_MAX);
+    assert_others_go_on(&mut nodes, 1);
+}
+
+#[test]
 fn a_broker_that_finds_no_leader_with_its_records_ends() {
     let mut nodes = cluster();
     nodes.nodes.retain(|id, _| *id == 9);

@@ -79,6 +79,30 @@ fn a_leader_that_removes_itself_resigns_after_the_commit() {
     }
 }
 
+/// Kafka's leader announces itself for ever in this state.
+#[test]
+fn a_removed_leader_that_has_missed_the_commit_learns_the_next_epoch() {
+    let mut nodes = Nodes::of(2, false);
+    let old = nodes.elect();
+    let last = nodes.followers()[0];
+    assert_eq!(remove(&mut nodes, old, old), ErrorCode::NONE);
+    while nodes.status(last).voters == 2 {
+        nodes.run(10);
+    }
+    nodes.get(last).restart(controller(last));
+    let leader = &mut nodes.get(old).replica;
+    leader.set_time(leader.now.plus_ms(1_500), WALL);
+    let Some((_, _, QuorumRequest::BeginEpoch(request))) = leader.next_announcement() else { panic!("it leads") };
+    let voter = &mut nodes.get(last).replica;
+    for _ in 0..60 {
+        voter.set_time(voter.now.plus_ms(1_000), WALL);
+        let response = voter.begin_epoch(&request, 1, "FIRST");
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        let answer = &response.topics[0].partitions[0];
+        assert_eq!((answer.error_code, answer.leader_id), (ErrorCode::FENCED_LEADER_EPOCH, last.into()));
+    }
+}
+
 #[test]
 fn a_removal_that_only_the_removed_leader_has_blocks_no_election() {
     let mut nodes = Nodes::of(2, false);
