@@ -171,6 +171,9 @@ def test_the_command_and_the_setting_elect_the_best_running_replica(start):
     setting = "unclean.leader.election.enable=true"
     altered = corelane("configs", "alter", "--topic", "by-setting", "--add-config", setting, "-b", address)
     assert altered.returncode == 0, altered
+    # The next periodic election is minutes away. A broker that is unfenced causes one too.
+    cluster.brokers[1].stop()
+    cluster.start_broker(1)
     cluster.await_leader("by-setting", 1, 2)
     cluster.start_broker(3)
     assert [kept(cluster, topic) for topic in topics] == [BOTH, BOTH]

@@ -71,7 +71,7 @@ impl<'a> Changes<'a> {
         self.context.image.feature_level(ELR_VERSION) > 0
     }
 
-    fn allows_unclean(&self, topic: &Topic) -> bool {
+    pub(super) fn allows_unclean(&self, topic: &Topic) -> bool {
         self.topic_setting(topic, UNCLEAN_ELECTIONS).unwrap_or(self.default_allows_unclean)
     }
 

@@ -232,7 +232,8 @@ impl ClusterControl {
         if let Some(preferred) = self.preferred_elections.as_mut().filter(|_| records.is_empty()) {
             records = preferred.run(context, elections::elect_preferred);
         }
-        if records.is_empty() {
+        if records.is_empty() && context.now >= self.unclean_elections.due {
+            self.logs.begin_round();
             records = self.unclean_elections.run(context, elections::elect_unclean);
         }
         records

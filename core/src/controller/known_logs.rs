@@ -49,6 +49,8 @@ impl fmt::Display for Replica {
 struct Reports {
     by_broker: BTreeMap<NodeId, (BrokerEpoch, Option<LogEnd>)>,
     is_wait_logged: bool,
+    /// The topic has forbidden unclean elections since the last round of elections.
+    awaits_round: bool,
 }
 
 #[derive(Debug)]
@@ -83,6 +85,9 @@ impl KnownLogs {
         let is_listed = |id: Uuid| request.offline_log_dirs.contains(&id);
         let failing = broker.log_dirs.iter().copied().filter(|it| is_listed(*it) && !is_listed(readable_mark(*it)));
         self.failing.insert(id, failing.collect());
+        if broker.fenced && !request.want_fence && !request.want_shut_down {
+            self.begin_round();
+        }
         if !broker.fenced || request.want_shut_down {
             self.end_start(id);
         } else if self.starting.contains_key(&id) {
@@ -104,6 +109,19 @@ impl KnownLogs {
     pub(super) fn note_wait(&mut self, key: Key, partition: &Partition) -> bool {
         let reports = self.reports.get_mut(&(key, partition.leader_epoch));
         reports.is_some_and(|it| !std::mem::replace(&mut it.is_wait_logged, true))
+    }
+
+    /// Notes a topic's `unclean.leader.election.enable`, and returns whether it is in effect. As in Kafka, turning it
+    /// on elects nobody before the next [round](Self::begin_round).
+    pub(super) fn note_setting(&mut self, key: Key, partition: &Partition, is_on: bool) -> bool {
+        let Some(reports) = self.reports.get_mut(&(key, partition.leader_epoch)) else { return is_on };
+        reports.awaits_round |= !is_on;
+        !reports.awaits_round
+    }
+
+    /// Kafka's rule looks at all leaderless partitions now: periodically, and when a broker is unfenced.
+    pub(super) fn begin_round(&mut self) {
+        self.reports.values_mut().for_each(|reports| reports.awaits_round = false);
     }
 
     /// Forgets the partitions that have a leader again, and those partitions and brokers that are gone.

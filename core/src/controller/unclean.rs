@@ -38,7 +38,8 @@ pub(super) fn take_reports(
     for key @ (topic_id, index) in keys {
         let Some(topic) = image.topic_by_id(topic_id) else { continue };
         let Some(partition) = topic.partition(index).filter(|it| are_compared(image, &it.replicas)) else { continue };
-        let is_allowed = changes.election(topic, partition) == Election::Unclean;
+        let is_allowed = logs.note_setting(key, partition, changes.allows_unclean(topic))
+            && changes.election(topic, partition) == Election::Unclean;
         let by_setting = is_allowed.then(|| choose(context, logs, key, partition, Occasion::Setting).ok()).flatten();
         match by_setting.map_or_else(|| choose(context, logs, key, partition, Occasion::Automatic), Ok) {
             Ok(leader) => elect(&mut changes, topic, index, partition, leader),

@@ -194,6 +194,24 @@ fn the_setting_elects_the_best_replica_also_on_a_full_disk() {
 }
 
 #[test]
+fn turning_the_setting_on_elects_nobody_before_kafka_would() {
+    for is_periodic in [true, false] {
+        let mut world = after_outage(true);
+        recover(&mut world, &[1, 2]);
+        world.report(1, 0, 5);
+        world.set("unclean.leader.election.enable", "true");
+        assert_eq!(world.report(2, 0, 6), None);
+        if is_periodic {
+            world.pass(ELECTION_INTERVAL_MS, &[1, 2, 4]);
+        } else {
+            world.fence(4);
+            world.beat(4);
+        }
+        assert_eq!(world.report(2, 0, 6), Some(2));
+    }
+}
+
+#[test]
 fn a_cancelled_reassignment_returns_to_the_best_of_the_old_replicas() {
     for has_elr in [true, false] {
         let mut world = World::serving_with(has_elr, true);
