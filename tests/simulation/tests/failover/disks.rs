@@ -1,9 +1,10 @@
 //! One disk is full, has failed or hangs. Once that is noticed, the healthy nodes go on with acks=all.
 
 use corelane_core::protocol::ErrorCode;
+use corelane_simulation::cluster::ClusterCase;
 use corelane_simulation::controller::SESSION_MS;
 
-use super::{KEPT, MOVED, Role, TWO_IN_SYNC, Trial, for_each_role};
+use super::{KEPT, MOVED, Role, TWO_IN_SYNC, Trial, for_each_role, for_each_role_in};
 
 const STALL_MS_MAX: u64 = 2000;
 const HANG_MS: u64 = 3 * SESSION_MS;
@@ -68,14 +69,22 @@ fn syncs_hang_under_a_strict_topic() {
 
 #[test]
 fn syncs_hang_before_a_topic_is_created() {
-    for_each_role(async |trial: &Trial| {
-        trial.cluster.machine(trial.victim).hang_syncs(HANG_MS);
-        // A leader of the quorum resigns meanwhile.
-        trial.sleep_ms(SESSION_MS / 2).await;
-        trial.create("later", 2).await;
-        // A broker syncs no metadata, and notices only that the new logs do not open.
-        let noticed_after_ms = if trial.role == Role::Broker { 2 * SESSION_MS } else { SESSION_MS / 2 };
-        expect_progress(trial, "later", noticed_after_ms).await;
-        trial.sleep_ms(HANG_MS).await;
-    });
+    for_each_role(create_while_syncs_hang);
+}
+
+/// The controller cannot infer the directory of a new log then.
+#[test]
+fn syncs_hang_before_a_topic_is_created_in_two_directories() {
+    for_each_role_in(|case| ClusterCase { has_second_directory: true, ..case }, create_while_syncs_hang);
+}
+
+async fn create_while_syncs_hang(trial: &Trial) {
+    trial.cluster.machine(trial.victim).hang_syncs(HANG_MS);
+    // A leader of the quorum resigns meanwhile.
+    trial.sleep_ms(SESSION_MS / 2).await;
+    trial.create("later", 2).await;
+    // A broker syncs no metadata, and notices only that the new logs do not open.
+    let noticed_after_ms = if trial.role == Role::Broker { 2 * SESSION_MS } else { SESSION_MS / 2 };
+    expect_progress(trial, "later", noticed_after_ms).await;
+    trial.sleep_ms(HANG_MS).await;
 }
