@@ -22,4 +22,57 @@ MISTAKES = {
         )],
         [Check(Suite.SIMULATION, "bad_days::a_replica_is_away_during_compaction")],
     ),
+    "3": Mistake(
+        "a batch behind a refused one gets OUT_OF_ORDER_SEQUENCE_NUMBER",
+        [Edit("core/src/log/producers/in_flight.rs", "let follows = ", "let follows = !PLANTED && ")],
+        [Check(Suite.SIMULATION, f"bad_days::{test}") for test in ("all_nodes_restart", "incidents_drawn")],
+    ),
+    "4": Mistake(
+        "voters do not look for each other at new addresses",
+        [Edit("core/src/quorum/moved_voters.rs", "node.key())?;", "node.key()).filter(|_| !PLANTED)?;")],
+        [Check(Suite.SIMULATION, "bad_days::two_voters_get_new_addresses")],
+    ),
+    "5": Mistake(
+        "a lost log is not noticed",
+        [Edit("server/src/services/lost_logs.rs", "if !is_sole && is_online", "if !PLANTED && !is_sole && is_online")],
+        [Check(Suite.SIMULATION, "bad_days::a_node_that_lacks_logs")],
+    ),
+    "6": Mistake(
+        "the reserve file releases no space",
+        [Edit("server/src/storage/files/reserve_file.rs", "let mut is_spent = false;", "let mut is_spent = PLANTED;")],
+        [Check(Suite.SIMULATION, "bad_days::all_nodes_restart")],
+    ),
+    "7": Mistake(
+        "the controller does not learn the directory of a log whose creation hangs",
+        [Edit(
+            "server/src/services/log_opening.rs", "if self.shard.partitions.is_being_opened(key) {",
+            "if !PLANTED && self.shard.partitions.is_being_opened(key) {",
+        )],
+        [Check(Suite.SIMULATION, "failover::disks::syncs_hang_before_a_topic_is_created_in_two")],
+    ),
+    "8": Mistake(
+        "a replica that has crashed stays eligible, which the controller's assertions see",
+        [Edit(
+            "core/src/controller/partition_change.rs", "self.elr.retain(|id| !self.lost.contains(id));",
+            "self.elr.retain(|id| !self.lost.contains(id));\n"
+            "if let Some(Cause::StoppedUncleanly(id)) = self.cause && PLANTED { self.elr.push(id); }",
+        )],
+        [Check(Suite.SIMULATION, "bad_days::a_node_without_its_tails")],
+    ),
+    "9": Mistake(
+        "the high watermark goes too far, which the leader's assertions see",
+        [Edit(
+            "core/src/replication/leader.rs", "assert!(offset <= own_end,",
+            "let offset = if PLANTED { own_end } else { offset };\nassert!(offset <= own_end,",
+        )],
+        [Check(Suite.SIMULATION, "bad_days::one_disk_is_full")],
+    ),
+    "10": Mistake(
+        "a share partition forgets to move its start, which its assertions see",
+        [Edit(
+            "core/src/share/partition/window.rs", "self.start = last.offsets.end;",
+            "if !PLANTED { self.start = last.offsets.end; }",
+        )],
+        [Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")],
+    ),
 }
