@@ -31,11 +31,14 @@ WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 OWN_PORTS = PORTS[WORKER * len(PORTS) // WORKERS_MAX : (WORKER + 1) * len(PORTS) // WORKERS_MAX]
 # Each is given once before any is given again: a broker that is down for a moment, or not yet up, has none bound.
 GIVEN: set[int] = set()
+# The metadata of the stored cluster in directory/released names these.
+RELEASED_PORTS = range(27_400, 27_406)
 
 
 def free_port(following: int = 0) -> int:
     """A port that nobody listens on now, and on that many after it neither; nobody else is given any of them."""
     for _ in range(2):
+        GIVEN.update(RELEASED_PORTS)
         for port in random.sample(OWN_PORTS, len(OWN_PORTS)):
             wanted = range(port, port + following + 1)
             if wanted[-1] in OWN_PORTS and GIVEN.isdisjoint(wanted) and all(map(is_free, wanted)):

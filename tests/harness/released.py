@@ -6,7 +6,7 @@ from pathlib import Path
 
 from harness.paths import REPOSITORY, WORK
 
-RELEASED = "f55f2ce"
+RELEASED = "f29572a"
 
 
 def build_released() -> Path:
