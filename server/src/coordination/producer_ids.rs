@@ -16,6 +16,8 @@ use crate::task_sync::{Either, Signal, first_of};
 
 const LOGGER: &str = "corelane_server::shard::producer_ids";
 
+const FULL_DISK_RETRY_MS: u64 = 10_000;
+
 /// The blocks of producer ids that belong to one shard.
 pub(crate) struct ProducerIds<S: ShardSys> {
     shard: Rc<Shard<S>>,
@@ -23,14 +25,22 @@ pub(crate) struct ProducerIds<S: ShardSys> {
     next: RefCell<ProducerIdBlock>,
     /// When the fetch in progress began.
     fetching_since: Cell<Option<Monotonic>>,
+    /// While this node's disk is full, no fetch begins before. The controllers' disks are likely full too.
+    retry_at: Cell<Monotonic>,
     /// Raised when a fetch has ended.
     fetched: Signal,
 }
 
 impl<S: ShardSys> ProducerIds<S> {
     pub(super) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
-        let (current, next, fetching_since, fetched) = Default::default();
-        Rc::new(Self { shard: Rc::clone(shard), current, next, fetching_since, fetched })
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            current: RefCell::default(),
+            next: RefCell::default(),
+            fetching_since: Cell::new(None),
+            retry_at: Cell::default(),
+            fetched: Signal::default(),
+        })
     }
 
     /// Takes an unused id, if one is available without waiting.
@@ -74,6 +84,9 @@ impl<S: ShardSys> ProducerIds<S> {
         if !is_low || self.fetching_since.get().is_some() || self.shard.stopping.get() {
             return;
         }
+        if self.shard.sys.now() < self.retry_at.get() && self.shard.catalog().start.directories.metadata().is_full() {
+            return;
+        }
         self.fetching_since.set(Some(self.shard.sys.now()));
         self.shard.sys.spawn("producer ids", fetch(Rc::clone(self)));
     }
@@ -88,7 +101,10 @@ async fn fetch<S: ShardSys>(ids: Rc<ProducerIds<S>>) {
     ids.shard.sys.yield_now().await;
     match ids.shard.call(ids.shard.sys.control(), AllocateProducerIds).await {
         Ok(block) => *ids.next.borrow_mut() = block,
-        Err(error) => tracing::warn!(target: LOGGER, %error, "no block of producer ids"),
+        Err(error) => {
+            tracing::warn!(target: LOGGER, %error, "no block of producer ids");
+            ids.retry_at.set(ids.shard.sys.now().plus_ms(FULL_DISK_RETRY_MS));
+        }
     }
     ids.fetching_since.set(None);
     ids.fetched.raise();
