@@ -132,6 +132,12 @@ impl GroupReader {
         self.unassigned_since.is_none() && self.member.is_settled(now) && self.consumer.is_at_end()
     }
 
+    /// Whether the group has given this member its share, which may be empty.
+    #[must_use]
+    pub fn has_assignment(&self) -> bool {
+        self.unassigned_since.is_none()
+    }
+
     /// Time without an assignment so far, in nanoseconds.
     #[must_use]
     pub fn rebalancing_ns(&self) -> u64 {

@@ -12,6 +12,7 @@ from threading import Event
 
 import pytest
 
+from cluster.test_forming import corelane
 from harness.batch import decode_all, small
 from harness.default_cluster import DefaultCluster
 from harness.errors import KAFKA_STORAGE_ERROR
@@ -200,6 +201,18 @@ def test_a_node_that_missed_the_deletion_frees_its_disk_too(filled):
     filled.await_records_taken(KEPT)
     filled.repair()
     filled.assert_healed()
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("file_system", ["tmpfs"])
+def test_waiting_clients_get_a_hint_and_flood_no_log(filled):
+    restart(filled, stop_all)
+    node = filled.running()[0]
+    assert "disk space" in corelane("consume", KEPT, "-g", "late", "--timeout-ms", 1_000, "-b", node.address).stderr
+    with Session(node.address) as session:
+        for _ in range(200):
+            session.call("InitProducerId", 4, transactional_id=None)
+    assert 0 < node.log_path.read_text().count("no block of producer ids") < 50
 
 
 @pytest.mark.full_only

@@ -18,6 +18,8 @@ def test_a_joined_node_gets_a_second_disk(machines, tmp_path):
     assert f"{added}: node 2 of cluster" in done.stdout, done
     second.start()
     assert str(added) in corelane("cluster", "log-dirs", "-b", second.address).stdout
+    without_first = corelane(*command, f"log.dirs={tmp_path / 'new'},{added}").stderr
+    assert "must join again" in without_first and "remove all data" not in without_first
 
 
 def test_a_retired_voter_must_pass_its_vote_on(machines):

@@ -10,12 +10,15 @@ use corelane_perf::reader::{GroupReader, ReadError};
 use super::{Consume, Printer, interrupt, note_unavailable};
 use crate::support::coordinator::note_missing_replicas;
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 /// The time allowed for the final commit and for leaving the group.
 pub(super) const LEAVE_MS: u64 = 10_000;
 /// The minimum number of heartbeats per session timeout.
 const HEARTBEATS_IN_SESSION: u32 = 3;
 const HEARTBEAT_INTERVAL_MS: u64 = 3_000;
+/// A first assignment that takes longer is explained.
+const SLOW_JOIN_MS: u64 = 15_000;
 
 /// Reads until a limit is reached or a signal arrives, then commits and leaves the group.
 pub(super) fn read(
@@ -74,9 +77,11 @@ fn read_on(
     is_interrupted: impl Fn() -> bool,
 ) -> Result<(), Failure> {
     let mut last_record = driver.now();
+    let mut explains_at = Some(last_record.plus_ms(SLOW_JOIN_MS));
     while printer.wants_more() && !is_interrupted() {
         reader.step(driver);
         let now = driver.now();
+        explains_at.take_if(|_| reader.has_assignment());
         if let Some(batch) = reader.poll_batch().map_err(|error| failure(group, &error))? {
             last_record = now;
             let next = printer.print(&batch)?.unwrap_or(batch.batch.header().last_offset().plus(1));
@@ -86,11 +91,18 @@ fn read_on(
             continue;
         }
         let gives_up = consume.timeout_ms.map(|ms| last_record.plus_ms(ms));
-        if (consume.exit && reader.is_at_end(now)) || gives_up.is_some_and(|at| at <= now) {
+        let is_over = gives_up.is_some_and(|at| at <= now);
+        if explains_at.take_if(|at| is_over || *at <= now).is_some() {
+            note(format!(
+                "hint: group {group} has assigned no partitions yet. It may wait for other members, or its \
+                 coordinator may lack replicas or disk space; see `corelane cluster status`."
+            ));
+        }
+        if is_over || (consume.exit && reader.is_at_end(now)) {
             return Ok(());
         }
         std::iter::from_fn(|| reader.poll_unavailable()).for_each(note_unavailable);
-        reader.wait(driver, gives_up);
+        reader.wait(driver, gives_up.into_iter().chain(explains_at).min());
     }
     Ok(())
 }

@@ -32,6 +32,8 @@ use crate::support::output::{line, note};
 
 const META_PROPERTIES: &str = "meta.properties";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
+pub(crate) const FIRST_DISK_LOST: &str = "A node from --cluster or --join that has lost its first disk must join \
+                                          again (docs/operate/disks.md, \"Replace a disk\").";
 /// File modes, before the umask.
 const ORDINARY: u32 = 0o666;
 const SECRET: u32 = 0o600;
@@ -146,7 +148,8 @@ impl Format {
         if !config.takes_members() && config.log_dirs.len() == 1 && !self.cluster.chooses_metadata() {
             note(
                 "corelane: a single node needs no formatted directory; its first start makes one, with a new cluster \
-                 id",
+                 id. These settings name no other node, so this one would serve alone. To add it to a cluster from \
+                 --cluster, empty the directory and use `corelane start --join`",
             );
         }
         directories.check_formatted(self.ignore_formatted)?;
@@ -288,6 +291,14 @@ impl<'a> Directories<'a> {
                 "Invalid cluster.id in: {path}. Expected {}, but read {}",
                 self.cluster_id, found.cluster_id
             )));
+        }
+        if found.node_id != node_id && !self.config.takes_members() && !self.empty.is_empty() {
+            return Err(Failure::new(format!(
+                "Stored node id {} doesn't match previous node id {node_id} in {path}. Check node.id, and that all \
+                 disks are mounted.",
+                found.node_id
+            ))
+            .remedy(FIRST_DISK_LOST));
         }
         if found.node_id != node_id {
             return Err(Failure::new(format!(

@@ -402,6 +402,12 @@ impl Run<'_> {
             [line] => format!("line {line}"),
             [first, .., last] => format!("{} lines from {first} to {last}", lines.len()),
         };
-        Failure::new(format!("{which} for topic {}, partition {partition}: {error}", self.topic))
+        let failure = Failure::new(format!("{which} for topic {}, partition {partition}: {error}", self.topic));
+        match error {
+            DeliveryError::TimedOut(_) => {
+                failure.remedy("`corelane cluster status` shows full disks, and nodes or replicas that are missing.")
+            }
+            _ => failure,
+        }
     }
 }

@@ -22,7 +22,7 @@ use corelane_core::metadata::METADATA_TOPIC_NAME;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::settings;
-use crate::commands::format::{all, identity, usable, write_secret};
+use crate::commands::format::{FIRST_DISK_LOST, all, identity, usable, write_secret};
 use crate::support::broker_settings::read_file;
 use crate::support::failure::Failure;
 
@@ -145,7 +145,8 @@ pub(super) fn check_order(config: &BrokerConfig) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::new(what).remedy("Check that all disks are mounted, and put new directories last in log.dirs."))
+    let check = "Check that all disks are mounted, and put new directories last in log.dirs.";
+    Err(Failure::new(what).remedy(format!("{check} {FIRST_DISK_LOST}")))
 }
 
 /// The identity of the node, if one of its data directories has it.
