@@ -38,6 +38,8 @@ impl FalseLeader {
 
     /// A leader continues this replica's log.
     pub(super) fn note_replaced(&mut self) {
+        // The other node may be repaired, and win that epoch after all. No announcement would tell an observer.
+        self.ignored = None;
         self.give_up = None;
         self.of_other_cluster.clear();
     }

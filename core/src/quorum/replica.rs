@@ -163,6 +163,7 @@ impl Replica {
         replica.other_quorum.alone_since = (has_led || log_end.1 == Offset(0)).then_some(log_end);
         if replica.config.quorum.recovers {
             replica.state.epoch.0 = replica.state.epoch.0.saturating_add(RECOVERY_EPOCHS);
+            replica.state.leader = None;
         }
         replica.become_candidate();
         replica

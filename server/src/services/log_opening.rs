@@ -220,29 +220,18 @@ impl<S: ShardSys> Services<S> {
                     .await
                     .map_err(|error| unusable::if_of_folder(&folder, error))
             }
-            None => self.watch_creation(key, index, self.open_in(catalog, key, topic, index)).await,
+            None => self.watch_creation(index, self.open_in(catalog, key, topic, index)).await,
         };
         opened.inspect_err(|_| self.shard.directories[index].remove_log()).map_err(|error| (index, error))
     }
 
     /// Counts the directory as failing while the creation of a log hangs. That takes several syncs, so it gets two
     /// sessions.
-    async fn watch_creation<T>(
-        &self,
-        key: PartitionKey,
-        directory_index: usize,
-        creation: impl Future<Output = T>,
-    ) -> T {
+    async fn watch_creation<T>(&self, directory_index: usize, creation: impl Future<Output = T>) -> T {
         let mut creation = pin!(creation);
         let ms = self.shard.settings.session_ms().saturating_mul(2);
         if let Some(outcome) = unless_stalled(&self.shard.sys, ms, creation.as_mut(), || ()).await {
             return outcome;
-        }
-        if self.shard.partitions.is_being_opened(key) {
-            // The controllers must learn the log's directory before they can hand its partition over.
-            let log = UnopenedLog { directory_index, cause: OpenFailure::Busy, lacks_space: false };
-            self.shard.partitions.not_opened(key, log);
-            self.shard.catalog().start.late_openings.fetch_add(1, Ordering::Release);
         }
         let stalled = &self.shard.directories[directory_index].stalled_openings;
         stalled.update(|count| count + 1);

@@ -37,7 +37,7 @@ pub(crate) struct UnopenedLog {
 pub(crate) enum OpenFailure {
     /// An error of the device, which fails the data directory.
     Device,
-    /// The process has too many open files, a log that is being deleted has the same name, or the creation hangs.
+    /// The process has too many open files, or a log that is being deleted has the same name.
     Busy,
     /// The log is [refused](crate::storage::recovery::unusable). It is not tried again.
     Content,
@@ -144,9 +144,9 @@ impl<S: ShardSys> Partitions<S> {
         self.unopened.borrow_mut().remove(&key).is_some()
     }
 
-    /// Notes that a log could not be opened. Returns whether the cause is new.
+    /// Notes that a log could not be opened. Returns whether this is the first failure.
     pub(crate) fn not_opened(&self, key: PartitionKey, log: UnopenedLog) -> bool {
-        self.unopened.borrow_mut().insert(key, log).is_none_or(|before| before.cause != log.cause)
+        self.unopened.borrow_mut().insert(key, log).is_none()
     }
 
     /// Partitions whose logs could not be opened.

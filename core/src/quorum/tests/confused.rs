@@ -83,6 +83,7 @@ fn a_controller_without_a_vote_does_not_keep_the_epoch_of_a_false_leader() {
     let epoch = nodes.status(4).epoch;
     nodes.isolated.extend([2, 3]);
     forget_others(&mut nodes, 1, 9);
+    let false_epoch = nodes.status(1).epoch;
     nodes.run(10_000);
     assert!(nodes.get(4).replica.false_leader.deadline().is_some(), "it has met the false leader");
     assert_eq!(nodes.get(4).state.as_ref().map(|(written, _)| written.epoch), Some(epoch));
@@ -90,6 +91,7 @@ fn a_controller_without_a_vote_does_not_keep_the_epoch_of_a_false_leader() {
     nodes.isolated.clear();
     nodes.run(2 * FALSE_LEADER_WAIT_MS_MAX);
     assert_others_go_on(&mut nodes, 1);
+    assert!(!nodes.get(4).replica.false_leader.is(NodeId(1), false_epoch), "a repaired node may win that epoch");
 }
 
 #[test]
