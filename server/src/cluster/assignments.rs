@@ -8,7 +8,7 @@
 //! (KIP-858). The controllers then take this one replica out of the in-sync replicas, and elect another. A
 //! [lost log](crate::services::lost_logs) goes there too, until it is opened.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,7 +23,7 @@ use corelane_core::protocol::messages::assign_replicas_to_dirs_request::{Directo
 
 use super::membership::Cluster;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::Availability;
+use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::task_sync::first_of;
 
 /// Logs whose directory is missing or wrong in the metadata: by directory, then by topic.
@@ -106,6 +106,8 @@ async fn send<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Mi
 }
 
 async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Survey {
+    // Order: the shards have had their time for the logs of this image.
+    let published = cluster.quorum.published_image();
     let logs = shard.checkpoint_offsets(shard.all_shards()).await;
     let catalog = shard.catalog();
     let node = shard.settings.config.node_id;
@@ -142,7 +144,29 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
         }
         survey.misplaced.entry(directory).or_default().entry(topic).or_default().push(index);
     }
+    // Any new log may wait for a hanging disk: for its folder, its name or a thread. Others must lead meanwhile.
+    if let Some(hanging) = catalog.start.directories.0.iter().find(|it| it.is_stalled()) {
+        let reported: usize = survey.misplaced.values().flat_map(BTreeMap::values).map(Vec::len).sum();
+        for (topic, index) in uncreated(&published, node, &logs).into_iter().take(ASSIGNMENTS_AT_ONCE_MAX - reported) {
+            survey.misplaced.entry(hanging.id).or_default().entry(topic).or_default().push(index);
+        }
+    }
     survey
+}
+
+/// The replicas of this node that have neither a log nor a directory in the metadata.
+fn uncreated(image: &MetadataImage, node: NodeId, logs: &[CheckpointOffsets]) -> Vec<(TopicId, PartitionIndex)> {
+    let created: BTreeSet<(&str, PartitionIndex)> = logs.iter().map(|log| (&*log.topic, log.index)).collect();
+    let mut found = Vec::new();
+    for topic in image.topics() {
+        for (index, partition) in topic.partitions() {
+            let is_unassigned = partition.assigned_directory(node) == Some(directory::UNASSIGNED);
+            if is_unassigned && !created.contains(&(&*topic.name, index)) {
+                found.push((topic.id, index));
+            }
+        }
+    }
+    found
 }
 
 /// Kafka's controllers keep a lost replica eligible. It gets no directory until a complete one leads.

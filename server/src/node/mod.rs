@@ -303,8 +303,7 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
     let session_ms = shard.settings.session_ms();
-    let mut failing: Vec<_> =
-        shard.directories.iter().map(|it| FailingLogs { all: it.stalled_openings.get(), broken: 0 }).collect();
+    let mut failing = vec![FailingLogs::default(); shard.directories.len()];
     let mut count = |index: usize, is_broken: bool| {
         failing[index].all += 1;
         failing[index].broken += usize::from(is_broken);

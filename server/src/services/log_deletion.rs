@@ -116,7 +116,12 @@ impl<S: ShardSys> Services<S> {
         self.shard.partitions.role_changes.ended(&key).await;
         let mut renamed = Vec::new();
         match files {
-            Files::Open(log) => renamed.push(log.retire().await),
+            Files::Open(log) => {
+                let index = self.shard.catalog().start.directories.index_of(&log);
+                let is_awaited =
+                    || self.shard.catalog().topic_by_name(&log.topic).is_some_and(|it| it.image.id != key.topic);
+                renamed.push(self.watch_folder(index, is_awaited, log.retire()).await);
+            }
             Files::Refused { roots, topic } => {
                 for root in roots {
                     renamed.extend(retire_refused(&self.shard.sys, &root, &topic, key).await.transpose());

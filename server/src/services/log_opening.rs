@@ -220,23 +220,32 @@ impl<S: ShardSys> Services<S> {
                     .await
                     .map_err(|error| unusable::if_of_folder(&folder, error))
             }
-            None => self.watch_creation(index, self.open_in(catalog, key, topic, index)).await,
+            None => self.watch_folder(index, || true, self.open_in(catalog, key, topic, index)).await,
         };
         opened.inspect_err(|_| self.shard.directories[index].remove_log()).map_err(|error| (index, error))
     }
 
-    /// Counts the directory as failing while the creation of a log hangs. That takes several syncs, so it gets two
-    /// sessions.
-    async fn watch_creation<T>(&self, directory_index: usize, creation: impl Future<Output = T>) -> T {
-        let mut creation = pin!(creation);
+    /// Counts the directory as failing while the creation or deletion of a log hangs. That takes several syncs, so it
+    /// gets two sessions. The time counts only while a new log waits.
+    pub(super) async fn watch_folder<T>(
+        &self,
+        directory_index: usize,
+        is_awaited: impl Fn() -> bool,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let mut work = pin!(work);
         let ms = self.shard.settings.session_ms().saturating_mul(2);
-        if let Some(outcome) = unless_stalled(&self.shard.sys, ms, creation.as_mut(), || ()).await {
+        let progress = || (!is_awaited()).then(|| self.shard.sys.now());
+        if let Some(outcome) = unless_stalled(&self.shard.sys, ms, work.as_mut(), progress).await {
             return outcome;
         }
-        let stalled = &self.shard.directories[directory_index].stalled_openings;
-        stalled.update(|count| count + 1);
-        let outcome = creation.await;
-        stalled.update(|count| count - 1);
+        let start = Arc::clone(&self.shard.catalog().start);
+        let stalled = &start.directories.0[directory_index].shared.stalled_folders;
+        stalled.fetch_add(1, Ordering::Relaxed);
+        // The task that reports directories looks at the logs again.
+        start.late_openings.fetch_add(1, Ordering::Release);
+        let outcome = work.await;
+        stalled.fetch_sub(1, Ordering::Relaxed);
         outcome
     }
 

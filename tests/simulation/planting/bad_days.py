@@ -44,10 +44,7 @@ MISTAKES = {
     ),
     "7": Mistake(
         "the controller does not learn the directory of a log whose creation hangs",
-        [Edit(
-            "server/src/services/log_opening.rs", "if self.shard.partitions.is_being_opened(key) {",
-            "if !PLANTED && self.shard.partitions.is_being_opened(key) {",
-        )],
+        [Edit("server/src/cluster/assignments.rs", "it.is_stalled()", "it.is_stalled() && !PLANTED")],
         [Check(Suite.SIMULATION, "failover::disks::syncs_hang_before_a_topic_is_created_in_two")],
     ),
     "8": Mistake(

@@ -40,6 +40,8 @@ pub(crate) struct DirectoryState {
     failing_logs: AtomicUsize,
     /// The number of those whose cause is neither a full nor a hanging disk.
     broken_logs: AtomicUsize,
+    /// The number of logs whose creation or deletion hangs.
+    pub(crate) stalled_folders: AtomicUsize,
     /// The file system has too little space for appends.
     pub(crate) is_full: AtomicBool,
     has_failed_probe: AtomicBool,
@@ -50,7 +52,11 @@ pub(crate) struct DirectoryState {
 
 impl LogDirectory {
     pub(crate) fn is_failing(&self) -> bool {
-        self.shared.failing_logs.load(Ordering::Relaxed) > 0 || self.is_broken()
+        self.shared.failing_logs.load(Ordering::Relaxed) > 0 || self.is_stalled() || self.is_broken()
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.shared.stalled_folders.load(Ordering::Relaxed) > 0
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -121,8 +127,6 @@ pub(crate) struct DirectoryUse {
     /// Logs that this shard has there.
     logs: Cell<usize>,
     failing_logs: Cell<FailingLogs>,
-    /// New logs whose creation hangs.
-    pub(crate) stalled_openings: Cell<usize>,
 }
 
 /// The logs of one shard and directory that take no records.

@@ -86,5 +86,7 @@ async fn create_while_syncs_hang(trial: &Trial) {
     // A broker syncs no metadata, and notices only that the new logs do not open.
     let noticed_after_ms = if trial.role == Role::Broker { 2 * SESSION_MS } else { SESSION_MS / 2 };
     expect_progress(trial, "later", noticed_after_ms).await;
+    trial.create("last", 2).await;
+    expect_progress(trial, "last", 0).await;
     trial.sleep_ms(HANG_MS).await;
 }
