@@ -292,7 +292,7 @@ impl<'a> Directories<'a> {
                 self.cluster_id, found.cluster_id
             )));
         }
-        if found.node_id != node_id && !self.config.takes_members() && !self.empty.is_empty() {
+        if found.node_id != node_id && !self.config.takes_members() && self.config.log_dirs.len() > 1 {
             return Err(Failure::new(format!(
                 "Stored node id {} doesn't match previous node id {node_id} in {path}. Check node.id, and that all \
                  disks are mounted.",
