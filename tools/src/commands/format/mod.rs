@@ -149,7 +149,7 @@ impl Format {
             note(
                 "corelane: a single node needs no formatted directory; its first start makes one, with a new cluster \
                  id. These settings name no other node, so this one would serve alone. To add it to a cluster from \
-                 --cluster, empty the directory and use `corelane start --join`",
+                 --cluster, use `corelane start --join` with an unformatted directory",
             );
         }
         directories.check_formatted(self.ignore_formatted)?;
@@ -292,19 +292,15 @@ impl<'a> Directories<'a> {
                 self.cluster_id, found.cluster_id
             )));
         }
-        if found.node_id != node_id && !self.config.takes_members() && self.config.log_dirs.len() > 1 {
-            return Err(Failure::new(format!(
-                "Stored node id {} doesn't match previous node id {node_id} in {path}. Check node.id, and that all \
-                 disks are mounted.",
-                found.node_id
-            ))
-            .remedy(FIRST_DISK_LOST));
-        }
         if found.node_id != node_id {
+            let advice = if !self.config.takes_members() && self.config.log_dirs.len() > 1 {
+                &format!("Check node.id, and that all disks are mounted.\n{FIRST_DISK_LOST}")
+            } else {
+                "If you moved your data, make sure your configured node id matches. If you intend to create a new \
+                 node, you should remove all data in your data directories."
+            };
             return Err(Failure::new(format!(
-                "Stored node id {} doesn't match previous node id {node_id} in {path}. If you moved your data, make \
-                 sure your configured node id matches. If you intend to create a new node, you should remove all data \
-                 in your data directories.",
+                "Stored node id {} doesn't match previous node id {node_id} in {path}. {advice}",
                 found.node_id
             )));
         }
