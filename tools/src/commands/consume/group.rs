@@ -8,6 +8,7 @@ use corelane_perf::driver::Driver;
 use corelane_perf::reader::{GroupReader, ReadError};
 
 use super::{Consume, Printer, interrupt, note_unavailable};
+use crate::records::print::Format;
 use crate::support::coordinator::note_missing_replicas;
 use crate::support::failure::Failure;
 use crate::support::output::note;
@@ -17,7 +18,7 @@ pub(super) const LEAVE_MS: u64 = 10_000;
 /// The minimum number of heartbeats per session timeout.
 const HEARTBEATS_IN_SESSION: u32 = 3;
 const HEARTBEAT_INTERVAL_MS: u64 = 3_000;
-/// A first assignment that takes longer is explained.
+/// A first assignment that takes longer is explained, except in Kafka's tool.
 const SLOW_JOIN_MS: u64 = 15_000;
 
 /// Reads until a limit is reached or a signal arrives, then commits and leaves the group.
@@ -77,7 +78,8 @@ fn read_on(
     is_interrupted: impl Fn() -> bool,
 ) -> Result<(), Failure> {
     let mut last_record = driver.now();
-    let mut explains_at = Some(last_record.plus_ms(SLOW_JOIN_MS));
+    let gives_hints = !matches!(consume.format, Format::Console(_));
+    let mut explains_at = gives_hints.then_some(last_record.plus_ms(SLOW_JOIN_MS));
     while printer.wants_more() && !is_interrupted() {
         reader.step(driver);
         let now = driver.now();
