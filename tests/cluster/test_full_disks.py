@@ -205,9 +205,10 @@ def test_a_node_that_missed_the_deletion_frees_its_disk_too(filled):
 
 @pytest.mark.full_only
 @pytest.mark.parametrize("file_system", ["tmpfs"])
-def test_waiting_clients_get_a_hint_and_flood_no_log(filled):
+def test_a_group_gets_a_hint_and_a_broker_seldom_asks_for_producer_ids(filled):
     restart(filled, stop_all)
-    node = filled.running()[0]
+    # The broker of the active controller retries by itself, so its log does not depend on clients.
+    node = filled.nodes[min(set(BROKERS) - {filled.quorum_leader().node_id})]
     assert "disk space" in corelane("consume", KEPT, "-g", "late", "--timeout-ms", 1_000, "-b", node.address).stderr
     with Session(node.address) as session:
         for _ in range(200):
