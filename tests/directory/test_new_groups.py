@@ -16,7 +16,7 @@ from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
 
-DIRECTORIES = sorted(path.name.removesuffix(".tar.gz") for path in RELEASED.iterdir())
+DIRECTORIES = sorted(path.name.removesuffix(".tar.gz") for path in RELEASED.glob("*.tar.gz"))
 # The directories have their own numbers of partitions for groups and transactions.
 SETTINGS = {name: value for name, value in QUICK_GROUPS.items() if name.startswith(("group.", "share."))}
 
