@@ -56,8 +56,9 @@ impl Clients {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn the_same_appends_make_the_same_files() {
-    let Some(mut judge) = Judge::start("files") else { return };
+    let mut judge = Judge::start("files");
     let (mut stored, mut refused, mut files, mut entries) = (0, 0, 0, 0);
     for seed in seeds(40) {
         let mut random = Random::new(seed);
@@ -129,8 +130,9 @@ fn read_back(files: &std::collections::BTreeMap<String, Vec<u8>>) {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn we_open_what_kafka_compresses() {
-    let Some(mut judge) = Judge::start("codecs") else { return };
+    let mut judge = Judge::start("codecs");
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let compression = CompressionRule::Topic(Compression { codec, level: None });
         let rules = Rules { append: AppendRules { compression, ..AppendRules::default() }, ..Rules::default() };

@@ -8,9 +8,6 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use corelane_core::base::{Offset, Timestamp};
 
-/// Set where there is no Java: the checks against Kafka's classes are then left out, and say so.
-const WITHOUT_JAVA: &str = "CORELANE_TESTS_WITHOUT_JAVA";
-
 /// The result of an append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -35,20 +32,11 @@ pub(crate) struct Judge(Process);
 pub(crate) struct LegacyJudge(Process);
 
 impl Process {
-    /// Starts a program of tests/kafka-log with an empty folder of its own, or `None` if this run is meant to do
-    /// without.
-    fn start(name: &str, program: &str, kafka: &str, fetch: &str) -> Option<Self> {
+    /// Starts a program of tests/kafka-log with an empty folder of its own.
+    fn start(name: &str, program: &str, kafka: &str, fetch: &str) -> Self {
         let work = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests");
         let libs = work.join(".work").join(kafka).join("libs");
-        if !libs.exists() {
-            assert!(
-                std::env::var_os(WITHOUT_JAVA).is_some(),
-                "run {fetch} first (needs Java and Maven), or set {WITHOUT_JAVA}=1"
-            );
-            // Not `eprintln`, which the test harness keeps to itself unless the test fails.
-            let _ = writeln!(std::io::stderr(), "skipped: no Kafka in {} and {WITHOUT_JAVA} is set", libs.display());
-            return None;
-        }
+        assert!(libs.exists(), "run {fetch} first (needs Java and Maven)");
         let folder = work.join(".work/log-judge").join(name);
         let _ = std::fs::remove_dir_all(&folder);
         std::fs::create_dir_all(&folder).expect("a folder for the judge");
@@ -64,7 +52,7 @@ impl Process {
             .expect("java runs");
         let input = child.stdin.take().expect("a pipe");
         let output = BufReader::new(child.stdout.take().expect("a pipe"));
-        Some(Self { child, input, output, folder })
+        Self { child, input, output, folder }
     }
 
     fn call(&mut self, line: &str) -> String {
@@ -92,9 +80,8 @@ impl Drop for Process {
 }
 
 impl Judge {
-    /// Starts one, or `None` if this run is meant to do without.
-    pub(crate) fn start(name: &str) -> Option<Self> {
-        Process::start(name, "LogJudge.java", "kafka", "tests/kafka/fetch").map(Self)
+    pub(crate) fn start(name: &str) -> Self {
+        Self(Process::start(name, "LogJudge.java", "kafka", "tests/kafka/fetch"))
     }
 
     /// Opens a new log; gives its folder.
@@ -154,10 +141,9 @@ pub(crate) enum Verdict {
 }
 
 impl LegacyJudge {
-    /// Starts one, or `None` if this run is meant to do without.
-    pub(crate) fn start(name: &str) -> Option<Self> {
+    pub(crate) fn start(name: &str) -> Self {
         let fetch = "KAFKA_VERSION=3.9.2 tests/kafka/fetch";
-        Process::start(name, "LegacyJudge.java", "kafka-3.9.2", fetch).map(Self)
+        Self(Process::start(name, "LegacyJudge.java", "kafka-3.9.2", fetch))
     }
 
     /// Opens a new log.

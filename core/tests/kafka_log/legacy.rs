@@ -218,8 +218,9 @@ fn says_more(ours: &Verdict, theirs: &Verdict) -> bool {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn each_set_is_stored_or_refused_as_by_kafka() {
-    let Some(mut judge) = LegacyJudge::start("legacy-up") else { return };
+    let mut judge = LegacyJudge::start("legacy-up");
     let (mut differences, mut compared, mut more) = (Vec::new(), 0, BTreeSet::new());
     for (number, (rules_name, rules)) in rule_sets().into_iter().enumerate() {
         judge.open(&format!("rules-{number}"), &old_configs(rules));
@@ -245,8 +246,9 @@ fn each_set_is_stored_or_refused_as_by_kafka() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn damaged_sets_are_judged_as_kafka_judges_them() {
-    let Some(mut judge) = LegacyJudge::start("legacy-damaged") else { return };
+    let mut judge = LegacyJudge::start("legacy-damaged");
     let rules = AppendRules { segment_bytes: 1_000_000, ..AppendRules::default() };
     judge.open("damaged", &old_configs(rules));
     let (mut differences, mut refused, mut stored, mut stricter) = (Vec::new(), 0, 0, 0);
@@ -286,8 +288,9 @@ fn damaged_sets_are_judged_as_kafka_judges_them() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn what_kafkas_old_writer_sends_is_stored_as_kafka_stores_it() {
-    let Some(mut judge) = LegacyJudge::start("legacy-written") else { return };
+    let mut judge = LegacyJudge::start("legacy-written");
     let rules = AppendRules::default();
     judge.open("written", &old_configs(rules));
     for seed in 0..400 {
@@ -309,8 +312,9 @@ fn what_kafkas_old_writer_sends_is_stored_as_kafka_stores_it() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn batches_become_the_messages_that_kafka_makes_of_them() {
-    let Some(mut judge) = LegacyJudge::start("legacy-down") else { return };
+    let mut judge = LegacyJudge::start("legacy-down");
     for seed in seeds(1_500) {
         let mut random = Random::new(seed);
         let (mut run, mut next) = (Vec::new(), Offset(i64::try_from(random.below(5)).expect("is small")));

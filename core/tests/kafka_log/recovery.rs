@@ -21,8 +21,9 @@ const NOW: Timestamp = Timestamp(1_700_000_000_000);
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn the_same_is_left_of_a_damaged_log() {
-    let Some(mut judge) = Judge::start("recovery") else { return };
+    let mut judge = Judge::start("recovery");
     let (mut whole, mut truncated) = (0, 0);
     for seed in seeds(80) {
         let mut random = Random::new(seed);

@@ -15,8 +15,9 @@ use crate::verdicts::configs;
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn the_same_segments_go() {
-    let Some(mut judge) = Judge::start("retention") else { return };
+    let mut judge = Judge::start("retention");
     let (mut deleted, mut kept, mut rolled) = (0, 0, 0);
     for seed in seeds(150) {
         let mut random = Random::new(seed);

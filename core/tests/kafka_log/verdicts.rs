@@ -167,8 +167,9 @@ const ON_PURPOSE: &[(&str, &str, &str)] = &[
 const NOT_OPENED: &str = "the header's word is taken for a compressed payload";
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn each_broken_rule_is_judged_as_kafka_judges_it() {
-    let Some(mut judge) = Judge::start("verdicts") else { return };
+    let mut judge = Judge::start("verdicts");
     let (mut differences, mut compared, mut used) = (Vec::new(), 0, BTreeSet::<&str>::new());
     for (number, (rules_name, append)) in rule_sets().into_iter().enumerate() {
         let rules = Rules { append, ..Rules::default() };
@@ -199,8 +200,9 @@ fn each_broken_rule_is_judged_as_kafka_judges_it() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn zstd_needs_a_client_that_knows_it() {
-    let Some(mut judge) = Judge::start("zstd") else { return };
+    let mut judge = Judge::start("zstd");
     let rules = Rules::default();
     for version in 3..=9 {
         judge.open(&format!("v{version}"), &configs(&rules));
@@ -213,8 +215,9 @@ fn zstd_needs_a_client_that_knows_it() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn damaged_payloads_are_judged_as_kafka_judges_them() {
-    let Some(mut judge) = Judge::start("payloads") else { return };
+    let mut judge = Judge::start("payloads");
     let rules = Rules::default();
     judge.open("payloads", &configs(&rules));
     let mut log = OurLog::new(rules);

@@ -44,6 +44,7 @@ fn accusations(provoked: Mistake, made: Mistake) -> Vec<String> {
 macro_rules! found {
     ($($test:ident: $mistake:ident;)*) => {
         $(#[test]
+        #[ignore = "slow: tests/run --full"]
         fn $test() {
             let found = accusations(Mistake::$mistake, Mistake::$mistake);
             assert!(!found.is_empty(), "nobody notices");

@@ -1,5 +1,5 @@
 //! Kafka's own Raft client and Corelane in one quorum. These tests need Java, so only `--ignored` runs them, as
-//! `tests/run` does. `CORELANE_SIMULATION_KAFKA_LOG=DEBUG` prints Kafka's log, and `chosen` has the other variables.
+//! `tests/run --wide` does. `CORELANE_SIMULATION_KAFKA_LOG=DEBUG` prints Kafka's log; `chosen` has the other variables.
 
 use std::rc::Rc;
 
@@ -59,26 +59,26 @@ fn run_seeds(kafka_voters: u64) {
 }
 
 #[test]
-#[ignore = "needs Java"]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn one_kafka_voter_and_two_of_ours() {
     run_seeds(1);
 }
 
 #[test]
-#[ignore = "needs Java"]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn two_kafka_voters_and_one_of_ours() {
     run_seeds(2);
 }
 
 /// The checks and the bridge ask for nothing that Kafka alone does not keep.
 #[test]
-#[ignore = "needs Java"]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn three_kafka_voters() {
     run_seeds(3);
 }
 
 #[test]
-#[ignore = "needs Java"]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn one_seed_is_one_run() {
     let mix = Mix::drawn(2, 16);
     assert_eq!(mix.run().trace, mix.run().trace);
@@ -108,7 +108,7 @@ fn assert_found(expected: &str, corruption: Corruption) {
 }
 
 #[test]
-#[ignore = "needs Java"]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn corrupted_answers_fail_the_run() {
     assert_eq!(violations_with(|_| {}), "");
     assert_found("Kafka gets INVALID_REQUEST", |response| response.error_code = ErrorCode::INVALID_REQUEST);

@@ -1,6 +1,5 @@
 //! Compares this crate with independent implementations, on the seeded random cases of oracles.py.
 
-use std::io::Write as _;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -11,15 +10,10 @@ use crate::backward;
 
 /// Each case is a list of strings.
 fn cases<const N: usize>(kind: &str) -> Vec<[String; N]> {
-    // The variable stands for everything that tests/run installs.
-    if std::env::var_os("CORELANE_TESTS_WITHOUT_JAVA").is_some() {
-        let _ = writeln!(std::io::stderr(), "skipped: {kind} needs the Python packages of tests/run");
-        return Vec::new();
-    }
     let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/.work/venv/bin/python"))
         .args([concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/oracles.py"), kind])
         .output()
-        .expect("tests/run installs Python's packages; CORELANE_TESTS_WITHOUT_JAVA=1 skips this test");
+        .expect("tests/run --wide installs Python's packages");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let cases: Vec<Vec<String>> = serde_json::from_slice(&output.stdout).unwrap();
     assert!(!cases.is_empty());
@@ -41,11 +35,13 @@ fn check_records(format: Format, kind: &str) {
 }
 
 #[test]
+#[ignore = "needs Python's packages: tests/run --wide"]
 fn avro_records_are_those_of_fastavro() {
     check_records(Format::Avro, "avro_records");
 }
 
 #[test]
+#[ignore = "needs Python's packages: tests/run --wide"]
 fn avro_compatibility_is_that_of_apache_avro() {
     for [reader, writer, verdict] in cases("avro_pairs") {
         let messages = backward(&parse(Format::Avro, &reader), &parse(Format::Avro, &writer));
@@ -54,6 +50,7 @@ fn avro_compatibility_is_that_of_apache_avro() {
 }
 
 #[test]
+#[ignore = "needs Python's packages: tests/run --wide"]
 fn json_values_are_judged_as_by_python_jsonschema() {
     for [schema, value, verdict] in ["json_values", "json_patterns"].into_iter().flat_map(cases) {
         let result = parse(Format::Json, &schema).encode(&value, None);
@@ -62,6 +59,7 @@ fn json_values_are_judged_as_by_python_jsonschema() {
 }
 
 #[test]
+#[ignore = "needs Python's packages: tests/run --wide"]
 fn built_in_protobuf_types_are_those_of_their_publishers() {
     check_records(Format::Protobuf, "protobuf_records");
 }

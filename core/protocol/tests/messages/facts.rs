@@ -9,22 +9,22 @@ use crate::vector_files::{SINCE_4_4, follows_4_4, read};
 use corelane_protocol::samples::{Field, codecs, fields};
 
 /// The lines of a file of facts that begin with `kind`, in words.
-fn facts(file: &str, kind: &str) -> Option<Vec<Vec<String>>> {
-    let text = String::from_utf8(read(file)?).expect("facts are ASCII");
+fn facts(file: &str, kind: &str) -> Vec<Vec<String>> {
+    let text = String::from_utf8(read(file)).expect("facts are ASCII");
     let lines = text.lines().map(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>());
-    Some(lines.filter(|words| words[0] == kind).collect())
+    lines.filter(|words| words[0] == kind).collect()
 }
 
 /// The facts of `kind` about messages or APIs, each from the release that is its reference.
-fn reference_facts(kind: &str) -> Option<Vec<Vec<String>>> {
+fn reference_facts(kind: &str) -> Vec<Vec<String>> {
     let is_newest = |words: &Vec<String>| {
         let api = words[1].parse().ok().and_then(ApiKey::from_i16);
         follows_4_4(api.map_or(words[1].as_str(), |api| api.name()))
     };
-    let mut all = facts("facts-4.3.1.txt", kind)?;
+    let mut all = facts("facts-4.3.1.txt", kind);
     all.retain(|words| !is_newest(words));
-    all.extend(facts("facts-4.4.0.txt", kind)?.into_iter().filter(is_newest));
-    Some(all)
+    all.extend(facts("facts-4.4.0.txt", kind).into_iter().filter(is_newest));
+    all
 }
 
 fn number(word: &str) -> i16 {
@@ -32,10 +32,10 @@ fn number(word: &str) -> i16 {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn api_keys_and_their_headers_are_kafkas() {
-    let (Some(apis), Some(headers)) = (reference_facts("api"), reference_facts("header")) else {
-        return;
-    };
+    let apis = reference_facts("api");
+    let headers = reference_facts("header");
     for words in &apis {
         let api = ApiKey::from_i16(number(&words[1])).expect("known");
         assert_eq!(api.name(), words[2]);
@@ -51,10 +51,9 @@ fn api_keys_and_their_headers_are_kafkas() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn error_codes_are_kafkas() {
-    let Some(errors) = facts("facts-4.3.1.txt", "error") else {
-        return;
-    };
+    let errors = facts("facts-4.3.1.txt", "error");
     for words in &errors {
         let error = ErrorCode(number(&words[1]));
         assert_eq!((error.name(), error.is_retriable().to_string().as_str()), (words[2].as_str(), words[3].as_str()));
@@ -63,10 +62,9 @@ fn error_codes_are_kafkas() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn text_that_is_not_utf8_is_read_as_kafka_reads_it() {
-    let Some(texts) = facts("facts-4.3.1.txt", "text") else {
-        return;
-    };
+    let texts = facts("facts-4.3.1.txt", "text");
     let bytes = |hex: &str| {
         let digits = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
         (0..hex.len()).step_by(2).map(digits).collect::<Bytes>()
@@ -92,10 +90,10 @@ fn our_fields() -> BTreeMap<FieldPath, Field> {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn fields_are_there_null_dropped_or_refused_in_the_versions_that_kafka_says() {
-    let (Some(new), Some(old)) = (reference_facts("field"), facts("facts-3.9.2.txt", "field")) else {
-        return;
-    };
+    let new = reference_facts("field");
+    let old = facts("facts-3.9.2.txt", "field");
     let ours = our_fields();
     let codecs: BTreeMap<_, _> = codecs().into_iter().map(|codec| (codec.name, codec)).collect();
     let mut unjudged = BTreeSet::new();
@@ -135,10 +133,10 @@ fn fields_are_there_null_dropped_or_refused_in_the_versions_that_kafka_says() {
 }
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn defaults_are_kafkas() {
-    let (Some(new), Some(old)) = (reference_facts("default"), facts("facts-3.9.2.txt", "default")) else {
-        return;
-    };
+    let new = reference_facts("default");
+    let old = facts("facts-3.9.2.txt", "default");
     let mut ours = our_fields();
     for words in new.iter().chain(&old) {
         // The newer release comes first and removes the field from `ours`.

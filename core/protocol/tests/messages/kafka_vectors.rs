@@ -31,11 +31,9 @@ const TIERING: &str = "of a plug-in for tiered storage";
 const EARLY_ACCESS: &str = "was early access in Kafka 4.0 and is gone from 4.1";
 
 #[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
 fn bytes_of_kafkas_own_classes_survive_a_round_trip() {
-    let [Some(newest), Some(new), Some(old)] = ["kafka-4.4.0.bin", "kafka-4.3.1.bin", "kafka-3.9.2.bin"].map(read)
-    else {
-        return;
-    };
+    let [newest, new, old] = ["kafka-4.4.0.bin", "kafka-4.3.1.bin", "kafka-3.9.2.bin"].map(read);
     let mut new = parse(new);
     new.extend(parse(newest).into_iter().filter(|vector| follows_4_4(&vector.name)));
     let codecs: BTreeMap<_, _> = codecs().into_iter().map(|codec| (codec.name, codec)).collect();

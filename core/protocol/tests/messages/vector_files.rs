@@ -1,28 +1,14 @@
 //! The files that Kafka's own classes wrote: `tests/kafka-vectors/make`.
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use bytes::{Buf, Bytes};
 
-/// Set where there is no Java: the checks against Kafka's classes are then left out, and say so.
-const WITHOUT_JAVA: &str = "CORELANE_TESTS_WITHOUT_JAVA";
-
-/// The content of a vector file, or `None` if this run is meant to do without.
-pub(crate) fn read(name: &str) -> Option<Vec<u8>> {
+/// The content of a vector file.
+pub(crate) fn read(name: &str) -> Vec<u8> {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/.work/vectors").join(name);
-    match std::fs::read(&path) {
-        Ok(content) => Some(content),
-        Err(error) if std::env::var_os(WITHOUT_JAVA).is_some() => {
-            // Not `eprintln`, which the test harness keeps to itself unless the test fails.
-            let _ = writeln!(std::io::stderr(), "skipped: {name} cannot be read ({error}) and {WITHOUT_JAVA} is set");
-            None
-        }
-        Err(error) => panic!(
-            "{}: {error}\nrun tests/kafka-vectors/make first (needs Java and Maven), or set {WITHOUT_JAVA}=1",
-            path.display()
-        ),
-    }
+    let remedy = "run tests/kafka-vectors/make first (needs Java and Maven)";
+    std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}\n{remedy}", path.display()))
 }
 
 /// One value that Kafka serialized.

@@ -186,6 +186,11 @@ fn a_stalling_device_hands_writes_to_a_helper_until_it_is_calm() {
 
 #[test]
 fn a_lock_keeps_other_processes_out_and_respects_javas() {
+    // The test starts itself as the other process.
+    if let Ok(path) = std::env::var(LOCK_PATH) {
+        hold_lock(&path);
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join(".lock");
     on_shard(move |sys| async move {
@@ -222,7 +227,7 @@ fn lock_from_another_process(path: &Path, keep: bool) -> String {
 fn spawn_lock_holder(path: &Path, keep: bool) -> std::process::Child {
     let (_, module) = module_path!().split_once("::").unwrap();
     Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", &format!("{module}::lock_holder_process"), "--ignored", "--nocapture"])
+        .args(["--exact", &format!("{module}::a_lock_keeps_other_processes_out_and_respects_javas"), "--nocapture"])
         .env(LOCK_PATH, path)
         .stdin(if keep { Stdio::piped() } else { Stdio::null() })
         .stdout(Stdio::piped())
@@ -231,10 +236,7 @@ fn spawn_lock_holder(path: &Path, keep: bool) -> std::process::Child {
 }
 
 /// The other process: locks as Java's `FileChannel.tryLock` does and holds it until its input ends.
-#[test]
-#[ignore = "a part of the test above, which starts it as a process of its own"]
-fn lock_holder_process() {
-    let Ok(path) = std::env::var(LOCK_PATH) else { return };
+fn hold_lock(path: &str) {
     let file = std::fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
     let whole =
         libc::flock { l_type: libc::F_WRLCK as _, l_whence: libc::SEEK_SET as _, l_start: 0, l_len: 0, l_pid: 0 };
