@@ -194,8 +194,7 @@ fn members_share_partitions_and_one_that_is_killed_is_replaced() {
     read.sort_unstable();
     assert_eq!(&read, b"  01");
     // SIGINT as Ctrl-C sends it: the member commits and leaves at once.
-    let status = std::process::Command::new("kill").args(["-INT", &second.id().to_string()]).status().unwrap();
-    assert!(status.success());
+    support::signal(&second, "-INT");
     assert!(second.wait().unwrap().success());
     assert_eq!(counts(), Vec::<String>::new());
     let lags = broker.ok("groups describe", &["g", "--json"], b"");

@@ -70,7 +70,7 @@ fn loads_run_against_it_in_every_mode() {
 fn signals_end_it_and_what_it_needs_is_asked_for() {
     for signal in ["-TERM", "-INT"] {
         let mut sink = Sink::start(&[]);
-        assert!(Command::new("kill").args([signal, &sink.process.id().to_string()]).status().unwrap().success());
+        support::signal(&sink.process, signal);
         assert!(sink.process.wait().unwrap().success(), "{signal}");
     }
     let output = support::run(&["perf", "sink", "--mode", "append"], b"");

@@ -38,8 +38,7 @@ impl Broker {
 
     /// Stops the broker cleanly and keeps its data.
     pub(crate) fn stop(&self) {
-        let id = self.process.id();
-        assert!(Command::new("kill").args(["-TERM", &id.to_string()]).status().unwrap().success());
+        signal(&self.process, "-TERM");
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
         while !self.directory().join(".kafka_cleanshutdown").exists() {
             assert!(std::time::Instant::now() < deadline, "the broker does not stop");
@@ -136,4 +135,10 @@ fn finish(command: &mut Command, input: &[u8]) -> Output {
 pub(crate) fn failure(output: Output) -> String {
     assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stdout));
     String::from_utf8(output.stderr).unwrap()
+}
+
+/// Sends a signal with the shell's own `kill`, because small systems have no program of that name.
+pub(crate) fn signal(process: &Child, option: &str) {
+    let line = format!("kill {option} {}", process.id());
+    assert!(Command::new("/bin/sh").args(["-c", &line]).status().unwrap().success());
 }
