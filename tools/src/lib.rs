@@ -104,9 +104,9 @@ enum Command {
     },
 }
 
-/// Runs the command that the arguments of the process name.
+/// Runs the command that the arguments of the process name. `--version` prints `version`.
 #[must_use]
-pub fn run() -> ExitCode {
+pub fn run(version: &'static str) -> ExitCode {
     corelane_admin::install_panic_hook();
     let levels = logging::start();
     let line = match ServerStart::of(std::env::args_os().collect()) {
@@ -120,7 +120,7 @@ pub fn run() -> ExitCode {
     if let Some(code) = completion::run(&line) {
         return code;
     }
-    let outcome = match command_line::parse(line).unwrap_or_else(|error| error.exit()).command {
+    let outcome = match command_line::parse(line, version).unwrap_or_else(|error| error.exit()).command {
         Command::Start(start) => start.run(levels),
         Command::Format(format) => format.run(),
         Command::KafkaHome(home) => home.run(),
@@ -167,5 +167,5 @@ fn exit_code(outcome: Result<(), Failure>, program: &str) -> ExitCode {
 /// # Errors
 /// The program would print this error or help page and end.
 pub fn check_arguments(line: &[&str]) -> Result<(), clap::Error> {
-    command_line::parse(line.iter().map(Into::into).collect()).map(drop)
+    command_line::parse(line.iter().map(Into::into).collect(), env!("CARGO_PKG_VERSION")).map(drop)
 }

@@ -49,8 +49,8 @@ fn definition() -> Command {
 }
 
 /// Parses the arguments of the program, of which the first is its name.
-pub(crate) fn parse(line: Vec<OsString>) -> Result<CommandLine, clap::Error> {
-    let mut command = definition();
+pub(crate) fn parse(line: Vec<OsString>, version: &'static str) -> Result<CommandLine, clap::Error> {
+    let mut command = definition().version(version);
     let line = normalized(&command, line).map_err(|error| command.error(ErrorKind::ValueValidation, error))?;
     let matches = command.try_get_matches_from_mut(line)?;
     CommandLine::from_arg_matches(&matches).map_err(|error| error.format(&mut command))

@@ -248,3 +248,12 @@ fn the_settings_of_a_stock_kafka_start_a_broker() {
     let described = broker.ok("topics describe", &["t"], b"");
     assert!(described.contains("PartitionCount: 2") && described.contains("Leader: 7"), "{described}");
 }
+
+#[test]
+fn the_version_is_the_second_word_and_the_commit_follows() {
+    for words in [&["--version"][..], &["-V"], &["start", "--version"]] {
+        let text = String::from_utf8(run(words, b"").stdout).unwrap();
+        assert_eq!(text.split_whitespace().nth(1), Some(env!("CARGO_PKG_VERSION")), "{text}");
+        assert!(text.trim_end().ends_with(env!("PROGRAM_VERSION")), "{text}");
+    }
+}
