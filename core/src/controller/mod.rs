@@ -1,4 +1,7 @@
 //! The decisions of the active controller: each reads an image and returns records and an answer.
+//!
+//! Only sessions, timers and the brokers' reports of leaderless logs are outside the image. An unclean election takes
+//! the best reported log (`best_copy`).
 
 mod acls;
 mod activation;

@@ -1,7 +1,7 @@
 //! Fast failover: the evidence that another node is lost, before its session or a fetch timeout ends.
 //!
 //! Evidence may be false. It only starts a pre-vote or fences a broker, which Kafka's timers may do to a live node too.
-//! Epochs, votes and the in-sync replicas protect the data.
+//! Epochs, votes and the in-sync replicas protect the data. Evidence never makes an unclean election happen earlier.
 
 mod detector;
 #[cfg(test)]

@@ -1,4 +1,6 @@
 //! Regular expressions from clients, in the RE2 syntax that Kafka's brokers use (KIP-848, KIP-1152).
+//!
+//! The length of a pattern, its compiled size and the work of compiling it are bounded.
 
 mod cost;
 

@@ -5,7 +5,8 @@
 //! out, and passes the results back.
 //!
 //! A record is *durable* once this node has synced it, and *committed* once a majority of the voters has. Only
-//! committed records take effect.
+//! committed records take effect. Only durable records can be fetched. A vote and an acknowledgement leave after their
+//! sync.
 //!
 //! | file | job |
 //! | --- | --- |

@@ -2,7 +2,7 @@
 //!
 //! [`ClientQuotas`] holds the limits from the metadata. The most specific quota that matches a client also names the
 //! account that the client shares with others. [`Accounts`] count by Kafka's rules, so a client is throttled as long as
-//! it would be there.
+//! it would be there. The number of accounts is bounded.
 
 mod accounts;
 mod bucket;

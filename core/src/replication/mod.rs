@@ -1,5 +1,7 @@
 //! Replication of partitions between brokers, as decisions without I/O.
 //!
+//! A follower cuts its log only where the leader's epochs say so.
+//!
 //! | machine | one for each | job |
 //! | --- | --- | --- |
 //! | [`LeaderReplicas`] | partition that this broker leads | progress of the followers, high watermark, in-sync replicas (ISR), answers to acks=all |

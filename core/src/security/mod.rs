@@ -1,4 +1,6 @@
 //! Authentication, authorization and key stores.
+//!
+//! No `Debug` output contains a secret.
 
 pub mod certificates;
 pub mod client;

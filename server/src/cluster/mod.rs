@@ -3,6 +3,10 @@
 //! All of this runs on the control thread. The controller may be that of this process, as on a single node. Connections
 //! to other brokers are in [`crate::inter_node`].
 //!
+//! A process takes roles only while the metadata have its own registration. While a shard stands still, heartbeats
+//! stop, or ask the controller of this process for fencing. They would otherwise keep a broker alive that serves nobody
+//! (`shard_pulse`).
+//!
 //! | state | this broker | the controllers |
 //! | --- | --- | --- |
 //! | starting | reads the metadata log and opens its logs; it leads, follows and coordinates nothing | may still know an earlier run, or a second process, by its `node.id` |

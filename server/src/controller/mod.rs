@@ -9,6 +9,8 @@
 //!
 //! Changes that free space or keep the cluster available must work on a full disk. They may use the space that the log
 //! reserves.
+//!
+//! Time in which the thread was busy or paused ends no session.
 
 mod admin_queue;
 pub(crate) mod decisions;

@@ -5,6 +5,8 @@
 //! timed out may still succeed, so a dead letter may appear twice.
 //!
 //! Bounds: a shard makes [`DEAD_LETTER_BATCHES_MAX`] attempts at a time. Between attempts it holds only offsets.
+//!
+//! Each record is written, counted as lost, or left to the next leader.
 
 mod produce;
 mod report;

@@ -1,5 +1,7 @@
 //! Helps the clients of one shard to find the successors of a lost broker.
 //!
+//! Each wait of a request ends after `FAILOVER_HOLD_MS_MAX`.
+//!
 //! | measure | when | why |
 //! | --- | --- | --- |
 //! | check: Metadata waits for a ping of the leaders that it names | always | A killed process closes its sockets one by one, so a client often notices first. |

@@ -1,4 +1,6 @@
 //! The broker's loggers, and changes of their levels at run time.
+//!
+//! A logger keeps its name when its code moves.
 
 mod printable;
 

@@ -1,5 +1,7 @@
 //! The parts of the metadata that do not depend on the node's role: the metadata log's options and snapshots, the
 //! publication of images to the shards, and the settings of internal topics.
+//!
+//! A publication ends when every shard has applied the image.
 
 pub(crate) mod first_publication;
 pub(crate) mod internal_topics;

@@ -1,4 +1,6 @@
 //! Requests and responses as connections, handlers and services pass them around.
+//!
+//! Decoding is bounded in memory, because it happens before rights are checked.
 
 pub(crate) mod handover;
 pub(crate) mod memory_budget;

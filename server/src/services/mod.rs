@@ -2,6 +2,8 @@
 //!
 //! Each service owns its state. This module builds them, and applies changes of the metadata to logs, replication and
 //! coordinators in the right order. Request handlers get [`Services`], and use the parts that they need.
+//!
+//! Requests see new metadata once its new logs are open, or after `SLOW_LOG_WAIT_MS_MAX` in which none has opened.
 
 pub(crate) mod checkpoint_writer;
 pub(crate) mod control;

@@ -1,4 +1,4 @@
-//! The settings with which a node was started.
+//! The settings with which a node was started. They are the same on every shard.
 
 pub(crate) mod token_keys;
 

@@ -7,6 +7,9 @@
 //! Large operations that are rare, such as opening, cleaning and truncating, return boxed futures and are never
 //! inlined. Their code would otherwise be compiled again into each caller.
 //!
+//! A recovery cuts only data that a crash can have torn. Other damage takes that one partition offline. The small
+//! writes that a start, an election or a deletion needs go through `files::reserve_file`.
+//!
 //! | folder | module | job |
 //! | --- | --- | --- |
 //! | [`append`] | | accepts batches and answers them |

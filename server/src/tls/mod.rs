@@ -2,6 +2,8 @@
 //!
 //! The TLS engine of a connection is in `corelane_tls`. Only this module, `transport` and the downloads of `sys` name
 //! rustls. `transport` moves the bytes. The start of the node and `renewal` read the files.
+//!
+//! A renewal that fails leaves the old certificates in use.
 
 mod listener;
 mod renewal;

@@ -1,6 +1,7 @@
 //! The byte stream of a connection, between its requests and responses and the socket.
 //!
-//! On a plain listener the bytes pass unchanged. On a listener with TLS they pass through a [`Session`].
+//! On a plain listener the bytes pass unchanged. On a listener with TLS they pass through a [`Session`]. A TLS record
+//! is encrypted once, and sent in order.
 
 pub(crate) mod encrypted;
 

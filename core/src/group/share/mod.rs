@@ -5,6 +5,8 @@
 //! pass through here.
 //!
 //! As in a consumer group, memory is ahead of the log, and a response waits for the appends that it depends on.
+//!
+//! The log names all state that may exist in a share coordinator.
 
 mod assignor;
 mod coordination;

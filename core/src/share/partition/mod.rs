@@ -11,7 +11,7 @@
 //! | Archiving | the dead letter is written | Archived |
 //!
 //! An acknowledgement takes effect when it is stored. Every other change takes effect at once, and the next write
-//! stores it. Locks are never stored.
+//! stores it. Locks are never stored. One write is in flight, with all changes since the last.
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation))]
 

@@ -3,6 +3,8 @@
 //! A request may name a session from any connection, and so from any shard. The connection that has opened a session
 //! keeps a handle, and is usually the only one that takes the session's lock. The node's [`SessionDirectory`] is locked
 //! only to open or close a session, and to find that of another connection.
+//!
+//! The end of a session never touches a later session of its member.
 
 mod partitions;
 mod readiness;

@@ -7,6 +7,8 @@
 //! A share partition has a snapshot record, followed by update records. Compaction would drop updates that are still
 //! needed. So the coordinator moves the log's start to the oldest current snapshot instead, and repeats the snapshots
 //! of idle share partitions (cold snapshots) so that the start can move.
+//!
+//! One append is in flight, and its changes count once it is acknowledged.
 
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 #![cfg_attr(test, allow(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation))]
