@@ -18,6 +18,7 @@ from harness.forming import LocalCluster, Machine, Machines
 from harness.session import Session, begin_coordinating, until_ready
 from harness.topics import by_leader
 from harness.waiting import until
+from harness.web import Registry, console_login
 
 # A killed node registers again only after its session.
 QUICK = {"broker.session.timeout.ms": 3000, "broker.heartbeat.interval.ms": 500}
@@ -108,6 +109,7 @@ def test_a_local_cluster_survives_a_kill_and_keeps_its_data(local):
     until("the topic needs two replicas in sync", lambda: "min.insync.replicas=2" in corelane(*describe).stdout)
     write(local.address, "events", b"before")
 
+    local.await_line("Web console: +add --console")
     *others, victim = local.process_ids()
     assert int(local.await_line(r"Kill node 3: +kill -9 (\d+)")[1]) == victim
     os.kill(victim, signal.SIGKILL)
@@ -126,6 +128,20 @@ def test_a_local_cluster_survives_a_kill_and_keeps_its_data(local):
     local.directory = local.directory.rename(local.directory.with_name("moved"))
     local.start()
     await_values(local.address, "events", {b"before", b"during"})
+
+
+def test_a_local_cluster_prints_the_login_of_its_console_at_each_start_of_node_1(local):
+    def log_in(after: str) -> None:
+        url, password = local.await_line(after + r"Web console: +(\S+) as admin, with the password (\S+)\n").groups()
+        console_login(Registry(url), "admin", password)
+
+    local.flags = ["--console", str(free_port())]
+    local.start()
+    log_in(after="")
+    os.kill(local.process_ids()[0], signal.SIGKILL)
+    local.await_line("node 1 has ended")
+    local.process.send_signal(signal.SIGUSR1)
+    log_in(after=r"node 1 is ready again.*\n")
 
 
 @pytest.mark.full_only

@@ -134,9 +134,11 @@ class LocalCluster(Broker):
     def __init__(self, directory: Path):
         super().__init__(directory)
         self.port = free_port(2 * VOTERS - 1)
+        self.flags: list[str] = []
 
     def command(self) -> list[str]:
-        return [str(Corelane.binary), "cluster", "local", "--directory", str(self.directory), "--port", str(self.port)]
+        place = ["--directory", str(self.directory), "--port", str(self.port)]
+        return [str(Corelane.binary), "cluster", "local", *self.flags, *place]
 
     def address_of(self, node_id: int) -> str:
         return f"127.0.0.1:{self.port + node_id - 1}"

@@ -3,9 +3,10 @@
 //! The directory has a settings file, a data directory and a log for each node. The nodes are children of this command,
 //! which stops them when it ends.
 
-use std::fs::{self, OpenOptions};
-use std::io::{BufRead, BufReader, Write};
+use std::fs::{self, File, OpenOptions};
+use std::io::{BufRead, BufReader, Seek, SeekFrom, Write};
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -53,6 +54,10 @@ pub(crate) struct Local {
     /// 9092].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_530))]
     port: Option<u16>,
+    /// Serve the web console from node 1, on this port or on 8080.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "8080")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    console: Option<u16>,
     /// A setting for all nodes in this run; may be given several times.
     #[arg(long, value_name = "NAME=VALUE")]
     r#override: Vec<String>,
@@ -71,7 +76,10 @@ struct Node {
     id: u16,
     /// The data directory. The settings and the log have the same path, with an extension.
     path: PathBuf,
+    console_port: Option<u16>,
     process: Option<Child>,
+    /// The position in the log at which the output of the latest process begins.
+    log_start: u64,
     is_ready: bool,
 }
 
@@ -80,7 +88,14 @@ impl Local {
         let started = Instant::now();
         let directory = self.directory.clone().unwrap_or_else(|| format!("{}-local", default_data_directory()).into());
         let directory = std::path::absolute(directory)?;
-        let node = |id| Node { id, path: directory.join(format!("node-{id}")), process: None, is_ready: false };
+        let node = |id: u16| Node {
+            id,
+            path: directory.join(format!("node-{id}")),
+            console_port: self.console.filter(|_| id == 1),
+            process: None,
+            log_start: 0,
+            is_ready: false,
+        };
         let nodes: Vec<Node> = (1..=NODES).map(node).collect();
         let overrides = parse_overrides(&self.r#override)?;
         if !nodes.iter().all(|node| node.settings_path().exists()) {
@@ -171,6 +186,7 @@ fn announce(directory: &Path, nodes: &[Node], addresses: &[String], started: Ins
         String::new(),
         format!("Data and logs:   {}", directory.display()),
         format!("Check it:        corelane cluster status -b {servers}"),
+        nodes.iter().find_map(Node::console_line).unwrap_or_else(|| "Web console:     add --console".to_owned()),
         // Commands without an address ask the first node.
         format!("Kill node {NODES}:     kill -9 {}", nodes.last().map_or(0, Node::pid)),
         format!("Start it again:  kill -USR1 {}", std::process::id()),
@@ -208,7 +224,8 @@ impl Processes<'_> {
                 Event::Ready(index) => {
                     let node = &mut self.nodes[index];
                     node.is_ready = true;
-                    format!("node {} is ready again, as process {}", node.id, node.pid())
+                    let console = node.console_line().unwrap_or_default();
+                    format!("node {} is ready again, as process {}\n{console}", node.id, node.pid())
                 }
                 Event::Ended(index) => {
                     format!("{}\nStart it again:  kill -USR1 {}", self.nodes[index].report_end()?, std::process::id())
@@ -268,13 +285,32 @@ impl Node {
         self.process.as_ref().map_or(0, Child::id)
     }
 
+    /// The address and the login of this node's console, if it serves one.
+    fn console_line(&self) -> Option<String> {
+        let port = self.console_port?;
+        let login = self.console_password().map(|password| format!(" as admin, with the password {password}"));
+        Some(format!("Web console:     http://127.0.0.1:{port}{}", login.unwrap_or_default()))
+    }
+
+    /// The password that the process has made up and logged. As an argument, other users could read it.
+    fn console_password(&self) -> Option<String> {
+        let mut log = File::open(self.log_path()).ok()?;
+        log.seek(SeekFrom::Start(self.log_start)).ok()?;
+        BufReader::new(log).lines().map_while(Result::ok).find_map(|text| {
+            let (_, rest) = text.split_once("as admin with the password ")?;
+            rest.split(' ').next().map(str::to_owned)
+        })
+    }
+
     fn start(&mut self, index: usize, core: usize, overrides: &[String], events: Sender<Event>) -> Result<(), Failure> {
-        let mut log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
+        let mut log = OpenOptions::new().create(true).append(true).mode(0o600).open(self.log_path())?;
+        self.log_start = log.metadata()?.len();
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["start", "--stop-with-parent", "--cores", &format!("{core},"), "--config"]);
         // The directory may have been copied or moved since the settings were written.
         command.arg(self.settings_path()).arg(format!("--override=log.dirs={}", self.path.display()));
         command.args(overrides.iter().map(|setting| format!("--override={setting}")));
+        command.args(self.console_port.map(|port| format!("--override=corelane.console.address=127.0.0.1:{port}")));
         // In the terminal's process group, a node would get Ctrl-C too. Its second signal would end it uncleanly.
         command.process_group(0).env_remove("NOTIFY_SOCKET");
         let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.try_clone()?).spawn()?;
