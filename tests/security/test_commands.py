@@ -185,7 +185,8 @@ def test_acls_are_added_listed_and_removed(users):
 
 def test_without_an_authorizer_the_remedy_is_named(brokers, broker_kind):
     broker = brokers.create(broker_kind).start()
-    assert "authorizer.class.name" in corelane("acls", "list", "-b", broker.address, status=1)
+    said = corelane("acls", "list", "-b", broker.address, status=1)
+    assert "ACLs are off" in said and "authorizer.class.name" in said
 
 
 class Ours:

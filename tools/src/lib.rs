@@ -72,7 +72,7 @@ enum Command {
     Offsets(offsets::Offsets),
     /// Delete the records before an offset.
     Records(delete_records::Records),
-    /// Describe the cluster: brokers, versions, features, quorum, log directories.
+    /// Check, grow and change a cluster, move its replicas, or run one on this machine.
     Cluster(cluster::Cluster),
     /// Serve the web console for a cluster of Corelane or Apache Kafka.
     ///

@@ -146,7 +146,7 @@ fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Failure {
     let failure = Failure::new(format!("{text} ({})", code.name())).refused(code, said);
     match code {
         ErrorCode::SECURITY_DISABLED => failure.remedy(
-            "The broker asks nobody for rights. Set authorizer.class.name=org.apache.kafka.metadata.authorizer.\
+            "ACLs are off on this broker. Set authorizer.class.name=org.apache.kafka.metadata.authorizer.\
              StandardAuthorizer in its file, and super.users for yourself.",
         ),
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {

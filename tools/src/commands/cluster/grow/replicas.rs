@@ -107,7 +107,8 @@ impl Topics {
             return Err(Failure::new(error.prefixed(message)).refused(error.code, message));
         }
         let (count, later) = (batch.len(), lacking - batch.len());
-        let text = format!("Adding replicas to {count} partitions of {}; {later} follow later.", some_of(names));
+        let rest = if later == 0 { String::new() } else { format!("; {later} more after these") };
+        let text = format!("Adding replicas to {count} partitions of {}{rest}.", some_of(names));
         Ok(Some(Step::Changed(text)))
     }
 }
