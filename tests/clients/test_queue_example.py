@@ -40,6 +40,13 @@ def test_the_example_prints_what_the_page_shows(shell, tmp_path, is_first_run):
     assert not list((tmp_path / "tmp").iterdir())
 
 
+def test_the_example_finds_the_program_that_the_readme_builds(shell, tmp_path):
+    (tmp_path / "examples" / ".venv").symlink_to(WORK / "venv")
+    (tmp_path / "target" / "quick").mkdir(parents=True)
+    (tmp_path / "corelane").rename(tmp_path / "target" / "quick" / "corelane")
+    assert "dead letter: nonsense" in shell("examples/queue/run")
+
+
 def test_the_commands_set_up_a_queue_and_remove_its_group(shell, tmp_path):
     commands = re.findall(r"^    (corelane .*)", PAGE, re.MULTILINE)
     with DevBroker(tmp_path, "--temporary") as broker:
