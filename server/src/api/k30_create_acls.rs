@@ -48,7 +48,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 fn warn_of_idle_ranges<S: ShardSys>(shard: &Shard<S>, creations: &[AclCreation]) {
     if !shard.catalog().image.acls.has_address_ranges && creations.iter().any(|creation| creation.host.contains('/')) {
         tracing::warn!(
-            "an ACL for a range of addresses holds for nobody until metadata.version is raised to 32 (4.4-IV1) with \
+            "an ACL for a range of addresses has no effect until metadata.version is raised to 32 (4.4-IV1) with \
              kafka-features"
         );
     }

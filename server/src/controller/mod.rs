@@ -307,7 +307,7 @@ fn warn_of_ignored_acls(config: &BrokerConfig, image: &MetadataImage) {
         tracing::warn!(
             target: loggers::CONTROLLER,
             acls,
-            "there are ACLs, and nobody looks at them: authorizer.class.name is not set, so everybody may do everything"
+            "the stored ACLs have no effect: authorizer.class.name is not set, so everybody may do everything"
         );
     }
 }
