@@ -1,4 +1,7 @@
-//! The bounds of the history and its charts. docs/operate/console/charts.md adds up their memory.
+//! The bounds of the history and its charts.
+//!
+//! They add up to 45 MB, plus 32 KB for each shard: 15 MB for the topics of samples, 0.7 MB for end offsets, 18 MB for
+//! names, and 11 MB for watched charts.
 
 use std::time::Duration;
 
