@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 /// Names that only the Linux implementations in `server::sys` may use.
 const OUTSIDE: &[&str] = &[
     "libc::",
+    "rustix::",
+    "_thread_affinity",
     "io_uring::",
     "glommio::",
     "tokio::",

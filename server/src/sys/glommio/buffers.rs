@@ -11,8 +11,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use bytes::BytesMut;
 use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
-
-use crate::sys::linux::page_bytes;
+use rustix::param::page_size;
 
 /// Bytes of one buffer: many small requests, or half of the smallest exact receive.
 const BYTES: usize = 16 * 1024;
@@ -88,11 +87,11 @@ impl Drop for ProvidedBuffers {
 
 /// The kernel requires the buffer ring to be page-aligned.
 fn entries_layout(count: u16) -> Layout {
-    Layout::from_size_align(usize::from(count) * size_of::<BufRingEntry>(), page_bytes()).expect("a small size")
+    Layout::from_size_align(usize::from(count) * size_of::<BufRingEntry>(), page_size()).expect("a small size")
 }
 
 fn storage_layout(count: u16) -> Layout {
-    Layout::from_size_align(usize::from(count) * BYTES, page_bytes()).expect("a small size")
+    Layout::from_size_align(usize::from(count) * BYTES, page_size()).expect("a small size")
 }
 
 fn allocate(layout: Layout) -> NonNull<u8> {

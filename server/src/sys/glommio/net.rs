@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -192,7 +192,7 @@ pub(super) async fn receive(
 
 pub(super) fn disconnect(endpoint: &Endpoint) {
     endpoint.disconnected.set(true);
-    socket::shut_down(endpoint);
+    socket::shut_down(&endpoint.descriptor);
 }
 
 /// A connection to send on.
@@ -209,8 +209,8 @@ impl Outlet for Sender {
         &self.shard
     }
 
-    fn socket(&self) -> &impl AsRawFd {
-        &*self.endpoint
+    fn socket(&self) -> &impl AsFd {
+        &self.endpoint.descriptor
     }
 
     fn unbroken(&self) -> &Cell<usize> {

@@ -23,7 +23,7 @@ pub fn preflight() -> Result<(), Vec<Problem>> {
         Ok(release) => problems.extend(kernel_problem(&release)),
         Err(error) => tracing::warn!(%error, "the kernel does not tell its release"),
     }
-    let memlock = raise(libc::RLIMIT_MEMLOCK);
+    let memlock = raise(rustix::process::Resource::Memlock);
     problems.extend(io_uring_problem());
     match memlock {
         Ok(bytes) => problems.extend(memlock_problem(bytes)),

@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use corelane_core::base::{Monotonic, Timestamp};
+use rustix::rand::{GetRandomFlags, getrandom};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::check;
 
@@ -17,12 +19,10 @@ pub(crate) fn now() -> Monotonic {
     Monotonic(u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1))
 }
 
-/// CPU time of the calling thread in nanoseconds; 0 if it is unavailable.
+/// CPU time of the calling thread in nanoseconds.
 pub(crate) fn thread_cpu_ns() -> u64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` lives through the call.
-    let answer = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
-    if answer == 0 { time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs() } else { 0 }
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
 /// Milliseconds since 1970; 0 if the clock is set to an earlier time.
@@ -56,12 +56,10 @@ impl Random {
     pub(crate) fn next(&self) -> u64 {
         let mut ready = self.ready.borrow_mut();
         if ready.is_empty() {
-            let mut fresh = [0u64; Self::BATCH];
-            // SAFETY: the kernel writes at most the given count of bytes, and every bit pattern is a number.
-            let filled = unsafe { libc::getrandom(fresh.as_mut_ptr().cast(), size_of_val(&fresh), 0) };
-            let whole = usize::try_from(filled).is_ok_and(|bytes| bytes == size_of_val(&fresh));
-            assert!(whole, "the kernel gives random bits: {}", io::Error::last_os_error());
-            ready.extend(fresh);
+            let mut fresh = [[0; size_of::<u64>()]; Self::BATCH];
+            let filled = getrandom(fresh.as_flattened_mut(), GetRandomFlags::empty());
+            assert_eq!(filled, Ok(size_of_val(&fresh)), "the kernel gives random bits");
+            ready.extend(fresh.map(u64::from_ne_bytes));
         }
         ready.pop().expect("filled above")
     }

@@ -1,36 +1,24 @@
 //! The cores that this process may use.
+//!
+//! The errors of `affinity` are only text, so the cause is read from `errno`.
 
 use std::io;
-use std::mem::MaybeUninit;
-
-use super::check;
 
 /// The cores that the calling thread may run on, in order. taskset, a service manager or a container may restrict them.
 ///
 /// # Errors
 /// The system call fails.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
-    let mut set = no_cores();
-    // SAFETY: the kernel writes at most as many bytes as the set has.
-    check(unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), &raw mut set) })?;
-    // SAFETY: each number is below the size of the set.
-    Ok((0..libc::CPU_SETSIZE as usize).filter(|&core| unsafe { libc::CPU_ISSET(core, &set) }).collect())
+    affinity::get_thread_affinity().map_err(|_| io::Error::last_os_error())
 }
 
 /// Binds the calling thread to a core.
 pub(crate) fn pin_to_core(core: usize) -> io::Result<()> {
-    let mut set = no_cores();
-    if core < libc::CPU_SETSIZE as usize {
-        // SAFETY: the number is below the size of the set.
-        unsafe { libc::CPU_SET(core, &mut set) };
+    // `affinity` panics on a number that does not fit into the set.
+    if core >= libc::CPU_SETSIZE as usize {
+        return Err(io::Error::from_raw_os_error(libc::EINVAL));
     }
-    // SAFETY: the kernel reads as many bytes as the set has. It rejects a set without any existing core.
-    check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set) }).map(drop)
-}
-
-fn no_cores() -> libc::cpu_set_t {
-    // SAFETY: all zeroes is the empty set.
-    unsafe { MaybeUninit::zeroed().assume_init() }
+    affinity::set_thread_affinity([core]).map_err(|_| io::Error::last_os_error())
 }
 
 #[cfg(test)]
@@ -43,7 +31,9 @@ mod tests {
         std::thread::spawn(move || {
             pin_to_core(last).unwrap();
             assert_eq!(allowed_cores().unwrap(), [last]);
-            assert!(pin_to_core(100_000).is_err());
+            for absent in [1023, 100_000] {
+                assert_eq!(pin_to_core(absent).unwrap_err().raw_os_error(), Some(libc::EINVAL));
+            }
         })
         .join()
         .unwrap();

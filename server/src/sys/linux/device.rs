@@ -1,4 +1,7 @@
 //! Calls on files that may wait for the device, for helper threads.
+//!
+//! Syncs and synchronous writes go through libc, which rustix bypasses.
+//! tests/harness/slow_syncs.c intercepts them there.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -7,6 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 use super::check;
 use super::file::File;
@@ -19,18 +24,13 @@ pub fn skip_syncs() {
 }
 
 pub(crate) fn truncate_now(file: &File, len: u64) -> io::Result<()> {
-    let len = libc::off64_t::try_from(len).map_err(io::Error::other)?;
-    // SAFETY: a plain call on an open descriptor.
-    check(unsafe { libc::ftruncate64(file.as_raw_fd(), len) }).map(drop)
+    file.as_std().set_len(len)
 }
 
 pub(crate) fn reserve_now(file: &File, position: FilePosition, len: u64) -> io::Result<()> {
-    let position = libc::off64_t::try_from(position.0).map_err(io::Error::other)?;
-    let len = libc::off64_t::try_from(len).map_err(io::Error::other)?;
-    // SAFETY: a plain call on an open descriptor.
-    match check(unsafe { libc::fallocate64(file.as_raw_fd(), libc::FALLOC_FL_KEEP_SIZE, position, len) }) {
-        Err(error) if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS)) => Ok(()),
-        result => result.map(drop),
+    match fallocate(file.as_std(), FallocateFlags::KEEP_SIZE, position.0, len) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+        result => Ok(result?),
     }
 }
 
@@ -44,20 +44,12 @@ pub(crate) fn writeback_now(file: &File, position: FilePosition, len: u64) -> io
 
 /// Syncs the data of a file, and the length needed to read it.
 pub(crate) fn sync_data_now(file: &File) -> io::Result<()> {
-    if SYNCS_ARE_SKIPPED.load(Ordering::Relaxed) {
-        return Ok(());
-    }
-    // SAFETY: a plain call on an open descriptor.
-    uninterrupted(|| check(unsafe { libc::fdatasync(file.as_raw_fd()) })).map(drop)
+    if SYNCS_ARE_SKIPPED.load(Ordering::Relaxed) { Ok(()) } else { file.as_std().sync_data() }
 }
 
 /// Syncs the data and metadata of a file or directory.
 pub(crate) fn sync_now(file: &File) -> io::Result<()> {
-    if SYNCS_ARE_SKIPPED.load(Ordering::Relaxed) {
-        return Ok(());
-    }
-    // SAFETY: a plain call on an open descriptor.
-    uninterrupted(|| check(unsafe { libc::fsync(file.as_raw_fd()) })).map(drop)
+    if SYNCS_ARE_SKIPPED.load(Ordering::Relaxed) { Ok(()) } else { file.as_std().sync_all() }
 }
 
 /// Writes blocks past the page cache and waits until the device has them.

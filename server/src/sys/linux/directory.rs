@@ -1,10 +1,8 @@
 //! Blocking calls on directories and file systems, for helper threads.
 
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use super::check;
 use crate::sys::{DirectoryEntry, DiskSpace};
 
 pub(crate) fn create_directory_now(path: &Path) -> io::Result<()> {
@@ -32,13 +30,7 @@ pub(crate) fn list_now(path: &Path) -> io::Result<Vec<DirectoryEntry>> {
 }
 
 pub(crate) fn disk_space_now(path: &Path) -> io::Result<DiskSpace> {
-    let path = std::ffi::CString::new(path.as_os_str().as_bytes()).map_err(io::Error::other)?;
-    let mut answer = std::mem::MaybeUninit::<libc::statvfs64>::uninit();
-    // SAFETY: the path ends with a zero byte, and the kernel writes the whole structure if it succeeds.
-    let answer = unsafe {
-        check(libc::statvfs64(path.as_ptr(), answer.as_mut_ptr()))?;
-        answer.assume_init()
-    };
+    let answer = rustix::fs::statvfs(path)?;
     Ok(DiskSpace {
         total_bytes: answer.f_frsize.saturating_mul(answer.f_blocks),
         usable_bytes: answer.f_frsize.saturating_mul(answer.f_bavail),

@@ -1,7 +1,7 @@
 //! File operations. Those that the page cache can serve run inline, and all others run on the shard's helper threads.
 
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -11,6 +11,8 @@ use std::time::Instant;
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Timestamp};
 use corelane_core::limits::APPEND_BYTES_MAX;
+use rustix::fs::fstat;
+use rustix::io::{pwritev, retry_on_intr};
 
 use super::vectors::Vectors;
 use super::workers::{Lane, Workers};
@@ -28,13 +30,19 @@ pub struct File(Arc<Opened>);
 
 struct Opened {
     /// `None` only while it is dropped.
-    descriptor: Option<OwnedFd>,
+    descriptor: Option<std::fs::File>,
     workers: Arc<Workers>,
+}
+
+impl File {
+    pub(super) fn as_std(&self) -> &std::fs::File {
+        self.0.descriptor.as_ref().expect("open until dropped")
+    }
 }
 
 impl AsRawFd for File {
     fn as_raw_fd(&self) -> RawFd {
-        self.0.descriptor.as_ref().expect("open until dropped").as_raw_fd()
+        self.as_std().as_raw_fd()
     }
 }
 
@@ -62,7 +70,7 @@ fn open_now(path: &Path, mode: OpenMode, workers: Arc<Workers>) -> io::Result<Fi
         OpenMode::Blocks => options.write(true).custom_flags(libc::O_DIRECT),
     };
     let file = options.open(path)?;
-    Ok(File(Arc::new(Opened { descriptor: Some(file.into()), workers })))
+    Ok(File(Arc::new(Opened { descriptor: Some(file), workers })))
 }
 
 /// Locks by an open-file-description lock: it excludes the record locks of Java's `FileChannel.tryLock`, and unlike
@@ -92,20 +100,12 @@ pub(crate) async fn lock(shard: Rc<impl Host>, path: PathBuf) -> io::Result<File
 }
 
 pub(crate) fn len(file: &File) -> io::Result<u64> {
-    u64::try_from(status(file)?.st_size).map_err(io::Error::other)
+    u64::try_from(fstat(file.as_std())?.st_size).map_err(io::Error::other)
 }
 
 pub(crate) fn modified(file: &File) -> io::Result<Timestamp> {
-    let status = status(file)?;
-    Ok(Timestamp(status.st_mtime.saturating_mul(1_000).saturating_add(status.st_mtime_nsec / 1_000_000)))
-}
-
-fn status(file: &File) -> io::Result<libc::stat64> {
-    let mut status = std::mem::MaybeUninit::<libc::stat64>::uninit();
-    // SAFETY: the kernel writes a whole status.
-    check(unsafe { libc::fstat64(file.as_raw_fd(), status.as_mut_ptr()) })?;
-    // SAFETY: written above.
-    Ok(unsafe { status.assume_init() })
+    let status = fstat(file.as_std())?;
+    Ok(Timestamp(status.st_mtime.saturating_mul(1_000).saturating_add(status.st_mtime_nsec.cast_signed() / 1_000_000)))
 }
 
 pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosition, len: usize) -> io::Result<Bytes> {
@@ -167,6 +167,7 @@ fn read_rest(file: &File, mut position: u64, rest: usize, mut buffer: BytesMut) 
 /// Appends up to `want` bytes of the file to `buffer`, which has the capacity.
 fn read_some(file: &File, position: u64, want: usize, buffer: &mut BytesMut, flags: i32) -> io::Result<usize> {
     let position = libc::off64_t::try_from(position).map_err(io::Error::other)?;
+    // The `preadv2` of rustix takes only initialised memory, and zeroing would cost a pass over each read.
     let spare = buffer.spare_capacity_mut();
     let vector = libc::iovec { iov_base: spare.as_mut_ptr().cast(), iov_len: spare.len().min(want) };
     // SAFETY: the vector names spare capacity of a buffer that nobody else has.
@@ -190,7 +191,7 @@ pub(crate) async fn make_resident(shard: &Rc<impl Host>, file: &File, position: 
 fn is_resident(file: &File, position: u64, len: usize) -> bool {
     /// Since Linux 6.5; the same number on every architecture.
     const SYS_CACHESTAT: libc::c_long = 451;
-    let page_bytes = super::page_bytes() as u64;
+    let page_bytes = rustix::param::page_size() as u64;
     let range = [position, len as u64];
     let mut pages = [0u64; 5];
     // SAFETY: the kernel reads the two numbers of the range and writes five counts.
@@ -282,24 +283,12 @@ impl Drop for Rest {
 /// One write call, to the next multiple of [`APPEND_BYTES_MAX`] at most. Removes the written bytes from `slices`, which
 /// is in reverse order.
 fn write_some(file: &File, position: u64, slices: &mut Vec<Bytes>) -> io::Result<usize> {
-    let offset = libc::off64_t::try_from(position).map_err(io::Error::other)?;
     let bytes_max = APPEND_BYTES_MAX - (position % APPEND_BYTES_MAX as u64) as usize;
-    let mut vectors = Vectors::of(slices.iter().rev(), bytes_max);
-    let count = i32::try_from(vectors.len()).expect("a call takes few slices");
-    let written = loop {
-        // SAFETY: (1) the vectors name bytes of slices that live through the call; (2) the kernel only reads them.
-        let written = unsafe { libc::pwritev64(file.as_raw_fd(), vectors.as_mut_ptr(), count, offset) };
-        match usize::try_from(written) {
-            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(written) => break written,
-            Err(_) => {
-                let error = io::Error::last_os_error();
-                if error.kind() != io::ErrorKind::Interrupted {
-                    return Err(error);
-                }
-            }
-        }
-    };
+    let vectors = Vectors::of(slices.iter().rev(), bytes_max);
+    let written = retry_on_intr(|| pwritev(file.as_std(), vectors.as_slice(), position))?;
+    if written == 0 {
+        return Err(io::ErrorKind::WriteZero.into());
+    }
     let mut left = written;
     while left > 0 {
         let first = slices.last_mut().expect("no more is written than there was");

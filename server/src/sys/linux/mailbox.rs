@@ -5,15 +5,14 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::task::Waker;
 
 use corelane_core::base::ShardId;
 use corelane_core::limits::mailbox_messages;
 use corelane_core::ring::{Bell, Consumer, Flags, Producer, ring};
-
-use super::check;
+use rustix::event::EventfdFlags;
 
 /// Wakes a shard that sleeps in its ring; costs nothing while it is awake.
 #[repr(align(128))]
@@ -38,15 +37,13 @@ impl Doorbell {
 
 /// Makes an eventfd.
 pub(crate) fn eventfd() -> io::Result<OwnedFd> {
-    // SAFETY: a plain call; the descriptor is new and ours.
-    unsafe { Ok(OwnedFd::from_raw_fd(check(libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK))?)) }
+    Ok(rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)
 }
 
 /// Adds one to an eventfd, which wakes its watcher.
 pub(crate) fn signal(eventfd: &OwnedFd) {
-    let one = 1u64;
-    // SAFETY: reads eight bytes from `one`. It fails only if the counter is at its maximum, and so already signalled.
-    unsafe { libc::write(eventfd.as_raw_fd(), (&raw const one).cast(), size_of::<u64>()) };
+    // It fails only if the counter is at its maximum, and so already signalled.
+    let _ = rustix::io::write(eventfd, &1u64.to_ne_bytes());
 }
 
 struct Inbound<M> {

@@ -103,13 +103,6 @@ pub(super) trait Host: 'static {
     }
 }
 
-/// The size of a memory page. Kernels for arm64 have pages of 4, 16 or 64 KiB.
-pub(super) fn page_bytes() -> usize {
-    // SAFETY: the call takes no pointer, and only reads a value of the C library.
-    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    usize::try_from(bytes).expect("Linux tells every process its page size")
-}
-
 /// Converts a return value of −1 into the error of the system call.
 pub(super) fn check(answer: libc::c_int) -> io::Result<libc::c_int> {
     if answer == -1 { Err(io::Error::last_os_error()) } else { Ok(answer) }

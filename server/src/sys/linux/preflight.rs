@@ -1,9 +1,8 @@
 //! Checks before the start that the machine meets the needs of every node.
 
 use std::io;
-use std::mem::MaybeUninit;
 
-use super::check;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Open files below which a broker is of little use.
 const OPEN_FILES_MIN: u64 = 1024;
@@ -24,7 +23,7 @@ pub struct Problem {
 /// The maximum is still too low.
 pub fn raise_open_files() -> Result<(), Problem> {
     // Every connection and every segment is an open file.
-    match raise(libc::RLIMIT_NOFILE) {
+    match raise(Resource::Nofile) {
         Ok(files) => open_files_problem(files).map_or(Ok(()), Err),
         Err(error) => {
             tracing::warn!(%error, "the limit on open files cannot be raised");
@@ -41,18 +40,12 @@ fn open_files_problem(files: u64) -> Option<Problem> {
 }
 
 /// Raises the soft limit on a resource to the hard one, which it returns.
-pub(crate) fn raise(resource: libc::__rlimit_resource_t) -> io::Result<u64> {
-    let mut limit = MaybeUninit::uninit();
-    // SAFETY: the kernel writes a whole limit.
-    check(unsafe { libc::getrlimit(resource, limit.as_mut_ptr()) })?;
-    // SAFETY: written above.
-    let mut limit = unsafe { limit.assume_init() };
-    if limit.rlim_cur < limit.rlim_max {
-        limit.rlim_cur = limit.rlim_max;
-        // SAFETY: the limit lives through the call.
-        check(unsafe { libc::setrlimit(resource, &raw const limit) })?;
+pub(crate) fn raise(resource: Resource) -> io::Result<u64> {
+    let Rlimit { current, maximum } = getrlimit(resource);
+    if current != maximum {
+        setrlimit(resource, Rlimit { current: maximum, maximum })?;
     }
-    Ok(limit.rlim_cur)
+    Ok(maximum.unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd;
 use std::rc::Rc;
 
 use bytes::{Buf, Bytes};
@@ -22,7 +22,7 @@ pub(crate) trait Outlet {
     const IS_BLOCKING: bool;
 
     fn shard(&self) -> &Rc<Self::Host>;
-    fn socket(&self) -> &impl AsRawFd;
+    fn socket(&self) -> &impl AsFd;
     /// Bytes sent since the connection last gave way to other tasks or received a request.
     fn unbroken(&self) -> &Cell<usize>;
     /// Makes a call that fails with [`io::ErrorKind::WouldBlock`] if the send buffer is full.

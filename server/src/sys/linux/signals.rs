@@ -2,7 +2,7 @@
 
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{FromRawFd, OwnedFd};
 
 use super::check;
 
@@ -29,12 +29,7 @@ impl StopSignal {
 /// # Errors
 /// The system call fails, which it does not on Linux.
 pub fn block_signals() -> io::Result<()> {
-    let set = set_of(&[libc::SIGTERM, libc::SIGINT, libc::SIGUSR1]);
-    // SAFETY: the set lives through the call.
-    match unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, &raw const set, std::ptr::null_mut()) } {
-        0 => Ok(()),
-        error => Err(io::Error::from_raw_os_error(error)),
-    }
+    change_mask(libc::SIG_BLOCK, &[libc::SIGTERM, libc::SIGINT, libc::SIGUSR1])
 }
 
 /// Restores the default action of SIGTERM and SIGINT, which ends the process at once. A signal that is still pending
@@ -49,10 +44,14 @@ pub fn let_stop_signals_end_the_process() -> io::Result<()> {
             return Err(io::Error::last_os_error());
         }
     }
-    let set = set_of(STOP);
-    // SAFETY: the set lives through the call. The kernel delivers a signal of the process to any thread that does not
-    // block it, and this one does not from here on.
-    match unsafe { libc::pthread_sigmask(libc::SIG_UNBLOCK, &raw const set, std::ptr::null_mut()) } {
+    // The kernel delivers a signal of the process to any thread that does not block it.
+    change_mask(libc::SIG_UNBLOCK, STOP)
+}
+
+fn change_mask(how: libc::c_int, signals: &[libc::c_int]) -> io::Result<()> {
+    let set = set_of(signals);
+    // SAFETY: the set lives through the call.
+    match unsafe { libc::pthread_sigmask(how, &raw const set, std::ptr::null_mut()) } {
         0 => Ok(()),
         error => Err(io::Error::from_raw_os_error(error)),
     }
@@ -75,13 +74,9 @@ pub(crate) fn descriptor(signals: &[libc::c_int]) -> io::Result<OwnedFd> {
 /// Reads the next signal from a signalfd. `readable` must resolve when the descriptor can be read.
 pub(crate) async fn next(descriptor: &OwnedFd, readable: impl AsyncFn() -> io::Result<()>) -> io::Result<libc::c_int> {
     loop {
-        let mut information = MaybeUninit::<libc::signalfd_siginfo>::uninit();
-        let size = size_of::<libc::signalfd_siginfo>();
-        // SAFETY: the kernel writes at most `size` bytes.
-        let count = unsafe { libc::read(descriptor.as_raw_fd(), information.as_mut_ptr().cast(), size) };
-        if usize::try_from(count).is_ok_and(|count| count == size) {
-            // SAFETY: written whole.
-            return Ok(unsafe { information.assume_init() }.ssi_signo.cast_signed());
+        let mut information = [0; size_of::<libc::signalfd_siginfo>()];
+        if rustix::io::read(descriptor, &mut information) == Ok(information.len()) {
+            return Ok(libc::c_int::from_ne_bytes(*information.first_chunk().expect("`ssi_signo` is the first field")));
         }
         readable().await?;
     }

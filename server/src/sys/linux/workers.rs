@@ -194,8 +194,7 @@ impl Shared {
 /// threads with shorter time slices also preempt it. This needs no privilege. If the call fails, the thread shares the
 /// core with the shard like any other.
 pub fn let_shards_go_first() {
-    // SAFETY: a plain call.
-    let nice = unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) };
+    let Ok(nice) = rustix::process::getpriority_process(None) else { return };
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
         sched_policy: libc::SCHED_BATCH as u32,

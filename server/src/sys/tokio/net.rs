@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -192,7 +192,7 @@ impl Outlet for Sender {
         &self.shard
     }
 
-    fn socket(&self) -> &impl AsRawFd {
+    fn socket(&self) -> &impl AsFd {
         &self.endpoint.stream
     }
 
