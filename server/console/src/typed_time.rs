@@ -2,9 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::Offset;
+use corelane_client::parse_period;
 
 use crate::failure::{Failure, Result};
 
@@ -21,39 +19,13 @@ pub(crate) fn last_ms(text: &str) -> Result<i64> {
 
 fn period(text: &str) -> Result<RangeInclusive<i64>> {
     let parsed = match (text.parse::<u64>(), text.len()) {
-        (Ok(seconds), 10) => Some((seconds.cast_signed() * 1_000, 1_000)),
-        (Ok(ms), 13) => Some((ms.cast_signed(), 1)),
-        _ => of_calendar(text),
+        (Ok(seconds), 10) => Some(seconds.cast_signed() * 1_000..=seconds.cast_signed() * 1_000 + 999),
+        (Ok(ms), 13) => Some(ms.cast_signed()..=ms.cast_signed()),
+        _ => parse_period(text),
     };
-    parsed.map(|(start, length_ms)| start..=start + length_ms - 1).ok_or_else(|| {
+    parsed.ok_or_else(|| {
         Failure::invalid(format!("\"{text}\" is not a time. Write it as 2026-01-31 14:05:09, which is in UTC."))
     })
-}
-
-/// The start and the length of a period.
-fn of_calendar(text: &str) -> Option<(i64, i64)> {
-    let text = text.strip_suffix("UTC").or(text.strip_suffix("utc")).unwrap_or(text).trim_end();
-    let (date, time) = text.split_once([' ', 'T', 't']).unwrap_or((text, ""));
-    let mut time = time.trim_start().replace(" +", "+").replace(" -", "-");
-    if time.find(':') == Some(1) {
-        time.insert(0, '0');
-    }
-    let digits = time.split(['+', '-', '[']).next()?.bytes().filter(u8::is_ascii_digit).count();
-    let length_ms = match digits {
-        0 => 86_400_000,
-        2 => 3_600_000,
-        4 => 60_000,
-        6 => 1_000,
-        _ => 1,
-    };
-    let text = if time.is_empty() { date.to_owned() } else { format!("{date}T{time}") };
-    if let Ok(start) = text.parse::<Timestamp>() {
-        return Some((start.as_millisecond(), length_ms));
-    }
-    // This parser would drop a zone.
-    let start = text.parse::<DateTime>().ok().filter(|_| !text.contains('[') && !time.contains(['+', '-']))?;
-    let since_1970 = start.duration_since(Offset::UTC.to_datetime(Timestamp::UNIX_EPOCH));
-    Some((since_1970.as_millis().try_into().ok()?, length_ms))
 }
 
 #[cfg(test)]

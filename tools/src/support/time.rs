@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Once;
 
-use corelane_client::Unit;
+use corelane_client::{Unit, parse_period};
 use corelane_core::base::Timestamp;
 use corelane_perf::report::wall_clock;
 
@@ -25,26 +25,6 @@ pub(crate) enum TimeError {
     InvalidDatetime(String),
     #[error("`{0}` is no duration; write it as 1h30m (with ms, s, m, h, d and w) or as P1DT2H30M5S")]
     InvalidDuration(String),
-}
-
-/// Days from 1970-01-01 to a date of the Gregorian calendar.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    // Years start in March here, so that the leap day is their last day. 400 years have 146,097 days.
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
-}
-
-fn days_of_month(year: i64, month: i64) -> i64 {
-    let (next_year, next_month) = if month == 12 { (year + 1, 1) } else { (year, month + 1) };
-    days_since_1970(next_year, next_month, 1) - days_since_1970(year, month, 1)
-}
-
-/// Parses up to `digits_max` digits. Kafka's tools also accept fewer, as in `9:05` and `2026-1-31`.
-fn number(text: &str, digits_max: usize, range: std::ops::RangeInclusive<i64>) -> Option<i64> {
-    let is_number = text.len() <= digits_max && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|value| is_number && range.contains(value))
 }
 
 /// Like [`parse_datetime`], but takes every number as milliseconds. The first that seems to have another unit gets a
@@ -81,40 +61,14 @@ pub(crate) fn parse_datetime(text: &str) -> Result<Timestamp, TimeError> {
 }
 
 fn datetime(text: &str) -> Option<Timestamp> {
-    let (date, clock) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
-    let (clock, zone_ms) = match clock.find(['Z', 'U', '+', '-']) {
-        None => (clock, 0),
-        Some(at) => (clock.get(..at)?.trim_end(), zone(clock.get(at..)?)?),
+    // Commands ignore the colons of an offset of up to 18 hours, and take a third digit as its minutes.
+    let start = text.rfind(['+', '-']).filter(|at| text[..*at].contains(':')).map_or(text.len(), |sign| sign + 1);
+    let (front, offset) = text.split_at(start);
+    let period = match offset.replace(':', "").split_at_checked(2) {
+        Some((hours, minutes)) if hours <= "18" => parse_period(&format!("{front}{hours}{minutes:0>2}")),
+        _ => parse_period(text),
     };
-    let date: Vec<&str> = date.split('-').collect();
-    let [year, month, day] = date[..] else { return None };
-    let (year, month) = (number(year, 4, 1_000..=9_999)?, number(month, 2, 1..=12)?);
-    let day = number(day, 2, 1..=days_of_month(year, month))?;
-    let clock: Vec<&str> = clock.split(':').collect();
-    let (hours, minutes, seconds) = match clock[..] {
-        [hours, minutes] => (hours, minutes, "00"),
-        [hours, minutes, seconds] => (hours, minutes, seconds),
-        _ => return None,
-    };
-    let (seconds, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
-    let fraction_ms = number(&format!("{fraction:0<9}"), 9, 0..=999_999_999)? / 1_000_000;
-    let clock_ms = number(hours, 2, 0..=23)? * HOUR_MS + number(minutes, 2, 0..=59)? * MINUTE_MS;
-    let second_ms = number(seconds, 2, 0..=59)? * SECOND_MS + fraction_ms;
-    Some(Timestamp(days_since_1970(year, month, day) * DAY_MS + clock_ms + second_ms - zone_ms))
-}
-
-fn zone(text: &str) -> Option<i64> {
-    if !text.starts_with(['+', '-']) {
-        return matches!(text, "Z" | "UTC").then_some(0);
-    }
-    let sign = if text.starts_with('-') { -1 } else { 1 };
-    let digits: String = text.get(1..)?.chars().filter(|c| *c != ':').collect();
-    let hours = number(digits.get(..2)?, 2, 0..=18)?;
-    let minutes = match digits.get(2..)? {
-        "" => 0,
-        minutes => number(minutes, 2, 0..=59)?,
-    };
-    Some(sign * (hours * HOUR_MS + minutes * MINUTE_MS))
+    Some(Timestamp(*period?.start()))
 }
 
 /// Parses a duration such as `P1DT2H30M5.5S` or `1h30m` into milliseconds. The options that take one count back
@@ -180,6 +134,8 @@ mod tests {
             ("1969-12-31T23:59:59.999", -1),
             ("2025-10-09T8:53:30.000", 1_760_000_010_000),
             ("2025-10-9T8:53:30", 1_760_000_010_000),
+            ("2025-10-09 10:54:30. +02:1", 1_760_000_010_000),
+            ("9999-12-31T23:59:59.999Z", 253_402_300_799_999),
             ("2025-1-2T3:4:5Z", 1_735_787_045_000),
         ] {
             assert_eq!(parse_datetime(text), Ok(Timestamp(ms)), "{text}");
