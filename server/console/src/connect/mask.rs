@@ -1,21 +1,27 @@
 //! Keeps settings out of the error messages of a connector.
 //!
 //! A search for their values would miss those that were encoded, have changed since, or belong to the worker. So a
-//! message shows only words of a fixed vocabulary, and of these only the ones that are in no value and in no quotes.
+//! message shows only well-known phrases, error codes, exception classes and names of settings. An ordinary word never
+//! passes alone.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::sync::LazyLock;
 
 use super::status::Config;
-use super::vocabulary::{is_error_code, is_exception_class, is_ordinary};
+use super::trace::is_exception_class;
 use crate::limits::connect::SETTING_WORDS_MAX;
 
 const HIDDEN: &str = "[hidden]";
-/// Parts of the names of secrets.
-const SECRETS: [&str; 10] =
-    ["password", "passwd", "passphrase", "pwd", "secret", "token", "credential", "jaas", "user.info", "authorization"];
-/// They separate the parts of URLs, lists, JSON and JAAS entries. Messages often quote only one part.
-const SEPARATORS: &str = ",;&=:/@?\"'`\\{}[]()";
-const QUOTES: [char; 3] = ['"', '\'', '`'];
+
+/// The lines of `phrases.txt`, by their first word. Each has two or more words of an error, in lower case.
+static PHRASES: LazyLock<HashMap<&str, Vec<Vec<&str>>>> = LazyLock::new(|| {
+    let mut phrases = HashMap::<_, Vec<_>>::new();
+    for line in include_str!("phrases.txt").lines() {
+        let words: Vec<_> = line.split(' ').collect();
+        phrases.entry(words[0]).or_default().push(words);
+    }
+    phrases
+});
 
 /// The operator's choice of what users see of error messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,25 +76,31 @@ impl Mask {
 
 impl Settings {
     fn mask(&self, line: &str) -> String {
-        let (open, secret) = line.split_at(secret_start(line).unwrap_or(line.len()));
-        let (mut shown, mut previous, mut quote) = (Vec::new(), String::new(), None);
-        for token in open.split_whitespace() {
-            let word = without_punctuation(token);
-            let lower = word.to_ascii_lowercase();
-            let is_known = is_ordinary(&lower) || is_error_code(&previous, &lower) || is_exception_class(word);
-            let name = word.trim_matches(QUOTES);
-            let is_name = self.names.contains(name) && !self.words.contains(&name.to_ascii_lowercase());
-            let is_shown = quote.is_none() && (is_name || (is_known && !self.words.contains(&lower)));
-            shown.push(if is_shown || token == "…" { token } else { HIDDEN });
-            // The apostrophe of "can't" is no quote.
-            if !is_known {
-                quote = open_quote(quote, token);
+        let lower = line.to_ascii_lowercase();
+        let words: Vec<_> = lower.split_whitespace().map(without_punctuation).collect();
+        let mut shown = Vec::new();
+        let mut shown_until = 0;
+        let mut previous = "";
+        for (at, token) in line.split_whitespace().enumerate() {
+            let rest = &words[at..];
+            let phrases = PHRASES.get(rest[0]).into_iter().flatten().filter(|phrase| rest.starts_with(phrase));
+            let stands_alone = is_error_code(previous, rest[0]) || self.is_identifier(without_punctuation(token));
+            let known = &rest[..phrases.map(Vec::len).max().unwrap_or(usize::from(stands_alone))];
+            let may_be_value = known.iter().flat_map(|it| words_of(it)).all(|word| self.words.contains(word));
+            if !may_be_value {
+                shown_until = shown_until.max(at + known.len());
             }
-            previous = lower;
+            shown.push(if at < shown_until || token == "…" { token } else { HIDDEN });
+            previous = rest[0];
         }
-        shown.extend((!secret.is_empty()).then_some(HIDDEN));
         shown.dedup_by(|a, b| *a == HIDDEN && *b == HIDDEN);
         shown.join(" ")
+    }
+
+    /// Whether a word names an exception or a setting. A name such as `password` could be a secret too.
+    fn is_identifier(&self, word: &str) -> bool {
+        let name = word.trim_matches(['"', '\'', '`']);
+        is_exception_class(word) || (self.names.contains(name) && !name.chars().all(char::is_alphanumeric))
     }
 }
 
@@ -96,39 +108,15 @@ fn without_punctuation(token: &str) -> &str {
     token.trim_start_matches('(').trim_end_matches([')', '.', ',', ':', ';', '!', '?'])
 }
 
-/// The quote that is open after a token.
-fn open_quote(before: Option<char>, token: &str) -> Option<char> {
-    let token = without_punctuation(token).replace(['“', '”'], "\"").replace(['‘', '’'], "'");
-    token.char_indices().filter(|(_, it)| QUOTES.contains(it)).fold(before, |open, (at, quote)| {
-        let (left, right) = (token.split_at(at).0, token.split_at(at + 1).1);
-        let is_in_word = left.ends_with(char::is_alphanumeric) && right.starts_with(char::is_alphanumeric);
-        match open {
-            None if is_in_word && right == "s" => None,
-            None => Some(quote),
-            Some(_) if is_in_word || left.ends_with('\\') => open,
-            Some(_) => open.filter(|open| *open != quote),
-        }
-    })
+fn words_of(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty())
 }
 
-fn is_separator(character: char) -> bool {
-    character.is_whitespace() || SEPARATORS.contains(character)
-}
-
-/// The parts of a value, except the names of a login's parameters, as in `?user=`.
-fn words_of(value: &str) -> impl Iterator<Item = &str> {
-    let parts = value.split_inclusive(is_separator).filter(|part| !matches!(*part, "user=" | "password="));
-    let parts = parts.map(|part| part.trim_end_matches(is_separator));
-    // A message may name the table `events` of the value `public.events`.
-    let pieces = parts.clone().filter(|part| !is_class(part)).flat_map(|it| it.split(|it: char| !it.is_alphanumeric()));
-    let pieces = pieces.filter(|piece| is_ordinary(&piece.to_ascii_lowercase()));
-    parts.chain(pieces).chain(value.split_whitespace()).map(without_punctuation)
-}
-
-/// The packages of a plugin, such as `connect`, are in the stack frames anyway.
-fn is_class(part: &str) -> bool {
-    ["org.", "io.", "com."].iter().any(|domain| part.starts_with(domain))
-        && part.rsplit_once('.').is_some_and(|(_, name)| name.starts_with(char::is_uppercase))
+/// Whether a word in lower case is an error code of HTTP, of a schema registry or of Oracle.
+fn is_error_code(previous: &str, word: &str) -> bool {
+    let is_number = |text: &str| matches!(text.len(), 3 | 5) && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_status = matches!(previous, "status" | "code" | "http") && word.starts_with(['4', '5']) && is_number(word);
+    is_status || word.strip_prefix("ora-").is_some_and(is_number)
 }
 
 /// Whether a value has a `${provider:key}`. Workers return the reference, but messages quote its result.
@@ -136,26 +124,27 @@ fn names_provider(value: &str) -> bool {
     value.split("${").skip(1).any(|rest| rest.split_once('}').is_some_and(|(reference, _)| reference.contains(':')))
 }
 
-/// The position after `password=`, `"token":` and the like. The end of such a value cannot be known.
-fn secret_start(line: &str) -> Option<usize> {
-    line.match_indices(['=', ':']).find_map(|(at, _)| {
-        let before = line.split_at(at).0.trim_end_matches([' ', '"', '\'', '\\']);
-        let name = before.rsplit(is_separator).next()?.to_ascii_lowercase();
-        let is_secret = SECRETS.iter().any(|word| name.contains(word)) || (name.ends_with("key") && name != "key");
-        (is_secret && !name.ends_with("exception")).then_some(at + 1)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn no_word_of_a_phrase_passes_alone() {
+        let mask = Mask::new(&Config::from([("password".to_owned(), None)]), Messages::Auto);
+        for phrase in PHRASES.values().flatten() {
+            assert_eq!(mask.apply(&phrase.join(" ")), phrase.join(" "));
+            for word in phrase {
+                assert_eq!(mask.apply(&format!("Timed out: {word}")), "Timed out: [hidden]");
+            }
+        }
+    }
+
+    #[test]
     fn too_many_values_hide_the_message() {
         let masked = |count| {
             let tables: Vec<_> = (0..count).map(|index| format!("table{index}")).collect();
-            Mask::new(&Config::from([("tables".to_owned(), Some(tables.join(",")))]), Messages::Auto).apply("failed")
+            Mask::new(&Config::from([("tables".to_owned(), Some(tables.join(",")))]), Messages::Auto).apply("timed out")
         };
-        assert_eq!([10_000, SETTING_WORDS_MAX + 1].map(masked), ["failed", HIDDEN]);
+        assert_eq!([10_000, SETTING_WORDS_MAX + 1].map(masked), ["timed out", HIDDEN]);
     }
 }

@@ -8,7 +8,6 @@ mod mask;
 mod settings;
 mod status;
 mod trace;
-mod vocabulary;
 mod worker;
 
 pub(crate) use self::cluster::{Action, ConnectCluster, is_addressable};

@@ -3,7 +3,6 @@
 use serde::Deserialize;
 
 use super::mask::Mask;
-use super::vocabulary::{is_exception_class, is_qualified};
 use crate::limits::connect::{EXCEPTION_LINES_MAX, MESSAGE_LINES_MAX, TRACE_BYTES_MAX, TRACE_LINE_BYTES_MAX};
 use crate::text::visible;
 
@@ -76,6 +75,15 @@ fn class_end(line: &str) -> usize {
     let rest = [CAUSED_BY, "Suppressed: "].iter().find_map(|it| line.trim_start().strip_prefix(it)).unwrap_or(line);
     let (class, message) = rest.split_once(": ").unwrap_or((rest, ""));
     line.len() - if is_exception_class(class) { message.len() } else { rest.len() }
+}
+
+pub(super) fn is_exception_class(word: &str) -> bool {
+    is_qualified(word, "") && ["Exception", "Error", "Throwable"].iter().any(|it| word.ends_with(it))
+}
+
+/// Whether a text is a Java name with dots, which may have these `others` too.
+fn is_qualified(name: &str, others: &str) -> bool {
+    name.contains('.') && name.chars().all(|it| it.is_ascii_alphanumeric() || "._$".contains(it) || others.contains(it))
 }
 
 #[cfg(test)]
