@@ -31,10 +31,9 @@ use crate::request::response::Response;
 use crate::security::Access;
 use crate::services::Services;
 use crate::shard::calls::Append;
-use crate::shard::partitions::PROMPT;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
-use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, BEHIND_REFUSAL, Incoming};
+use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
 
 /// Shortest timeout of a request. In Kafka even a timeout of 0 succeeds, because it writes before it checks the time.
 /// Here the call to another shard takes some of the time.
@@ -94,8 +93,7 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for answer in topic.partition_responses.iter_mut().filter(|answer| wants_leader(answer.error_code)) {
-            let is_led_here = matches!(answer.error_message.as_deref(), Some(PROMPT | BEHIND_REFUSAL));
-            if is_led_here && !prompts::wants_hint(&request.peer.software()) {
+            if prompts::omits_hint(&request.peer, answer.error_message.as_deref()) {
                 continue;
             }
             let known = catalog.topic_by_id(topic.topic_id).or_else(|| catalog.topic_by_name(&topic.name));
@@ -238,7 +236,7 @@ impl<S: ShardSys> Produce<'_, S> {
         let Some(batch) = self.check_records(&topic.settings.append, records)? else { return Ok(None) };
         let verification = self.verification(&batch);
         let acks = if self.acks == -1 { Acks::All } else { Acks::Leader };
-        let prompts = self.takes_prompt(&batch);
+        let prompts = self.services.failover.takes_prompt(self.request, acks, &batch);
         Ok(Some(AppendItem { partition, batch, verification, acks, prompts, follows: false }))
     }
 
@@ -254,20 +252,6 @@ impl<S: ShardSys> Produce<'_, S> {
         let sequences =
             Sequences { epoch: header.producer_epoch(), first: header.base_sequence(), last: header.last_sequence() };
         Some(self.request.peer.in_flight.borrow_mut().arrived(key, sequences))
-    }
-
-    /// Whether this batch gets the connection's [prompt](crate::failover::clients). Only an idempotent producer is sure
-    /// to send it again, and in order.
-    fn takes_prompt(&self, batch: &Incoming) -> bool {
-        let (failover, peer) = (&self.services.failover, &self.request.peer);
-        let prompts = failover.is_prompt_due(peer)
-            && prompts::suits_producer(&peer.software(), self.request.version)
-            && self.acks == -1
-            && batch.header().is_some_and(|header| header.base_sequence().0 > 0);
-        if prompts {
-            failover.note_informed(peer);
-        }
-        prompts
     }
 
     fn has_valid_acks(&self) -> bool {

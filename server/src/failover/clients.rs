@@ -22,8 +22,11 @@ use corelane_core::metadata::{MetadataDelta, MetadataImage};
 
 use super::leader_check::LeaderCheck;
 use super::own_pause::PauseGate;
+use super::prompts;
+use crate::request::Request;
 use crate::request::peer::Peer;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::append::{Acks, Incoming};
 use crate::task_sync::{Signal, first_of};
 
 /// A broker that is suspected, and not fenced yet.
@@ -56,18 +59,16 @@ fn serves(image: &MetadataImage, id: NodeId, epoch: BrokerEpoch) -> bool {
 
 impl<S: ShardSys> ClientFailover<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>) -> Self {
-        let (is_on, suspects, held_until, released, listed_until, silent_loss_at, doubtful_until, pause) =
-            Default::default();
         Self {
             shard: Rc::clone(shard),
-            is_on,
-            suspects,
-            held_until,
-            released,
-            listed_until,
-            silent_loss_at,
-            doubtful_until,
-            pause,
+            is_on: Cell::default(),
+            suspects: RefCell::default(),
+            held_until: RefCell::default(),
+            released: Signal::default(),
+            listed_until: RefCell::default(),
+            silent_loss_at: Cell::default(),
+            doubtful_until: Cell::default(),
+            pause: PauseGate::default(),
             check: Rc::default(),
         }
     }
@@ -161,6 +162,19 @@ impl<S: ShardSys> ClientFailover<S> {
     pub(crate) fn is_prompt_due(&self, peer: &Peer) -> bool {
         let lost_at = self.silent_loss_at.get();
         peer.informed_at.get() < lost_at && self.shard.sys.now() < lost_at.plus_ms(PROMPT_MS_MAX)
+    }
+
+    /// Whether this batch gets the connection's prompt. Only an idempotent producer is sure to send it again, and in
+    /// order.
+    pub(crate) fn takes_prompt(&self, request: &Request, acks: Acks, batch: &Incoming) -> bool {
+        let is_prompted = self.is_prompt_due(&request.peer)
+            && prompts::suits_producer(&request.peer.software(), request.version)
+            && matches!(acks, Acks::All)
+            && batch.header().is_some_and(|header| header.base_sequence().0 > 0);
+        if is_prompted {
+            self.note_informed(&request.peer);
+        }
+        is_prompted
     }
 
     /// A client has got metadata, or a reason to ask for it.

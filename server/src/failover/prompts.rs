@@ -5,6 +5,10 @@
 
 use corelane_core::telemetry::ClientSoftware;
 
+use crate::request::peer::Peer;
+use crate::shard::partitions::PROMPT;
+use crate::storage::append::BEHIND_REFUSAL;
+
 const JAVA_CLIENT: &str = "apache-kafka-java";
 const FRANZ_GO: &str = "kgo";
 /// From this version on, it backs off after a hint that names no newer leader. Each back-off may refresh its metadata.
@@ -20,7 +24,7 @@ fn drains_old_leader(software: &ClientSoftware) -> bool {
     matches!(&*software.name, "librdkafka" | FRANZ_GO | "corelane") || software.name.starts_with("confluent-kafka-")
 }
 
-pub(crate) fn suits_producer(software: &ClientSoftware, version: i16) -> bool {
+pub(super) fn suits_producer(software: &ClientSoftware, version: i16) -> bool {
     version >= PRODUCE_VERSION_MIN && drains_old_leader(software)
 }
 
@@ -28,9 +32,14 @@ pub(crate) fn suits_consumer(software: &ClientSoftware, version: i16) -> bool {
     version >= FETCH_VERSION_MIN && (software.name == JAVA_CLIENT || drains_old_leader(software))
 }
 
+/// Whether a produce error with this message names no leader (KIP-951). Both messages come from the leader itself.
+pub(crate) fn omits_hint(peer: &Peer, message: Option<&str>) -> bool {
+    matches!(message, Some(PROMPT | BEHIND_REFUSAL)) && !wants_hint(&peer.software())
+}
+
 /// A hint would spare most producers the request for metadata. franz-go sends it all the same, and retries after
 /// 250 ms. Without a hint, a second broker's prompt would stop a healthy partition for the 5 s until its next refresh.
-pub(crate) fn wants_hint(software: &ClientSoftware) -> bool {
+fn wants_hint(software: &ClientSoftware) -> bool {
     let version = software.version.trim_start_matches('v').split('.').map_while(|part| part.parse::<u32>().ok());
     software.name == FRANZ_GO && version.ge(FRANZ_GO_WITH_STALE_HINTS)
 }
