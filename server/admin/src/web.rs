@@ -101,8 +101,10 @@ impl Web {
         let kafka_connect = ConnectClusters::open(of_console).map_err(io::Error::other)?;
         let start = |name, address, connections_max, has_login, error: ErrorForm| {
             let mut endpoint = Endpoint::bind(&format!("the {name}'s address "), address, connections_max)?;
-            (endpoint.tls, endpoint.has_login, endpoint.error, endpoint.response_time_max) =
-                (tls.clone(), has_login, error, RESPONSE_TIME_MAX);
+            endpoint.tls = tls.clone();
+            endpoint.has_login = has_login;
+            endpoint.error = error;
+            endpoint.response_time_max = RESPONSE_TIME_MAX;
             Server::start(name, endpoint)
         };
         let has_users = !options.mechanisms.is_empty();
