@@ -1,7 +1,7 @@
-//! The only concurrent code: a bounded queue from one shard to another, and the bell that wakes a sleeping reader.
+//! A bounded queue from one shard to another, and the bell that wakes a sleeping reader.
 //!
 //! One thread pushes, one pops; neither ever waits. Built on std's atomics, or under `--cfg loom` on loom's, where
-//! the tests below try every interleaving.
+//! the tests below try every interleaving. Loom does not see the server's other atomics and locks.
 
 use std::mem::MaybeUninit;
 
