@@ -30,7 +30,7 @@ MISTAKES = {
     "4": Mistake(
         "voters do not look for each other at new addresses",
         [Edit("core/src/quorum/moved_voters.rs", "node.key())?;", "node.key()).filter(|_| !PLANTED)?;")],
-        [Check(Suite.SIMULATION, "bad_days::two_voters_get_new_addresses")],
+        [Check(Suite.SIMULATION, "bad_days::voters_get_new_addresses")],
     ),
     "5": Mistake(
         "a lost log is not noticed",

@@ -56,7 +56,7 @@ fn a_node_without_its_tails_returns_last() {
 
 #[test]
 fn a_node_that_lacks_logs_returns_first_after_a_clean_stop() {
-    for damage in [Damage::LostFolders, Damage::DiskTakenOut].map(Some) {
+    for damage in [Damage::LostFolders, Damage::LostSegments, Damage::DiskTakenOut].map(Some) {
         let outage = Incident::Outage { broker: 0, end: None, damage, down_ms: 0, others_down_ms: 3000 };
         withstands_in(|case| ClusterCase { is_combined: false, ..case }, outage);
     }
@@ -71,9 +71,12 @@ fn a_voter_returns_a_minute_before_the_others() {
 }
 
 #[test]
-fn two_voters_get_new_addresses() {
+fn voters_get_new_addresses() {
     let dynamic = |case| ClusterCase { has_dynamic_voters: true, brokers: 4, ..case };
-    withstands_in(dynamic, Incident::NewAddresses { broker: 0, count: 2 });
+    // Two that have moved still reach the third. Three must search.
+    for count in [2, 3] {
+        withstands_in(dynamic, Incident::NewAddresses { broker: 0, count });
+    }
 }
 
 #[test]

@@ -57,6 +57,8 @@ pub enum Damage {
     Emptied,
     /// The folders of all its partitions with the index 0 are removed.
     LostFolders,
+    /// Those folders stay, but without their segments. A clean stop then still counts as one.
+    LostSegments,
     /// Its second data directory is taken out of `log.dirs`.
     DiskTakenOut,
 }

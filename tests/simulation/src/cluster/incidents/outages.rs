@@ -66,11 +66,11 @@ impl Cluster {
                 machine.remove_tree(ROOT);
                 node.format();
             }
-            Some(Damage::LostFolders) => {
-                for directory in DIRECTORIES {
-                    let is_lost = |name: &&String| name.ends_with("-0") && !name.starts_with("__cluster_metadata");
-                    for name in machine.names(directory).iter().filter(is_lost) {
-                        machine.remove_tree(format!("{directory}/{name}"));
+            Some(Damage::LostFolders) => first_partitions(node).iter().for_each(|folder| machine.remove_tree(folder)),
+            Some(Damage::LostSegments) => {
+                for folder in first_partitions(node) {
+                    for name in machine.names(&folder).iter().filter(|name| name.starts_with('0')) {
+                        machine.put(format!("{folder}/{name}"), None);
                     }
                 }
             }
@@ -104,4 +104,15 @@ impl Cluster {
         self.clients.controller.tap_voters();
         self.nodes.iter().for_each(Node::let_start);
     }
+}
+
+/// The folders of a node's partitions with the index 0.
+fn first_partitions(node: &Node) -> Vec<String> {
+    let is_first = |name: &String| name.ends_with("-0") && !name.starts_with("__cluster_metadata");
+    let mut folders = Vec::new();
+    for directory in DIRECTORIES {
+        let names = node.machine().names(directory).into_iter().filter(is_first);
+        folders.extend(names.map(|name| format!("{directory}/{name}")));
+    }
+    folders
 }
