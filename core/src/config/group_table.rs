@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use super::broker::BrokerConfig;
 use super::broker_table::{OFFLOAD, WARMUP};
 use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, string};
-use crate::share::dead_letter::{RESERVED_PREFIX, TOPIC_SETTING};
+
+/// The group setting that names the dead-letter topic.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// Names with this prefix are reserved for internal topics.
+pub const RESERVED_PREFIX: &str = "__";
 
 /// The overrides of one group, by name.
 pub type GroupOverrides = BTreeMap<String, String>;
@@ -15,7 +19,7 @@ pub type GroupOverrides = BTreeMap<String, String>;
 pub enum InvalidGroupConfig {
     #[error("Unknown group config name: {0}")]
     UnknownName(String),
-    #[error("{TOPIC_SETTING}: DLQ topic name must not start with '{RESERVED_PREFIX}'")]
+    #[error("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '{RESERVED_PREFIX}'")]
     ReservedDeadLetterTopic,
     #[error("{name} {reason}")]
     Streams { name: &'static str, reason: String },
@@ -91,7 +95,7 @@ fn validate_group_config(broker: &BrokerConfig, name: &str, value: &str) -> Resu
     super::streams_groups::check_value(name, value)
         .map_err(|reason| InvalidGroupConfig::Streams { name: definition.name, reason })?;
     let value = definition.check_new(value)?;
-    if name == TOPIC_SETTING && value.trim().starts_with(RESERVED_PREFIX) {
+    if name == DEAD_LETTER_TOPIC && value.trim().starts_with(RESERVED_PREFIX) {
         return Err(InvalidGroupConfig::ReservedDeadLetterTopic);
     }
     // `consumer.x` is bounded by `group.consumer.min.x` and `group.consumer.max.x`.

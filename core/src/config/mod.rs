@@ -52,13 +52,16 @@ pub use describe::{
 };
 pub use dynamic::{InvalidBrokerConfig, validate_broker_config, why_idle};
 pub use environment::{Environment, MOUNTED_CONFIG};
-pub use group_table::{CLIENT_METRICS, GROUP, GroupOverrides, InvalidGroupConfig, validate_group_configs};
+pub use group_table::{
+    CLIENT_METRICS, DEAD_LETTER_TOPIC, GROUP, GroupOverrides, InvalidGroupConfig, RESERVED_PREFIX,
+    validate_group_configs,
+};
 pub use listener::{InvalidListener, Listener};
 pub use log_cleanup::LogCleanupConfig;
 pub use log_levels::{LogLevel, LogLevelChange, LogLevels, ROOT_LOGGER};
 pub use oauth::{KeyLocation, KeySource, OauthConfig, TrustStore};
 pub use offset_reset::OffsetReset;
-pub use properties::{Setting, SettingSource, decode_properties, parse_override, parse_properties};
+pub use properties::{Setting, SettingSource, parse_override, parse_properties};
 pub use roles::NodeKind;
 pub use sasl::SaslConfig;
 pub use security::{ListenerSecurity, SecurityProtocol};

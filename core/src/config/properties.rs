@@ -76,33 +76,6 @@ pub fn parse_override(text: &str) -> Result<Setting, ConfigError> {
     }
 }
 
-/// The text of a properties file, however an editor has saved it.
-///
-/// A byte order mark says that it is UTF-8 or UTF-16. Without one, text whose first or second byte is zero is UTF-16,
-/// and everything else is UTF-8. Bytes that are not UTF-8 are read as ISO-8859-1, as by Java: any byte is legal there,
-/// so a comment in some other code page does no harm.
-#[must_use]
-pub fn decode_properties(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks(2).map(|pair| match *pair {
-            [first, second] => unit([first, second]),
-            // Half a code unit: the file was truncated, or text in another encoding was appended.
-            _ => 0xfffd,
-        });
-        char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [first, 0, ..] if *first != 0 => utf16(bytes, u16::from_le_bytes),
-        [0, second, ..] if *second != 0 => utf16(bytes, u16::from_be_bytes),
-        _ => {
-            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            std::str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
-        }
-    }
-}
-
 /// Parses the text of a properties file; `path` is only for errors.
 ///
 /// The rules are Java's. A line ends with `\n`, `\r\n` or `\r`, and a trailing backslash continues it. Comments begin
@@ -219,6 +192,7 @@ fn unescape(text: &str) -> Result<String, SyntaxError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::text_file::decode_text;
 
     fn pairs(text: &str) -> Vec<(String, String)> {
         parse_properties("f", text).unwrap().into_iter().map(|s| (s.name, s.value)).collect()
@@ -274,12 +248,12 @@ mod tests {
             utf16(u16::to_le_bytes),
             utf16(u16::to_be_bytes),
         ] {
-            assert_eq!(pairs(&decode_properties(&bytes)), expected, "{bytes:?}");
+            assert_eq!(pairs(&decode_text(&bytes)), expected, "{bytes:?}");
         }
         // GBK, and a UTF-16 file that was truncated in the middle of a character.
-        assert_eq!(pairs(&decode_properties(b"# \xb1\xa3\xc1\xf4\na=1"))[0], expected[1]);
-        assert_eq!(decode_properties(b"\xff\xfea\0=\0\n"), "a=\u{fffd}");
-        assert_eq!(decode_properties(b""), "");
+        assert_eq!(pairs(&decode_text(b"# \xb1\xa3\xc1\xf4\na=1"))[0], expected[1]);
+        assert_eq!(decode_text(b"\xff\xfea\0=\0\n"), "a=\u{fffd}");
+        assert_eq!(decode_text(b""), "");
     }
 
     #[test]

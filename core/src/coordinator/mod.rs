@@ -12,6 +12,9 @@ use crate::protocol::wire::{EncodeError, Writer};
 use crate::protocol::{ErrorCode, KafkaString, Record};
 use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, RecordError};
 
+/// The internal topic that holds the state of group coordinators.
+pub const OFFSETS_TOPIC_NAME: &str = "__consumer_offsets";
+
 /// Returns the partition, of `partitions` in all, whose leader coordinates a group or a transactional id.
 ///
 /// Every broker and some tools compute it on their own, from the absolute value of Java's `hashCode`. `i32::MIN` has no

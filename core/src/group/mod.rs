@@ -9,6 +9,9 @@
 //! and appends, as [`Effect`]s in order. An answer that promises durability leaves only after its append was
 //! acknowledged.
 //!
+//! Every request gets exactly one answer. Committed offsets always equal those that a restart would read from the
+//! acknowledged log. Each kind of group is a folder behind the trait `GroupKind`.
+//!
 //! | in | when |
 //! | --- | --- |
 //! | [`GroupLoader`], batch by batch, then [`finish`](GroupLoader::finish) | the partition was opened, or this broker became its leader |
@@ -70,8 +73,7 @@ pub use streams::{
 pub use timing::{Timing, TimingSettings};
 pub use versions::{offset_fetch_groups, offset_fetch_response};
 
-/// The internal topic that holds the state of group coordinators.
-pub const OFFSETS_TOPIC_NAME: &str = "__consumer_offsets";
+pub use crate::coordinator::OFFSETS_TOPIC_NAME;
 
 #[cfg(test)]
 mod tests;

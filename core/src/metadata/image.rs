@@ -14,12 +14,12 @@ use bytes::Bytes;
 use corelane_protocol::{KafkaString, records as schema};
 
 use super::scram::ScramKey;
-use super::shared_map::{SharedMap, SmallSharedMap};
 pub use crate::base::{BrokerEpoch, PartitionEpoch};
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, Uuid};
 use crate::quota::ClientQuotas;
 use crate::security::acl::Acls;
 use crate::security::sasl::ScramCredential;
+use crate::shared_map::{SharedMap, SmallSharedMap};
 
 /// Raw settings as the log carries them: overrides only, by name, unparsed.
 pub type ConfigOverrides = BTreeMap<String, String>;

@@ -3,6 +3,8 @@
 //! The records and files are Kafka's own (KRaft), so its tools read our log and its brokers start on it. State moves in
 //! one direction: the controller reads an image and returns records, the quorum commits them, and applying them
 //! gives the next image. There is no I/O here; [`quorum`](crate::quorum) orders the appends, and the server does them.
+//!
+//! An image is made by applying records, and in no other way.
 
 mod apply;
 mod batches;
@@ -16,7 +18,6 @@ mod record_codec;
 mod records;
 mod replay;
 mod scram;
-mod shared_map;
 mod snapshot;
 mod snapshot_rules;
 mod tokens;
@@ -45,7 +46,6 @@ pub use records::{BrokerId, MetadataRecord};
 pub(crate) use replay::voters_in;
 pub use replay::{RecoveredMetadata, Replay, ReplayError, ReplayFault, ReplayedSegment};
 pub use scram::scram_record;
-pub use shared_map::SharedMap;
 pub use snapshot::{bootstrap_checkpoint, encode_snapshot, image_records, last_contained_timestamp, voters_snapshot};
 pub use snapshot_rules::{SinceSnapshot, SnapshotFile, SnapshotRules, SnapshottedSegment};
 pub use tokens::may_renew;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::accounts::AccountKey;
 use super::entity::{EntityName, QuotaEntity};
-use crate::metadata::SharedMap;
 use crate::protocol::KafkaString;
+use crate::shared_map::SharedMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaKind {

@@ -15,13 +15,14 @@ use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicO
 use corelane_core::log::index::IndexOptions;
 use corelane_core::log::roll::RollRules;
 use corelane_core::metadata::{
-    ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Partition, SharedMap, Topic as TopicImage,
+    ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Partition, Topic as TopicImage,
 };
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
 use corelane_core::share::session::SessionDirectory;
 use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
+use corelane_core::shared_map::SharedMap;
 
 use self::ranks::PartitionRanks;
 use crate::inter_node::access::ClusterAccess;

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use corelane_client::{Address, ClientConfig, plain_setting};
-use corelane_core::config::{Setting, decode_properties, parse_properties};
+use corelane_core::config::{Setting, parse_properties};
+use corelane_core::text_file::decode_text;
 
 use super::admin::Admin;
 use super::client_properties::Properties;
@@ -178,7 +179,7 @@ impl ClusterArguments {
 /// Reads a text file and detects its encoding, since editors and export tools differ.
 pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
     let bytes = std::fs::read(path).map_err(|error| Failure::from(error).during(&path.display().to_string()))?;
-    Ok(decode_properties(&bytes))
+    Ok(decode_text(&bytes))
 }
 
 /// Reads a properties file as pairs of name and value.

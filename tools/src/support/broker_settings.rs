@@ -5,9 +5,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use corelane_core::config::{
-    BrokerConfig, ConfigError, Notice, Setting, decode_properties, parse_override, parse_properties,
-};
+use corelane_core::config::{BrokerConfig, ConfigError, Notice, Setting, parse_override, parse_properties};
+use corelane_core::text_file::decode_text;
 
 use super::arguments::plain_value;
 use super::failure::Failure;
@@ -118,7 +117,7 @@ pub(crate) fn read_small_text(path: &Path) -> Result<String, Failure> {
             "{name} has more than 16 MiB, which is too much for settings; check the path"
         )));
     }
-    Ok(decode_properties(&bytes))
+    Ok(decode_text(&bytes))
 }
 
 /// A failure with a line for each error.

@@ -16,9 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::OFFSETS_TOPIC_NAME;
 use super::{LoadError, coordinator_partition, open};
 use crate::base::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
-use crate::group::OFFSETS_TOPIC_NAME;
 use crate::limits::{RELOCATION_BATCH_BYTES, RELOCATION_BYTES_MAX};
 use crate::protocol::records::{GroupMetadataKey, OffsetCommitKey, TransactionLogValue};
 use crate::protocol::wire::{DecodeError, EncodeError, Reader};

@@ -10,8 +10,8 @@ use super::WILDCARD;
 use super::codes::{PatternType, ResourceType};
 use super::entry::Acl;
 use crate::base::Uuid;
-use crate::metadata::SharedMap;
 use crate::protocol::KafkaString;
+use crate::shared_map::SharedMap;
 
 /// The ACLs of one pattern, by principal.
 pub(super) type OfPattern = SharedMap<KafkaString, Vec<Arc<Acl>>>;

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::encryption::DecryptError;
 use super::pkcs12::{decrypt_key, explain};
 use super::{Contents, KeyEntry, Kind, PrivateKey, StoreError};
-use crate::config::decode_properties;
+use crate::text_file::decode_text;
 
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
@@ -24,7 +24,7 @@ pub(super) fn read(
     password: Option<&str>,
     key_password: Option<&str>,
 ) -> Result<Contents, StoreError> {
-    let text = Some(decode_properties(bytes)).filter(|text| text.contains(BEGIN)).ok_or(StoreError::UnknownFormat)?;
+    let text = Some(decode_text(bytes)).filter(|text| text.contains(BEGIN)).ok_or(StoreError::UnknownFormat)?;
     if password.is_some() {
         return Err(match kind {
             Kind::Keys => StoreError::PemKeyStorePassword,

@@ -1,4 +1,6 @@
 //! Dead letters (KIP-1191): a record in another topic for each record that a share group has given up.
+//!
+//! Each offset becomes one record, also if its key and value are gone or too large.
 
 mod letters;
 mod target;
@@ -6,7 +8,7 @@ mod target;
 mod tests;
 
 pub use letters::{LetterBatch, Letters, Source};
-pub use target::{Failure, RESERVED_PREFIX, TOPIC_SETTING, Target};
+pub use target::{Failure, Target};
 
 use crate::base::Offset;
 

@@ -1,14 +1,10 @@
 //! The dead-letter topic of a group, and the reasons why records do not reach it.
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, DEAD_LETTER_TOPIC as TOPIC_SETTING, RESERVED_PREFIX};
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, TopicNameError, check_topic_name};
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
-/// The group setting that names the topic.
-pub const TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
-/// Names with this prefix are reserved for internal topics.
-pub const RESERVED_PREFIX: &str = "__";
 const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
 const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";

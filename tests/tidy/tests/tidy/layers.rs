@@ -1,16 +1,17 @@
-//! Imports between the folders of the server point down the layers that ARCHITECTURE.md draws.
+//! Imports between the folders of `server` and of `core` point down the layers that ARCHITECTURE.md draws.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use corelane_tidy::{files, root};
 
-const SOURCES: &str = "server/src/";
+/// Names at the root of `core` that are other crates, or that only tests have.
+const OUTSIDE_OF_CORE: [&str; 4] = ["base", "protocol", "ring", "test_support"];
 
-/// The row of each module in the drawing, from the top.
-fn layers() -> BTreeMap<String, usize> {
+/// The row of each module in the drawing behind `mark`, from the top.
+fn layers(mark: &str) -> BTreeMap<String, usize> {
     let document = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let (_, drawing) = document.split_once("<!-- layers -->").expect("the drawing has a mark");
+    let (_, drawing) = document.split_once(mark).expect("the drawing has a mark");
     let (drawing, _) = drawing.split_once("<!-- end -->").expect("the drawing has an end");
     let rows = drawing.lines().filter_map(|line| line.split('│').nth(1)).enumerate();
     rows.flat_map(|(row, modules)| modules.split_whitespace().map(move |module| (module.to_owned(), row))).collect()
@@ -67,22 +68,35 @@ fn add_names(tree: &str, depth: usize, names: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn imports_point_down_the_layers() {
-    let (layers, mut folders, mut offences) = (layers(), BTreeSet::new(), Vec::new());
+fn imports_point_down_the_layers_of_the_server() {
+    check_layers("server/src/", "<!-- layers -->", &[]);
+}
+
+#[test]
+fn imports_point_down_the_layers_of_core() {
+    check_layers("core/src/", "<!-- layers of core -->", &OUTSIDE_OF_CORE);
+}
+
+fn check_layers(sources: &str, mark: &str, outside: &[&str]) {
+    let layers = layers(mark);
+    let mut folders = BTreeSet::new();
+    let mut offences = Vec::new();
     for (path, text) in files(&["rs"]) {
-        let Some(path) = path.strip_prefix(SOURCES).filter(|path| *path != "lib.rs" && !path.contains("/tests/"))
-        else {
-            continue;
-        };
+        let Some(path) = path.strip_prefix(sources) else { continue };
         let folder = module(path)[0];
+        if folder == "lib" || outside.contains(&folder) || path.contains("/tests/") {
+            continue;
+        }
         folders.insert(folder.to_owned());
-        for name in imported(path, &text).iter().filter(|name| *name != folder) {
+        // An exported macro stands at the root of its crate.
+        let text = text.replace("crate::typed_requests", "crate::typed_request");
+        for name in imported(path, &text).iter().filter(|name| *name != folder && !outside.contains(&name.as_str())) {
             if layers.get(folder).zip(layers.get(name)).is_none_or(|(from, to)| from >= to) {
                 offences.push(format!("{path} imports {name}"));
             }
         }
     }
-    assert_eq!(folders, layers.into_keys().collect(), "{SOURCES} and the drawing in ARCHITECTURE.md differ");
+    assert_eq!(folders, layers.into_keys().collect(), "{sources} and the drawing in ARCHITECTURE.md differ");
     assert!(
         offences.is_empty(),
         "a module may import only from the rows below its own. Move the item down, or pass it as an argument:\n{}",

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use corelane_client::{Acks, ProducerOptions};
-use corelane_core::config::decode_properties;
+use corelane_core::text_file::decode_text;
 use corelane_perf::payload::{Keys, RecordHeaders, RecordSpec, Sizes, Values};
 use corelane_perf::run_file::Settings;
 use corelane_perf::workers::Placement;
@@ -176,7 +176,7 @@ fn read_values(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {
     if !is_utf16 && std::str::from_utf8(&bytes).is_err() {
         return Err(Failure::new(format!("{name}: it is not UTF-8 text")).remedy("Save it as UTF-8."));
     }
-    let text = decode_properties(&bytes);
+    let text = decode_text(&bytes);
     let mut values: Vec<Vec<u8>> = delimiter.split(&text).map(|value| value.as_bytes().to_vec()).collect();
     // Like Kafka's tool, drop empty values at the end.
     while values.last().is_some_and(Vec::is_empty) {

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 
 use clap::Args;
-use corelane_core::config::decode_properties;
+use corelane_core::text_file::decode_text;
 use corelane_formats::limits::SCHEMA_BYTES_MAX;
 use corelane_formats::{Format, Schema, compact_json};
 use serde::{Deserialize, Serialize};
@@ -83,7 +83,7 @@ impl SchemaFile {
             return Err(Failure::new(format!("a schema has at most {SCHEMA_BYTES_MAX} bytes")));
         }
         // Only a line feed ends a comment in Protobuf. In IMPORT mode, other line ends would also change the GUID.
-        Ok(decode_properties(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+        Ok(decode_text(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
     }
 
     fn detect_format(&self, text: &str) -> Option<Format> {

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use corelane_core::config::decode_properties;
+use corelane_core::text_file::decode_text;
 
 use crate::commands::certificates::ClusterAuthority;
 use crate::commands::format::write_secret;
@@ -26,7 +26,7 @@ impl JoinFile {
                 .remedy("Name a copy of the file that `corelane start --cluster` wrote on the first node.")
         };
         let bytes = fs::read(path).map_err(|error| failed(&error))?;
-        let file = Self::parse(&decode_properties(&bytes)).ok_or_else(|| failed(&"it is no join file"))?;
+        let file = Self::parse(&decode_text(&bytes)).ok_or_else(|| failed(&"it is no join file"))?;
         if fs::metadata(path)?.permissions().mode() & 0o077 != 0 {
             note(format!("corelane: other users can read {name}, and so join the cluster; run `chmod 600 {name}`"));
         }

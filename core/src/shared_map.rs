@@ -1,4 +1,4 @@
-//! The map that images are made of.
+//! The map that metadata images are made of.
 
 /// A map in key order. A clone costs nothing and shares everything; changing an entry copies the few nodes above it.
 ///
@@ -6,7 +6,7 @@
 pub type SharedMap<K, V> = immutable_chunkmap::map::Map<K, V, 32>;
 
 /// The same with smaller nodes, for the many maps that have one entry or a few.
-pub(super) type SmallSharedMap<K, V> = immutable_chunkmap::map::Map<K, V, 8>;
+pub(crate) type SmallSharedMap<K, V> = immutable_chunkmap::map::Map<K, V, 8>;
 
 #[cfg(test)]
 mod tests {
