@@ -1,11 +1,9 @@
 //! The unchanged broker in the simulation, and connections for misbehaving clients.
 
-use std::cell::Cell;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -19,13 +17,13 @@ use corelane_core::protocol::wire::{KafkaString, Writer};
 use corelane_core::protocol::{Message, Request};
 use corelane_server::TokenKeys;
 use corelane_server::logging::Logging;
-use corelane_server::node;
 use corelane_server::settings::{ClusterAccess, Settings};
-use corelane_server::sys::Sys;
 use corelane_server::tls::TlsListeners;
+use corelane_simulation::broker;
 use corelane_simulation::client::Link;
 use corelane_simulation::machine::{Ended, Machine, Simulation};
 use corelane_simulation::network::{End, Network};
+use corelane_simulation::signal::Signal;
 
 /// Virtual time that a test may take.
 const LIMIT_MS: u64 = 600 * 1000;
@@ -100,26 +98,20 @@ fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Setti
         machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
     }
     let settings = Arc::new(settings);
-    let stopping = Rc::new(Cell::new(false));
-    let stop_requested = Rc::clone(&stopping);
+    let stop = Signal::default();
+    let stop_requested = stop.clone();
     let process = machine.start_node(shards, move |sys| {
-        let (settings, stopping) = (Arc::clone(&settings), Rc::clone(&stop_requested));
+        let leads = sys.shard() == ShardId(0);
+        let running = broker::run(sys, Arc::clone(&settings), stop_requested.clone(), Signal::default());
         async move {
-            let leads = sys.shard() == ShardId(0);
-            let clock = sys.clone();
-            let stop = async move {
-                while !stopping.get() {
-                    clock.sleep_until(clock.now().plus_ms(LOOK_MS)).await;
-                }
-            };
-            let ended = node::run(sys, settings, None, stop, |_ready| {}).await;
+            let ended = running.await;
             assert!(!leads || ended.is_ok(), "the node ended: {ended:?}");
         }
     });
     let story = story(Clients { network: simulation.network.clone(), address: ADDRESS, machine });
     let outcome = simulation.run(LIMIT_MS, async move {
         story.await;
-        stopping.set(true);
+        stop.raise();
         assert_eq!(process.ended().await, Ended::Clean);
     });
     if let Err(stuck) = outcome {
