@@ -101,9 +101,9 @@ fn read_function(out: &mut String, message: &Message, item: &Struct) {
 fn read_tagged(context: &Context<'_>) -> String {
     let tagged = context.item.tagged();
     if tagged.is_empty() {
-        return "reader.tagged_fields(|_, _| Ok(false))?;".into();
+        return "reader.skip_tagged_fields()?;".into();
     }
-    let mut out = String::from("reader.tagged_fields(|tag, reader| {\nmatch tag {\n");
+    let mut out = String::from("reader.tagged_fields(&mut |tag, reader| {\nmatch tag {\n");
     for field in tagged {
         let tag = field.tag.unwrap_or_default();
         let guard = Context::condition(field.versions, context.flexible_versions());
@@ -234,7 +234,7 @@ fn write_tagged(out: &mut String, context: &Context<'_>) {
         let _ = writeln!(
             out,
             "                if has_{} {{
-                    writer.tagged_field({}, |writer| {{
+                    writer.tagged_field({}, &|writer| {{
                         {}
                         Ok(())
                     }})?;

@@ -16,30 +16,41 @@ pub(crate) fn all(messages: &[Message], records: &[Message]) -> String {
             let path = format!("corelane_protocol::{root}::{}", snake_case(&message.name));
             for item in &message.structs {
                 sample(&mut out, &path, item);
-                for field in &item.fields {
-                    fact(&mut fields, message, &path, item, field);
-                }
+                facts(&mut fields, message, &path, item);
             }
             let _ = writeln!(list, "Codec::of::<corelane_protocol::{root}::{}>(),", message.name);
         }
     }
+    // `inline` leaves the machine code to the tests that call these. `cargo build` of the workspace has the feature too.
     let _ = writeln!(
         out,
-        "/// Every message and record.\n#[must_use]\npub fn codecs() -> Vec<Codec> {{\nvec![\n{list}]\n}}"
-    );
-    let _ = writeln!(
-        out,
-        "/// Every field of every struct.\n#[must_use]\npub fn fields() -> Vec<Field> {{\nvec![\n{fields}]\n}}"
+        "/// Every message and record.\n#[inline]\n#[must_use]\npub fn codecs() -> Vec<Codec> {{\nvec![\n{list}]\n}}
+        /// Every field of every struct.\n#[inline]\n#[must_use]\npub fn fields() -> Vec<Field> {{
+        let structs: &[fn() -> Vec<Field>] = &[\n{fields}];
+        structs.iter().flat_map(|fields| fields()).collect()\n}}
+        fn debug_text(value: &dyn std::fmt::Debug) -> String {{\nformat!(\"{{value:?}}\")\n}}"
     );
     out
 }
 
-fn fact(out: &mut String, message: &Message, path: &str, item: &Struct, field: &Field) {
+/// Each struct gets a function. The time to compile one function with all fields grows faster than their number.
+fn facts(out: &mut String, message: &Message, path: &str, item: &Struct) {
+    if item.fields.is_empty() {
+        return;
+    }
+    let _ = writeln!(out, "|| {{\nlet default = {path}::{}::default();\nvec![", item.name);
+    for field in &item.fields {
+        fact(out, message, item, field);
+    }
+    out.push_str("]\n},\n");
+}
+
+fn fact(out: &mut String, message: &Message, item: &Struct, field: &Field) {
     let range = |versions: Versions| format!("{}..={}", versions.min, versions.max);
     let _ = writeln!(
         out,
         "        Field {{ message: \"{}\", owner: \"{}\", name: \"{}\", owner_versions: {}, versions: {}, nullable: {}, \
-         ignorable: {}, default: format!(\"{{:?}}\", {path}::{}::default().{}{}) }},",
+         ignorable: {}, default: debug_text(&default.{}{}) }},",
         message.name,
         item.name,
         field.name,
@@ -47,7 +58,6 @@ fn fact(out: &mut String, message: &Message, path: &str, item: &Struct, field: &
         range(field.versions),
         field.nullable.map_or("None".to_owned(), |nullable| format!("Some({})", range(nullable))),
         field.ignorable,
-        item.name,
         ident(field),
         if matches!(field.ty, Type::Newtype(..)) { ".0" } else { "" },
     );
@@ -56,7 +66,7 @@ fn fact(out: &mut String, message: &Message, path: &str, item: &Struct, field: &
 fn sample(out: &mut String, path: &str, item: &Struct) {
     let _ = writeln!(out, "#[allow(unused_variables, clippy::field_reassign_with_default, clippy::let_and_return)]");
     let _ = writeln!(out, "impl Sample for {path}::{} {{", item.name);
-    let _ = writeln!(out, "fn sample(source: &mut Source, version: i16) -> Self {{");
+    let _ = writeln!(out, "#[inline]\nfn sample(source: &mut Source, version: i16) -> Self {{");
     let mutable = if item.fields.is_empty() { "" } else { "mut " };
     let _ = writeln!(out, "let {mutable}this = Self::default();");
     for field in &item.fields {

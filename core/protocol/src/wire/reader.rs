@@ -288,8 +288,8 @@ impl Reader {
         element_bytes_min: usize,
         element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
-        let elements = self.nullable_array(flexible, element_bytes_min, element)?;
-        elements.ok_or_else(|| self.error(DecodeErrorKind::UnexpectedNull))
+        let count = self.required_count(flexible, element_bytes_min, size_of::<T>())?;
+        self.elements(count, element)
     }
 
     /// Elements, each read by `element`, or null. See [`array`](Self::array).
@@ -300,8 +300,21 @@ impl Reader {
         &mut self,
         flexible: bool,
         element_bytes_min: usize,
-        mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+        element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
+        match self.count(flexible, element_bytes_min, size_of::<T>())? {
+            Some(count) => self.elements(count, element).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    #[inline(never)]
+    fn required_count(&mut self, flexible: bool, element_bytes_min: usize, size: usize) -> Result<usize, DecodeError> {
+        self.count(flexible, element_bytes_min, size)?.ok_or_else(|| self.error(DecodeErrorKind::UnexpectedNull))
+    }
+
+    /// Reads the length of an array, and charges elements of this `size`. Hundreds of arrays share this code.
+    fn count(&mut self, flexible: bool, element_bytes_min: usize, size: usize) -> Result<Option<usize>, DecodeError> {
         let count = if flexible { self.compact_length()? } else { usize::try_from(self.i32()?).ok() };
         let Some(count) = count else {
             return Ok(None);
@@ -310,7 +323,15 @@ impl Reader {
         if count.saturating_mul(element_bytes_min.max(1)) > remaining {
             return Err(self.error(DecodeErrorKind::CountTooLarge { count, remaining }));
         }
-        self.take_memory(count.saturating_mul(size_of::<T>() + self.element_bytes))?;
+        self.take_memory(count.saturating_mul(size + self.element_bytes))?;
+        Ok(Some(count))
+    }
+
+    fn elements<T>(
+        &mut self,
+        count: usize,
+        mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
         let mut elements = Vec::with_capacity(if self.is_measuring { 0 } else { count });
         for _ in 0..count {
             let element = element(self)?;
@@ -318,7 +339,7 @@ impl Reader {
                 elements.push(element);
             }
         }
-        Ok(Some(elements))
+        Ok(elements)
     }
 
     /// Whether a nullable struct follows: −1 is null, 1 announces it.
@@ -336,9 +357,10 @@ impl Reader {
     ///
     /// # Errors
     /// The input is truncated, a field does not have its stated size, or `known` fails.
+    #[inline(never)]
     pub fn tagged_fields(
         &mut self,
-        mut known: impl FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
+        known: &mut dyn FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         let count = self.unsigned_varint()?;
         if count > TAGGED_FIELDS_MAX {
@@ -363,6 +385,19 @@ impl Reader {
             self.end = outer_end;
         }
         Ok(())
+    }
+
+    /// Passes over the tagged fields of a struct that knows none.
+    ///
+    /// # Errors
+    /// The input is truncated, or has too many fields.
+    #[inline(never)]
+    pub fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
+        if self.remaining() > 0 && self.bytes.get(self.position) == Some(&0) {
+            self.position += 1;
+            return Ok(());
+        }
+        self.tagged_fields(&mut |_, _| Ok(false))
     }
 
     /// A length written as one more than it is, with 0 for null.
@@ -493,10 +528,10 @@ mod tests {
     #[test]
     fn tagged_fields_are_few() {
         let many = [&[0x91, 0x4e][..], &[0; 20_002]].concat();
-        let error = Reader::new(many.into()).tagged_fields(|_, _| Ok(false));
+        let error = Reader::new(many.into()).tagged_fields(&mut |_, _| Ok(false));
         assert_eq!(kind(error), Some(DecodeErrorKind::TooManyTaggedFields { count: 10_001 }));
         let allowed = [&[0x90, 0x4e][..], &[0; 20_000]].concat();
-        assert_eq!(Reader::new(allowed.into()).tagged_fields(|_, _| Ok(false)), Ok(()));
+        assert_eq!(Reader::new(allowed.into()).tagged_fields(&mut |_, _| Ok(false)), Ok(()));
     }
 
     #[test]
@@ -521,7 +556,7 @@ mod tests {
     fn a_tagged_field_cannot_reach_beyond_its_size() {
         // Tag 0 has a size of two bytes, and its reader wants four. Four remain, but two lie outside the field.
         let mut reader = reader(&[1, 0, 2, 1, 2, 3, 4]);
-        let result = reader.tagged_fields(|_, reader| reader.i32().map(|_| true));
+        let result = reader.tagged_fields(&mut |_, reader| reader.i32().map(|_| true));
         assert_eq!(kind(result), Some(DecodeErrorKind::Truncated { needed: 4, remaining: 2 }));
     }
 

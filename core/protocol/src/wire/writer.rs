@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::{EncodeError, EncodeErrorKind, KafkaString};
 use crate::base::Uuid;
@@ -191,7 +191,7 @@ impl Writer {
     }
 
     /// An unsigned integer in groups of seven bits, lowest first.
-    #[inline]
+    #[inline(never)]
     pub fn unsigned_varint(&mut self, value: u32) {
         self.varint_groups(u64::from(value));
     }
@@ -199,7 +199,7 @@ impl Writer {
     /// A signed 32-bit integer in zigzag form, as records have it.
     #[inline]
     pub fn varint(&mut self, value: i32) {
-        self.unsigned_varint(((value << 1) ^ (value >> 31)).cast_unsigned());
+        self.varint_groups(((value << 1) ^ (value >> 31)).cast_unsigned().into());
     }
 
     /// A signed 64-bit integer in zigzag form, as records have it.
@@ -311,7 +311,10 @@ impl Writer {
         mut element: impl FnMut(&mut Self, &T) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         self.array_length(elements.len(), flexible)?;
-        elements.iter().try_for_each(|value| element(self, value))
+        for value in elements {
+            element(self, value)?;
+        }
+        Ok(())
     }
 
     /// Elements, each written by `element`, or null.
@@ -355,7 +358,7 @@ impl Writer {
     pub fn tagged_field(
         &mut self,
         tag: u32,
-        value: impl FnOnce(&mut Self) -> Result<(), EncodeError>,
+        value: &dyn Fn(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         self.unsigned_varint(tag);
         let start = self.small.len();
@@ -384,10 +387,10 @@ impl Writer {
             let [low, ..] = value.to_le_bytes();
             value >>= 7;
             if value == 0 {
-                self.small.put_u8(low & 0x7f);
+                self.small.extend_from_slice(&[low & 0x7f]);
                 return;
             }
-            self.small.put_u8(low | 0x80);
+            self.small.extend_from_slice(&[low | 0x80]);
         }
     }
 
@@ -529,7 +532,7 @@ mod tests {
                     writer.raw(b">");
                     Ok(())
                 };
-                writer.tagged_field(5, value).unwrap();
+                writer.tagged_field(5, &value).unwrap();
                 writer.i8(9);
             });
             let mut reader = Reader::new(bytes);
