@@ -55,7 +55,7 @@ def standard_notice(crate: Crate, standard_texts: Path) -> str:
     holders = ", ".join(crate["authors"]) or f"the authors of {crate['name']}"
     choices = re.split(r" OR |/", crate["license"] or "")
     if "Apache-2.0" in choices:
-        return f"Copyright {holders}\n\nUsed under the Apache License 2.0, whose text is in the file LICENSE."
+        return f"Copyright {holders}\n\nUsed under the Apache License 2.0, which is Corelane's own licence too."
     if "MIT" in choices:
         return (standard_texts / "MIT.txt").read_text(encoding="utf-8").replace("<year> <copyright holders>", holders)
     sys.exit(f"{crate['name']} ships no text of its licence ({crate['license']}). Add it to packaging/notices.py")

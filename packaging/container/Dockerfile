@@ -7,7 +7,8 @@ FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --release --locked --package corelane
-RUN apt-get update && packaging/container/root /image target/release/corelane
+RUN apt-get update && apt-get install --yes --no-install-recommends python3
+RUN packaging/container/root /image target/release/corelane
 
 FROM scratch
 COPY --from=build /image /

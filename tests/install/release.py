@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from collections.abc import Callable
 from importlib import metadata
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,13 @@ def run(*command: object, status: int = 0, **options: Any) -> str:
     output = f"{done.stdout}{done.stderr}"
     assert done.returncode == status, f"{command}:\n{output}"
     return output
+
+
+def assert_notices(read: Callable[[str], str]) -> None:
+    """`read` returns a file of the package's documents by its name."""
+    assert "Apache License" in read("copyright")
+    assert "For Zstandard software" in read("LICENSE-CRATES.txt")
+    assert "Rust Standard Library" in read("LICENSE-RUST.html")
 
 
 def bare_environment(home: Path) -> dict[str, str]:

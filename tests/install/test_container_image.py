@@ -9,6 +9,7 @@ import tarfile
 import pytest
 
 from harness.paths import KAFKA
+from install.release import assert_notices
 
 BOOTSTRAP = ("--bootstrap-server", "localhost:9092")
 
@@ -46,6 +47,12 @@ def test_a_record_survives_the_container(containers):
     container.wait_for("ready in", broker)
     assert consume(container, "greetings", 2) == "hello\nagain\n"
     assert container.stop(broker) == 0
+
+
+def test_it_has_the_notices_of_linked_code(image):
+    with tarfile.open(fileobj=io.BytesIO(image.layers[0])) as layer:
+        assert_notices(lambda name: layer.extractfile(f"usr/share/doc/corelane/{name}").read().decode())
+        assert layer.getmember("usr/share/doc/libc6/copyright").size > 0
 
 
 def test_people_find_what_they_expect(containers, image):

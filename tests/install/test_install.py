@@ -11,6 +11,7 @@ import pytest
 from harness.broker import Corelane
 from harness.machine import own_mounts
 from harness.paths import REPOSITORY
+from install.release import assert_notices
 
 # Without debug information the program has about 50 MB, and with it over 90.
 PROGRAM_BYTES_MAX = 65_000_000
@@ -107,6 +108,9 @@ def test_the_package(machine, brokers, tmp_path):
 
     run(*machine, "dpkg", "--install", "/earlier.deb")
     assert asked(machine) == ["restart"]
+    # Small systems tell dpkg to omit documents, so this looks into the package.
+    run("dpkg-deb", "--extract", package, tmp_path / "contents")
+    assert_notices(lambda name: (tmp_path / "contents/usr/share/doc/corelane" / name).read_text())
     unit = run(*machine, "cat", "/lib/systemd/system/corelane.service")
     service = dict(line.split("=", 1) for line in unit.splitlines() if "=" in line)
     if shutil.which("systemd-analyze"):
