@@ -19,12 +19,15 @@ from harness.newest_kafka import NewestToolbox
 from harness.paths import WORK
 from harness.released import build_released
 from harness.secured import SECURED, WAYS
-from harness.tiers import CONTROLLER_KINDS, CORELANE_KINDS, alternate_shards, default_cases, has_chosen_broker, has_chosen_controller
+from harness.tiers import (
+    CONTROLLER_KINDS, CORELANE_KINDS, alternate_shards, default_cases, has_chosen_broker, has_chosen_controller, matches,
+)
 from harness.toolbox import Toolbox
 
 
 def pytest_addoption(parser):
     parser.addoption("--full", action="store_true", help="every cycle and combination, not only the default ones")
+    parser.addoption("--smoke", choices=["only", "omit"], help="run only the cases with the mark smoke, or only the others")
     parser.addoption("--reference", action="store_true", help="run against Apache Kafka as well")
     parser.addoption("--without-io-uring", action="store_true", help="forbid it to the brokers, as container engines do")
     parser.addoption("--security", choices=WAYS, help="have clients use a listener with TLS, and with such logins")
@@ -112,6 +115,8 @@ def pytest_collection_modifyitems(config, items):
         # Parts of `tests/run --full` use these options, and need every client.
         needs_all = option.security or option.without_io_uring or option.reference
         chosen = alternate_shards(chosen if needs_all else default_cases(chosen))
+    if option.smoke:
+        chosen = [item for item in chosen if matches(item, "smoke") == (option.smoke == "only")]
     kept = set(chosen)
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = [item for item in items if item in kept]
@@ -166,7 +171,7 @@ class Brokers:
         """A broker on a new folder, not yet started."""
         broker = KINDS[kind](self.base / f"broker-{len(self.started)}" / "data", settings)
         if isinstance(broker, Corelane):
-            assert broker.binary.exists(), f"{broker.binary} is missing: cargo build"
+            assert broker.binary.exists(), f"{broker.binary} is missing: cargo build --profile wide"
         # Some tests give their brokers other listeners.
         if SECURED.way is not None and "listeners" not in broker.settings:
             SECURED.add_listener(broker, SECURED.way)

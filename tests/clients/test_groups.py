@@ -254,6 +254,7 @@ def test_one_leaves_and_one_crashes(play, name):
 
 @pytest.mark.parametrize("name", clients_with("cooperative-sticky"))
 @pytest.mark.default_cases(name=["confluent-kafka"])
+@pytest.mark.smoke(name=["confluent-kafka"])
 def test_cooperative_rebalance(play, name):
     play(cooperative_rebalance)
 
@@ -266,6 +267,7 @@ def test_a_static_member_comes_back(play, name):
 
 @pytest.mark.parametrize("name", clients_with())
 @pytest.mark.default_cases(name=["confluent-kafka"])
+@pytest.mark.smoke(name=["confluent-kafka"])
 def test_commit_and_resume(play, name):
     play(commit_and_resume)
 

@@ -102,6 +102,7 @@ def await_end(client, broker, topic, end):
 
 @pytest.mark.parametrize("codec", ["none", "lz4"])
 @pytest.mark.one_of("codec")
+@pytest.mark.smoke(client=["confluent-kafka"])
 def test_idempotent_producer(client, broker, topic, codec):
     if "idempotence" in client.lacks:
         pytest.skip(client.lacks["idempotence"])

@@ -186,6 +186,7 @@ def commit_abort_commit(stage: Stage) -> list[Round]:
     ]
 
 
+@pytest.mark.smoke(client=["confluent-kafka"])
 def test_commit_abort_commit(stage):
     stage.transact(*commit_abort_commit(stage))
     stage.check(stage.judge, stage.client)
@@ -206,6 +207,7 @@ def test_transactions_of_others_are_read(client, broker, clients, topic):
 
 
 @pytest.mark.default_cases(client=["confluent-kafka", "franz-go", "java"])
+@pytest.mark.smoke(client=["confluent-kafka"])
 def test_offsets_are_committed_with_the_transaction(stage):
     source, group = f"{stage.topic}-source", stage.topic
     create_topic(stage.broker, source)

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from crash.check import assert_nothing_lost, consume_all, read_acknowledged
+from crash.test_kill import Load
 from harness.batch import decode_all, small
 from harness.broker import Corelane, free_port
 from harness.connection import Connection
@@ -102,6 +104,7 @@ def is_running(process_id: int) -> bool:
         return False
 
 
+@pytest.mark.smoke
 def test_a_local_cluster_survives_a_kill_and_keeps_its_data(local):
     local.start()
     assert create(local.address, "events") == 3
@@ -142,6 +145,23 @@ def test_a_local_cluster_prints_the_login_of_its_console_at_each_start_of_node_1
     local.await_line("node 1 has ended")
     local.process.send_signal(signal.SIGUSR1)
     log_in(after=r"node 1 is ready again.*\n")
+
+
+@pytest.mark.smoke
+def test_producers_lose_nothing_when_a_local_node_is_killed(local, tmp_path, request):
+    local.start()
+    assert corelane("topics", "create", "orders", "--partitions", 3, "-b", local.address).returncode == 0
+    load = Load(local, tmp_path, {"orders": 3}, records_per_second=200)
+    request.addfinalizer(load.end)
+    # Other tests measure the time of a failover.
+    load.next_ack_seconds_max = 60
+    load.await_progress()
+    os.kill(local.process_ids()[-1], signal.SIGKILL)
+    local.await_line("node 3 has ended")
+    wanted = len(load.path.read_bytes().splitlines()) + 600
+    until("the producers go on", lambda: len(load.path.read_bytes().splitlines()) >= wanted)
+    load.stop()
+    assert_nothing_lost(read_acknowledged(load.path), consume_all(local.address, {"orders": 3}))
 
 
 @pytest.mark.full_only

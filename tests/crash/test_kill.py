@@ -104,6 +104,7 @@ def create_topics(broker, **configs) -> dict[str, int]:
 
 @pytest.mark.parametrize("way", ["default", "strict", "strict inline"])
 @pytest.mark.default_cases(way=["default", "strict"])
+@pytest.mark.smoke(way=["default"])
 def test_kills_under_load(brokers, broker_kind, loads, tmp_path, full, way, capsys):
     settings = {"corelane.append.engine": "inline"} if "inline" in way else {}
     seed = random.randrange(1 << 32)

@@ -3,10 +3,14 @@
 import socket
 import struct
 from types import SimpleNamespace
-from typing import Self
+from typing import TYPE_CHECKING
 
 from harness.messages import APIS, Api
 from harness.wire import Reader, Writer, read_fields, write_fields
+
+if TYPE_CHECKING:
+    # The smoke tests also run on Python 3.10, which lacks it.
+    from typing import Self
 
 # A wait that outlasts the timeout of a connection. A request with it fails its test unless something else ends the wait.
 FOR_EVER_MS = 600_000
@@ -24,7 +28,7 @@ class Connection:
         self.client_id = client_id
         self.next_correlation_id = 1
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "Self":
         return self
 
     def __exit__(self, *_: object) -> None:

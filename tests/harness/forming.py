@@ -3,7 +3,6 @@
 import contextlib
 import re
 from pathlib import Path
-from typing import Self
 
 from harness.broker import Broker, Corelane, free_port
 from harness.voters import describe_quorum
@@ -103,7 +102,7 @@ class Machines(contextlib.AbstractContextManager["Machines"]):
         self.directory = directory
         self.all: list[Machine] = []
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "Machines":
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -1,4 +1,4 @@
-"""Selects the cases of the default tier by the marks of their tests (pytest.ini). `--full` runs all cases."""
+"""Selects the cases that CI runs by the marks of their tests (pytest.ini). `--full` runs all cases."""
 
 import zlib
 from collections import defaultdict
@@ -61,13 +61,16 @@ def parameters(item: pytest.Function) -> dict[str, Any]:
 
 
 def is_listed(item: pytest.Function) -> bool:
-    """Whether the case matches one of its `default_cases` marks, or has none. Absent parameters match."""
+    return matches(item, "default_cases") or not item.get_closest_marker("default_cases")
+
+
+def matches(item: pytest.Function, mark_name: str) -> bool:
+    """Whether one of its marks of that name lists the values of the case. Absent parameters match."""
     values = parameters(item)
-    matches = [
+    return any(
         all(values[name] in listed for name, listed in mark.kwargs.items() if name in values)
-        for mark in item.iter_markers("default_cases")
-    ]
-    return any(matches) or not matches
+        for mark in item.iter_markers(mark_name)
+    )
 
 
 def by_test(items: list[pytest.Function]) -> list[list[pytest.Function]]:
