@@ -29,8 +29,9 @@ SIMULATION_SECONDS_MAX = 1_800
 @pytest.fixture(scope="module", params=SEEDS)
 def directories(request, tmp_path_factory):
     root, seeds = tmp_path_factory.mktemp("simulated"), SEEDS[request.param]
+    cargo = ["cargo", "test", "--workspace", "--profile", "wide", "--test", "simulation"]
     subprocess.run(
-        ["cargo", "test", "--workspace", "--test", "simulation", "--", "--exact", request.param],
+        [*cargo, "--", "--include-ignored", "--exact", request.param],
         env=os.environ | {"CORELANE_SIMULATION_SEEDS": str(seeds), "CORELANE_SIMULATION_CONTROLLERS": str(root)},
         cwd=KAFKA, check=True, timeout=SIMULATION_SECONDS_MAX,
     )

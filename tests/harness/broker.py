@@ -151,9 +151,9 @@ class Broker:
 
 
 class Corelane(Broker):
-    """`corelane start`, from the debug build of this repository, or from the program that CORELANE names."""
+    """`corelane start`, from the `wide` build of this repository, or from the program that CORELANE names."""
 
-    binary = Path(os.environ.get("CORELANE", REPOSITORY / "target" / "debug" / "corelane"))
+    binary = Path(os.environ.get("CORELANE", REPOSITORY / "target" / "wide" / "corelane"))
 
     def __init__(self, directory: Path, shards: int = 1, settings: dict[str, object] | None = None):
         super().__init__(directory, settings)
@@ -174,7 +174,7 @@ class Corelane(Broker):
 
 
 # How much longer an unoptimised program may take where a test measures. What users get is measured with --full.
-SLOWNESS = 5 if Corelane.binary.parent.name == "debug" else 1
+SLOWNESS = 5 if Corelane.binary.parent.name in ("debug", "wide") else 1
 
 
 class CoreDirect(Corelane):

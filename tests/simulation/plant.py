@@ -5,7 +5,7 @@
 The groups are `replication`, `quorum`, `decisions`, `failover`, `groups` and `bad-days`. Numbers without a group are
 those of the first; without either, all mistakes are made. The working tree is copied and compiled once, with every
 mistake behind a switch that an environment variable sets. Each mistake names the checks that look for it. Those of
-`decisions` need Kafka and the Python environment that `tests/run` installs.
+`decisions` need Kafka and the Python environment that `tests/run --wide` installs.
 
 Each check is also run without a mistake, and has to pass then. Ends with status 1 if it does not, or if a mistake is
 not found. Takes some minutes to compile, and seconds for each mistake.

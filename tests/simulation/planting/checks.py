@@ -16,7 +16,7 @@ SLOWDOWN_MAX = 30
 REASON_CHARACTERS_MAX = 200
 CARGO_ARGUMENTS = {
     Suite.CORE: ["test", "--no-run", "--package", "corelane-core", "--lib"],
-    # The dependencies that `tests/run` has compiled have the features of the whole workspace.
+    # The dependencies that `tests/run --wide` has compiled have the features of the whole workspace.
     Suite.SIMULATION: ["test", "--no-run", "--workspace", "--test", "simulation"],
     Suite.PYTEST: ["build", "--package", "corelane"],
 }
@@ -52,7 +52,7 @@ class Checks:
             pytest = [str(TESTS / ".work/venv/bin/pytest"), "--full", "--tb=short", "-p", "no:cacheprovider"]
             command, directory, failure = [*pytest, check.tests], TESTS, PYTEST_FAILURE
         else:
-            command, directory, failure = [program, check.tests], self.tree.root, RUST_FAILURE
+            command, directory, failure = [program, "--include-ignored", check.tests], self.tree.root, RUST_FAILURE
         try:
             run = subprocess.run(
                 command, cwd=directory, env=environment, check=False, capture_output=True, text=True,

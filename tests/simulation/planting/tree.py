@@ -11,6 +11,7 @@ from .mistake import Mistake
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 SWITCH = "CORELANE_PLANTED"
+PROFILE = "wide"
 CORE_ROOT = "core/src/lib.rs"
 
 # Tells all crates which mistake to make.
@@ -67,16 +68,16 @@ class PlantedTree:
             else:
                 shutil.copy2(source, target)
 
-        compiled = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "debug"
+        compiled = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / PROFILE
         for part in ["deps", "build", ".fingerprint"]:
-            if (compiled / part).exists() and not (self.target / "debug" / part).exists():
+            if (compiled / part).exists() and not (self.target / PROFILE / part).exists():
                 own = shutil.ignore_patterns("*corelane*")
-                shutil.copytree(compiled / part, self.target / "debug" / part, copy_function=take, ignore=own)
+                shutil.copytree(compiled / part, self.target / PROFILE / part, copy_function=take, ignore=own)
 
     def compile(self, *arguments: str) -> str:
         """Runs a cargo command that builds one program, and returns its path."""
         environment = {**os.environ, "CARGO_TARGET_DIR": str(self.target)}
-        cargo = ["cargo", *arguments, "--message-format", "json-render-diagnostics"]
+        cargo = ["cargo", *arguments, "--profile", PROFILE, "--message-format", "json-render-diagnostics"]
         built = subprocess.run(cargo, cwd=self.root, env=environment, check=False, capture_output=True, text=True)
         if built.returncode:
             sys.exit(f"{' '.join(cargo)} failed:\n{built.stderr}")
