@@ -2,6 +2,7 @@
 
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -12,6 +13,7 @@ from typing import Any
 from confluent_kafka import Producer
 
 from crash.queue_check import Attempt, Fault, History
+from crash.queue_diagnosis import Place, diagnose
 from harness.drivers import Franz, JsonLines
 from harness.share_consumers import ACCEPT, REJECT, RELEASE, SHARE_CLIENTS, Delivery, ShareConsumer, configure_group
 from harness.waiting import NotYet, until
@@ -44,8 +46,10 @@ class QueueWork(ExitStack):
         super().__init__()
         self.address = address
         self.histories = {f"workers-{number}": History() for number in range(groups)}
-        self.produced: set[str] = set()
+        self.produced: dict[str, Place] = {}
         self.faults: list[Fault] = []
+        # The error codes of commits, by group and partition, each with its client.
+        self._refusals: defaultdict[tuple[str, int], list[tuple[str, int]]] = defaultdict(list)
         self._numbers = count()
         self._tasks: list[Future[None]] = []
         for group in self.histories:
@@ -98,11 +102,17 @@ class QueueWork(ExitStack):
         def has_all() -> bool:
             self._raise_failures()
             for group, history in self.histories.items():
-                if lost := history.lost(self.produced):
+                if lost := history.lost(set(self.produced)):
                     raise NotYet(f"{group} has lost {len(lost)} records: {sorted(lost, key=int)[:20]}")
             return True
 
-        until("all records are finished", has_all, seconds)
+        try:
+            until("all records are finished", has_all, seconds)
+        except AssertionError as failure:
+            for group, history in self.histories.items():
+                if lost := {self.produced[value] for value in history.lost(set(self.produced))}:
+                    failure.add_note(diagnose(self.address.split(",")[0], group, TOPIC, lost, self._refusals))
+            raise
         for group, history in self.histories.items():
             repeated = history.repeated(self.faults)
             values = {first.value for first, _ in repeated}
@@ -146,7 +156,7 @@ class QueueWork(ExitStack):
 
         def on_delivery(error: object, record: Any) -> None:
             assert error is None, error
-            self.produced.add(record.value().decode())
+            self.produced[record.value().decode()] = Place(record.partition(), record.offset())
 
         def send(partition: int) -> None:
             producer.produce(TOPIC, str(next(self._numbers)), partition=partition, on_delivery=on_delivery)
@@ -167,6 +177,9 @@ class QueueWork(ExitStack):
                 self.histories[group].attempts.extend(attempts)
                 consumer.acknowledge(map(decide, polled))
                 outcomes = consumer.commit_sync()
+                for outcome in outcomes:
+                    if outcome.error:
+                        self._refusals[group, outcome.partition].append((client.name, outcome.error))
                 confirmed = {each.partition for each in outcomes} - {each.partition for each in outcomes if each.error}
                 for delivery, attempt in zip(polled, attempts, strict=True):
                     if attempt.is_finished and delivery.partition in confirmed:

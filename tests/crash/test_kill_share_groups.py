@@ -63,5 +63,7 @@ def test_the_check_notices_a_lost_record(broker):
     with QueueWork(broker.address, 1, QUICK_CLIENTS) as work, Session(broker.address) as session:
         work.produce_to_each()
         session.call("DeleteRecords", 2, topics=[{"name": TOPIC, "partitions": [{"index": 5, "offset": 1}]}])
-        with pytest.raises(AssertionError, match=r"has lost 1 records: \['5'\]"):
+        with pytest.raises(AssertionError, match=r"has lost 1 records: \['5'\]") as failure:
             work.finish(seconds=20)
+        failure.match("jobs-5 has 1 unfinished records at offsets 0 to 0")
+        failure.match(r"a new session gets the ranges \[\] and the errors \[\]")
