@@ -39,7 +39,7 @@ def restore_leaders(cluster):
 @pytest.mark.default_cases(layout=["own"], fault=["kill"])
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 @pytest.mark.parametrize("layout", ["own", "beside-kafka", "with-a-kafka-broker"])
-def test_the_loss_of_each_broker(queue_cluster, fault, full):
+def test_the_loss_of_each_broker(queue_cluster, layout, fault, full):
     def lose(number):
         getattr(queue_cluster, fault)(number)
         queue_cluster.await_leader(TOPIC, *(set(BROKERS) - {number}), index=number - 1)
@@ -48,6 +48,10 @@ def test_the_loss_of_each_broker(queue_cluster, fault, full):
         restore_leaders(queue_cluster)
 
     groups, clients = (3, list(reversed(SHARE_CLIENTS))) if full else (1, ["franz-go", "librdkafka"])
+    if layout != "own":
+        # Kafka sends most errors with leader 0 where it means none. franz-go then waits for broker 0 until the leader
+        # epoch changes (crash/test_queue_diagnosis.py).
+        clients.remove("franz-go")
     with QueueWork(queue_cluster.address, groups, clients) as work:
         for number in BROKERS if full else BROKERS[:1]:
             work.go_through(partial(lose, number))
