@@ -72,4 +72,9 @@ MISTAKES = {
         )],
         [Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")],
     ),
+    "11": Mistake(
+        "a log that hangs after a failed write is not noticed",
+        [Edit("server/src/storage/append/stall.rs", "is_probing.get()", "is_probing.get() && !PLANTED")],
+        [Check(Suite.SIMULATION, "failover::disks::syncs_hang_after_a_failed_write")],
+    ),
 }

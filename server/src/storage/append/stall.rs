@@ -31,24 +31,40 @@ pub(crate) async fn unless_stalled<S: Sys, F: Future, P: PartialEq>(
     None
 }
 
-/// The offset at which appends have waited since the last sample, and for how many milliseconds.
 #[derive(Default)]
-pub(in crate::storage) struct Stall(Cell<Option<(Offset, u64)>>);
+pub(in crate::storage) struct Stall {
+    /// The offset at which appends have waited since the last sample, and for how many milliseconds.
+    waited: Cell<Option<(Offset, u64)>>,
+    /// A paused log tries its disk. Unlike the recovery that follows, this takes only a few system calls.
+    pub(super) is_probing: Cell<bool>,
+}
 
 impl<S: Sys> PartitionLog<S> {
     /// Returns the time for which appends have made no progress. The housekeeping calls this once in each round.
     pub(crate) fn sample_stall_ms(&self) -> u64 {
         let machine = self.machine.borrow();
         let stored = machine.acknowledged();
-        // A truncation holds the queue too, and may read a whole segment.
-        let is_appending = stored < machine.log_end() || (self.queue.is_running() && !self.is_being_truncated());
-        let before = self.stall.0.take();
-        if !is_appending || self.state.get() != State::Serving {
+        let is_waiting = match self.state.get() {
+            // A truncation holds the queue too, and may read a whole segment.
+            State::Serving => stored < machine.log_end() || (self.queue.is_running() && !self.is_being_truncated()),
+            State::Paused => self.stall.is_probing.get(),
+            State::Fenced | State::Closed => false,
+        };
+        let before = self.stall.waited.take();
+        if !is_waiting {
             return 0;
         }
         let waited_ms =
             before.filter(|(offset, _)| *offset == stored).map_or(0, |(_, ms)| ms + HOUSEKEEPING_INTERVAL_MS);
-        self.stall.0.set(Some((stored, waited_ms)));
+        self.stall.waited.set(Some((stored, waited_ms)));
         waited_ms
+    }
+
+    /// Batches that are all refused keep the queue busy without moving an offset. That says nothing about the disk.
+    pub(super) fn note_opened_payload(&self) {
+        let machine = self.machine.borrow();
+        if machine.acknowledged() >= machine.log_end() {
+            self.stall.waited.set(None);
+        }
     }
 }

@@ -90,7 +90,9 @@ impl<S: Sys> PartitionLog<S> {
             return Some(QueuedBatch { batch, since, acks, follows, result });
         };
         let wall = self.sys.wall();
-        match self.sys.spawn_blocking(move || validate(&records, &rules, wall)).await {
+        let opened = self.sys.spawn_blocking(move || validate(&records, &rules, wall)).await;
+        self.note_opened_payload();
+        match opened {
             Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, follows, result }),
             Err(rejection) => {
                 result.fill(Err(rejection));

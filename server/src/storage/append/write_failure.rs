@@ -155,8 +155,11 @@ impl<S: Sys> PartitionLog<S> {
                 {
                     tracing::debug!(target: LOGGER, partition = %self.name, %error, "old segments could not be deleted; tried again");
                 }
+                self.stall.is_probing.set(true);
+                let probed = self.check_free_space().await;
+                self.stall.is_probing.set(false);
                 async {
-                    self.check_free_space().await?;
+                    probed?;
                     self.reopen().await?;
                     self.lower_checkpoints().await
                 }

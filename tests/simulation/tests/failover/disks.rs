@@ -39,6 +39,23 @@ fn a_full_disk() {
     });
 }
 
+/// A part of the write fits, and its removal needs a sync.
+#[test]
+fn syncs_hang_after_a_failed_write() {
+    for_each_role(async |trial: &Trial| {
+        let cluster = &trial.cluster;
+        let victim = cluster.machine(trial.victim);
+        cluster.fill(KEPT, 1, 0).await;
+        victim.hang_syncs(HANG_MS);
+        victim.fill_disk();
+        assert_eq!(cluster.produce(KEPT, 1, 900_000).await, ErrorCode::NONE);
+        cluster.until("a write fails", || victim.failed_at().is_some()).await;
+        victim.free_disk();
+        expect_progress(trial, KEPT.0, SESSION_MS).await;
+        trial.sleep_ms(HANG_MS).await;
+    });
+}
+
 #[test]
 fn a_failed_disk() {
     for_each_role(async |trial: &Trial| {
