@@ -19,10 +19,6 @@ use super::linux::{File, Socket, StopSignal, clock, file};
 use super::tokio::{self, TokioSys};
 use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 
-/// Both runtimes box a task of this size or more anyway: glommio from 2 KiB on, and tokio from 16 KiB on. The wrapper
-/// that each `Shard::spawn` puts around a task is twice as large as the task.
-const BOXED_TASK_BYTES_MIN: usize = 8 * 1024;
-
 /// A shard's handle on the runtime that the node chose at its start. Shards send each other messages of type `M`.
 pub struct RuntimeSys<M>(Either<GlommioSys<M>, TokioSys<M>>);
 
@@ -68,14 +64,10 @@ impl<M: Send + 'static> RuntimeSys<M> {
         map_both!(&self.0, sys => sys.stop_requested())
     }
 
-    /// Large tasks share one copy of the runtimes' task code. Small ones are not boxed, which would add an allocation.
-    fn spawn_task<Task: Future<Output = ()> + 'static>(&self, name: &'static str, task: Task) {
-        if const { size_of::<Task>() >= BOXED_TASK_BYTES_MIN } {
-            let task: Pin<Box<dyn Future<Output = ()>>> = Box::pin(task);
-            for_both!(&self.0, sys => sys.spawn(name, task));
-        } else {
-            for_both!(&self.0, sys => sys.spawn(name, task));
-        }
+    /// All tasks share one copy of the runtimes' task code, which has 16 KB. Glommio would box the large ones anyway.
+    #[inline(never)]
+    fn spawn_boxed(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()>>>) {
+        for_both!(&self.0, sys => sys.spawn(name, task));
     }
 }
 
@@ -111,7 +103,7 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + 'static) {
-        self.spawn_task(name, task);
+        self.spawn_boxed(name, Box::pin(task));
     }
 
     fn yield_now(&self) -> impl Future<Output = ()> + 'static {
