@@ -64,7 +64,8 @@ fn datetime(text: &str) -> Option<Timestamp> {
     // Commands ignore the colons of an offset of up to 18 hours, and take a third digit as its minutes.
     let start = text.rfind(['+', '-']).filter(|at| text[..*at].contains(':')).map_or(text.len(), |sign| sign + 1);
     let (front, offset) = text.split_at(start);
-    let period = match offset.replace(':', "").split_at_checked(2) {
+    let zero = if offset.find(':') == Some(1) { "0" } else { "" };
+    let period = match [zero, offset].concat().replace(':', "").split_at_checked(2) {
         Some((hours, minutes)) if hours <= "18" => parse_period(&format!("{front}{hours}{minutes:0>2}")),
         _ => parse_period(text),
     };
@@ -129,6 +130,7 @@ mod tests {
             ("2000-02-29T12:00:00Z", 951_825_600_000),
             ("2025-10-09T08:53:30.5", 1_760_000_010_500),
             ("2025-10-09T10:53:30+02:00", 1_760_000_010_000),
+            ("2025-10-09T09:53:30+1:00", 1_760_000_010_000),
             ("2025-10-09T10:53:30+0200", 1_760_000_010_000),
             ("2025-10-09T03:53:30-05", 1_760_000_010_000),
             ("1969-12-31T23:59:59.999", -1),
