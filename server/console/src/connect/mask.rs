@@ -17,8 +17,8 @@ const HIDDEN: &str = "[hidden]";
 static PHRASES: LazyLock<HashMap<&str, Vec<Vec<&str>>>> = LazyLock::new(|| {
     let mut phrases = HashMap::<_, Vec<_>>::new();
     for line in include_str!("phrases.txt").lines() {
-        let words: Vec<_> = line.split(' ').collect();
-        phrases.entry(words[0]).or_default().push(words);
+        let first = line.split(' ').next().unwrap_or_default();
+        phrases.entry(first).or_default().push(line.split(' ').collect());
     }
     phrases
 });
@@ -81,17 +81,17 @@ impl Settings {
         let mut shown = Vec::new();
         let mut shown_until = 0;
         let mut previous = "";
-        for (at, token) in line.split_whitespace().enumerate() {
-            let rest = &words[at..];
-            let phrases = PHRASES.get(rest[0]).into_iter().flatten().filter(|phrase| rest.starts_with(phrase));
-            let stands_alone = is_error_code(previous, rest[0]) || self.is_identifier(without_punctuation(token));
-            let known = &rest[..phrases.map(Vec::len).max().unwrap_or(usize::from(stands_alone))];
-            let may_be_value = known.iter().flat_map(|it| words_of(it)).all(|word| self.words.contains(word));
+        for (at, (token, &word)) in line.split_whitespace().zip(&words).enumerate() {
+            let rest = words.get(at..).unwrap_or_default();
+            let phrases = PHRASES.get(word).into_iter().flatten().filter(|phrase| rest.starts_with(phrase));
+            let stands_alone = is_error_code(previous, word) || self.is_identifier(without_punctuation(token));
+            let known = phrases.map(Vec::len).max().unwrap_or(usize::from(stands_alone));
+            let may_be_value = rest.iter().take(known).flat_map(|it| words_of(it)).all(|it| self.words.contains(it));
             if !may_be_value {
-                shown_until = shown_until.max(at + known.len());
+                shown_until = shown_until.max(at + known);
             }
             shown.push(if at < shown_until || token == "…" { token } else { HIDDEN });
-            previous = rest[0];
+            previous = word;
         }
         shown.dedup_by(|a, b| *a == HIDDEN && *b == HIDDEN);
         shown.join(" ")
