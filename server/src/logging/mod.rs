@@ -32,7 +32,7 @@ pub(crate) mod loggers {
     pub(crate) const ON_DEMAND: &str = "corelane::told";
 }
 
-/// The loggers that a broker has besides the root: a path of this crate and all below it, or one of [`loggers`].
+/// The loggers that a broker has besides the root: a path of this crate and all below it, or one of `loggers`.
 pub const LOGGERS: &[&str] = &[
     loggers::ON_DEMAND,
     "corelane_server",

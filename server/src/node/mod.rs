@@ -1,6 +1,6 @@
 //! The life of a node: start, serve, stop.
 //!
-//! Shard 0 starts first, and locks the data directories. The [control thread](control) reads the metadata log and
+//! Shard 0 starts first, and locks the data directories. The control thread reads the metadata log and
 //! publishes the catalog. Each shard then opens its partitions. The first client is accepted only when all shards are
 //! done. A stop reverses this order. The files change in this order:
 //!

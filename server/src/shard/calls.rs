@@ -6,7 +6,7 @@
 //! connection in order.
 //!
 //! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while no ring
-//! is full. Messages that still find their ring full wait in the [outbox](crate::outbox).
+//! is full. Messages that still find their ring full wait in the outbox.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -153,7 +153,7 @@ macro_rules! calls {
 calls! { <File>
     /// Appends batches, in order. One result for each; a timeout for those that are not acknowledged by the deadline.
     Append(Vec<AppendItem>, Option<Monotonic>) -> Vec<AppendResult>;
-    /// Plans a read for the broker's own use. Clients read through [subscriptions](crate::subscription).
+    /// Plans a read for the broker's own use. Clients read through subscriptions.
     Read(Box<ReadItem>) -> Box<ReadResult<File>>;
     /// Looks offsets up by timestamp. One result for each item.
     List(Vec<ListItem>) -> Vec<ListResult>;

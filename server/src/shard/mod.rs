@@ -1,6 +1,6 @@
 //! The base of one shard: its partitions, its copy of the metadata, and its calls to the other shards.
 //!
-//! Each [service](crate::services) holds a [`Shard`], and the shard knows none of them.
+//! Each service holds a `Shard`, and the shard knows none of them.
 
 mod brokers;
 pub mod calls;

@@ -1,6 +1,6 @@
 //! [`Sys`] with io_uring: a glommio executor and a ring of our own for each shard.
 //!
-//! Requests arrive through [`ring`] and [`net`]. The driver in [`shard`] wakes all tasks of a shard.
+//! Requests arrive through `ring` and `net`. The driver in `shard` wakes all tasks of a shard.
 
 mod buffers;
 mod file;

@@ -1,6 +1,6 @@
 //! The code that both Linux runtimes share: files, sockets, mail between shards, helper threads, clocks and signals.
 //!
-//! Nothing here depends on io_uring or on an executor. An operation that has to wait uses its shard through [`Host`].
+//! Nothing here depends on io_uring or on an executor. An operation that has to wait uses its shard through `Host`.
 
 pub(super) mod address;
 pub(super) mod clock;
