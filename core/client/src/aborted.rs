@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use corelane_core::base::{Offset, ProducerId};
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::fetch_response::PartitionData;
 use corelane_core::record::{Batch, ControlType};
 
@@ -21,7 +22,7 @@ impl Aborted {
     pub fn new(part: &PartitionData) -> Self {
         let listed = part.aborted_transactions.as_deref().unwrap_or_default();
         let mut upcoming: Vec<_> = listed.iter().map(|entry| (entry.first_offset, entry.producer_id)).collect();
-        upcoming.sort_unstable_by(|a, b| b.cmp(a));
+        upcoming.compact_sort_by(|a, b| b.cmp(a));
         Self { upcoming, open: BTreeSet::new() }
     }
 

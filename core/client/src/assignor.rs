@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use corelane_core::base::PartitionIndex;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::records::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, consumer_protocol_assignment as assignment,
     consumer_protocol_subscription as subscribed,
@@ -89,7 +90,7 @@ pub(crate) fn encode_subscription(subscription: &Subscription) -> Result<Bytes, 
 /// The bytes are malformed.
 pub fn decode_subscription(bytes: Bytes) -> Result<Subscription, DecodeError> {
     let subscription: ConsumerProtocolSubscription = read(bytes)?;
-    let topics = subscription.topics.iter().map(ToString::to_string).collect();
+    let topics = subscription.topics.iter().map(ToString::to_string).collect_set();
     let owned = subscription.owned_partitions.into_iter().map(|topic| (topic.topic, topic.partitions));
     let in_user_data = || {
         let bytes: [u8; 4] = subscription.user_data.as_deref()?.try_into().ok()?;
@@ -107,7 +108,7 @@ fn by_topic(partitions: impl Iterator<Item = (KafkaString, Vec<i32>)>) -> Assign
     for (topic, indexes) in partitions {
         let of_topic = assignment.entry(topic.to_string()).or_default();
         of_topic.extend(indexes.into_iter().map(PartitionIndex));
-        of_topic.sort_unstable();
+        of_topic.compact_sort();
         of_topic.dedup();
     }
     assignment
@@ -156,7 +157,7 @@ pub fn range_assignment(
     partition_counts: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, Assignment> {
     let mut assigned: BTreeMap<String, Assignment> =
-        members.keys().map(|member| (member.clone(), Assignment::new())).collect();
+        members.keys().map(|member| (member.clone(), Assignment::new())).collect_map();
     for (topic, count) in partition_counts {
         let wanting: Vec<&String> =
             members.iter().filter(|(_, wanted)| wanted.topics.contains(topic)).map(|(member, _)| member).collect();

@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use super::error::check;
 use super::request::{RequestId, Target};
 use corelane_core::base::Monotonic;
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::CLIENT_FRAME_BYTES_MAX;
 use corelane_core::protocol::messages::api_versions_response::FinalizedFeatureKey;
 use corelane_core::protocol::messages::{
@@ -374,7 +375,7 @@ impl Connection {
             body.first_chunk::<2>().is_some_and(|code| *code == ErrorCode::UNSUPPORTED_VERSION.0.to_be_bytes());
         let response = decode(if refused { 0 } else { version }).map_err(ConnectionError::Decode)?;
         let versions: BTreeMap<i16, RangeInclusive<i16>> =
-            response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect();
+            response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect_map();
         if refused && version > 0 {
             let theirs = versions.get(&(ApiKey::ApiVersions as i16)).map_or(0, |range| *range.end());
             self.request_versions(theirs.clamp(0, version - 1), deadline);
@@ -382,7 +383,7 @@ impl Connection {
         }
         check(response.error_code).map_err(ConnectionError::Versions)?;
         let level = |feature: &FinalizedFeatureKey| (feature.name.to_string(), feature.max_version_level);
-        self.features = response.finalized_features.iter().map(level).collect();
+        self.features = response.finalized_features.iter().map(level).collect_map();
         self.versions = Some(versions);
         self.log_in(deadline);
         self.flush_waiting();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::PartitionIndex;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest, StreamsGroupDescribeRequest,
     consumer_group_describe_response as consumer, streams_group_describe_response as streams,
@@ -123,7 +124,7 @@ impl GroupDescription {
     /// The input topics of a streams group.
     #[must_use]
     pub fn source_topics(&self) -> BTreeSet<&String> {
-        self.subtopologies.values().flat_map(|part| &part.sources).collect()
+        self.subtopologies.values().flat_map(|part| &part.sources).collect_set()
     }
 }
 
@@ -147,10 +148,10 @@ fn only<T>(groups: Vec<T>) -> Result<T, RequestError> {
 
 fn assignment(parts: impl Iterator<Item = (KafkaString, Vec<i32>)>) -> Assignment {
     let sorted = |mut numbers: Vec<i32>| {
-        numbers.sort_unstable();
+        numbers.compact_sort();
         numbers.into_iter().map(PartitionIndex).collect()
     };
-    parts.map(|(name, numbers)| (name.to_string(), sorted(numbers))).collect()
+    parts.map(|(name, numbers)| (name.to_string(), sorted(numbers))).collect_map()
 }
 
 impl MemberDescription {
@@ -241,7 +242,7 @@ impl DescribeGroup for ShareGroupDescribeRequest {
     fn description(response: Self::Response) -> Result<GroupDescription, RequestError> {
         let mut group = only(response.groups)?;
         refusal(group.error_code, group.error_message)?;
-        group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+        group.members.compact_sort_by(|a, b| a.member_id.cmp(&b.member_id));
         let members = group.members.into_iter().map(|member| {
             let topics = member.assignment.topic_partitions.into_iter();
             MemberDescription {
@@ -293,7 +294,7 @@ impl DescribeGroup for StreamsGroupDescribeRequest {
             assignment_epoch: Some(group.assignment_epoch),
             members: members.collect(),
             topology_epoch,
-            subtopologies: parts.iter().map(|part| (part.subtopology_id.to_string(), subtopology(part))).collect(),
+            subtopologies: parts.iter().map(|part| (part.subtopology_id.to_string(), subtopology(part))).collect_map(),
         })
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::error::check;
 use corelane_core::base::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::MetadataResponse;
 
@@ -138,7 +139,7 @@ impl ClusterMetadata {
                 let port = u16::try_from(broker.port).ok()?;
                 Some((broker.node_id, Address { host: broker.host.to_string(), port }))
             })
-            .collect();
+            .collect_map();
         self.controller = (response.controller_id >= NodeId(0)).then_some(response.controller_id);
         self.cluster_id = response.cluster_id.as_ref().map(ToString::to_string);
         for topic in &response.topics {
@@ -155,7 +156,7 @@ impl ClusterMetadata {
                         in_sync: partition.isr_nodes.clone(),
                     })
                     .collect();
-                partitions.sort_by_key(|partition| partition.index);
+                partitions.compact_sort_by_key(|partition| partition.index);
                 TopicMetadata { name: name.to_string(), id: topic.topic_id, is_internal: topic.is_internal, partitions }
             });
             self.topics.insert(name.to_string(), known);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::assignor::{Assignment, Subscription};
 use corelane_core::base::PartitionIndex;
+use corelane_core::compact::CompactCollect;
 
 /// The limit on rounds that move partitions to less loaded members. One is enough if all members have the same
 /// subscription. Otherwise the result after the last round is valid and almost balanced.
@@ -62,7 +63,7 @@ impl Table {
         for (topic, wanting) in wanting {
             let pool = *numbers.entry(wanting).or_insert_with_key(|wanting| {
                 wanting.iter().for_each(|member| pools_of[*member].push(pools.len()));
-                pools.push(wanting.iter().map(|member| (0, *member)).collect::<Pool>());
+                pools.push(wanting.iter().map(|member| (0, *member)).collect_set());
                 pools.len() - 1
             });
             pool_of.insert(topic.clone(), pool);
@@ -154,9 +155,9 @@ impl Table {
             .values()
             .flat_map(|subscription| &subscription.owned)
             .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))
-            .collect();
+            .collect_set();
         let mut assignments: BTreeMap<String, Assignment> =
-            members.keys().map(|member| (member.clone(), Assignment::new())).collect();
+            members.keys().map(|member| (member.clone(), Assignment::new())).collect_map();
         for (partition, owner) in self.partitions.iter().zip(&self.owners) {
             let Some(member) = owner.and_then(|owner| self.names.get(owner)) else { continue };
             if owned.contains(&(&partition.0, partition.1)) && !owns(member, partition) {

@@ -21,7 +21,7 @@ pub(crate) fn all(messages: &[Message], records: &[Message]) -> String {
             let _ = writeln!(list, "Codec::of::<corelane_protocol::{root}::{}>(),", message.name);
         }
     }
-    // `inline` leaves the machine code to the tests that call these. `cargo build` of the workspace has the feature too.
+    // `inline` leaves the machine code to the tests that call these. A build of the workspace has the feature too.
     let _ = writeln!(
         out,
         "/// Every message and record.\n#[inline]\n#[must_use]\npub fn codecs() -> Vec<Codec> {{\nvec![\n{list}]\n}}

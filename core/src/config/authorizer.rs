@@ -1,8 +1,7 @@
 //! Settings of the authorizer. There is one, Kafka's `StandardAuthorizer`; `security::acl` has its rules.
 
-use std::collections::BTreeSet;
-
 use super::broker::Reader;
+use crate::compact::CompactCollect;
 use crate::security::acl::AclRules;
 
 const CLASS: &str = "authorizer.class.name";
@@ -39,7 +38,7 @@ impl Reader {
         }
         let text = self.text(SUPER_USERS).to_owned();
         let named = text.split(';').map(str::trim).filter(|name| !name.is_empty());
-        let super_users: BTreeSet<String> = named.map(str::to_owned).collect();
+        let super_users = named.map(str::to_owned).collect_set();
         if let Some(wrong) = super_users.iter().find(|name| !name.contains(':')) {
             self.fail(SUPER_USERS, format!("`{wrong}` has no type; write User:{wrong}, with semicolons between users"));
         } else if text.contains(",User:") {

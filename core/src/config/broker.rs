@@ -18,10 +18,11 @@ use super::security::{self, LISTENER_PREFIX, ListenerSecurity};
 use super::throttled::ReplicationRates;
 use super::web::{CONNECT_PREFIX, WebConfig};
 use crate::base::NodeId;
+use crate::compact::CompactCollect;
 use crate::metadata::SnapshotRules;
 use crate::quota::{ConnectionLimits, Window};
 use crate::security::acl::AclRules;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// Largest `node.id` of a node with core-direct listeners, where broker ids combine it with the shard's number.
@@ -264,7 +265,7 @@ impl BrokerConfig {
         let fitting = |settings: &BTreeMap<String, String>, for_all| {
             let stored =
                 |(name, value): (&String, &String)| Some((name.clone(), dynamic::stored(name, value, for_all)?));
-            settings.iter().filter_map(stored).collect()
+            settings.iter().filter_map(stored).collect_map()
         };
         let mut changed = Self { dynamic: fitting(own, false), dynamic_default: fitting(of_all, true), ..self.clone() };
         changed.producer_id_expiration_ms =
@@ -285,7 +286,7 @@ impl BrokerConfig {
     /// Every name that is set by any source.
     pub(super) fn names_set(&self) -> impl Iterator<Item = &str> {
         let dynamic = self.dynamic.keys().chain(self.dynamic_default.keys());
-        let names: BTreeSet<&str> = self.set.keys().chain(dynamic).map(String::as_str).collect();
+        let names = self.set.keys().chain(dynamic).map(String::as_str).collect_set();
         names.into_iter()
     }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::compact::CompactSort;
 use crate::protocol::ApiError;
 use crate::protocol::ErrorCode;
 
@@ -106,7 +107,7 @@ impl LogLevels {
     pub fn all(&self) -> impl Iterator<Item = (&str, LogLevel)> {
         let others = self.own.keys().map(|logger| (&**logger, self.level(logger).unwrap_or(self.root)));
         let mut all: Vec<(&str, LogLevel)> = others.chain([(ROOT_LOGGER, self.root)]).collect();
-        all.sort_unstable_by_key(|(logger, _)| *logger);
+        all.compact_sort_by_key(|(logger, _)| *logger);
         all.into_iter()
     }
 

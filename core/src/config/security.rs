@@ -12,6 +12,7 @@ use super::listener::Listener;
 use super::properties::{Setting, SettingSource};
 use super::roles::NodeKind;
 use super::sasl::{OF_SASL, SaslConfig};
+use crate::compact::CompactCollect;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -114,7 +115,7 @@ impl ListenerSecurity {
             let Setting { name, value, location } = setting.clone();
             (name.clone(), Given { key: name, value, location })
         };
-        Self { protocol, sasl: None, settings: settings.iter().map(given).collect() }
+        Self { protocol, sasl: None, settings: settings.iter().map(given).collect_map() }
     }
 
     /// Value of a setting for this listener, else for all listeners, else its default. None is Kafka's null.
@@ -201,7 +202,7 @@ impl Reader {
         elements(self.text("listener.security.protocol.map"))
             .filter_map(|entry| entry.rsplit_once(':'))
             .map(|(name, protocol)| (name.trim().to_ascii_uppercase(), protocol.trim().to_ascii_uppercase()))
-            .collect()
+            .collect_map()
     }
 
     /// The security of each of `listeners`. Unsupported settings are reported as errors.
@@ -262,7 +263,7 @@ impl Reader {
         };
         let prefix = listener.settings_prefix();
         let of_all = self.set.iter().filter(|(name, _)| is_of_listeners(name));
-        let mut settings: BTreeMap<_, _> = of_all.map(|(name, value)| (name.clone(), given(name, value))).collect();
+        let mut settings = of_all.map(|(name, value)| (name.clone(), given(name, value))).collect_map();
         let own = self.set.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, key, value)));
         settings.extend(own.map(|(name, key, value)| (name.to_owned(), given(key, value))));
         settings

@@ -7,6 +7,7 @@ use super::definition::elements;
 use super::describe::ConfigSource;
 use super::{BrokerConfig, TopicOverrides};
 use crate::base::{NodeId, PartitionIndex};
+use crate::compact::CompactCollect;
 
 /// The throttled replicas of a topic (`*.replication.throttled.replicas`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +51,7 @@ impl ReplicaList {
             let (partition, broker) = element.split_once(':')?;
             Some((PartitionIndex(partition.parse().ok()?), NodeId(broker.parse().ok()?)))
         };
-        Self::These(elements(text).filter_map(parse).collect())
+        Self::These(elements(text).filter_map(parse).collect_set())
     }
 
     /// Whether the replica of a partition on a broker is one of them.

@@ -6,6 +6,7 @@ use super::definition::elements;
 use super::listener::Listener;
 use super::properties::Setting;
 use super::security::SecurityProtocol;
+use crate::compact::CompactCollect;
 
 /// The value that wins.
 #[must_use]
@@ -24,5 +25,5 @@ pub fn listener_protocols(settings: &[Setting]) -> BTreeMap<String, SecurityProt
         let protocol = SecurityProtocol::parse(mapped.map_or(listener.as_str(), |(_, protocol)| protocol.trim()))?;
         Some((listener.to_ascii_lowercase(), protocol))
     };
-    own.chain(list("controller.listener.names").take(1).map(str::to_owned)).filter_map(with_protocol).collect()
+    own.chain(list("controller.listener.names").take(1).map(str::to_owned)).filter_map(with_protocol).collect_map()
 }

@@ -9,6 +9,7 @@ use super::log_reports::sends_reports;
 use super::requests::Context;
 use super::sessions::registered;
 use crate::base::{PartitionIndex, TopicId, Uuid};
+use crate::compact::{CompactCollect, CompactSort};
 use crate::limits::METADATA_CHANGE_RECORDS_MAX;
 use crate::metadata::{BrokerRegistration, MetadataRecord, Partition, directory};
 use crate::protocol::ErrorCode;
@@ -31,7 +32,7 @@ pub(super) fn is_online(broker: &BrokerRegistration, id: Uuid) -> bool {
 /// The other disks may be full too. Consumers and DeleteRecords then need a leader, and one that changed with each
 /// heartbeat would use up the reserved space.
 pub(super) fn take_offline(changes: &mut Changes<'_>, broker: &BrokerRegistration, reported: &[Uuid]) {
-    let reported: BTreeSet<Uuid> = reported.iter().copied().collect();
+    let reported = reported.iter().copied().collect_set();
     let offline = broker.log_dirs.iter().copied().filter(|id| reported.contains(id));
     let (readable, failed): (Vec<Uuid>, Vec<Uuid>) = offline.partition(|id| reported.contains(&readable_mark(*id)));
     remove_failed(changes, broker, &failed);
@@ -63,13 +64,13 @@ fn remove_failed(changes: &mut Changes<'_>, broker: &BrokerRegistration, failed:
     }
     changes.revise(cause, is_failed);
     // Kafka sorts ids as two signed numbers.
-    log_dirs.sort_unstable_by_key(|id| u128::from_be_bytes(id.0) ^ (1 << 127 | 1 << 63));
+    log_dirs.compact_sort_by_key(|id| u128::from_be_bytes(id.0) ^ (1 << 127 | 1 << 63));
     changes.push(BrokerRegistrationChangeRecord { log_dirs, ..unchanged(broker) });
 }
 
 /// Notes the directories that get no new partitions (KIP-1066).
 pub(super) fn cordon(changes: &mut Changes<'_>, broker: &BrokerRegistration, cordoned: Vec<Uuid>) {
-    let set = |ids: &Vec<Uuid>| ids.iter().copied().collect::<BTreeSet<_>>();
+    let set = |ids: &Vec<Uuid>| ids.iter().copied().collect_set();
     if broker.cordoned_log_dirs.as_ref().map(set) != Some(set(&cordoned)) {
         changes.push(BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned), ..unchanged(broker) });
     }

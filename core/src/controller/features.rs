@@ -3,11 +3,11 @@
 //! Clients and Kafka brokers change their behaviour by the finalized levels, so the controller finalizes only levels
 //! that Corelane serves. A log that Kafka wrote may have others. They stay until an operator turns them off.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::min_isr::elr_start_records;
 use super::topics::Decision;
+use crate::compact::CompactCollect;
 use crate::config::BrokerConfig;
 use crate::metadata::{
     ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, KRAFT_VERSION_DYNAMIC, METADATA_VERSION,
@@ -90,7 +90,7 @@ pub fn update_features(
     config: &BrokerConfig,
 ) -> Decision<Result<(), ApiError>> {
     // The last update of a feature wins.
-    let wanted: BTreeMap<&str, &FeatureUpdate> = updates.iter().map(|update| (update.name.as_str(), update)).collect();
+    let wanted = updates.iter().map(|update| (update.name.as_str(), update)).collect_map();
     let rejected = wanted.values().find_map(|update| Some((update, rejection_reason(image, update, config)?)));
     if let Some((FeatureUpdate { name, level, .. }, why)) = rejected {
         let message = format!(

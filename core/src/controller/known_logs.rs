@@ -12,6 +12,7 @@ use super::log_reports::{LogEnd, LogReport};
 use super::requests::Context;
 use super::sessions::registered;
 use crate::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId, PartitionIndex, TopicId, Uuid};
+use crate::compact::CompactCollect;
 use crate::metadata::{BrokerRegistration, MetadataImage, Partition};
 use crate::protocol::messages::BrokerHeartbeatRequest;
 
@@ -66,7 +67,7 @@ pub(super) struct KnownLogs {
 impl KnownLogs {
     pub(super) fn new(context: &Context<'_>, session_ms: u64) -> Self {
         let fenced = context.image.brokers.values().filter(|broker| broker.fenced);
-        let starting = fenced.map(|broker| (broker.broker_id, context.now.plus_ms(session_ms))).collect();
+        let starting = fenced.map(|broker| (broker.broker_id, context.now.plus_ms(session_ms))).collect_map();
         Self { session_ms, starting, failing: BTreeMap::new(), reports: BTreeMap::new() }
     }
 

@@ -8,6 +8,7 @@ use super::changes::Cause;
 use super::directories::is_online;
 use super::log_reports::are_compared;
 use crate::base::{NodeId, PartitionIndex, TopicId, Uuid};
+use crate::compact::CompactSort;
 use crate::metadata::{MetadataImage, Partition, directory};
 use crate::protocol::records::PartitionChangeRecord;
 
@@ -180,7 +181,7 @@ impl<'a> PartitionChange<'a> {
             return;
         }
         self.elr.extend(&self.before.isr);
-        self.elr.sort_unstable();
+        self.elr.compact_sort();
         self.elr.dedup();
         // A reassignment can leave a removed replica in the ELR. If another one adds it again, its log is empty.
         let is_new = |id: &NodeId| self.replicas.contains(id) && !self.before.replicas.contains(id);

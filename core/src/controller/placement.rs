@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::{LeaderEpoch, NodeId, Uuid};
+use crate::compact::CompactSort;
 use crate::metadata::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use crate::protocol::{ApiError, ErrorCode};
 
@@ -51,7 +52,7 @@ impl<'a> Placement<'a> {
         }
         let nodes: Vec<NodeId> = nodes.iter().map(|id| NodeId(*id)).collect();
         let mut sorted = nodes.clone();
-        sorted.sort_unstable();
+        sorted.compact_sort();
         let mut previous = None;
         for id in sorted {
             if self.image.broker(id).is_none() {

@@ -6,6 +6,7 @@ use corelane_protocol::messages::alter_client_quotas_request::{EntityData, Entry
 use corelane_protocol::{ApiError, ErrorCode, KafkaString};
 
 use super::topics::Decision;
+use crate::compact::CompactCollect;
 use crate::limits::METADATA_CHANGE_RECORDS_MAX;
 use crate::metadata::{MetadataImage, MetadataRecord, quota_record};
 use crate::quota::{CONNECTION_CREATION_RATE, ClientQuotas, QuotaEntity, QuotaKind, UnknownEntityType};
@@ -49,10 +50,10 @@ pub type AlteredQuotas = (Vec<EntityData>, Result<(), ApiError>);
 #[must_use]
 pub fn alter_client_quotas(image: &MetadataImage, entries: &[EntryData]) -> Decision<AlteredQuotas> {
     let parts = |entry: &EntryData| -> BTreeMap<KafkaString, Option<KafkaString>> {
-        entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
+        entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect_map()
     };
     let mut named = BTreeSet::new();
-    let twice: BTreeSet<_> = entries.iter().map(parts).filter(|entity| !named.insert(entity.clone())).collect();
+    let twice = entries.iter().map(parts).filter(|entity| !named.insert(entity.clone())).collect_set();
     let mut decision = Decision { records: Vec::new(), answers: Vec::new() };
     for entry in entries {
         let entity = parts(entry);

@@ -10,6 +10,7 @@ use super::log_reports::are_compared;
 use super::partition_change::{Election, PartitionChange, without};
 use super::requests::Context;
 use crate::base::{NodeId, PartitionIndex};
+use crate::compact::CompactSort;
 use crate::limits::{METADATA_CHANGE_RECORDS_MAX, REPEATS_ANSWERED_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord, Partition, Topic, quoted};
 use crate::protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
@@ -115,7 +116,7 @@ fn check_target(image: &MetadataImage, target: &[NodeId]) -> Result<(), Partitio
         return refuse("an empty replica list.");
     }
     let mut sorted = target.to_vec();
-    sorted.sort_unstable();
+    sorted.compact_sort();
     let mut previous = None;
     for id in sorted {
         if image.broker(id).is_none() {
@@ -130,8 +131,8 @@ fn check_target(image: &MetadataImage, target: &[NodeId]) -> Result<(), Partitio
 
 fn start(change: &mut PartitionChange<'_>, target: Vec<NodeId>) {
     let (mut removing, mut adding) = (without(&change.replicas, &target), without(&target, &change.replicas));
-    removing.sort_unstable();
-    adding.sort_unstable();
+    removing.compact_sort();
+    adding.compact_sort();
     change.replicas = target;
     change.replicas.extend(&removing);
     // As in Kafka, a list of a running reassignment is only replaced by one that is not empty.

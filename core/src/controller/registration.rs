@@ -1,13 +1,12 @@
 //! Brokers and controllers join the cluster, and brokers leave it for good.
 
-use std::collections::BTreeSet;
-
 use super::changes::{Cause, Changes};
 use super::log_reports::sends_reports;
 use super::only_broker::{is_only_broker, is_own_broker, retake_all};
 use super::requests::{Context, Sender};
 use super::sessions::{Sessions, offset_of_last};
 use crate::base::{BrokerEpoch, NodeId, Uuid};
+use crate::compact::CompactCollect;
 use crate::limits::{REGISTERED_NODES_MAX, REGISTRATION_ENTRIES_MAX, REGISTRATION_TEXT_BYTES_MAX};
 use crate::metadata::{
     BrokerRegistration, Endpoint, KRAFT_VERSION, METADATA_VERSION, MetadataImage, MetadataRecord, SupportedFeature,
@@ -191,7 +190,7 @@ fn check_directories(image: &MetadataImage, id: NodeId, directories: &[Uuid]) ->
     let is_reserved = |directory: &Uuid| {
         u64::try_from(u128::from_be_bytes(directory.0)).is_ok_and(|lower| lower.cast_signed() < RESERVED_DIRECTORIES)
     };
-    let distinct: BTreeSet<&Uuid> = directories.iter().collect();
+    let distinct = directories.iter().collect_set();
     let mut foreign = image.brokers.values().filter(|other| other.broker_id != id).flat_map(|other| &other.log_dirs);
     let is_invalid = distinct.len() < directories.len()
         || directories.iter().any(is_reserved)

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::only_broker::is_own_broker;
 use super::requests::Context;
 use crate::base::{BrokerEpoch, Monotonic, NodeId, Offset};
+use crate::compact::CompactCollect;
 use crate::metadata::{BrokerRegistration, MetadataImage};
 
 /// The applied offset of a broker that has not reported one.
@@ -68,7 +69,7 @@ impl Sessions {
             let contact = (!broker.fenced).then_some(context.now);
             (*id, Session { contact, ..Session::inherited(context.image, broker) })
         });
-        Self { timeout_ms, by_broker: by_broker.collect() }
+        Self { timeout_ms, by_broker: by_broker.collect_map() }
     }
 
     pub(super) fn timeout_ms(&self) -> u64 {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::requests::Context;
 use crate::base::{Monotonic, NodeId};
+use crate::compact::CompactCollect;
 
 /// The end of the wait for each broker.
 #[derive(Debug)]
@@ -15,7 +16,7 @@ pub(super) struct Suspects(BTreeMap<NodeId, Monotonic>);
 impl Suspects {
     pub(super) fn inherited(context: &Context<'_>, session_ms: u64) -> Self {
         let fenced = context.image.brokers.values().filter(|it| it.fenced && context.config.cluster.has_fast_failover);
-        Self(fenced.map(|broker| (broker.broker_id, context.now.plus_ms(session_ms))).collect())
+        Self(fenced.map(|broker| (broker.broker_id, context.now.plus_ms(session_ms))).collect_map())
     }
 
     pub(super) fn add(&mut self, broker: NodeId, until: Monotonic) {

@@ -3,8 +3,6 @@
 //! Only a report or an administrator's request causes such an election. Brokers repeat their reports while a partition
 //! has no leader, so neither a dropped record nor the end of a wait needs a timer.
 
-use std::collections::BTreeSet;
-
 use super::best_copy::{Obstacle, Occasion, choose};
 use super::changes::Changes;
 use super::directories::is_online;
@@ -14,6 +12,7 @@ use super::partition_change::Election;
 use super::requests::Context;
 use super::sessions::registered;
 use crate::base::{BrokerEpoch, NodeId, PartitionIndex, TopicId};
+use crate::compact::CompactCollect;
 use crate::limits::LOG_REPORTS_AT_ONCE_MAX;
 use crate::metadata::{ELR_VERSION, MetadataImage, MetadataRecord, Partition, Topic};
 use crate::protocol::ErrorCode;
@@ -32,7 +31,7 @@ pub(super) fn take_reports(
         return (Vec::new(), FetchResponse { error_code: ErrorCode::STALE_BROKER_EPOCH, ..Default::default() });
     };
     let kept = from_request(request).take(LOG_REPORTS_AT_ONCE_MAX).filter(|report| logs.add(image, broker, report));
-    let keys: BTreeSet<_> = kept.map(|report| (report.topic, report.index)).collect();
+    let keys = kept.map(|report| (report.topic, report.index)).collect_set();
     let mut changes = Changes::new(context);
     let mut waiting = Vec::new();
     for key @ (topic_id, index) in keys {

@@ -1,9 +1,8 @@
 //! ListGroups.
 
-use std::collections::BTreeSet;
-
 use super::coordinator::GroupCoordinator;
 use super::message::Answer;
+use crate::compact::CompactCollect;
 use crate::coordinator::RequestId;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::ListGroupsResponse;
@@ -58,6 +57,6 @@ const LISTED_NAMES: [&str; 12] = [
 pub fn short_list_filter(filter: &[KafkaString]) -> Vec<KafkaString> {
     let known = |one: &KafkaString| LISTED_NAMES.into_iter().find(|name| selects(one, name));
     // The empty name stands for all unknown ones. Without it, the filter could become empty and pass every group.
-    let names: BTreeSet<&str> = filter.iter().map(|one| known(one).unwrap_or_default()).collect();
+    let names = filter.iter().map(|one| known(one).unwrap_or_default()).collect_set();
     names.into_iter().map(KafkaString::from_static).collect()
 }

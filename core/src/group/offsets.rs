@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::log_record::CommittedOffset;
 use crate::base::{Offset, PartitionIndex, ProducerId, Uuid};
+use crate::compact::CompactSort;
 use crate::protocol::KafkaString;
 
 /// Estimated memory of a topic, an offset and an in-flight commit, without their strings, in bytes.
@@ -94,7 +95,7 @@ impl Offsets {
         let transactional = topic.transactional.keys().map(|(partition, _)| partition);
         let mut all: Vec<_> =
             topic.committed.keys().chain(transactional).chain(topic.in_flight.keys()).copied().collect();
-        all.sort_unstable();
+        all.compact_sort();
         all.dedup();
         all
     }

@@ -10,6 +10,7 @@ use super::kind::{GroupKind, Reads, Retention};
 use super::log_record::{CommittedOffset, OffsetKey, offset_tombstone};
 use super::message::{Answer, Effect, Request, RequestContext};
 use crate::base::{PartitionIndex, TopicId, Uuid};
+use crate::compact::{CompactCollect, CompactSort};
 use crate::coordinator::{Now, RequestId};
 use crate::limits::{EXPIRY_LOOK_MAX, GROUP_APPENDS_MAX};
 use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -55,7 +56,7 @@ impl GroupCoordinator {
             response.topics.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions });
         }
         // Each tombstone has a copy of the group's id, so a repeated partition must not get a second one.
-        gone.sort_unstable();
+        gone.compact_sort();
         gone.dedup();
         let group_id = request.group_id.clone();
         let answer = Answer::OffsetDelete(response);
@@ -74,7 +75,7 @@ impl GroupCoordinator {
     /// The topics of a request that the group reads.
     fn topics_that_are_read(&self, request: &OffsetDeleteRequest) -> Result<BTreeSet<KafkaString>, ErrorCode> {
         let reads = self.check_offset_delete(&request.group_id)?;
-        Ok(request.topics.iter().map(|topic| &topic.name).filter(|name| reads(name)).cloned().collect())
+        Ok(request.topics.iter().map(|topic| &topic.name).filter(|name| reads(name)).cloned().collect_set())
     }
 
     fn check_offset_delete(&self, group_id: &str) -> Result<Reads<'_>, ErrorCode> {

@@ -1,10 +1,11 @@
 //! Recent changes of topics, so that a group need not check all topics after each metadata change.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::context::GroupContext;
 use crate::base::{Offset, TopicId};
+use crate::compact::CompactCollect;
 use crate::limits::GROUP_TOPIC_CHANGES_MAX;
 use crate::metadata::{MetadataDelta, MetadataImage, Topic, TopicChange};
 use crate::protocol::KafkaString;
@@ -79,8 +80,8 @@ pub(super) fn partition_counts<'a>(
     metadata: &MetadataImage,
     names: impl Iterator<Item = &'a KafkaString>,
 ) -> BTreeMap<TopicId, i32> {
-    let topics = names.collect::<BTreeSet<_>>().into_iter().filter_map(|name| metadata.topic(name));
-    topics.map(|topic| (topic.id, i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))).collect()
+    let topics = names.collect_set().into_iter().filter_map(|name| metadata.topic(name));
+    topics.map(|topic| (topic.id, i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))).collect_map()
 }
 
 /// An FNV-1a hash of topic ids and partition counts.

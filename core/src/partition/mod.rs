@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use crate::base::{FilePosition, LeaderEpoch, Offset, Timestamp};
+use crate::compact::CompactCollect;
 use crate::limits::RECENT_BATCHES_MAX;
 use crate::log::aborted::AbortedTransaction;
 use crate::log::compaction::{CompactedLog, CompactedSegment, CompactionRules, LastBatches};
@@ -629,7 +630,7 @@ impl Partition {
     /// The last batches of its producers, which compaction does not remove.
     #[must_use]
     pub fn last_batches(&self) -> LastBatches {
-        self.producers.iter().map(|(id, entry)| (id, (entry.epoch, entry.last_data_offset()))).collect()
+        self.producers.iter().map(|(id, entry)| (id, (entry.epoch, entry.last_data_offset()))).collect_map()
     }
 
     /// Swaps in a cleaned segment for those at `replaced`, which are adjacent, rolled and synced.

@@ -11,6 +11,7 @@ use super::requests::Purpose;
 use super::voters::{ReplicaKey, entry_of, listeners, majority, names};
 use super::{Address, QuorumRequest, Replica, Trouble, is_metadata_partition, metadata_topic};
 use crate::base::{LeaderEpoch, NodeId, Offset};
+use crate::compact::CompactCollect;
 use crate::metadata::{Voter, VoterEndpoint};
 use crate::protocol::messages::{
     BeginQuorumEpochRequest, BeginQuorumEpochResponse, EndQuorumEpochRequest, EndQuorumEpochResponse, VoteRequest,
@@ -35,7 +36,7 @@ pub(super) struct Ballot {
 
 impl Ballot {
     pub(super) fn of(candidate: NodeId) -> Self {
-        Self { granted: BTreeSet::from([candidate]), rejected: BTreeSet::new() }
+        Self { granted: [candidate].collect_set(), rejected: BTreeSet::new() }
     }
 }
 

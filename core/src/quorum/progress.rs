@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::voters::{ReplicaKey, key_of, names};
 use crate::base::{Monotonic, NodeId, Offset};
+use crate::compact::CompactSort;
 use crate::limits::{METADATA_OBSERVER_EXPIRY_MS, METADATA_OBSERVERS_MAX};
 use crate::metadata::Voter;
 
@@ -116,7 +117,7 @@ impl Followers {
     /// The voters, those with the longest logs first. Among equals, the one that has fetched last is most likely alive.
     pub(super) fn successors(&self) -> Vec<ReplicaKey> {
         let mut voters: Vec<&FollowingVoter> = self.voters.values().collect();
-        voters.sort_by_key(|voter| std::cmp::Reverse((voter.progress.map(|it| it.log_end), voter.contact)));
+        voters.compact_sort_by_key(|voter| std::cmp::Reverse((voter.progress.map(|it| it.log_end), voter.contact)));
         voters.into_iter().map(|voter| voter.key).collect()
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::base::TopicId;
+use crate::compact::{CompactCollect, CompactSort};
 use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage, TopicChange, Touched};
 
 /// The image after some records, and the subjects of those records.
@@ -58,7 +59,7 @@ impl MergedDeltas {
                     (None, None) => continue,
                     (Some(gone), None) => gone.partitions().map(|(index, _)| index).collect(),
                     (_, Some(_)) => {
-                        let both: BTreeSet<_> = earlier.partitions.into_iter().chain(change.partitions).collect();
+                        let both = earlier.partitions.into_iter().chain(change.partitions).collect_set();
                         both.into_iter().collect()
                     }
                 };
@@ -71,7 +72,7 @@ impl MergedDeltas {
     #[must_use]
     pub fn into_delta(self) -> MetadataDelta {
         let mut topics: Vec<TopicChange> = self.topics.into_values().collect();
-        topics.sort_by_key(|change| change.after.is_some());
+        topics.compact_sort_by_key(|change| change.after.is_some());
         MetadataDelta { topics, configs: self.configs.into_iter().collect(), removed: self.removed }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::voters::on_listener;
 use super::{Address, QuorumState, ReplicaConfig};
 use crate::base::{NodeId, Offset, Uuid};
+use crate::compact::CompactCollect;
 use crate::metadata::{RecoveredMetadata, Voter, VoterEndpoint};
 
 /// The traces of earlier runs beside the log.
@@ -66,7 +67,7 @@ pub fn other_controllers(config: &ReplicaConfig, recovered: &RecoveredMetadata) 
         .filter(|endpoint| endpoint.name.eq_ignore_ascii_case(&config.listener))
         .map(|endpoint| Address { host: endpoint.host.to_string(), port: endpoint.port });
     let is_other = |address: &Address| config.endpoints.iter().all(|own| Address::from(own) != *address);
-    named.chain(voters).chain(registered).filter(is_other).collect()
+    named.chain(voters).chain(registered).filter(is_other).collect_set()
 }
 
 /// If this node is the only voter: the voters that the log must name, which are none if they stay in the settings.

@@ -10,6 +10,7 @@ use super::requests::Purpose;
 use super::voters::{entry_of, key_of, listeners, on_listener};
 use super::{Address, QuorumRequest, Replica, Trouble};
 use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
+use crate::compact::CompactSort;
 use crate::limits::{REGISTRATION_ENTRIES_MAX, REGISTRATION_TEXT_BYTES_MAX};
 use crate::metadata::{KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 use crate::protocol::messages::update_raft_voter_request::KRaftVersionFeature;
@@ -162,7 +163,7 @@ impl Replica {
     }
 
     fn propose_voters(&mut self, mut voters: Vec<Voter>) -> Result<Offset, ApiError> {
-        voters.sort_by_key(|voter| voter.id);
+        voters.compact_sort_by_key(|voter| voter.id);
         let Role::Leader(leader) = &mut self.role else { return not_leader() };
         let Some(proposals) = &mut leader.proposals else { return not_leader() };
         leader.voters_end = proposals.propose_voters(voters, self.wall);

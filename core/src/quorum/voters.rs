@@ -1,6 +1,7 @@
 //! Sets of voters. They are in the log (`kraft.version` 1), or in the settings (0) and then have no directory ids.
 
 use crate::base::{NodeId, Uuid};
+use crate::compact::CompactSort;
 use crate::metadata::{Voter, VoterEndpoint};
 
 /// A node id and a directory id. The latter is zero if it is unknown.
@@ -27,7 +28,7 @@ pub(super) fn majority(voters: &[Voter]) -> usize {
 /// The highest value that a majority of the voters has reached.
 pub(super) fn reached_by_majority<T: Ord>(voters: &[Voter], value: impl Fn(&Voter) -> T) -> Option<T> {
     let mut values: Vec<T> = voters.iter().map(value).collect();
-    values.sort_by(|a, b| b.cmp(a));
+    values.compact_sort_by(|a, b| b.cmp(a));
     values.into_iter().nth(majority(voters) - 1)
 }
 

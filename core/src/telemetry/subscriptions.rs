@@ -7,6 +7,7 @@ use std::sync::Arc;
 use regex::RegexSet;
 
 use crate::base::Uuid;
+use crate::compact::CompactCollect;
 use crate::config::list_elements;
 use crate::limits::CLIENT_PATTERN_BYTES_MAX;
 use crate::metadata::{ConfigOverrides, MetadataImage};
@@ -173,7 +174,7 @@ impl Subscriptions {
             wanted.metrics.extend(subscription.metrics.iter().cloned());
         }
         if wanted.metrics.contains(ALL_METRICS) {
-            wanted.metrics = BTreeSet::from([ALL_METRICS.to_owned()]);
+            wanted.metrics = [ALL_METRICS.to_owned()].collect_set();
         }
         let mut hash = crc32c::crc32c(&client.instance.0);
         hash = crc32c::crc32c_append(hash, &wanted.interval_ms.to_be_bytes());

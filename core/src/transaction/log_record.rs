@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::message::{TopicPartition, TransactionVersion};
 use super::state::{Transaction, TransactionState};
 use crate::base::{PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use crate::compact::CompactCollect;
 use crate::coordinator::{LogRecord, record_bytes};
 use crate::protocol::records::transaction_log_value::PartitionsSchema;
 use crate::protocol::records::{TransactionLogKey, TransactionLogValue};
@@ -66,7 +67,7 @@ fn decode_value(value: Bytes) -> Result<Transaction, TransactionRecordError> {
         last_epoch: ProducerEpoch(-1),
         timeout_ms: value.transaction_timeout_ms,
         state,
-        partitions: if state == TransactionState::Empty { Default::default() } else { partitions.collect() },
+        partitions: if state == TransactionState::Empty { Default::default() } else { partitions.collect_set() },
         started: Timestamp(value.transaction_start_timestamp_ms),
         updated: Timestamp(value.transaction_last_update_timestamp_ms),
         version: TransactionVersion::of_level(value.client_transaction_version),

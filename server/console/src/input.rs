@@ -9,6 +9,7 @@ use std::str::FromStr;
 use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::http::StatusCode;
+use corelane_core::compact::CompactCollect;
 use percent_encoding::percent_decode_str;
 
 use crate::failure::{Failure, Result};
@@ -43,7 +44,7 @@ impl Input {
 
     /// The last of repeated fields counts.
     pub(crate) fn of<'a>(fields: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        Self(fields.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        Self(fields.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect_map())
     }
 
     pub(crate) fn without(&self, name: &str) -> Self {

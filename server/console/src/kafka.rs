@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use corelane_client::{Destination, RequestError};
 use corelane_core::base::{NodeId, TopicId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -85,7 +86,7 @@ impl From<MetadataResponseTopic> for Topic {
         Self {
             name: Text::new(topic.name.as_deref().unwrap_or_default()),
             id: topic.topic_id,
-            partitions: partitions.collect(),
+            partitions: partitions.collect_map(),
         }
     }
 }

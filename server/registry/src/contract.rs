@@ -1,5 +1,6 @@
 //! The metadata and the rules of a schema, which Confluent calls its data contract. They are part of its GUID.
 
+use corelane_core::compact::CompactSort;
 use serde_json::{Value, json};
 
 /// The property that Confluent's registry gives a schema whose version the caller chose. It makes the id a new one.
@@ -74,7 +75,7 @@ fn append(value: &Value, out: &mut Vec<u8>) {
 /// Java orders strings by their UTF-16 units.
 fn sorted_set<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut texts: Vec<_> = texts.collect();
-    texts.sort_unstable_by(|one, other| one.encode_utf16().cmp(other.encode_utf16()));
+    texts.compact_sort_by(|one, other| one.encode_utf16().cmp(other.encode_utf16()));
     texts.dedup();
     texts
 }

@@ -1,9 +1,10 @@
 //! Requests on groups go to the coordinator of their group.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::group::{Answer, OFFSETS_TOPIC_NAME, PatternMatches, Request as GroupRequest, RequestContext};
 use corelane_core::metadata::{GROUP_VERSION, GROUP_VERSION_LEVEL};
 use corelane_core::protocol::{ApiError, ErrorCode};
@@ -49,7 +50,7 @@ pub(super) fn check_described_topics<'a>(
     topics: impl Iterator<Item = &'a str>,
 ) -> Result<(), ApiError> {
     let message = "The group has described topic(s) that the client is not authorized to describe.";
-    let mut distinct = topics.collect::<BTreeSet<_>>().into_iter();
+    let mut distinct = topics.collect_set().into_iter();
     distinct.try_for_each(|topic| access.topic(Operation::DESCRIBE, topic)).map_err(|code| ApiError::new(code, message))
 }
 

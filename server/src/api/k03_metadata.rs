@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use corelane_core::base::Uuid;
+use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -165,7 +166,7 @@ async fn create_missing<S: ShardSys>(
     let missing = names.filter(|name| catalog.topic_by_name(name).is_none());
     // Its absence is no secret to a client that may describe it.
     let missing: BTreeSet<String> =
-        missing.filter(|name| access.lists(ResourceType::TOPIC, name)).map(|name| name.to_string()).collect();
+        missing.filter(|name| access.lists(ResourceType::TOPIC, name)).map(|name| name.to_string()).collect_set();
     if missing.is_empty() {
         return BTreeSet::new();
     }

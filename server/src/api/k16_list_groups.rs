@@ -1,5 +1,6 @@
 //! ListGroups: lists the groups of all coordinators of this broker.
 
+use corelane_core::compact::CompactSort;
 use corelane_core::group::short_list_filter;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
@@ -31,6 +32,6 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     if !access.has_cluster(Operation::DESCRIBE) {
         response.groups.retain(|group| access.lists(ResourceType::GROUP, &group.group_id));
     }
-    response.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+    response.groups.compact_sort_by(|a, b| a.group_id.cmp(&b.group_id));
     request.respond(&response)
 }

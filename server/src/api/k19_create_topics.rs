@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::{TopicOverrides, describe_topic};
 use corelane_core::controller::CreatedTopic;
 use corelane_core::metadata::METADATA_TOPIC_NAME;
@@ -50,7 +51,7 @@ pub(super) async fn create<S: ShardSys>(
     rejected.extend(take_throttled(services, request, &mut body).await);
     let mut topics = match shard.call(shard.sys.control(), CreateTopics(body.clone())).await {
         Ok(answers) => {
-            let by_name: BTreeMap<&str, _> = body.topics.iter().map(|topic| (&*topic.name, topic)).collect();
+            let by_name = body.topics.iter().map(|topic| (&*topic.name, topic)).collect_map();
             let mut topics = Vec::with_capacity(answers.len());
             for (name, outcome) in answers {
                 let unopened = match &outcome {
@@ -92,7 +93,7 @@ pub(super) async fn create<S: ShardSys>(
                         let overrides: TopicOverrides = by_name.get(&*name).into_iter()
                             .flat_map(|topic| &topic.configs)
                             .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
-                            .collect();
+                            .collect_map();
                         CreatableTopicResult {
                             name: name.into(),
                             topic_id: created.id,

@@ -2,9 +2,10 @@
 //!
 //! Before the response is sent, the new log start offsets are durable and the followers have deleted the same records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{DELETE_RECORDS_RETRY_MS, DELETE_RECORDS_TRIES_MAX};
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
@@ -58,7 +59,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         directories.extend(deleted.filter_map(|(index, _)| directory_of(name, *index)));
     }
     let written = all_of(directories.iter().map(|directory| write_checkpoints(shard, *directory)).collect()).await;
-    let written: BTreeMap<_, _> = directories.into_iter().zip(written).collect();
+    let written = directories.into_iter().zip(written).collect_map();
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, start)| {
             let start = start.flatten().and_then(|start| {

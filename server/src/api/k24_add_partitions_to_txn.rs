@@ -3,9 +3,10 @@
 //! Up to version 3, clients send it before they write. Later versions are for brokers: a partition leader sends it on
 //! behalf of its producers (KIP-890).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::coordinator::TransactionVerification;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
@@ -48,13 +49,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     // As in Kafka, internal topics take part in transactions on behalf of their coordinators only.
     let is_denied = |name: &str| is_internal_topic(name) || access.topic(Operation::WRITE, name).is_err();
-    let denied: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).filter(|name| is_denied(name)).collect();
+    let denied = topics.iter().map(|topic| &*topic.name).filter(|name| is_denied(name)).collect_set();
     let catalog = services.shard.catalog();
     // Either all partitions are added, or none.
     let added = if denied.is_empty() && has_all(&catalog, topics) {
         let producer = transactions::producer(body.v3_and_below_producer_id, body.v3_and_below_producer_epoch);
-        let partitions: BTreeSet<_> =
-            named(topics).map(|(topic, index)| transactions::partition(topic, index)).collect();
+        let partitions = named(topics).map(|(topic, index)| transactions::partition(topic, index)).collect_set();
         let id = body.v3_and_below_transactional_id.clone();
         let code = transactions::add(services, request, id, producer, partitions).await;
         transactions::known_fence(code, request.version, VERSION_WITH_FENCE)
@@ -84,7 +84,7 @@ async fn serve_leader<S: ShardSys>(
     let catalog = services.shard.catalog();
     // Each verification hashes the transactional id, so a repeated partition is verified only once.
     let is_complete = has_all(&catalog, &body.topics);
-    let distinct: BTreeSet<(&str, i32)> = named(&body.topics).filter(|_| is_complete).collect();
+    let distinct: BTreeSet<(&str, i32)> = named(&body.topics).filter(|_| is_complete).collect_set();
     let verifications = distinct.into_iter().map(|(topic, index)| {
         let verification = TransactionVerification {
             transactional_id: body.transactional_id.clone(),
@@ -99,7 +99,7 @@ async fn serve_leader<S: ShardSys>(
             )
         }
     });
-    let answers: BTreeMap<_, _> = each_of(verifications).await.into_iter().collect();
+    let answers = each_of(verifications).await.into_iter().collect_map();
     let codes = named(&body.topics).map(|(topic, index)| match answers.get(&(topic, index)) {
         Some(answer) => answer.err().unwrap_or(ErrorCode::NONE),
         None if has(&catalog, topic, index) => ErrorCode::OPERATION_NOT_ATTEMPTED,

@@ -1,7 +1,6 @@
 //! AddOffsetsToTxn: adds the offsets of a group to a transaction, for clients that do so before they commit them.
 
-use std::collections::BTreeSet;
-
+use corelane_core::compact::CompactCollect;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -27,7 +26,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Ok((index, _)) => {
             let producer = transactions::producer(body.producer_id, body.producer_epoch);
             let partition = transactions::partition(OFFSETS_TOPIC_NAME, index.0);
-            transactions::add(services, request, body.transactional_id, producer, BTreeSet::from([partition])).await
+            transactions::add(services, request, body.transactional_id, producer, [partition].collect_set()).await
         }
         Err(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
     };

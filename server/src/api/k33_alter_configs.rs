@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::{BROKER, TOPIC, why_idle};
 use corelane_core::controller::ConfigOperation;
 use corelane_core::metadata::ConfigResourceKind;
@@ -41,7 +42,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         _ if shard.forwards_changes() => {
             let answered = forwarded::send(shard, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
-                answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
+                answers
+                    .map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message)))
+                    .collect_map()
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }

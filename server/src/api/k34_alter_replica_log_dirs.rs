@@ -1,10 +1,10 @@
 //! AlterReplicaLogDirs: moves replicas to another data directory. Moves are not implemented, so only a replica's
 //! current directory is accepted.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use corelane_core::base::PartitionIndex;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -27,8 +27,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     // With one directory every replica is in it.
     let has_choice = allowed.is_ok() && directories.0.len() > 1;
     let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
-    let locations: BTreeMap<_, _> =
-        checkpoint_offsets.iter().map(|log| ((log.topic.as_str(), log.index.0), log.directory)).collect();
+    let locations =
+        checkpoint_offsets.iter().map(|log| ((log.topic.as_str(), log.index.0), log.directory)).collect_map();
     let is_elsewhere =
         |topic: &str, index: i32, target: usize| locations.get(&(topic, index)).is_some_and(|it| *it != target);
     let mut results = Vec::new();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::limits::{RESUME_FREE_BYTES, TOPIC_NAME_BYTES_MAX};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_log_dirs_response::{
@@ -28,7 +29,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         // No topic has a longer name, and it would be compared once for each partition.
         let topics = topics.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX);
         let named = topics.flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)));
-        named.collect()
+        named.collect_set()
     });
     let start = Arc::clone(&shard.catalog().start);
     let mut topics: Vec<BTreeMap<String, Vec<DescribeLogDirsPartition>>> =
@@ -67,7 +68,7 @@ async fn describe<S: ShardSys>(
             .into_iter()
             .filter(|_| space.is_some())
             .map(|(name, mut partitions)| {
-                partitions.sort_by_key(|partition| partition.partition_index);
+                partitions.compact_sort_by_key(|partition| partition.partition_index);
                 DescribeLogDirsTopic { name: name.into(), partitions }
             })
             .collect(),

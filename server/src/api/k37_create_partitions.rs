@@ -1,7 +1,6 @@
 //! CreatePartitions: adds partitions to topics.
 
-use std::collections::BTreeMap;
-
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use corelane_core::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -87,7 +86,7 @@ async fn take_throttled<S: ShardSys>(
     let shard = &services.shard;
     let Ok(answers) = shard.call(shard.sys.control(), CreatePartitions(tried)).await else { return Vec::new() };
     let catalog = shard.catalog();
-    let counts: BTreeMap<&str, i32> = body.topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
+    let counts = body.topics.iter().map(|topic| (&*topic.name, topic.count)).collect_map();
     let possible = answers.into_iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(name, _)| {
         let wanted = *counts.get(&*name)?;
         let before = catalog.topic_by_name(&name)?.image.partition_count();

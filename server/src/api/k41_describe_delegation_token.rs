@@ -1,8 +1,7 @@
 //! DescribeDelegationToken: lists tokens with their HMACs, which are passwords. A client sees the tokens that it owns
 //! or may renew. It needs an ACL to see others.
 
-use std::collections::BTreeSet;
-
+use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::may_renew;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_delegation_token_response::{
@@ -33,7 +32,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let client = request.peer.principal().to_string();
     let owners = body.owners.map(|owners| {
         let names = owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name));
-        names.collect::<BTreeSet<_>>()
+        names.collect_set()
     });
     let access = services.security.access(request);
     let catalog = shard.catalog();

@@ -1,11 +1,10 @@
 //! AlterUserScramCredentials: sets and deletes SCRAM credentials (KIP-554). Changes apply to later logins, and existing
 //! sessions continue.
 
-use std::collections::BTreeSet;
-
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use corelane_core::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
-use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
+use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
@@ -18,7 +17,7 @@ use crate::shard::calls::AlterScramCredentials;
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterUserScramCredentialsRequest = request.decode()?;
     let deleted = body.deletions.iter().map(|deletion| deletion.name.clone());
-    let users: BTreeSet<KafkaString> = deleted.chain(body.upsertions.iter().map(|set| set.name.clone())).collect();
+    let users = deleted.chain(body.upsertions.iter().map(|set| set.name.clone())).collect_set();
     if let Err(error_code) = services.security.access(request).cluster(Operation::ALTER) {
         let refused =
             |user| AlterUserScramCredentialsResult { user, error_code, error_message: Some(words(error_code).into()) };

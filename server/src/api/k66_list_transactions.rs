@@ -1,6 +1,7 @@
 //! ListTransactions: lists the transactional ids of all coordinators of this broker (KIP-664, KIP-1152).
 
 use corelane_core::base::ProducerId;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::limits::PATTERN_MATCHES_AT_ONCE_MAX;
 use corelane_core::pattern;
 use corelane_core::protocol::ErrorCode;
@@ -33,11 +34,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let (mut states, unknown_state_filters): (Vec<_>, _) =
         body.state_filters.into_iter().partition(|name| TransactionState::of_name(name).is_some());
     // Duplicates are removed because each transaction is compared with each state.
-    states.sort_unstable();
+    states.compact_sort();
     states.dedup();
     let filter = ListFilter {
         states,
-        producers: body.producer_id_filters.into_iter().map(ProducerId).collect(),
+        producers: body.producer_id_filters.into_iter().map(ProducerId).collect_set(),
         open_for_ms: (body.duration_filter >= 0).then_some(body.duration_filter),
     };
     let mut response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
@@ -65,6 +66,6 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             });
         (_, _, response.transaction_states) = searched.await;
     }
-    response.transaction_states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    response.transaction_states.compact_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     request.respond(&response)
 }

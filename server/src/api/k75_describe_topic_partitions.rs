@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use corelane_core::base::PartitionIndex;
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::DESCRIBE_PARTITIONS_MAX;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
@@ -36,7 +37,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let access = services.security.access(request);
     let (names, denied): (BTreeSet<String>, BTreeSet<String>) = if body.topics.is_empty() {
         let names = catalog.image.topics_from(&first_topic).map(|topic| topic.name.to_string());
-        (names.filter(|name| access.lists(ResourceType::TOPIC, name)).collect(), BTreeSet::new())
+        (names.filter(|name| access.lists(ResourceType::TOPIC, name)).collect_set(), BTreeSet::new())
     } else {
         let names = body.topics.iter().map(|topic| topic.name.to_string()).filter(|name| *name >= first_topic);
         names.partition(|name| access.topic(Operation::DESCRIBE, name).is_ok())

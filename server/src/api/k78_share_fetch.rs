@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use corelane_core::base::{Monotonic, PartitionIndex};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use corelane_core::protocol::wire::STAND_IN_BYTES_MAX;
 use corelane_core::protocol::{ApiError, ErrorCode};
@@ -115,7 +116,7 @@ fn take_partitions(body: &mut ShareFetchRequest) -> NamedPartitions {
 fn forgotten(body: &ShareFetchRequest) -> BTreeSet<PartitionKey> {
     let topics = body.forgotten_topics_data.iter().filter(|_| body.share_session_epoch != INITIAL_EPOCH);
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
-    partitions.map(|(topic, index)| PartitionKey { topic, index: PartitionIndex(index) }).collect()
+    partitions.map(|(topic, index)| PartitionKey { topic, index: PartitionIndex(index) }).collect_set()
 }
 
 impl<S: ShardSys> ShareFetch<'_, S> {

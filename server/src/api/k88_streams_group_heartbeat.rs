@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use corelane_core::compact::CompactCollect;
 use corelane_core::group::{StreamsHeartbeatAnswer, topology_topics};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_core::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbeatRequest};
@@ -113,13 +114,13 @@ async fn create<S: ShardSys>(services: Rc<Services<S>>, request: Request, topics
         Ok(k19_create_topics::create(&services, &request, body).await)
     };
     let reasons: BTreeMap<&str, &str> = match &results {
-        Err(error) => names.iter().map(|name| (name.as_str(), error.message.as_str())).collect(),
+        Err(error) => names.iter().map(|name| (name.as_str(), error.message.as_str())).collect_map(),
         // Another shard may have created a topic first.
         Ok(results) => results
             .iter()
             .filter(|it| !it.error_code.is_none() && it.error_code != ErrorCode::TOPIC_ALREADY_EXISTS)
             .map(|it| (it.name.as_str(), it.error_message.as_deref().unwrap_or(it.error_code.message())))
-            .collect(),
+            .collect_map(),
     };
     if let Some((&topic, &reason)) = reasons.first_key_value() {
         tracing::warn!(topic, reason, count = reasons.len(), "internal topics of a streams group were not created");

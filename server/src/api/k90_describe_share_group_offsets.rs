@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::{Offset, PartitionIndex, TopicId, Uuid};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::group::ListStatePartitions;
 use corelane_core::protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup as RequestGroup, DescribeShareGroupOffsetsRequestTopic as RequestTopic,
@@ -43,7 +44,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     let lagging =
         summaries.iter().flatten().filter(|(_, it)| request.version >= VERSION_WITH_LAG && it.is_ok_and(has_lag));
-    let ends = services.coordination.high_watermarks(lagging.map(|(key, _)| *key).collect()).await;
+    let ends = services.coordination.high_watermarks(lagging.map(|(key, _)| *key).collect_set()).await;
     for (group, summaries) in groups.iter_mut().zip(&summaries) {
         for topic in &mut group.topics {
             for partition in &mut topic.partitions {
@@ -120,11 +121,11 @@ async fn read_summaries<S: ShardSys>(
     if keys.is_empty() {
         return BTreeMap::new();
     }
-    keys.sort_unstable();
+    keys.compact_sort();
     keys.dedup();
     let partitions = keys.iter().map(|&PartitionKey { topic, index }| StatePartition { topic, index }).collect();
     let summaries = services.coordination.share_state.summaries(&group.group_id, partitions, retries).await;
-    keys.into_iter().zip(summaries).map(|(key, summary)| (key, summary.map_err(|error| error.code))).collect()
+    keys.into_iter().zip(summaries).map(|(key, summary)| (key, summary.map_err(|error| error.code))).collect_map()
 }
 
 fn has_lag(summary: Summary) -> bool {

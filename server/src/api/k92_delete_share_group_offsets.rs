@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::Uuid;
+use corelane_core::compact::CompactCollect;
 use corelane_core::group::{ChangeOffsets, OffsetsChange};
 use corelane_core::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use corelane_core::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
@@ -41,11 +42,11 @@ async fn delete<S: ShardSys>(
         catalog.image.topic_id(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     };
     let ids: Vec<_> = body.topics.iter().map(|topic| resolve(&topic.topic_name)).collect();
-    let change = OffsetsChange::Delete(ids.iter().flatten().copied().collect());
+    let change = OffsetsChange::Delete(ids.iter().flatten().copied().collect_set());
     let deletion = ChangeOffsets { group_id: body.group_id.clone(), change };
     let failures = coordinator::call(&services.shard, request, &body.group_id, deletion).await?.into_iter();
     let failures: BTreeMap<_, (ErrorCode, KafkaString)> =
-        failures.map(|(partition, error)| (partition.topic, (error.code, error.message.into()))).collect();
+        failures.map(|(partition, error)| (partition.topic, (error.code, error.message.into()))).collect_map();
     let responses = body.topics.into_iter().zip(ids).map(|(topic, id)| {
         let topic_name = topic.topic_name;
         let (error_code, message) = match id.map(|id| (id, failures.get(&id))) {

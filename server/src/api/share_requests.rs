@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use corelane_core::base::{Offset, PartitionIndex, ShardId, TopicId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::SHARE_MEMBER_ID_LENGTH_MAX;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
@@ -97,7 +98,7 @@ impl NamedPartitions {
             }
             (partition, owner.err().map(error_of))
         });
-        results.collect()
+        results.collect_map()
     }
 }
 

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex};
+use corelane_core::compact::CompactSort;
 use corelane_core::metadata::Topic;
 
 /// The rank of each partition of a topic, by its index.
@@ -25,7 +26,7 @@ impl PartitionRanks {
     /// Adds partitions that have these preferred leaders.
     fn with(&self, leaders: impl Iterator<Item = Option<NodeId>>) -> Self {
         let mut new: Vec<_> = leaders.zip(self.0.len()..).collect();
-        new.sort_unstable();
+        new.compact_sort();
         let mut ranks = self.0.to_vec();
         ranks.resize(self.0.len() + new.len(), 0);
         for ((_, index), rank) in new.into_iter().zip(self.0.len()..) {

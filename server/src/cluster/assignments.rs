@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
+use corelane_core::compact::CompactCollect;
 use corelane_core::controller::log_reports::takes_reports;
 use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_TIMEOUT_MS, LOSS_REPORT_MS_MAX};
 use corelane_core::metadata::{MetadataImage, Partition, directory};
@@ -156,7 +157,7 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
 
 /// The replicas of this node that have neither a log nor a directory in the metadata.
 fn uncreated(image: &MetadataImage, node: NodeId, logs: &[CheckpointOffsets]) -> Vec<(TopicId, PartitionIndex)> {
-    let created: BTreeSet<(&str, PartitionIndex)> = logs.iter().map(|log| (&*log.topic, log.index)).collect();
+    let created: BTreeSet<(&str, PartitionIndex)> = logs.iter().map(|log| (&*log.topic, log.index)).collect_set();
     let mut found = Vec::new();
     for topic in image.topics() {
         for (index, partition) in topic.partitions() {

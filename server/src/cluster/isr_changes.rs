@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use corelane_core::compact::CompactSort;
 use corelane_core::limits::ALTER_PARTITION_CHANGES_MAX;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
@@ -57,7 +58,7 @@ impl IsrChanges {
             merged.topics.extend(next.topics);
             cells.push(cell);
         }
-        merged.topics.sort_by_key(|topic| topic.topic_id);
+        merged.topics.compact_sort_by_key(|topic| topic.topic_id);
         merged.topics.dedup_by(|later, earlier| {
             let is_same = later.topic_id == earlier.topic_id;
             if is_same {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Uuid};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::CONTROLLER_TIMEOUT_MS;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse};
 
@@ -76,7 +77,7 @@ impl<S: ShardSys> Cluster<S> {
 
     /// Triggers an immediate heartbeat when a data directory has failed or recovered.
     pub(crate) fn check_directories(&self, directories: &LogDirectories) {
-        let failing: BTreeSet<Uuid> = directories.failing().map(|directory| directory.id).collect();
+        let failing = directories.failing().map(|directory| directory.id).collect_set();
         if *self.offline.borrow() == failing {
             return;
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::base::Monotonic;
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{CreatedTopic, TopicAnswer};
 use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, FORWARDED_MS_MAX, TOPIC_CREATIONS_MAX};
@@ -53,7 +54,7 @@ impl<S: ShardSys> Cluster<S> {
         shard: &Shard<S>,
         topics: &[CreatableTopic],
     ) -> Vec<TopicAnswer<CreatedTopic>> {
-        let by_name: BTreeMap<&str, &CreatableTopic> = topics.iter().map(|topic| (&*topic.name, topic)).collect();
+        let by_name = topics.iter().map(|topic| (&*topic.name, topic)).collect_map();
         let names: Vec<String> = by_name.keys().map(|name| (*name).to_owned()).collect();
         self.create(shard, &names, |name| by_name[name].clone()).await
     }
@@ -67,7 +68,7 @@ impl<S: ShardSys> Cluster<S> {
         let deadline = shard.sys.now().plus_ms(CONTROLLER_WAIT_MS_MAX);
         let new = self.creations.begin(names, deadline);
         let deadline_of = |name| Some((name, *self.creations.0.borrow().get(name)?));
-        let mut awaited: BTreeMap<&String, Monotonic> = names.iter().filter_map(deadline_of).collect();
+        let mut awaited = names.iter().filter_map(deadline_of).collect_map();
         let answered = (!new.is_empty()).then(|| self.request_topics(shard, new, shape));
         if !self.quorum.leader.is_known() {
             return Vec::new();

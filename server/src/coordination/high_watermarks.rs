@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, ShardId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::ListOffsetsRequest;
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -40,7 +41,7 @@ impl<S: ShardSys> Coordination<S> {
             Leader::Shard(owner) => self.high_watermarks_of_shard(owner, keys).await,
             Leader::Broker(broker) => self.high_watermarks_of_broker(broker, keys).await,
         });
-        all_of(queries.collect()).await.into_iter().flatten().collect()
+        all_of(queries.collect()).await.into_iter().flatten().collect_map()
     }
 
     async fn high_watermarks_of_shard(&self, owner: ShardId, keys: Vec<PartitionKey>) -> HighWatermarks {
@@ -52,7 +53,7 @@ impl<S: ShardSys> Coordination<S> {
             is_follower: false,
         });
         let found = self.shard.call(owner, List(items.collect())).await;
-        keys.into_iter().zip(found).map(|(key, found)| (key, result(found.error, found.offset))).collect()
+        keys.into_iter().zip(found).map(|(key, found)| (key, result(found.error, found.offset))).collect_map()
     }
 
     /// `keys` is sorted.
@@ -72,7 +73,8 @@ impl<S: ShardSys> Coordination<S> {
         let answer = self.shard.call_broker(&self.offset_peers, broker, Replicas::new(), request).await;
         let response =
             answer.inspect_err(|error| tracing::debug!(%broker, %error, "a leader has not listed its offsets"));
-        let mut ends: HighWatermarks = keys.iter().map(|key| (*key, Err(ErrorCode::LEADER_NOT_AVAILABLE))).collect();
+        let mut ends: HighWatermarks =
+            keys.iter().map(|key| (*key, Err(ErrorCode::LEADER_NOT_AVAILABLE))).collect_map();
         for listed in response.iter().flat_map(|response| &response.topics) {
             let Some(topic) = catalog.image.topic_id(&listed.name) else { continue };
             for partition in &listed.partitions {

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::base::{NodeId, ProducerId};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::coordinator::TransactionVerification;
 use corelane_core::limits::VERIFICATION_RETRY_MS;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
@@ -93,7 +94,7 @@ fn marker_results(response: &WriteTxnMarkersResponse, producer: ProducerId) -> B
     let markers = response.markers.iter().filter(|marker| marker.producer_id == producer.0);
     let topics = markers.flat_map(|marker| &marker.topics);
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (&*topic.name, partition)));
-    partitions.map(|(name, partition)| ((name, partition.partition_index), partition.error_code)).collect()
+    partitions.map(|(name, partition)| ((name, partition.partition_index), partition.error_code)).collect_map()
 }
 
 impl<S: ShardSys> Coordination<S> {
@@ -176,7 +177,7 @@ impl Merge for AddPartitionsToTxnRequest {
             match known.topics.iter_mut().find(|known| known.name == topic.name) {
                 Some(known) => {
                     known.partitions.extend(&topic.partitions);
-                    known.partitions.sort_unstable();
+                    known.partitions.compact_sort();
                     known.partitions.dedup();
                 }
                 None => known.topics.push(topic.clone()),

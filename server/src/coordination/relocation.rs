@@ -22,6 +22,7 @@ use std::sync::atomic::Ordering;
 use std::{fmt, io};
 
 use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::coordinator::coordinator_partition;
 use corelane_core::coordinator::relocation::{
     Coordinated, Moved, MovedOffsets, Producer, Survey, batches, copies, follow_offsets, records, tombstones,
@@ -132,7 +133,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         let log_starts =
             checkpoint_offsets.into_iter().filter(|mark| mark.topic == name).map(|mark| (mark.index, mark.log_start));
         let partitions = i32::try_from(topic.image.partition_count()).ok()?;
-        Some(Self { shard, kind, name, id: topic.image.id, partitions, log_starts: log_starts.collect() })
+        Some(Self { shard, kind, name, id: topic.image.id, partitions, log_starts: log_starts.collect_map() })
     }
 
     fn indexes(&self) -> impl Iterator<Item = PartitionIndex> + use<S> {

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::failover::{Detector, Evidence, Suspicion, is_fast_broker, is_fast_controller};
 use corelane_core::metadata::BrokerRegistration;
 
@@ -101,7 +102,7 @@ impl<S: ShardSys> Failover<S> {
     fn update_watches(self: &Rc<Self>, watches: &mut Watches) {
         let is_on = self.shard.has_controller() || (self.has_fast_leader.get() && self.shard.catalog().is_registered());
         let wanted = if is_on { targets::all(&self.shard, &self.quorum) } else { BTreeMap::new() };
-        self.detector.borrow_mut().set_peers(&wanted.iter().map(|(id, it)| (*id, it.broker_epoch)).collect());
+        self.detector.borrow_mut().set_peers(&wanted.iter().map(|(id, it)| (*id, it.broker_epoch)).collect_map());
         watches.retain(|id, (target, end)| {
             let stays = wanted.get(id) == Some(target);
             if !stays {

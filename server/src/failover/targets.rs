@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::{BrokerEpoch, NodeId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
 use corelane_core::failover::{is_fast_broker, is_fast_controller};
 use corelane_core::metadata::{BrokerRegistration, Endpoint};
@@ -40,7 +41,7 @@ pub(super) fn all<S: ShardSys>(shard: &Shard<S>, quorum: &Quorum<S>) -> BTreeMap
             Target { broker_epoch: broker.broker_epoch, route, is_voter: false, is_fast: is_fast_broker(&image, *id) },
         )
     });
-    let mut targets: BTreeMap<NodeId, Target> = brokers.collect();
+    let mut targets = brokers.collect_map();
     targets.extend(quorum.voter_addresses().into_iter().map(|(id, address)| {
         let broker_epoch = image.broker(id).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch);
         let route = Some((address, Login::AsToControllers));

@@ -13,6 +13,7 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::Monotonic;
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{CLIENT_FRAME_BYTES_MAX, CONNECT_ATTEMPT_DELAY_MS};
 use corelane_core::protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{EncodeError, Frame, Reader, Writer, next_frame};
@@ -162,7 +163,8 @@ impl<S: Sys> Channel<S> {
         if !response.error_code.is_none() {
             return Err(io::Error::other(format!("ApiVersions: {}", response.error_code)));
         }
-        self.versions = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect();
+        self.versions =
+            response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect_map();
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, create_partitions};
 use corelane_core::group::OFFSETS_TOPIC_NAME;
@@ -132,7 +133,7 @@ pub(crate) fn mend(
     }
     let resource = ConfigResource { kind: ConfigResourceKind::TOPIC, name: topic.name.to_string() };
     let missing: BTreeMap<&str, &str> =
-        configs.into_iter().filter(|(name, _)| !set.is_some_and(|set| set.contains_key(*name))).collect();
+        configs.into_iter().filter(|(name, _)| !set.is_some_and(|set| set.contains_key(*name))).collect_map();
     let missing = missing.into_iter();
     decision.records.extend(missing.map(|(name, value)| MetadataRecord::config(&resource, name, Some(value))));
     decision

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::{Partition, directory};
 
 use crate::catalog::{Catalog, Topic};
@@ -51,7 +52,7 @@ impl<'a, S: ShardSys> Search<'a, S> {
         for (index, directory) in catalog.start.directories.of_partitions() {
             if !directory.is_offline() {
                 match shard.open_files.retry(&shard.sys, || shard.sys.list(directory.path.clone())).await {
-                    Ok(entries) => search.listings.push((index, entries.into_iter().map(|it| it.name).collect())),
+                    Ok(entries) => search.listings.push((index, entries.into_iter().map(|it| it.name).collect_set())),
                     Err(error) => directory.take_offline(&error),
                 }
             }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use corelane_core::base::ShardId;
+use corelane_core::compact::CompactSort;
 use corelane_core::config::{BrokerConfig, IoEngine, Listener};
 use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN};
 
@@ -176,7 +177,7 @@ fn resolve(listener: &Listener) -> Result<Vec<SocketAddr>, StartError> {
         addresses.push(SocketAddr::from(([0, 0, 0, 0], listener.port)));
     }
     // IPv4 comes first: with port 0 the first bind picks the port, and IPv4 works on machines without IPv6.
-    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.compact_sort_by_key(SocketAddr::is_ipv6);
     addresses.dedup();
     Ok(addresses)
 }

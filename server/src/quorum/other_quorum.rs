@@ -13,6 +13,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Uuid};
+use corelane_core::compact::CompactSort;
 use corelane_core::limits::OTHER_LEADER_WAIT_MS;
 use corelane_core::metadata::{METADATA_TOPIC_NAME, RecoveredMetadata};
 use corelane_core::protocol::KafkaString;
@@ -85,7 +86,7 @@ impl<S: ShardSys> Quorum<S> {
     async fn ask_all(&self, config: &ReplicaConfig, addresses: BTreeSet<Address>) -> Vec<Answer> {
         let answers = all_of(addresses.into_iter().map(|address| self.ask(config, address)).collect()).await;
         let mut answers = Vec::from_iter(answers.into_iter().flatten().filter(|it| it.epoch > LeaderEpoch(0)));
-        answers.sort_by_key(|answer| answer.leader.is_none());
+        answers.compact_sort_by_key(|answer| answer.leader.is_none());
         answers
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::quota::{ClientLimit, QuotaKind};
 
@@ -37,7 +38,7 @@ pub(crate) async fn refused<S: ShardSys, T: Ord>(
     let permits = quotas.shard.call(quotas.keeper_of(&limit), Permit(limit, counts, is_strict)).await;
     meter.owes(permits.wait_ms);
     let refused = changes.into_iter().zip(permits.is_permitted).filter(|(_, is_permitted)| !is_permitted);
-    refused.map(|((topic, _), _)| topic).collect()
+    refused.map(|((topic, _), _)| topic).collect_set()
 }
 
 /// Charges auto-created partitions. They are never rejected, but the client may be throttled afterwards.

@@ -3,11 +3,11 @@
 //! As in Kafka, a listener accepts nothing while the node or the listener has too many connections, or gets them too
 //! fast. An address that is over a limit of its own keeps nobody else waiting.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{HELD_CONNECTIONS_MAX, LOGGED_CONNECTIONS_MS};
 use corelane_core::protocol::KafkaString;
 use corelane_core::quota::{AddressLimit, Admission, CONNECTION_CREATION_RATE, EntityName, QuotaEntity};
@@ -99,7 +99,7 @@ impl<S: ShardSys> ConnectionQuotas<S> {
         let with_quota = catalog.image.quotas.of_addresses().filter_map(|(host, _)| host.map(KafkaString::as_str));
         // An address in canonical form matches without a lookup.
         let is_host = |name: &&str| !name.parse::<IpAddr>().is_ok_and(|address| address.to_string() == **name);
-        let wanted: BTreeSet<&str> = named.chain(with_quota).filter(is_host).collect();
+        let wanted = named.chain(with_quota).filter(is_host).collect_set();
         self.hosts.borrow_mut().retain(|host, _| wanted.contains(host.as_str()));
         for host in wanted {
             if self.hosts.borrow().contains_key(host) {

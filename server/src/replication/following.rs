@@ -8,6 +8,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{
     REPLICA_BACKOFF_MS_MIN, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_TIMEOUT_MS,
     REPLICA_UNSTORED_RESPONSES_MAX, RESUME_INTERVAL_MS,
@@ -203,7 +204,7 @@ async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<
         let offline = (!offline.is_empty()).then(|| (offline, shard.sys.now().plus_ms(RESUME_INTERVAL_MS)));
         let (held_back, held_until): (Vec<_>, Vec<_>) =
             held_back_from(shard, leader).into_iter().chain(offline).unzip();
-        leader.fetcher.borrow_mut().hold_back(held_back.into_iter().flatten().collect());
+        leader.fetcher.borrow_mut().hold_back(held_back.into_iter().flatten().collect_set());
         let request = leader.fetcher.borrow_mut().next_request(shard.sys.now());
         if request.is_some() {
             return request;

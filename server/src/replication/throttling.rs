@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use corelane_core::base::{Monotonic, NodeId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::ReplicaList;
 
 use super::roles::Leader;
@@ -45,7 +46,7 @@ pub(super) fn held_back_from<S: ShardSys>(
     let fetcher = leader.fetcher.borrow();
     // A follower in sync counts as lagging until a new leader has sent its high watermark.
     let lagging = fetcher.lagging().filter(|key| !is_in_sync(&catalog, *key, shard.settings.config.node_id));
-    let held_back = lagging.filter(|key| is_throttled_follower(shard, &catalog, *key)).collect();
+    let held_back = lagging.filter(|key| is_throttled_follower(shard, &catalog, *key)).collect_set();
     Some((held_back, until))
 }
 

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, Offset};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::LOGGED_DENIALS_MAX;
 use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::{ApiKey, ErrorCode};
@@ -36,7 +37,7 @@ pub(crate) fn words(code: ErrorCode) -> &'static str {
 /// Returns duplicate names. They are rejected before authorization.
 pub(crate) fn repeated<T: Ord + Clone>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
-    named.filter(|name| !seen.insert(name.clone())).collect()
+    named.filter(|name| !seen.insert(name.clone())).collect_set()
 }
 
 /// Authentication and authorization on one shard.

@@ -14,6 +14,7 @@
 use std::io;
 use std::rc::Rc;
 
+use corelane_core::compact::CompactSort;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::metadata::MetadataDelta;
 use corelane_core::partition::Leadership;
@@ -59,7 +60,7 @@ impl<S: ShardSys> Services<S> {
         if changed.is_empty() {
             return;
         }
-        changed.sort_by_key(|log| matches!(catalog.leadership(log.key), Leadership::Theirs(_)));
+        changed.compact_sort_by_key(|log| matches!(catalog.leadership(log.key), Leadership::Theirs(_)));
         for log in changed {
             // Order: no former leader takes records while another log waits for its disk.
             if matches!(catalog.leadership(log.key), Leadership::Theirs(_)) && log.step_down() {

@@ -1,6 +1,7 @@
 //! Requests of a shard to the brokers that lead other partitions.
 
 use corelane_core::base::{BrokerEpoch, NodeId};
+use corelane_core::compact::CompactSort;
 
 use super::{Shard, ShardSys};
 use crate::inter_node::peer_queue::Replicas;
@@ -17,7 +18,7 @@ impl<S: ShardSys> Shard<S> {
         let partition = catalog.topic_by_id(key.topic)?.image.partition(key.index)?;
         let leader = partition.leader.filter(|leader| *leader != self.settings.config.node_id)?;
         let mut replicas = partition.isr.to_vec();
-        replicas.sort_unstable();
+        replicas.compact_sort();
         Some((leader, replicas))
     }
 

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::ErrorCode;
 
@@ -151,7 +152,7 @@ impl<S: ShardSys> Partitions<S> {
 
     /// Partitions whose logs could not be opened.
     pub(crate) fn unopened(&self) -> BTreeSet<PartitionKey> {
-        self.unopened.borrow().keys().copied().collect()
+        self.unopened.borrow().keys().copied().collect_set()
     }
 
     /// Why the log of a partition could not be opened, if that was tried.

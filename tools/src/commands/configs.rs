@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult as ConfigRow;
@@ -141,7 +142,7 @@ impl Changes {
             ));
         }
         let of_file = self.add_config_file.as_deref().map(read_properties).transpose()?.unwrap_or_default();
-        let mut additions: BTreeMap<String, String> = of_file.into_iter().collect();
+        let mut additions = of_file.into_iter().collect_map();
         additions.extend(parse_additions(&self.add_config)?);
         Ok(additions)
     }
@@ -351,7 +352,7 @@ pub(crate) fn fetch_configs(admin: &mut Admin, entity: &Entity) -> Result<Vec<Co
     match result.error_code {
         ErrorCode::NONE => {
             let mut rows = result.configs;
-            rows.sort_by(|a, b| a.name.cmp(&b.name));
+            rows.compact_sort_by(|a, b| a.name.cmp(&b.name));
             Ok(rows)
         }
         code => Err(entity.failure(code, result.error_message.as_deref())),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use corelane_client::{Destination, ErrorCode};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::DeleteRecordsRequest;
 use corelane_core::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -56,7 +57,7 @@ impl Records {
         let Action::Delete { cluster, output, topic, partition, offset, offset_json_file } = &self.action;
         let wanted = match (topic, offset, offset_json_file) {
             (_, _, Some(file)) => parse_file(file)?,
-            (Some(topic), Some(offset), _) => BTreeMap::from([(TopicPartition::new(topic, *partition), *offset)]),
+            (Some(topic), Some(offset), _) => [(TopicPartition::new(topic, *partition), *offset)].collect_map(),
             _ => return Err(Failure::new("say what: --topic and --offset, or --offset-json-file")),
         };
         let outcomes = delete(&mut cluster.admin()?, &wanted)?;
@@ -110,7 +111,7 @@ pub(crate) fn delete(
     let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
     let (led, leaderless) = admin.by_leader(&partitions)?;
     let mut outcomes: BTreeMap<TopicPartition, Result<i64, ErrorCode>> =
-        leaderless.into_iter().map(|(at, code)| (at, Err(code))).collect();
+        leaderless.into_iter().map(|(at, code)| (at, Err(code))).collect_map();
     for (node, partitions) in led {
         let offset = |at: &TopicPartition| wanted.get(at).copied().unwrap_or(0);
         let topic = |(name, partitions): (&str, Vec<(i32, i64)>)| DeleteRecordsTopic {

@@ -1,11 +1,12 @@
 //! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has nothing to move or elect, but scripts
 //! that call these tools still get the output that they expect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Parser, ValueEnum};
 use corelane_client::{Destination, ErrorCode};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::ElectLeadersRequest;
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
@@ -234,7 +235,7 @@ impl Reassign {
 
 /// The current assignment of these partitions.
 fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Failure> {
-    let names: BTreeSet<String> = partitions.iter().map(|at| at.topic.clone()).collect();
+    let names = partitions.iter().map(|at| at.topic.clone()).collect_set();
     let mut replicas = BTreeMap::new();
     for topic in admin.topics(Some(&names.into_iter().collect::<Vec<_>>()))? {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -301,8 +302,8 @@ fn reassign(
 /// Removes the throttles of all brokers and of the plan's topics, as Kafka's tool does.
 fn clear_throttles(admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
     let named = plan.partitions.iter().flat_map(|assignment| assignment.replicas.iter().copied());
-    let brokers: BTreeSet<i32> = admin.brokers()?.into_iter().map(|id| id.0).chain(named).collect();
-    let topics: BTreeSet<String> = plan.partitions.iter().map(|assignment| assignment.topic.clone()).collect();
+    let brokers = admin.brokers()?.into_iter().map(|id| id.0).chain(named).collect_set();
+    let topics = plan.partitions.iter().map(|assignment| assignment.topic.clone()).collect_set();
     throttle::lift(admin, &brokers, &topics)?;
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let ids = ids(&brokers.iter().copied().collect::<Vec<_>>());

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser};
 use corelane_client::{Destination, ErrorCode, GroupDescription, GroupType};
 use corelane_core::base::Timestamp;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::LeaveGroupRequest;
 use corelane_core::protocol::messages::leave_group_request::MemberIdentity;
@@ -239,11 +240,11 @@ impl Target {
             return Ok(or_ends(offsets_at(admin, partitions, time.max(0))?, ends));
         }
         let wanted: Offsets = if let Some(offset) = self.to_offset {
-            partitions.iter().map(|at| (at.clone(), offset)).collect()
+            partitions.iter().map(|at| (at.clone(), offset)).collect_map()
         } else if let Some(count) = self.shift_by {
             let current = committed(admin, group, Some(partitions))?;
             let position = |at, end: i64| current.get(at).map_or(end, |(offset, _)| offset.0);
-            ends.iter().map(|(at, end)| (at.clone(), position(at, *end).saturating_add(count))).collect()
+            ends.iter().map(|(at, end)| (at.clone(), position(at, *end).saturating_add(count))).collect_map()
         } else if let Some(file) = &self.from_file {
             let plans = parse_plan(&read_text(file)?, &[group.to_owned()]);
             plans.map_err(|failure| failure.during(&file.display().to_string()))?.remove(group).unwrap_or_default()

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use corelane_client::{Address, AdminCall, ConnectionError, Destination, ErrorCode, RequestError};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex, Timestamp};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
@@ -245,7 +246,7 @@ impl Admin {
         }
         let mut response = self.call(Destination::Any, metadata_request(names))?;
         self.driver.client.learn(&response);
-        response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+        response.topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(response)
     }
 
@@ -279,7 +280,7 @@ impl Admin {
             }
             partitions.extend(topic.partitions.iter().map(|each| TopicPartition::new(name, each.partition_index.0)));
         }
-        partitions.sort();
+        partitions.compact_sort();
         Ok(partitions)
     }
 
@@ -297,7 +298,7 @@ impl Admin {
         partitions: &[TopicPartition],
     ) -> Result<(PartitionsByLeader, Leaderless), Failure> {
         let mut names: Vec<String> = partitions.iter().map(|each| each.topic.clone()).collect();
-        names.sort();
+        names.compact_sort();
         names.dedup();
         self.metadata(Some(&names))?;
         let cluster = self.driver.client.cluster();
@@ -327,7 +328,7 @@ impl Admin {
         let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
         let (led, leaderless) = self.by_leader(&partitions)?;
         let mut found: BTreeMap<TopicPartition, Result<FoundOffset, ErrorCode>> =
-            leaderless.into_iter().map(|(at, code)| (at, Err(code))).collect();
+            leaderless.into_iter().map(|(at, code)| (at, Err(code))).collect_map();
         for (node, partitions) in led {
             let timestamp = |at: &TopicPartition| wanted.get(at).copied().unwrap_or(LATEST);
             let topics = by_topic(partitions.iter().map(|at| (at, timestamp(at)))).into_iter();

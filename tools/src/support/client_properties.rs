@@ -13,6 +13,7 @@ use corelane_client::{
     Assignor, ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset, plain_setting,
 };
 use corelane_core::base::Timestamp;
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::{Access, STORES, SecurityProtocol, Setting, SettingSource};
 use corelane_core::record::Codec;
 use corelane_core::security::client::Credentials;
@@ -74,7 +75,7 @@ impl Properties {
 
     pub(crate) fn of(mut settings: ClientSettings) -> Result<Self, Failure> {
         librdkafka::translate(&mut settings)?;
-        Ok(Self { given: settings.iter().cloned().map(|it| (it.name, (it.value, it.location))).collect() })
+        Ok(Self { given: settings.iter().cloned().map(|it| (it.name, (it.value, it.location))).collect_map() })
     }
 
     /// The names of the remaining settings.

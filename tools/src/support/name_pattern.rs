@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use corelane_core::compact::CompactCollect;
 use corelane_perf::driver::Driver;
 use regex::Regex;
 
@@ -36,7 +37,7 @@ pub(crate) fn included_topics(include: &str, driver: Driver) -> Result<BTreeSet<
     let pattern = NamePattern::of_expression(include)?;
     let all = Admin::new(driver).topics(None)?;
     let names = all.into_iter().filter(|topic| !topic.is_internal).filter_map(|topic| topic.name);
-    let topics: BTreeSet<String> = names.map(|name| name.to_string()).filter(|name| pattern.matches(name)).collect();
+    let topics = names.map(|name| name.to_string()).filter(|name| pattern.matches(name)).collect_set();
     match topics.is_empty() {
         true => Err(Failure::new(format!("--include {include}: no topic has such a name"))),
         false => Ok(topics),

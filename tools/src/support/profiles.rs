@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use corelane_client::Address;
+use corelane_core::compact::CompactSort;
 
 use super::arguments::read_text;
 use super::client_settings::ClientSettings;
@@ -40,7 +41,7 @@ impl Profiles {
         };
         let name = |entry: fs::DirEntry| Some(entry.file_name().to_str()?.strip_suffix(SUFFIX)?.to_owned());
         let mut names: Vec<String> = entries.flatten().filter_map(name).filter(|name| is_name(name)).collect();
-        names.sort();
+        names.compact_sort();
         Ok(names)
     }
 

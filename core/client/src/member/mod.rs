@@ -19,6 +19,7 @@ use super::cluster::Client;
 use super::connection::Answer;
 use super::request::{RequestError, RequestId};
 use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, OffsetFetchRequest,
     OffsetFetchResponse, SyncGroupRequest,
@@ -422,7 +423,7 @@ impl GroupMember {
                 .map(|(topic, p)| {
                     ((topic.name.to_string(), PartitionIndex(p.partition_index)), Offset(p.committed_offset))
                 })
-                .collect();
+                .collect_map();
             self.begin(now, &committed);
         }
         code
@@ -464,7 +465,7 @@ impl GroupMember {
         let wanted = |bytes| decode_subscription(bytes).unwrap_or_default();
         let members = || response.members.into_iter().map(|each| (each.member_id.to_string(), wanted(each.metadata)));
         self.to_assign =
-            (response.leader == response.member_id && !response.skip_assignment).then(|| members().collect());
+            (response.leader == response.member_id && !response.skip_assignment).then(|| members().collect_map());
         self.phase = Phase::Sync;
         ErrorCode::NONE
     }
@@ -492,7 +493,7 @@ impl GroupMember {
             }
             let of_topic = self.assigned.entry(topic).or_default();
             of_topic.extend(indexes);
-            of_topic.sort_unstable();
+            of_topic.compact_sort();
         }
         self.events.push_back(MemberEvent::Assigned(partitions));
         self.phase = if std::mem::take(&mut self.leaves) { Phase::LastCommit } else { Phase::Stable };
@@ -628,7 +629,7 @@ fn partition_counts<'a>(client: &Client, topics: impl IntoIterator<Item = &'a St
         Some(Ok(known)) => Some((topic.clone(), known.partition_count())),
         _ => None,
     };
-    topics.into_iter().filter_map(count).collect()
+    topics.into_iter().filter_map(count).collect_map()
 }
 
 fn decode<R: Request>(result: Result<Answer, RequestError>) -> Result<R::Response, RequestError> {

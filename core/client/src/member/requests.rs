@@ -1,13 +1,12 @@
 //! Builds the requests that a group member sends to its coordinator.
 
-use std::collections::BTreeSet;
-
 use super::{GroupMember, MemberError, Phase, Sent, partition_counts};
 use crate::assignor::{Assignment, Assignor, Subscription, encode_assignment, encode_subscription, range_assignment};
 use crate::cluster::{Client, SendOptions};
 use crate::request::{RequestError, Target};
 use crate::sticky::cooperative_sticky_assignment;
 use corelane_core::base::{Monotonic, NodeId, PartitionIndex};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use corelane_core::protocol::messages::leave_group_request::MemberIdentity;
 use corelane_core::protocol::messages::offset_commit_request::{
@@ -83,7 +82,7 @@ impl GroupMember {
     pub(super) fn sync(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
         let mut assignments = Vec::new();
         if let Some(members) = &self.to_assign {
-            let wanted: BTreeSet<&String> = members.values().flat_map(|member| &member.topics).collect();
+            let wanted = members.values().flat_map(|member| &member.topics).collect_set();
             for topic in &wanted {
                 client.want_topic(topic);
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use corelane_core::base::{NodeId, Offset};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::share_fetch_response::PartitionData;
 use corelane_core::record::{BatchError, Batches};
 
@@ -43,7 +44,7 @@ pub(super) fn read(
     // The last offset and the delivery count, by first offset. Each record is cut out of its range, so gaps remain.
     let mut ranges: BTreeMap<Offset, (Offset, i16)> = (part.acquired_records.iter())
         .map(|range| (Offset(range.first_offset), (Offset(range.last_offset), range.delivery_count)))
-        .collect();
+        .collect_map();
     let mut batches = Vec::new();
     for batch in Batches::readable(part.records) {
         let batch = match batch {
@@ -57,8 +58,8 @@ pub(super) fn read(
             continue;
         }
         let fetched = FetchedBatch::open(options.topic.clone(), partition.1, batch, Offset(0))?;
-        let delivery_counts: BTreeMap<_, _> =
-            fetched.records().filter_map(|(offset, ..)| Some((offset, cut_out(&mut ranges, offset)?))).collect();
+        let delivery_counts =
+            fetched.records().filter_map(|(offset, ..)| Some((offset, cut_out(&mut ranges, offset)?))).collect_map();
         if !delivery_counts.is_empty() {
             batches.push(AcquiredBatch { fetched, delivery_counts, leader, partition });
         }

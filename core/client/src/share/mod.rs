@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex, TopicId};
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::share_fetch_response::PartitionData;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
@@ -96,7 +97,7 @@ impl ShareConsumer {
         let wait_ms = self.options.fetching.wait_ms_max / turns;
         let is_strict = self.options.is_limit_strict || wanted.is_some();
         let mut idle: Vec<_> = self.sessions.iter_mut().filter(|(_, session)| session.due().is_some()).collect();
-        idle.sort_by_key(|(_, session)| session.due());
+        idle.compact_sort_by_key(|(_, session)| session.due());
         for (node, session) in idle {
             let records = left.unwrap_or(i32::MAX).min(self.options.records_max);
             match assigned.remove(node) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::{Monotonic, NodeId, PartitionIndex, TopicId};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::share_fetch_response::ShareFetchableTopicResponse as FetchedTopic;
 use corelane_core::protocol::messages::{
     ShareAcknowledgeRequest, ShareFetchRequest, share_acknowledge_request as acknowledge, share_fetch_request as fetch,
@@ -79,7 +80,7 @@ impl Session {
     /// The acknowledgements of a partition in the order of their offsets, as brokers demand.
     fn batches<T>(&self, partition: Partition, batch: fn(i64, i64, Vec<i8>) -> T) -> Vec<T> {
         let mut ranges: Vec<_> = self.acknowledgements.get(&partition).into_iter().flatten().collect();
-        ranges.sort_by_key(|(offsets, _)| *offsets.start());
+        ranges.compact_sort_by_key(|(offsets, _)| *offsets.start());
         ranges.iter().map(|(offsets, kind)| batch(offsets.start().0, offsets.end().0, vec![*kind as i8])).collect()
     }
 
@@ -92,7 +93,7 @@ impl Session {
         limits: FetchLimits,
     ) {
         let added = partitions.difference(&self.partitions);
-        let named: BTreeSet<&Partition> = added.chain(self.acknowledgements.keys()).collect();
+        let named = added.chain(self.acknowledgements.keys()).collect_set();
         let topics = by_topic(named, |at @ (_, index)| fetch::FetchPartition {
             partition_index: index.0,
             acknowledgement_batches: self.batches(at, |first_offset, last_offset, acknowledge_types| {

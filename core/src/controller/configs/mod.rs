@@ -7,11 +7,12 @@
 //! In Kafka the broker that receives the request validates broker settings, and the controller only stores them. Our
 //! brokers forward the request as it is, so the checks that hold for every broker are made here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::min_isr::{check_min_isr_change, clear_elr_records};
 use super::topics::{Decision, repeated, too_many_records};
 use crate::base::NodeId;
+use crate::compact::CompactCollect;
 use crate::config::{
     BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, InvalidBrokerConfig, InvalidTopicConfig,
     TOPIC, find, list_elements, validate_broker_config, validate_group_configs, validate_topic_config,
@@ -108,7 +109,7 @@ pub fn alter_configs(
 /// A setting is invalid, two contradict each other, or a Corelane broker would break the promise of one.
 pub fn validate_new_topic(broker: &BrokerConfig, configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
     configs.iter().try_for_each(|(name, value)| check_of_topic(broker, name, value))?;
-    let overrides = configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let overrides = configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect_map();
     validate_topic_configs(broker, &overrides)
 }
 
@@ -281,11 +282,11 @@ fn new_value(
     let mut result: Vec<&str> = list_elements(old.or(own).unwrap_or_default()).collect();
     match operation {
         ConfigOperation::Append(_) => {
-            let mut present: BTreeSet<&str> = result.iter().copied().collect();
+            let mut present = result.iter().copied().collect_set();
             result.extend(list_elements(elements).filter(|element| present.insert(element)));
         }
         _ => {
-            let gone: BTreeSet<&str> = list_elements(elements).collect();
+            let gone = list_elements(elements).collect_set();
             result.retain(|element| !gone.contains(element));
         }
     }

@@ -11,6 +11,7 @@ use corelane_protocol::records::RemoveTopicRecord;
 use super::min_isr::clear_elr_records;
 use super::placement::Placement;
 use crate::base::{PartitionIndex, TopicId, Uuid};
+use crate::compact::CompactCollect;
 use crate::config::InvalidTopicConfig;
 use crate::limits::{CONFIG_TEXT_BYTES_MAX, CREATE_TOPICS_PARTITIONS_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::metadata::{
@@ -204,13 +205,13 @@ pub struct TopicDeletion {
 pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> Decision<TopicDeletion> {
     let repeated_names = repeated(unwanted.iter().filter_map(|topic| topic.name));
     let repeated_ids = repeated(unwanted.iter().map(|topic| topic.id).filter(|id| *id != Uuid::ZERO));
-    let by_id: BTreeSet<TopicId> = unwanted.iter().filter(|topic| topic.name.is_none()).map(|topic| topic.id).collect();
+    let by_id = unwanted.iter().filter(|topic| topic.name.is_none()).map(|topic| topic.id).collect_set();
     let named_too: BTreeSet<TopicId> = unwanted
         .iter()
         .filter(|topic| topic.id == Uuid::ZERO)
         .filter_map(|topic| image.topic_id(topic.name?))
         .filter(|id| by_id.contains(id))
-        .collect();
+        .collect_set();
 
     let (mut records, mut answers) = (Vec::new(), Vec::new());
     let (mut seen, mut found) = (BTreeSet::new(), BTreeSet::new());
@@ -445,7 +446,7 @@ fn grow_topic(
 
 pub(super) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
-    items.filter(|item| !seen.insert(*item)).collect()
+    items.filter(|item| !seen.insert(*item)).collect_set()
 }
 
 fn requested_partitions(topic: &NewTopic<'_>, defaults: TopicDefaults) -> i64 {

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use super::OFFSETS_TOPIC_NAME;
 use super::{LoadError, coordinator_partition, open};
 use crate::base::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use crate::compact::{CompactCollect, CompactSort};
 use crate::limits::{RELOCATION_BATCH_BYTES, RELOCATION_BYTES_MAX};
 use crate::protocol::records::{GroupMetadataKey, OffsetCommitKey, TransactionLogValue};
 use crate::protocol::wire::{DecodeError, EncodeError, Reader};
@@ -168,7 +169,7 @@ impl<'a> Survey<'a> {
     #[must_use]
     pub fn targets(&self, partitions: i32) -> BTreeSet<PartitionIndex> {
         let keys = self.settled.keys().chain(self.pending.values().flat_map(|pending| pending.records.keys()));
-        keys.filter_map(|key| Some(coordinator_partition(subject(key)?.1, partitions))).collect()
+        keys.filter_map(|key| Some(coordinator_partition(subject(key)?.1, partitions))).collect_set()
     }
 
     /// Returns the producers with open transactions that hold offsets of the selected ids. The flag says whether all of
@@ -255,7 +256,7 @@ pub fn copies(
             }
         }
     }
-    copies.sort_by_key(|(offset, _)| *offset);
+    copies.compact_sort_by_key(|(offset, _)| *offset);
     copies.into_iter().map(|(_, moved)| moved).collect()
 }
 
@@ -268,7 +269,7 @@ pub fn tombstones(topic: Coordinated, survey: &Survey<'_>, at: Timestamp) -> Vec
     if topic == Coordinated::Groups {
         keys.extend(implied_groups(&keys));
     }
-    keys.sort_by_key(|key| subject(key).map(|(kind, _)| (!is_offset(kind), std::cmp::Reverse(kind))));
+    keys.compact_sort_by_key(|key| subject(key).map(|(kind, _)| (!is_offset(kind), std::cmp::Reverse(kind))));
     keys.into_iter().map(|key| Moved { producer: None, at, key, value: None, has_left: true }).collect()
 }
 
@@ -277,7 +278,7 @@ pub fn tombstones(topic: Coordinated, survey: &Survey<'_>, at: Timestamp) -> Vec
 fn implied_groups(keys: &[Bytes]) -> Vec<Bytes> {
     let ids = |of_offsets: bool| -> BTreeSet<&str> {
         let subjects = keys.iter().filter_map(|key| subject(key));
-        subjects.filter(|(kind, _)| is_offset(*kind) == of_offsets).map(|(_, id)| id).collect()
+        subjects.filter(|(kind, _)| is_offset(*kind) == of_offsets).map(|(_, id)| id).collect_set()
     };
     let key = |id: &&str| {
         let key = GroupMetadataKey { group: KafkaString::copied(id) };

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::super::context::{GroupContext, OnAppend};
 use super::super::message::{Answer, RequestContext, detached};
 use super::{ClassicGroup, Parked, State};
+use crate::compact::CompactCollect;
 use crate::coordinator::RequestId;
 use crate::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
 use crate::protocol::{ErrorCode, KafkaString};
@@ -79,7 +80,7 @@ impl ClassicGroup {
     /// Appends the leader's assignment. Members get it only once it is in the log, so that it survives a crash.
     fn assign(&mut self, context: &mut GroupContext<'_>, request: &SyncGroupRequest) {
         let brought: BTreeMap<&str, &Bytes> =
-            request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
+            request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect_map();
         let of = |id: &KafkaString| brought.get(id.as_str()).map(|bytes| detached(bytes)).unwrap_or_default();
         let assignments: Vec<_> = self.members.keys().map(|id| (id.clone(), of(id))).collect();
         self.is_assigning = true;

@@ -3,6 +3,7 @@
 use super::super::context::GroupContext;
 use super::{ClassicGroup, State, millis};
 use crate::base::Monotonic;
+use crate::compact::CompactSort;
 use crate::protocol::KafkaString;
 
 /// The end of the join phase.
@@ -71,7 +72,7 @@ impl ClassicGroup {
         let join = self.join_timer.map(|timer| (timer.at, Timer::Join));
         let sync = self.sync_deadline.map(|at| (at, Timer::Sync));
         let mut due: Vec<_> = sessions.chain(join).chain(sync).filter(|(at, _)| *at <= now).collect();
-        due.sort();
+        due.compact_sort();
         due
     }
 

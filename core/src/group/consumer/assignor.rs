@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::{PartitionIndex, TopicId};
+use crate::compact::{CompactCollect, CompactSort};
 pub(super) use crate::group::partitions::Partitions;
 use crate::protocol::KafkaString;
 
@@ -70,8 +71,8 @@ fn indexes(count: i32) -> impl Iterator<Item = PartitionIndex> {
 fn range(members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId, i32>) -> Assignments {
     // Sorting by instance id keeps a static member's ranges when it returns under a new member id.
     let mut order: Vec<(&KafkaString, &Subscriber)> = members.iter().collect();
-    order.sort_by_key(|(id, member)| (member.instance_id.as_ref().unwrap_or(id), *id));
-    let mut assignments: Assignments = members.keys().map(|id| (id.clone(), Partitions::new())).collect();
+    order.compact_sort_by_key(|(id, member)| (member.instance_id.as_ref().unwrap_or(id), *id));
+    let mut assignments: Assignments = members.keys().map(|id| (id.clone(), Partitions::new())).collect_map();
     for (topic, count) in counts {
         let readers: Vec<&KafkaString> =
             order.iter().filter(|(_, member)| member.topics.contains(topic)).map(|(id, _)| *id).collect();
@@ -79,7 +80,7 @@ fn range(members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId,
         let each = usize::try_from(*count).unwrap_or(0).checked_div(readers.len()).unwrap_or(0);
         let more = usize::try_from(*count).unwrap_or(0).checked_rem(readers.len()).unwrap_or(0);
         for (position, id) in readers.into_iter().enumerate() {
-            let its: BTreeSet<PartitionIndex> = left.by_ref().take(each + usize::from(position < more)).collect();
+            let its = left.by_ref().take(each + usize::from(position < more)).collect_set();
             if let Some(partitions) = assignments.get_mut(id).filter(|_| !its.is_empty()) {
                 partitions.insert(*topic, its);
             }
@@ -110,7 +111,7 @@ impl Shares {
         let mut topics: BTreeMap<TopicId, (Vec<usize>, Vec<Option<usize>>)> = counts
             .iter()
             .map(|(topic, count)| (*topic, (Vec::new(), vec![None; usize::try_from(*count).unwrap_or(0)])))
-            .collect();
+            .collect_map();
         let mut loads = vec![0; members.len()];
         for (position, member) in members.values().enumerate() {
             for topic in &member.topics {
@@ -148,11 +149,11 @@ impl Shares {
     /// leave the least choice.
     fn give_out(&mut self, members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId, i32>) {
         let mut order: Vec<TopicId> = counts.keys().copied().collect();
-        order.sort_by_key(|topic| (self.topics.get(topic).map_or(0, |(readers, _)| readers.len()), *topic));
+        order.compact_sort_by_key(|topic| (self.topics.get(topic).map_or(0, |(readers, _)| readers.len()), *topic));
         for topic in order {
             let Some((readers, mut owners)) = self.topics.remove(&topic) else { continue };
             let mut queue: BTreeSet<(usize, usize)> =
-                readers.iter().map(|position| (self.load(*position), *position)).collect();
+                readers.iter().map(|position| (self.load(*position), *position)).collect_set();
             for owner in owners.iter_mut().filter(|owner| owner.is_none()) {
                 let Some((load, position)) = queue.pop_first() else { break };
                 *owner = Some(position);
@@ -189,9 +190,9 @@ impl Shares {
             }
         }
         let mut givers: BTreeSet<(usize, usize)> =
-            held.keys().map(|position| (self.load(*position), *position)).collect();
+            held.keys().map(|position| (self.load(*position), *position)).collect_set();
         let mut takers: BTreeSet<(usize, usize)> =
-            readers.iter().map(|position| (self.load(*position), *position)).collect();
+            readers.iter().map(|position| (self.load(*position), *position)).collect_set();
         let mut has_moved = false;
         while let (Some((most, giver)), Some((least, taker))) = (givers.last().copied(), takers.first().copied()) {
             if most <= least + 1 {
@@ -231,7 +232,7 @@ impl Shares {
                 }
             }
         }
-        members.keys().cloned().zip(shares).collect()
+        members.keys().cloned().zip(shares).collect_map()
     }
 }
 

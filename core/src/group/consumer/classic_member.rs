@@ -19,6 +19,7 @@ use super::member::{Member, MemberMetadata};
 use super::reconciliation::{Holding, MemberState};
 use super::{ConsumerGroup, RecordKey};
 use crate::base::PartitionIndex;
+use crate::compact::CompactCollect;
 use crate::coordinator::RequestId;
 use crate::group::classic::{self, CONSUMER_PROTOCOL_TYPE, ClassicGroup, Join, Protocol};
 use crate::group::context::{GroupContext, JoinParameters, OnAppend};
@@ -136,7 +137,7 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
     converted.metadata.rack_id = subscription.rack_id.as_deref().map(detached_text);
     converted.metadata.client_id = member.client_id.clone();
     converted.metadata.client_host = member.client_host.clone();
-    converted.metadata.names = subscription.topics.iter().map(|name| detached_text(name)).collect();
+    converted.metadata.names = subscription.topics.iter().map(|name| detached_text(name)).collect_set();
     converted.metadata.rebalance_timeout_ms = member.parameters.rebalance_timeout_ms;
     converted.metadata.classic = Some(side);
     converted.target = has.clone();
@@ -147,7 +148,7 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
         assigned: has,
         revoking: Partitions::new(),
     };
-    converted.since = converted.owned_partitions().map(|partition| (partition, generation)).collect();
+    converted.since = converted.owned_partitions().map(|partition| (partition, generation)).collect_map();
     converted.is_known = true;
     Some(converted)
 }
@@ -310,7 +311,7 @@ impl ConsumerGroup {
             rack_id: subscription.rack_id.as_deref().map(detached_text),
             client_id: detached_text(beginning(&origin.client_id, CLIENT_NAME_BYTES_MAX)),
             client_host: detached_text(beginning(&origin.client_host, CLIENT_NAME_BYTES_MAX)),
-            names: subscription.topics.iter().map(|name| detached_text(name)).collect(),
+            names: subscription.topics.iter().map(|name| detached_text(name)).collect_set(),
             pattern: None,
             rebalance_timeout_ms: parameters.rebalance_timeout_ms,
             assignor: None,
@@ -498,7 +499,7 @@ impl ClassicGroup {
         members: Vec<classic::Member>,
     ) -> Self {
         let assignments: BTreeMap<KafkaString, Bytes> =
-            members.iter().map(|member| (member.id.clone(), member.assignment.clone())).collect();
+            members.iter().map(|member| (member.id.clone(), member.assignment.clone())).collect_map();
         let mut group = Self::stable(context, id, generation, members);
         context.append(group.record(&assignments.into_iter().collect::<Vec<_>>()), OnAppend::Created);
         group.prepare_rebalance(context);

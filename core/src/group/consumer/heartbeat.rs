@@ -1,13 +1,12 @@
 //! ConsumerGroupHeartbeat, with which a member joins, reports its subscription and partitions, gets its assignment and
 //! leaves.
 
-use std::collections::BTreeSet;
-
 use super::assignor::{Assignor, Partitions};
 use super::member::{Member, MemberMetadata};
 use super::pattern_search::{Pending, Scope};
 use super::visibility::Viewer;
 use super::{ConsumerGroup, LEAVE_EPOCH, RecordKey, STATIC_LEAVE_EPOCH};
+use crate::compact::CompactCollect;
 use crate::coordinator::{RequestId, is_too_long};
 use crate::group::context::GroupContext;
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
@@ -328,7 +327,7 @@ impl ConsumerGroup {
             updated.assignor = Assignor::of_name(name);
         }
         if let Some(names) = &request.subscribed_topic_names {
-            updated.names = names.iter().map(detached).collect::<BTreeSet<_>>();
+            updated.names = names.iter().map(detached).collect_set();
         }
         if let Some(text) = &request.subscribed_topic_regex {
             updated.pattern = (!text.is_empty()).then(|| detached_text(text));

@@ -6,6 +6,7 @@ use super::assignor::{Assignor, Partitions};
 use super::classic_member::ClassicSide;
 use super::reconciliation::{Holding, MemberState};
 use crate::base::{Monotonic, PartitionIndex, TopicId};
+use crate::compact::CompactCollect;
 use crate::coordinator::Now;
 use crate::group::partitions::partitions_bytes;
 use crate::protocol::KafkaString;
@@ -109,7 +110,7 @@ impl Member {
         let since = self
             .owned_partitions()
             .map(|partition| (partition, self.since.get(&partition).copied().unwrap_or(epoch)))
-            .collect();
+            .collect_map();
         self.since = since;
         self.rebalance_deadline = if is_revoking {
             // Each revocation gets the full timeout.

@@ -42,6 +42,7 @@ use self::subscription::Pattern;
 use super::context::GroupContext;
 use super::record_key::RecordKey;
 use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
+use crate::compact::CompactCollect;
 use crate::coordinator::Now;
 use crate::metadata::MetadataImage;
 use crate::protocol::{ErrorCode, KafkaString};
@@ -220,10 +221,10 @@ impl ConsumerGroup {
         let counts = self.counts(context.metadata);
         let subscriber = |member: &Member| Subscriber {
             instance_id: member.metadata.instance_id.clone(),
-            topics: self.topics_of(member, context.metadata).collect(),
+            topics: self.topics_of(member, context.metadata).collect_set(),
             given: member.target.clone(),
         };
-        let subscribers = self.members.iter().map(|(id, member)| (id.clone(), subscriber(member))).collect();
+        let subscribers = self.members.iter().map(|(id, member)| (id.clone(), subscriber(member))).collect_map();
         let mut targets = self.assignor(context).assign(&subscribers, &counts);
         let ids: Vec<KafkaString> = self.members.keys().cloned().collect();
         for id in ids {
@@ -308,7 +309,7 @@ impl ConsumerGroup {
 
     /// Drops the patterns without a subscriber, and adds the subscribed ones that have no record.
     fn resume_patterns(&mut self, context: &GroupContext<'_>) {
-        let read: BTreeSet<_> = self.members.values().filter_map(|member| member.metadata.pattern.clone()).collect();
+        let read = self.members.values().filter_map(|member| member.metadata.pattern.clone()).collect_set();
         let unread: Vec<_> = self.patterns.keys().filter(|text| !read.contains(*text)).cloned().collect();
         unread.into_iter().for_each(|text| self.put_pattern(text, None));
         let missing: Vec<_> = read.into_iter().filter(|text| !self.patterns.contains_key(text)).collect();

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 
 use super::assignor::Partitions;
 use crate::base::{PartitionIndex, TopicId};
+use crate::compact::CompactCollect;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::group) enum MemberState {
@@ -115,10 +116,10 @@ fn count(partitions: &Partitions) -> usize {
 
 fn select(partitions: &Partitions, is_wanted: impl Fn(TopicId, PartitionIndex) -> bool) -> Partitions {
     let chosen = partitions.iter().map(|(topic, indexes)| {
-        let its: BTreeSet<PartitionIndex> = indexes.iter().copied().filter(|index| is_wanted(*topic, *index)).collect();
+        let its = indexes.iter().copied().filter(|index| is_wanted(*topic, *index)).collect_set();
         (*topic, its)
     });
-    chosen.filter(|(_, indexes)| !indexes.is_empty()).collect()
+    chosen.filter(|(_, indexes)| !indexes.is_empty()).collect_map()
 }
 
 #[cfg(test)]

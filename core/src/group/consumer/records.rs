@@ -9,6 +9,7 @@ use super::member::Member;
 use super::reconciliation::{Holding, MemberState};
 use super::subscription::Pattern;
 use crate::base::{PartitionIndex, Timestamp, Uuid};
+use crate::compact::CompactCollect;
 use crate::coordinator::LogRecord;
 use crate::group::classic::Protocol;
 use crate::group::log_record::encode_record;
@@ -147,7 +148,7 @@ impl ConsumerGroup {
             }
             Part::Pattern(text, value) => {
                 let pattern = value.map(|value| {
-                    let topics = value.topics.iter().map(|topic| detached_text(topic)).collect();
+                    let topics = value.topics.iter().map(|topic| detached_text(topic)).collect_set();
                     Pattern { topics, version: value.version, at: Timestamp(value.timestamp), basis: None }
                 });
                 self.put_pattern(detached_text(&text), pattern);
@@ -236,7 +237,7 @@ impl Member {
         self.metadata.rack_id = text(&value.rack_id);
         self.metadata.client_id = detached_text(&value.client_id);
         self.metadata.client_host = detached_text(&value.client_host);
-        self.metadata.names = value.subscribed_topic_names.iter().map(|name| detached_text(name)).collect();
+        self.metadata.names = value.subscribed_topic_names.iter().map(|name| detached_text(name)).collect_set();
         self.metadata.pattern = text(&value.subscribed_topic_regex).filter(|pattern| !pattern.is_empty());
         self.metadata.rebalance_timeout_ms = value.rebalance_timeout_ms;
         self.metadata.assignor = value.server_assignor.as_deref().and_then(Assignor::of_name);
@@ -300,7 +301,7 @@ impl Member {
             let epochs = its.assignment_epochs.iter().flatten().copied().chain(std::iter::repeat(value.member_epoch));
             its.partitions.iter().map(|index| (its.topic_id, PartitionIndex(*index))).zip(epochs)
         });
-        self.since = since.collect();
+        self.since = since.collect_map();
     }
 
     pub(super) fn lose(&mut self, (topic, index): (Uuid, PartitionIndex)) {

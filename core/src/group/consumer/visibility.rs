@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::ConsumerGroup;
 use crate::base::TopicId;
+use crate::compact::CompactCollect;
 use crate::group::context::GroupContext;
 use crate::group::message::RequestContext;
 use crate::metadata::Topic;
@@ -98,6 +99,6 @@ impl ConsumerGroup {
         let recorded = self.patterns.get(text).into_iter().flat_map(|pattern| &pattern.topics);
         let members = self.members.values().filter(|member| member.metadata.pattern.as_ref() == Some(text));
         let assigned = members.flat_map(|member| member.target.keys().copied());
-        recorded.filter_map(|name| context.metadata.topic_id(name)).chain(assigned).collect()
+        recorded.filter_map(|name| context.metadata.topic_id(name)).chain(assigned).collect_set()
     }
 }

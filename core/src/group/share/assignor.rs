@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::base::{PartitionIndex, TopicId};
+use crate::compact::{CompactCollect, CompactSort};
 use crate::group::partitions::Partitions;
 
 /// Kafka's name of the assignor.
@@ -48,7 +49,7 @@ pub(super) fn assign(subscribers: &[Subscriber<'_>], assignable: &Partitions) ->
 
 /// Spreads topics over `members`, which are indexes into `drafts`.
 fn assign_topics(drafts: &mut [Draft<'_>], mut members: Vec<usize>, topics: &[TopicId], assignable: &Partitions) {
-    members.sort_by_key(|member| drafts.get(*member).map(|draft| draft.load));
+    members.compact_sort_by_key(|member| drafts.get(*member).map(|draft| draft.load));
     let before = members.iter().filter_map(|member| drafts.get(*member)).map(|draft| select(draft.before, topics));
     let shares = spread(&select(assignable, topics), before.collect());
     for (member, share) in members.into_iter().zip(shares) {
@@ -73,7 +74,7 @@ fn spread(partitions: &[Partition], before: Vec<Vec<Partition>>) -> Vec<BTreeSet
     }
     let sharing = shares.len().div_ceil(partitions.len());
     let (least, mut remainder) = (sharing * partitions.len() / shares.len(), sharing * partitions.len() % shares.len());
-    let mut vacancies: BTreeMap<Partition, usize> = partitions.iter().map(|partition| (*partition, sharing)).collect();
+    let mut vacancies = partitions.iter().map(|partition| (*partition, sharing)).collect_map();
     for (share, before) in shares.iter_mut().zip(before) {
         let quota = least + usize::from(remainder > 0);
         for partition in before {

@@ -4,6 +4,7 @@ use super::ShareGroup;
 use super::coordination::quoted;
 use super::jobs::Purpose;
 use super::member::{Member, MemberMetadata};
+use crate::compact::CompactCollect;
 use crate::coordinator::{RequestId, is_too_long};
 use crate::group::context::GroupContext;
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
@@ -126,7 +127,7 @@ impl ShareGroup {
     ) -> Result<bool, ApiError> {
         let before = self.members.get(id).and_then(|member| member.metadata.as_ref());
         let names = request.subscribed_topic_names.as_ref();
-        let topics = names.map(|names| names.iter().map(|name| detached_text(name)).collect());
+        let topics = names.map(|names| names.iter().map(|name| detached_text(name)).collect_set());
         let updated = MemberMetadata {
             rack_id: request.rack_id.as_deref().map(detached_text).or_else(|| before?.rack_id.clone()),
             client_id: detached_text(beginning(&origin.client_id, CLIENT_NAME_BYTES_MAX)),

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::message::{ChangeOffsets, Failures, OffsetsChange, StateChange, StateJob};
 use super::{NEVER_ASSIGNED, ShareGroup};
 use crate::base::{Monotonic, Offset, PartitionIndex, TopicId};
+use crate::compact::CompactCollect;
 use crate::coordinator::RequestId;
 use crate::group::context::{GroupContext, Step};
 use crate::group::message::{Answer, Request};
@@ -80,7 +81,7 @@ impl ShareGroup {
         if self.jobs.current.is_some() || self.jobs.due.take_if(|due| *due <= context.now.monotonic).is_none() {
             return;
         }
-        let names: BTreeSet<_> = self.subscribed().collect();
+        let names = self.subscribed().collect_set();
         let mut room_bytes = self.topics.room_bytes(context.settings.batch_bytes_max);
         let (mut starts, mut lacks_room) = (BTreeMap::new(), false);
         for topic in names.into_iter().filter_map(|name| context.metadata.topic(name)) {
@@ -133,7 +134,7 @@ impl ShareGroup {
         self.check_idle().map_err(refusal)?;
         match change {
             OffsetsChange::Reset(starts) => {
-                let ids: BTreeSet<TopicId> = starts.keys().map(|partition| partition.topic).collect();
+                let ids = starts.keys().map(|partition| partition.topic).collect_set();
                 let topics: Option<Vec<_>> = ids.into_iter().map(|id| context.metadata.topic_by_id(id)).collect();
                 // The caller has checked the topics, so its metadata differs for a moment.
                 let topics = topics.ok_or_else(|| refusal(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))?;
@@ -165,7 +166,7 @@ impl ShareGroup {
         let existing = known.into_iter().filter_map(|id| context.metadata.topic_by_id(id));
         let change = StateChange::Delete(existing.flat_map(|topic| partitions_of(topic)).collect());
         self.topics.begin_deletion(|topic| topics.contains(&topic));
-        self.begin_job(context, purpose, change, unknown.into_iter().map(failure).collect());
+        self.begin_job(context, purpose, change, unknown.into_iter().map(failure).collect_map());
     }
 
     fn begin_job(&mut self, context: &GroupContext<'_>, purpose: Purpose, change: StateChange, failures: Failures) {
@@ -228,7 +229,7 @@ impl ShareGroup {
     }
 
     fn note_results(&mut self, job: &Job, mut partitions: Vec<StatePartition>) {
-        let failed_topics: BTreeSet<TopicId> = job.failures.keys().map(|partition| partition.topic).collect();
+        let failed_topics = job.failures.keys().map(|partition| partition.topic).collect_set();
         // Only a reset succeeds in part of a topic. The rest of a subscribed topic would look like new partitions.
         let is_reset = job.purpose != Purpose::Subscription && matches!(job.change, StateChange::Initialize(_));
         partitions
@@ -243,7 +244,7 @@ impl ShareGroup {
                 (self.seen, self.assigned_at) = (None, NEVER_ASSIGNED);
             }
             StateChange::Delete(_) => {
-                let deleted: BTreeSet<TopicId> = partitions.iter().map(|partition| partition.topic).collect();
+                let deleted = partitions.iter().map(|partition| partition.topic).collect_set();
                 self.topics.remove(|topic| deleted.contains(&topic));
             }
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::jobs::Purpose;
 use super::{INITIAL_EPOCH, NEVER_ASSIGNED, ShareGroup};
 use crate::base::Monotonic;
+use crate::compact::CompactCollect;
 use crate::coordinator::{LogRecord, RequestId};
 use crate::group::context::GroupContext;
 use crate::group::kind::{Committer, GroupKind, Reads, Retention};
@@ -115,7 +116,7 @@ impl GroupKind for ShareGroup {
     /// Also a group without state runs a job. That ensures that the tombstones of its members precede its own, as
     /// Kafka's loader requires.
     fn defer_deletion(&mut self, context: &mut GroupContext<'_>, id: RequestId) -> bool {
-        self.delete_state(context, Purpose::DeleteGroup(id), &self.topics.ids().collect());
+        self.delete_state(context, Purpose::DeleteGroup(id), &self.topics.ids().collect_set());
         self.write(context);
         true
     }

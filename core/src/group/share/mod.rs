@@ -37,6 +37,7 @@ use super::record_key::RecordKey;
 use super::timing::Timing;
 use super::topic_history::{partition_counts, topic_hash};
 use crate::base::{Monotonic, Offset, Timestamp};
+use crate::compact::CompactCollect;
 use crate::metadata::MetadataImage;
 use crate::protocol::KafkaString;
 
@@ -144,7 +145,7 @@ impl ShareGroup {
     /// Runs the assignor, and returns the targets that differ from the current ones.
     fn changed_targets(&self, metadata: &MetadataImage) -> Vec<(KafkaString, Partitions)> {
         let subscribers = self.members.values().map(|member| Subscriber {
-            topics: member.topics().filter_map(|name| metadata.topic_id(name)).collect(),
+            topics: member.topics().filter_map(|name| metadata.topic_id(name)).collect_set(),
             before: &member.target,
         });
         let targets = assignor::assign(&subscribers.collect::<Vec<_>>(), self.topics.initialized());

@@ -6,6 +6,7 @@ use super::ShareGroup;
 use super::member::{Member, MemberMetadata};
 use super::state_topics::StateTopics;
 use crate::base::Timestamp;
+use crate::compact::CompactCollect;
 use crate::coordinator::LogRecord;
 use crate::group::log_record::{DecodedRecord, LogRecordError, encode_record, read_key, read_value};
 use crate::group::message::detached_text;
@@ -128,7 +129,7 @@ impl ShareGroup {
                     rack_id: value.rack_id.as_deref().map(detached_text),
                     client_id: detached_text(&value.client_id),
                     client_host: detached_text(&value.client_host),
-                    topics: value.subscribed_topic_names.iter().map(|name| detached_text(name)).collect(),
+                    topics: value.subscribed_topic_names.iter().map(|name| detached_text(name)).collect_set(),
                 });
             }),
             Part::Target(id, value) => self.change_member(&detached_text(&id), |member| {

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::TopicId;
+use crate::compact::CompactCollect;
 use crate::group::message::detached_text;
 use crate::group::partitions::{Partitions, indexes, partitions, partitions_bytes};
 use crate::metadata::{MetadataImage, Topic};
@@ -136,7 +137,7 @@ impl StateTopics {
         let live = live.map(|topic| (topic.topic_id, detached_text(&topic.topic_name)));
         let deleting = value.deleting_topics.iter().map(|topic| (topic.topic_id, detached_text(&topic.topic_name)));
         let mut topics = Self {
-            names: live.chain(deleting).collect(),
+            names: live.chain(deleting).collect_map(),
             initializing: listed(&value.initializing_topics),
             initialized: listed(&value.initialized_topics),
             ..Self::default()

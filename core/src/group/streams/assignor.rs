@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::layout::Layout;
 use super::task::{Role, Task, TaskOffsets, Tasks, in_role};
+use crate::compact::{CompactCollect, CompactSort};
 
 pub(super) const ASSIGNOR_NAME: &str = "sticky";
 
@@ -27,25 +28,25 @@ pub(super) fn assign(layout: &Layout, candidates: &[Candidate<'_>], standby_repl
     let mut loads = Loads::new(candidates, &slots);
     // Members keep tasks in the order of partitions and get new ones in the order of subtopologies. Both spread each
     // subtopology over the members.
-    slots.sort_by_key(|slot| slot.task.partition);
+    slots.compact_sort_by_key(|slot| slot.task.partition);
     for slot in &mut slots {
         loads.offer(slot, Role::Active, slot.owner);
     }
     for slot in slots.iter_mut().filter(|slot| slot.processes.is_empty()) {
         loads.offer(slot, Role::Active, loads.best_replica(slot));
     }
-    slots.sort_by(|a, b| a.task.cmp(&b.task));
+    slots.compact_sort_by(|a, b| a.task.cmp(&b.task));
     for slot in slots.iter_mut().filter(|slot| slot.processes.is_empty()) {
         loads.give_to_least_loaded(slot, Role::Active);
     }
 
     slots.retain(Slot::lacks_copy);
-    slots.sort_by_key(|slot| slot.task.partition);
+    slots.compact_sort_by_key(|slot| slot.task.partition);
     for slot in slots.iter_mut().rev() {
         loads.offer(slot, Role::Standby, slot.owner);
         while slot.lacks_copy() && loads.offer(slot, Role::Standby, loads.best_replica(slot)) {}
     }
-    slots.sort_by(|a, b| a.task.cmp(&b.task));
+    slots.compact_sort_by(|a, b| a.task.cmp(&b.task));
     for slot in slots.iter_mut().rev() {
         while slot.lacks_copy() && loads.give_to_least_loaded(slot, Role::Standby) {}
     }
@@ -77,7 +78,7 @@ fn slots(layout: &Layout, candidates: &[Candidate<'_>], standby_replicas: usize)
     let mut replicas: BTreeMap<&Task, BTreeSet<_>> = BTreeMap::new();
     for (member, Candidate { assigned, offsets, .. }) in candidates.iter().enumerate() {
         owners.extend(in_role(assigned, Role::Active).map(|task| (task, member)));
-        let standbys: BTreeSet<_> = in_role(assigned, Role::Standby).collect();
+        let standbys = in_role(assigned, Role::Standby).collect_set();
         for task in standbys.iter().copied().chain(offsets.keys()) {
             let rank = Reverse((standbys.contains(task), offsets.get(task).copied().unwrap_or(0)));
             replicas.entry(task).or_default().insert((rank, member));
@@ -153,7 +154,7 @@ impl Loads {
         Self {
             targets: vec![Tasks::new(); members],
             process_of,
-            by_load: (0..processes.len()).map(|process| (0, process)).collect(),
+            by_load: (0..processes.len()).map(|process| (0, process)).collect_set(),
             processes,
             active_quota: Quota { tasks: slots.len(), members },
             total_quota: Quota { tasks: slots.iter().map(|slot| slot.copies).sum(), members },

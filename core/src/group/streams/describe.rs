@@ -5,6 +5,7 @@ use super::assignor::ASSIGNOR_NAME;
 use super::member::Member;
 use super::task::{TaskOffsets, Tasks, to_lists};
 use super::topology::Topology;
+use crate::compact::CompactSort;
 use crate::group::kind::GroupKind;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::streams_group_describe_response::{
@@ -55,7 +56,7 @@ impl StreamsGroup {
 
 fn sorted<T>(items: impl Iterator<Item = T>, name: fn(&T) -> &KafkaString) -> Vec<T> {
     let mut items: Vec<T> = items.collect();
-    items.sort_by(|a, b| name(a).cmp(name(b)));
+    items.compact_sort_by(|a, b| name(a).cmp(name(b)));
     items
 }
 

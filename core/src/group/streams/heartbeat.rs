@@ -11,6 +11,7 @@ use super::task::{Role, Tasks, in_role};
 use super::topology::Topology;
 use super::{StreamsGroup, coordinator_full};
 use crate::base::Monotonic;
+use crate::compact::{CompactCollect, CompactSort};
 use crate::group::consumer::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::context::GroupContext;
 use crate::group::kind::GroupKind;
@@ -91,7 +92,7 @@ impl StreamsGroup {
             // A static member keeps its tasks until its session expires. It has closed those that it had to revoke.
             let holding = &mut member.holding;
             (holding.epoch, holding.revoking, member.rebalance_deadline) = (STATIC_LEAVE_EPOCH, Tasks::new(), None);
-            holding.since = in_role(&holding.assigned, Role::Active).map(|task| (task.clone(), 0)).collect();
+            holding.since = in_role(&holding.assigned, Role::Active).map(|task| (task.clone(), 0)).collect_map();
             self.members.put(member);
             self.unwritten.insert(RecordKey::Current(member_id.clone()));
         }
@@ -276,7 +277,7 @@ pub(super) fn changed_metadata(
     let mut client_tags = request.client_tags.as_ref().map_or(old.client_tags, |tags| {
         tags.iter().map(|tag| KeyValue { key: tag.key.clone(), value: tag.value.clone() }).collect()
     });
-    client_tags.sort_by(|a, b| a.key.cmp(&b.key));
+    client_tags.compact_sort_by(|a, b| a.key.cmp(&b.key));
     let new = StreamsGroupMemberMetadataValue {
         instance_id: request.instance_id.clone().or(old.instance_id),
         rack_id: request.rack_id.clone().or(old.rack_id),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::status::{StatusCode, summary};
 use super::topology::{Topology, copartitioned, inputs, internal_topics, invalid_topology};
+use crate::compact::CompactCollect;
 use crate::coordinator::extend_hash;
 use crate::limits::{STREAMS_INPUT_PARTITIONS_MAX, STREAMS_TASKS_MAX};
 use crate::metadata::MetadataImage;
@@ -57,7 +58,7 @@ impl Layout {
         let all = in_kafkas_order(&topology.value.subtopologies);
         let mut counts = Counts { metadata, decided: BTreeMap::new() };
         let sources = all.iter().flat_map(|it| &it.source_topics);
-        let missing: BTreeSet<_> = sources.filter(|topic| counts.existing(topic).is_none()).collect();
+        let missing = sources.filter(|topic| counts.existing(topic).is_none()).collect_set();
         if !missing.is_empty() {
             let detail = format!("Source topics {} are missing.", summary(missing.into_iter()));
             return Err(Obstacle::Topics(StatusCode::MissingSourceTopics.with(&detail), Arc::default()));
@@ -127,8 +128,8 @@ impl<'a> Counts<'a> {
             }
         }
         // Kafka repeats rounds over all subtopologies. This queue has only the visits that can decide something.
-        let mut visits: BTreeSet<(usize, usize)> = (0..all.len()).map(|position| (0, position)).collect();
-        let mut open: BTreeMap<usize, &Subtopology> = all.iter().copied().enumerate().collect();
+        let mut visits: BTreeSet<(usize, usize)> = (0..all.len()).map(|position| (0, position)).collect_set();
+        let mut open = all.iter().copied().enumerate().collect_map();
         while let Some((round, position)) = visits.pop_first() {
             let Some(&writer) = open.get(&position) else { continue };
             let external = writer.source_topics.iter().filter_map(|topic| self.existing(topic));
@@ -156,14 +157,14 @@ impl<'a> Counts<'a> {
     /// Repartition topics follow the source topics of their set, or else the fixed counts, or else the largest count.
     fn enforce_copartitioning(&mut self, all: &[&'a Subtopology]) -> Result<(), Obstacle> {
         let topics = || all.iter().flat_map(|it| &it.repartition_source_topics);
-        let repartition: BTreeSet<&str> = topics().map(|topic| &*topic.name).collect();
-        let fixed: BTreeSet<&str> = topics().filter(|topic| topic.partitions != 0).map(|topic| &*topic.name).collect();
+        let repartition = topics().map(|topic| &*topic.name).collect_set();
+        let fixed = topics().filter(|topic| topic.partitions != 0).map(|topic| &*topic.name).collect_set();
         // As in Kafka, the fixed counts of the whole topology apply, not only those of the set.
-        let fixed_counts: BTreeSet<i32> = fixed.iter().map(|topic| self.of(topic)).collect();
+        let fixed_counts = fixed.iter().map(|topic| self.of(topic)).collect_set();
         for set in all.iter().flat_map(|it| copartitioned(it)).filter(|set| !set.is_empty()) {
             let counted = set.into_iter().map(|topic| (topic.as_str(), self.of(topic)));
             let (internal, external): (BTreeMap<_, _>, _) = counted.partition(|(topic, _)| repartition.contains(topic));
-            let external_counts: BTreeSet<i32> = external.values().copied().collect();
+            let external_counts = external.values().copied().collect_set();
             let (binding, shown) =
                 if external.is_empty() { (&fixed_counts, &internal) } else { (&external_counts, &external) };
             if binding.len() > 1 {
@@ -188,7 +189,7 @@ impl<'a> Counts<'a> {
 
     /// The largest input decides the number of tasks. A changelog has one partition for each.
     fn decide_tasks(&mut self, subtopology: &'a Subtopology) -> Result<SubtopologyLayout, Obstacle> {
-        let sorted: BTreeSet<_> = inputs(subtopology).map(|topic| (Reverse(self.of(topic)), topic)).collect();
+        let sorted = inputs(subtopology).map(|topic| (Reverse(self.of(topic)), topic)).collect_set();
         let inputs: Vec<_> = sorted.into_iter().map(|(Reverse(count), topic)| (topic.clone(), count)).collect();
         let Some(&(_, task_count)) = inputs.first() else {
             return Err(invalid(format!("No source topics found for subtopology {}", subtopology.subtopology_id)));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::task::{ROLES, Role, Task, Tasks, in_role};
+use crate::compact::CompactCollect;
 
 /// The numbers are those of the member's record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,7 +82,7 @@ impl Holding {
             let is_kept = self.assigned.contains(&(Role::Active, task.clone()));
             (task.clone(), self.since.get(task).copied().filter(|_| is_kept).unwrap_or(target_epoch))
         };
-        let since = in_role(&assigned, Role::Active).chain(in_role(&revoking, Role::Active)).map(since).collect();
+        let since = in_role(&assigned, Role::Active).chain(in_role(&revoking, Role::Active)).map(since).collect_map();
         Self { epoch, previous_epoch: confirmed_epoch, state, assigned, revoking, since }
     }
 

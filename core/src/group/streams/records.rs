@@ -8,6 +8,7 @@ use super::reconciliation::{Holding, MemberState};
 use super::task::{Task, Tasks, from_lists, to_lists};
 use super::topology::Topology;
 use crate::base::Timestamp;
+use crate::compact::{CompactCollect, CompactSort};
 use crate::coordinator::{LogRecord, record_bytes};
 use crate::group::log_record::{DecodedRecord, LogRecordError, encode_record, read_key, read_value};
 use crate::group::message::detached_text;
@@ -149,7 +150,7 @@ impl StreamsGroup {
             Part::Member(id, value) => self.replay_member(&id, |member| {
                 (member.metadata, member.metadata_bytes) =
                     value.and_then(|value| detached_value(&*value, usize::MAX)).unwrap_or_default();
-                member.metadata.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
+                member.metadata.client_tags.compact_sort_by(|a, b| a.key.cmp(&b.key));
             }),
             Part::Target(id, value) => self.replay_member(&id, |member| {
                 member.has_loaded_target = value.is_some();
@@ -225,7 +226,7 @@ fn holding(value: &CurrentValue) -> Holding {
             &value.standby_tasks_pending_revocation,
             &value.warmup_tasks_pending_revocation,
         ]),
-        since: since.collect(),
+        since: since.collect_map(),
     }
 }
 

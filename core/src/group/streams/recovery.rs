@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use super::member::Member;
 use super::task::{Role, in_role};
 use super::{INITIAL_EPOCH, NEVER_ASSIGNED, StreamsGroup};
+use crate::compact::CompactSort;
 use crate::group::context::GroupContext;
 use crate::group::record_key::RecordKey;
 
@@ -23,7 +24,7 @@ impl StreamsGroup {
         self.endpoint_epoch = i32::try_from(context.now.wall.0.rem_euclid(1 << 30)).unwrap_or(0);
 
         let mut loaded = std::mem::take(&mut self.members).into_vec();
-        loaded.sort_by_key(|member| Reverse(member.loaded_at));
+        loaded.compact_sort_by_key(|member| Reverse(member.loaded_at));
         for mut member in loaded {
             member.session_deadline = Some(now.plus_ms(session_ms));
             member.time_revocation(now);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::records::detached_value;
+use crate::compact::CompactCollect;
 use crate::limits::{STREAMS_ID_BYTES_MAX, STREAMS_SUBTOPOLOGIES_MAX};
 use crate::protocol::messages::streams_group_heartbeat_request as request;
 use crate::protocol::records::StreamsGroupTopologyValue;
@@ -77,15 +78,15 @@ impl Topology {
         let subtopologies = self.value.subtopologies.iter().map(|it| {
             let names = [&it.source_topics, &it.repartition_sink_topics].map(BTreeSet::from_iter);
             let internal = [&it.repartition_source_topics, &it.state_changelog_topics]
-                .map(|topics| topics.iter().map(unordered_topic).collect::<BTreeSet<_>>());
-            (&it.subtopology_id, (names, internal, copartitioned(it).collect::<BTreeSet<_>>()))
+                .map(|topics| topics.iter().map(unordered_topic).collect_set());
+            (&it.subtopology_id, (names, internal, copartitioned(it).collect_set()))
         });
-        (self.value.epoch, subtopologies.collect::<BTreeMap<_, _>>())
+        (self.value.epoch, subtopologies.collect_map())
     }
 }
 
 fn unordered_topic(topic: &TopicInfo) -> impl Ord + '_ {
-    let configs: BTreeSet<_> = topic.topic_configs.iter().map(|config| (&config.key, &config.value)).collect();
+    let configs = topic.topic_configs.iter().map(|config| (&config.key, &config.value)).collect_set();
     (&topic.name, topic.partitions, topic.replication_factor, configs)
 }
 
@@ -101,7 +102,7 @@ pub(super) fn internal_topics(subtopology: &Subtopology) -> impl Iterator<Item =
 
 /// The sets of topics that need equal partition counts.
 pub(super) fn copartitioned(subtopology: &Subtopology) -> impl Iterator<Item = BTreeSet<&KafkaString>> {
-    subtopology.copartition_groups.iter().map(|group| resolve(subtopology, group).flatten().collect())
+    subtopology.copartition_groups.iter().map(|group| resolve(subtopology, group).flatten().collect_set())
 }
 
 /// The topic behind each index of a group; `None` for an index out of range.

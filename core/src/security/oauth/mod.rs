@@ -11,8 +11,6 @@
 
 mod keys;
 
-use std::collections::BTreeSet;
-
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde_json::Value;
@@ -20,6 +18,7 @@ use serde_json::Value;
 pub use keys::{KeySet, KeySetError};
 
 use crate::base::Timestamp;
+use crate::compact::CompactCollect;
 use crate::protocol::KafkaString;
 
 /// Seconds since 1970 that still fit as milliseconds.
@@ -115,7 +114,7 @@ impl TokenRules {
             // Kafka takes any other value for an empty scope.
             _ => Vec::new(),
         };
-        let different: BTreeSet<&str> = scopes.iter().map(|scope| scope.trim()).collect();
+        let different = scopes.iter().map(|scope| scope.trim()).collect_set();
         if different.len() < scopes.len() || different.contains("") {
             return Err("the scope has a blank or repeated word");
         }

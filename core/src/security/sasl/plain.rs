@@ -6,6 +6,7 @@ use std::fmt;
 use ring::digest::{SHA256, digest};
 
 use super::{LoginError, are_equal};
+use crate::compact::CompactCollect;
 use crate::protocol::KafkaString;
 use crate::security::Principal;
 
@@ -28,7 +29,7 @@ impl PlainUsers {
     #[must_use]
     pub fn from_options(options: BTreeMap<String, String>) -> Self {
         let user = |(key, password): (String, String)| Some((key.strip_prefix(USER_PREFIX)?.to_owned(), password));
-        Self(options.into_iter().filter_map(user).collect())
+        Self(options.into_iter().filter_map(user).collect_map())
     }
 
     /// Whether nobody can log in.

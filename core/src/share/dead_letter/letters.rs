@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{Cause, DeadRange};
 use crate::base::{Offset, PartitionIndex, Timestamp};
+use crate::compact::CompactSort;
 use crate::limits::DEAD_LETTER_BATCH_BYTES;
 use crate::protocol::KafkaString;
 use crate::record::header::HEADER_BYTES;
@@ -54,7 +55,7 @@ impl Letters {
     #[must_use]
     pub fn new(group: KafkaString, topic: KafkaString, index: PartitionIndex, mut ranges: Vec<DeadRange>) -> Self {
         ranges.retain(|range| range.first <= range.last);
-        ranges.sort_by_key(|range| range.first);
+        ranges.compact_sort_by_key(|range| range.first);
         Self { group, topic, index, ranges: ranges.into() }
     }
 

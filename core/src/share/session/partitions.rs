@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::base::ShardId;
+use crate::compact::CompactCollect;
 use crate::limits::{SHARE_SESSION_PARTITIONS_MAX, SHARE_SESSION_RETRIES_MAX};
 use crate::protocol::ErrorCode;
 use crate::replication::PartitionKey;
@@ -63,8 +64,7 @@ impl SessionPartitions {
         acls: &Arc<Acls>,
         mut route: impl FnMut(PartitionKey) -> Result<ShardId, ErrorCode>,
     ) -> Result<Routing, ErrorCode> {
-        let mut due: BTreeSet<_> =
-            named.filter(|key| !self.all.contains_key(key) && !forgotten.contains(key)).collect();
+        let mut due = named.filter(|key| !self.all.contains_key(key) && !forgotten.contains(key)).collect_set();
         if !due.is_empty()
             && self.total.fetch_add(due.len(), Ordering::Relaxed) + due.len() > SHARE_SESSION_PARTITIONS_MAX
         {

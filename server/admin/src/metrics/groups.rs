@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::group::GroupProgress;
 use corelane_core::limits::{METRICS_GROUP_NAME_BYTES_MAX, METRICS_GROUP_PARTITIONS_MAX};
 use corelane_core::share::state::StatePartition;
@@ -107,7 +108,7 @@ fn write_counts(page: &mut Page, groups: &[&GroupProgress]) {
 fn write_members(page: &mut Page, groups: &[&GroupProgress]) {
     // Abandoned groups must not crowd out those with members.
     let mut shown = groups.to_vec();
-    shown.sort_by_key(|group| group.members == 0);
+    shown.compact_sort_by_key(|group| group.members == 0);
     shown.truncate(METRICS_GROUP_PARTITIONS_MAX);
     let mut samples = page.metric(&n::GROUP_MEMBERS);
     for group in &shown {
@@ -145,12 +146,12 @@ fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> V
 /// The positions of one group in all partitions of its topics. `None` if these are more than `capacity`.
 fn with_uncommitted<'a>(reports: &Reports, committed: &[Position<'a>], capacity: usize) -> Option<Vec<Position<'a>>> {
     let image = &reports.shards.first()?.catalog.image;
-    let names: BTreeSet<(&str, &str)> = committed.iter().map(|it| (it.group, it.topic)).collect();
+    let names: BTreeSet<(&str, &str)> = committed.iter().map(|it| (it.group, it.topic)).collect_set();
     let topics = || names.iter().filter_map(|&(group, topic)| Some((group, topic, image.topic(topic)?)));
     if topics().map(|(.., known)| known.partition_count()).sum::<usize>() > capacity {
         return None;
     }
-    let mut all: BTreeMap<_, _> = committed.iter().map(|it| ((it.topic, it.index), *it)).collect();
+    let mut all = committed.iter().map(|it| ((it.topic, it.index), *it)).collect_map();
     for (group, topic, known) in topics() {
         for (index, _) in known.partitions() {
             all.entry((topic, index)).or_insert(Position { group, topic, index, committed: None, lag: None });

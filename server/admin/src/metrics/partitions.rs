@@ -3,9 +3,10 @@
 //! A partition has some twenty series. From [`METRICS_PARTITIONS_MAX`] partitions on, only unhealthy ones keep their
 //! own, so that alerts name them. The others of a topic are added up in one series without the label `partition`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use corelane_core::base::{NodeId, PartitionIndex};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{METRICS_PARTITIONS_MAX, METRICS_TOPICS_MAX};
 use corelane_core::metadata::Partition;
 use corelane_server::metrics::PartitionKey;
@@ -121,7 +122,7 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     let failing = replicas.iter().filter_map(|replica| replica.log).filter(|log| log.is_failing);
     let reported = reports.shards.iter().flat_map(|shard| &shard.directories).enumerate();
     let failed = reported.filter(|(_, directory)| directory.is_failing).map(|(index, _)| index);
-    let directories: BTreeSet<usize> = failing.map(|log| log.directory).chain(failed).collect();
+    let directories = failing.map(|log| log.directory).chain(failed).collect_set();
     page.single(&n::OFFLINE_DIRECTORIES, directories.len());
     write_unsynced(page, &replicas);
 
@@ -155,7 +156,7 @@ fn replicas(reports: &Reports) -> Vec<Replica<'_>> {
     let Some(first) = reports.shards.first() else { return Vec::new() };
     let (catalog, locations) = (&first.catalog, locate_partitions(&reports.shards));
     let node = catalog.broker.node_id;
-    let unopened: BTreeSet<PartitionKey> = reports.shards.iter().flat_map(|shard| &shard.unopened).copied().collect();
+    let unopened = reports.shards.iter().flat_map(|shard| &shard.unopened).copied().collect_set();
     let partitions = catalog.image.topics().flat_map(|topic| topic.partitions().map(move |it| (topic, it)));
     let held = partitions.filter(|(_, (_, partition))| partition.replicas.contains(&node));
     held.map(|(topic, (index, partition))| {

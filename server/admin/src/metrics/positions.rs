@@ -7,6 +7,7 @@ use corelane_console::{
     CallError, GroupOffsets, LocalBroker, LogRange, Pending, RecordKey, StoredOffset, Survey, TopicLogs,
 };
 use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::compact::CompactCollect;
 use corelane_core::group::GroupProgress;
 use corelane_core::share::state::StatePartition;
 use corelane_server::metrics::PartitionKey;
@@ -64,7 +65,7 @@ fn survey(shards: &[ShardReport]) -> Survey {
         });
         (topic.name.to_string(), TopicLogs { id: topic.id, logs: logs.collect() })
     });
-    let topics = topics.collect();
+    let topics = topics.collect_map();
     let groups = shards.iter().flat_map(|shard| &shard.groups).map(|group| offsets_of(group, &topics)).collect();
     Survey { groups, topics }
 }

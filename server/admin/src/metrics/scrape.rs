@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{LAGGING_PARTITIONS_MAX, REPORT_AGE_MS_MAX, SCRAPE_MS_MAX};
 use corelane_core::protocol::KafkaString;
@@ -129,7 +130,7 @@ impl Scraper {
                 }
             }
         }
-        Ok(seconds.into_iter().filter_map(|(pair, seconds)| Some((pair, seconds?))).collect())
+        Ok(seconds.into_iter().filter_map(|(pair, seconds)| Some((pair, seconds?))).collect_map())
     }
 }
 

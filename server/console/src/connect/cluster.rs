@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::http::{Method, StatusCode};
+use corelane_core::compact::CompactSort;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -63,7 +64,7 @@ impl ConnectCluster {
     pub(crate) async fn connectors(&self) -> Result<Vec<Summary>> {
         let all: BTreeMap<String, WithStatus<IgnoredAny>> = self.read("/connectors?expand=status").await?;
         let mut connectors: Vec<_> = all.iter().map(|(name, it)| it.status.summary(Text::new(name))).collect();
-        connectors.sort_by_key(|connector| !connector.has_failed());
+        connectors.compact_sort_by_key(|connector| !connector.has_failed());
         Ok(connectors)
     }
 

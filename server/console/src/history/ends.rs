@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use corelane_core::compact::CompactSort;
+
 use super::topics::TopicRates;
 use super::{Chart, Moment, Ring, Selection, TopicKey, Unit};
 use crate::limits::history::{ENDS_MAX, INTERVAL};
@@ -66,7 +68,7 @@ impl Ends {
         let sample =
             if self.keeps_only_total { TopicRates::of_total([total]) } else { TopicRates::new([total], rates) };
         self.samples.push(at, if was_interrupted { TopicRates::unknown() } else { sample });
-        topics.sort_unstable_by_key(|end| end.key);
+        topics.compact_sort_by_key(|end| end.key);
         self.topics = topics.into();
     }
 

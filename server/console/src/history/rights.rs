@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use corelane_client::Destination;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::ErrorCode;
 
 use super::{Selection, TopicKey};
@@ -33,7 +34,7 @@ impl Selection {
                 return Ok(Self::Only(listed));
             }
         }
-        let allowed = listed.iter().copied().chain(keys).collect();
+        let allowed = listed.iter().copied().chain(keys).collect_set();
         let is_all = history.names().except(&allowed).is_some_and(|mut others| others.next().is_none());
         Ok(if is_all { Self::All } else { Self::Only(allowed) })
     }
@@ -46,6 +47,6 @@ fn owned((key, name): (TopicKey, &str)) -> (TopicKey, String) {
 async fn first_denied<'a>(context: &Context, names: &'a [String]) -> Result<Option<&'a String>> {
     let topics = in_time(&Destination::Any, context.client.metadata(Some(names))).await?.topics;
     let allowed = topics.iter().filter(|topic| topic.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED);
-    let allowed: BTreeSet<_> = allowed.filter_map(|topic| topic.name.as_deref()).collect();
+    let allowed = allowed.filter_map(|topic| topic.name.as_deref()).collect_set();
     Ok(names.iter().find(|name| !allowed.contains(name.as_str())))
 }

@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use corelane_core::compact::CompactSort;
+
 use super::figures::Age;
 use super::trend::{BEHIND_MS, COMMIT_INTERVAL_MS};
 use super::{AllGroups, Trend};
@@ -42,7 +44,7 @@ pub(crate) async fn behind(context: &Context) -> Result<Behind> {
         }
     }
     // Abandoned groups are the oldest, and must not hide those with members.
-    found.sort_by_key(|(group, lag)| (group.state.raw() == "Empty", Reverse(lag.age.ms)));
+    found.compact_sort_by_key(|(group, lag)| (group.state.raw() == "Empty", Reverse(lag.age.ms)));
     let groups = found.iter().take(BEHIND_GROUPS_MAX).map(|(group, lag)| BehindGroup {
         name: group.name.clone(),
         records: lag.records,

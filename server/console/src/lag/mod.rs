@@ -24,6 +24,7 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
+use corelane_core::compact::CompactSort;
 
 use self::cache::Cache;
 pub(crate) use self::figures::{GroupLag, Lag, span};
@@ -114,7 +115,7 @@ impl LagHistory {
         let times = lock(&self.times);
         let mut groups: Vec<_> = survey.groups.iter().map(|group| GroupLag::new(survey, group, &times, at)).collect();
         // Abandoned groups must not crowd those with members out of the history.
-        groups.sort_by_key(|group| group.state.raw() == "Empty");
+        groups.compact_sort_by_key(|group| group.state.raw() == "Empty");
         lock(&self.samples).record(at, &groups, is_complete);
         groups
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use corelane_client::Destination;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use corelane_core::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use corelane_core::protocol::messages::{
@@ -67,7 +68,7 @@ pub(super) fn of_groups(response: OffsetFetchResponse) -> BTreeMap<String, Resul
         });
         (group.group_id.to_string(), check(group.error_code, None).map(|()| topics.collect()))
     });
-    groups.collect()
+    groups.collect_map()
 }
 
 pub(super) fn of_share_groups(response: DescribeShareGroupOffsetsResponse) -> BTreeMap<String, Result<ByTopic>> {
@@ -81,7 +82,7 @@ pub(super) fn of_share_groups(response: DescribeShareGroupOffsetsResponse) -> BT
         });
         (group.group_id.to_string(), check(group.error_code, group.error_message.as_ref()).map(|()| topics.collect()))
     });
-    groups.collect()
+    groups.collect_map()
 }
 
 /// Leaves out the partitions in which the group has no offset.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use corelane_core::compact::{CompactCollect, CompactSort};
 use tokio::time::timeout;
 
 use super::figures::{Age, Precision, positions};
@@ -84,7 +85,7 @@ impl RecordTimes {
         let mut open = Vec::new();
         for group in &survey.groups {
             let mut all: Vec<_> = positions(survey, group).flat_map(|it| it.2).filter_map(|it| it.unread()).collect();
-            all.sort_by_key(|unread| unread.first.offset - unread.end);
+            all.compact_sort_by_key(|unread| unread.first.offset - unread.end);
             for (rank, unread) in all.into_iter().enumerate() {
                 self.0.entry(unread.first).and_modify(|entry| entry.used_ms = now_ms);
                 let Some((unread, entry)) = self.skip_markers(unread) else { continue };
@@ -94,7 +95,7 @@ impl RecordTimes {
                 }
             }
         }
-        open.sort_by_key(|(priority, _)| *priority);
+        open.compact_sort_by_key(|(priority, _)| *priority);
         let mut seen = HashSet::new();
         let distinct = open.into_iter().map(|(_, unread)| unread).filter(|unread| seen.insert(unread.first));
         let open: Vec<_> = distinct.take(SURVEY_RECORD_TIMES_MAX).collect();
@@ -109,7 +110,7 @@ impl RecordTimes {
     fn shrink_to(&mut self, count: usize) {
         if self.0.len() > count {
             let mut entries: Vec<_> = self.0.drain().collect();
-            entries.sort_unstable_by_key(|(_, entry)| (Reverse(entry.used_ms), entry.search == TimeSearch::New));
+            entries.compact_sort_by_key(|(_, entry)| (Reverse(entry.used_ms), entry.search == TimeSearch::New));
             self.0.extend(entries.into_iter().take(count / 4 * 3));
         }
     }
@@ -188,7 +189,7 @@ impl Lookup<'_> {
             }
             lookups += questions.len();
             let answers = surveyor.list_offsets(questions.clone().into_iter().collect()).await;
-            let answers: BTreeMap<_, _> = answers.into_iter().map(|(place, at, time)| (place, (at, time))).collect();
+            let answers = answers.into_iter().map(|(place, at, time)| (place, (at, time))).collect_map();
             let mut times = lock(self.times);
             open.retain(|Unread { place, first, .. }| {
                 let Some((&asked_ms, &answer)) = questions.get(place).zip(answers.get(place)) else { return false };

@@ -6,6 +6,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use corelane_core::compact::CompactSort;
+
 use super::figures::{GroupLag, Lag};
 use crate::history::Moment;
 use crate::limits::lag::{POINTS_MAX, SAMPLE_POINTS_MAX};
@@ -81,7 +83,7 @@ impl Samples {
         let new: Vec<_> = new.take(SAMPLE_POINTS_MAX - slot.points.len()).collect();
         slot.points.reserve_exact(new.len());
         slot.points.extend(new);
-        slot.points.sort_unstable_by_key(|point| point.series);
+        slot.points.compact_sort_by_key(|point| point.series);
         slot.is_complete |= is_complete && slot.points.len() < SAMPLE_POINTS_MAX;
         while self.point_count() > POINTS_MAX {
             self.thin_out(at);

@@ -8,6 +8,7 @@ use std::time::Instant;
 use axum::http::StatusCode;
 use corelane_client::{Destination, GroupType};
 use corelane_core::base::{NodeId, Uuid};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListOffsetsRequest, MetadataResponse};
@@ -72,14 +73,14 @@ impl<'a> Surveyor<'a> {
             failures.push(Failure::unavailable("Groups may be missing: a partition of __consumer_offsets is offline."));
         }
         // Two brokers may list a group while its coordinator moves.
-        groups.sort_by(|a, b| (&a.name, a.failure.is_some()).cmp(&(&b.name, b.failure.is_some())));
+        groups.compact_sort_by(|a, b| (&a.name, a.failure.is_some()).cmp(&(&b.name, b.failure.is_some())));
         groups.dedup_by(|a, b| a.name == b.name);
-        Ok((Survey { groups, topics: metadata.topics.iter().filter_map(logs_of).collect() }, failures))
+        Ok((Survey { groups, topics: metadata.topics.iter().filter_map(logs_of).collect_map() }, failures))
     }
 
     /// These topics, or all, without their ends.
     pub(super) async fn topics(&self, names: Option<&[String]>) -> Result<BTreeMap<String, TopicLogs>> {
-        Ok(self.metadata(names).await?.topics.iter().filter_map(logs_of).collect())
+        Ok(self.metadata(names).await?.topics.iter().filter_map(logs_of).collect_map())
     }
 
     async fn metadata(&self, names: Option<&[String]>) -> Result<MetadataResponse> {
@@ -100,7 +101,7 @@ impl<'a> Surveyor<'a> {
         let mut groups: Vec<_> =
             listed.map(|it| GroupOffsets::new(&it.group_id, &it.group_type, &it.group_state)).collect();
         // Abandoned groups must not crowd out those with members.
-        groups.sort_by_key(|group| (group.state == "Empty", group.kind == GroupType::Share));
+        groups.compact_sort_by_key(|group| (group.state == "Empty", group.kind == GroupType::Share));
         for alike in groups.chunk_by_mut(are_alike) {
             self.read_offsets(broker, alike).await;
         }
@@ -145,7 +146,7 @@ impl<'a> Surveyor<'a> {
             offsets::of_share_groups(self.ask(broker, offsets::share_request(&names), i16::MAX).await?)
         } else if let [name] = names.as_slice() {
             let response = self.ask(broker, offsets::single_request(name), ONE_GROUP_VERSION_MAX).await?;
-            BTreeMap::from([((*name).to_owned(), offsets::of_single_group(&response))])
+            [((*name).to_owned(), offsets::of_single_group(&response))].collect_map()
         } else {
             offsets::of_groups(self.ask(broker, offsets::request(&names), BY_NAME_VERSION_MAX).await?)
         };
@@ -189,7 +190,7 @@ impl<'a> Surveyor<'a> {
 
     /// Asks each place for a timestamp, and returns offset and timestamp of each answer without an error.
     pub(super) async fn list_offsets<'p>(&self, mut wanted: Vec<(Place<'p>, i64)>) -> Vec<(Place<'p>, i64, i64)> {
-        wanted.sort();
+        wanted.compact_sort();
         wanted.dedup_by_key(|(place, _)| *place);
         let calls: Vec<_> = wanted.chunk_by(|a, b| a.0.0 == b.0.0).map(|part| self.list_at_leader(part)).collect();
         join_all(calls).await.concat()

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_client::Aborted;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelane_core::protocol::messages::fetch_response::PartitionData;
@@ -41,7 +42,7 @@ async fn check_at(
     leader: NodeId,
     tails: &BTreeMap<(&str, i32), Unread<'_>>,
 ) -> Result<Vec<(RecordKey, Tail)>> {
-    let readable = readable(surveyor, leader, tails.keys().map(|(topic, _)| *topic).collect()).await?;
+    let readable = readable(surveyor, leader, tails.keys().map(|(topic, _)| *topic).collect_set()).await?;
     let allowed = tails.iter().filter(|((topic, _), _)| readable.contains(*topic)).take(REQUEST_PARTITIONS_MAX);
     let topics: Vec<_> = allowed.map(|(_, unread)| fetch_topic(unread)).collect();
     let mut checked = Vec::new();
@@ -75,7 +76,7 @@ async fn readable(surveyor: &Surveyor<'_>, broker: NodeId, names: BTreeSet<&str>
     };
     let topics = surveyor.ask(broker, request, i16::MAX).await?.topics.into_iter();
     let allowed = topics.filter(|topic| topic.topic_authorized_operations & MAY_READ != 0);
-    Ok(allowed.filter_map(|topic| Some(topic.name?.to_string())).collect())
+    Ok(allowed.filter_map(|topic| Some(topic.name?.to_string())).collect_set())
 }
 
 fn contents(data: &PartitionData, end: i64) -> Tail {

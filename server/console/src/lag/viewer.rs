@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use corelane_client::{GroupDescription, GroupType};
+use corelane_core::compact::CompactCollect;
 
 use super::figures::positions;
 use super::record_times::Lookup;
@@ -39,9 +40,9 @@ impl AllGroups {
         let _permit = history.surveys.0.acquire().await;
         let surveyor = Surveyor::new(&context.client);
         let (mut survey, failures) = history.survey(&surveyor, Some(user.raw()), is_refresh).await?;
-        let topics = survey.topics.keys().cloned().collect();
+        let topics = survey.topics.keys().cloned().collect_set();
         let lifetime = survey.cost().div_f64(REFRESH_LOAD_MAX).min(CACHED_SURVEY_TIME_MAX);
-        let read: BTreeSet<_> = survey.groups.iter().flat_map(|group| &group.topics).map(|(name, _)| name).collect();
+        let read = survey.groups.iter().flat_map(|group| &group.topics).map(|(name, _)| name).collect_set();
         survey.topics.retain(|name, _| read.contains(name));
         let groups = measure(context, &surveyor, &mut survey).await;
         Ok(history.lists.insert(user, Self { groups, topics, failures }, lifetime))
@@ -68,7 +69,7 @@ impl OneGroup {
         group.topics = offsets::read(&context.client, name.raw(), description.kind == GroupType::Share).await?;
         let named: Vec<_> = group.topics.iter().map(|(topic, _)| topic.clone()).collect();
         let assigned = description.members.iter().flat_map(|member| description.partitions_of(member));
-        let wanted: BTreeSet<_> = assigned.map(|(topic, _)| topic).chain(&named).collect();
+        let wanted = assigned.map(|(topic, _)| topic).chain(&named).collect_set();
         // An assignment may name a hidden topic. Asking for that by name would log a denial at each refresh.
         let surveyor = Surveyor::new(&context.client);
         let mut topics = surveyor.topics((wanted.len() == named.len()).then_some(&named)).await?;
@@ -82,7 +83,7 @@ impl OneGroup {
             survey.groups.iter().flat_map(|group| positions(&survey, group)).flat_map(|(.., positions)| positions);
         let partitions =
             all.map(|it| ((Text::new(it.topic), it.stored.partition), (it.stored.offset, Lag::of(it, &times, now_ms))));
-        Ok(Self { total, partitions: partitions.collect(), topics: survey.topics })
+        Ok(Self { total, partitions: partitions.collect_map(), topics: survey.topics })
     }
 }
 

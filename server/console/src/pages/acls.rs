@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -115,7 +116,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     }
     let input = &context.input;
     rows.retain(|entry| input.admits(entry.principal.raw()) || input.admits(entry.name.raw()));
-    rows.sort();
+    rows.compact_sort();
     let pager = Pager::paginate(input, &mut rows)?;
     let (resources, operations) = (RESOURCES.map(ResourceType).collect(), OPERATIONS.map(Operation).collect());
     context.page("ACLs", "ACLs", List { input, rows, pager, has_authorizer, resources, operations }).await

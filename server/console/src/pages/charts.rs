@@ -5,6 +5,7 @@ use std::time::Duration;
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
+use corelane_core::compact::CompactCollect;
 
 use super::load::check_describes_cluster;
 use crate::context::Context;
@@ -55,7 +56,7 @@ pub(super) async fn of_cluster(context: Context) -> Result<Response> {
         Err(failure) => return Err(failure),
     };
     let topics = Topic::all(&context.client).await?;
-    let selection = Selection::of_viewer(&context, topics.iter().map(key).collect()).await?;
+    let selection = Selection::of_viewer(&context, topics.iter().map(key).collect_set()).await?;
     let mut all = View { context: &context, span, selection, topics, page: None }.throughput().await;
     if describes_cluster && context.console.options.load.is_some() {
         let load = context.console.history.load();

@@ -1,13 +1,14 @@
 //! Load and latency of each shard, as the difference between two samples. Shards are asked only while somebody looks.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::DescribeLogDirsRequest;
 use corelane_tokio_client::Client;
 use hdrhistogram::Histogram;
@@ -127,9 +128,9 @@ fn grown(samples: &Samples, now: &[ShardTotals]) -> Vec<Growth> {
 async fn busiest(client: &Client, mut grown: Vec<Growth>, seconds: f64) -> Result<Vec<Partition>> {
     // Asking for hidden topics by name would log a denial for each of them, at each refresh.
     let topics = if grown.is_empty() { Vec::new() } else { Topic::all(client).await? };
-    let visible: BTreeSet<_> = topics.iter().map(|topic| topic.name.raw()).collect();
+    let visible = topics.iter().map(|topic| topic.name.raw()).collect_set();
     grown.retain(|(_, (topic, _), _)| visible.contains(&**topic));
-    grown.sort_unstable();
+    grown.compact_sort();
     let rows = grown.into_iter().take(BUSIEST_PARTITIONS_MAX).map(|(Reverse(records), (topic, index), shard)| {
         let rate = records as f64 / seconds;
         let per_second = if rate < 10.0 { format!("{rate:.1}") } else { Count(Some(rate.round() as i64)).to_string() };

@@ -6,6 +6,7 @@ use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
@@ -40,9 +41,9 @@ impl Reassignments {
         let response = ask(client, Destination::Controller, ListPartitionReassignmentsRequest::default()).await?;
         check(response.error_code, response.error_message.as_ref()).map_err(needs("Describe on the cluster"))?;
         let topics = response.topics.into_iter().map(|topic| {
-            (Text::new(&topic.name), topic.partitions.into_iter().map(|it| (it.partition_index, it)).collect())
+            (Text::new(&topic.name), topic.partitions.into_iter().map(|it| (it.partition_index, it)).collect_map())
         });
-        Ok(Self(topics.collect()))
+        Ok(Self(topics.collect_map()))
     }
 
     /// For pages that must work without a controller or the right to ask it. New replicas then count as out of sync.
@@ -113,9 +114,9 @@ pub(super) fn summarize(
     reassignments: &[Reassignment<'_>],
     directories: &BTreeMap<NodeId, Vec<DescribeLogDirsResult>>,
 ) -> (Option<Progress>, BTreeSet<NodeId>) {
-    let sizes = directories.iter().map(|(id, directories)| (*id, log_sizes(directories))).collect();
+    let sizes = directories.iter().map(|(id, directories)| (*id, log_sizes(directories))).collect_map();
     let rows: Vec<_> = reassignments.iter().map(|reassignment| Row::new(reassignment, &sizes)).collect();
-    (Progress::sum(rows.iter().map(|row| row.progress)), rows.into_iter().flat_map(|row| row.awaited).collect())
+    (Progress::sum(rows.iter().map(|row| row.progress)), rows.into_iter().flat_map(|row| row.awaited).collect_set())
 }
 
 #[derive(Clone, Copy, Default)]
@@ -173,7 +174,7 @@ impl<'a> Row<'a> {
         let progress = Progress::sum(plan.adding_replicas.iter().copied().map(NodeId).map(copy));
         let is_needed = |id: NodeId| to.contains(&id.0) || [id, NodeId::NONE].contains(&partition.leader_id);
         let is_away = |id| partition.offline_replicas.contains(&id) || !sizes.contains_key(&id);
-        let awaited = partition.replica_nodes.iter().copied().filter(|&id| is_needed(id) && is_away(id)).collect();
+        let awaited = partition.replica_nodes.iter().copied().filter(|&id| is_needed(id) && is_away(id)).collect_set();
         Self { topic, index, href: partition_page(topic, index), from, to, progress, awaited }
     }
 }
@@ -203,7 +204,7 @@ pub(super) async fn fragment(context: Context) -> Result<Response> {
     let reassignments = all.among(&topics);
     let sizes = sizes(client, &reassignments).await;
     let mut rows: Vec<_> = reassignments.iter().map(|reassignment| Row::new(reassignment, &sizes)).collect();
-    rows.sort_by_key(|row| row.awaited.is_empty());
+    rows.compact_sort_by_key(|row| row.awaited.is_empty());
     let total = Progress::sum(rows.iter().map(|row| row.progress));
     let pager = Pager::paginate(input, &mut rows)?;
     layout::html(&Fragment { rows, pager, total })

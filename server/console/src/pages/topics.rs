@@ -7,6 +7,7 @@ use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -73,12 +74,12 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let known_sizes = OnceCell::new();
     let sizes = || known_sizes.get_or_init(|| sizes(client));
     match input.get("sort") {
-        "" | "name" => rows.sort_by_key(|row| row.topic.name.raw().starts_with('_')),
+        "" | "name" => rows.compact_sort_by_key(|row| row.topic.name.raw().starts_with('_')),
         "size" => {
             let sizes = sizes().await.as_ref().ok();
             rows.sort_by_cached_key(|row| Reverse(sizes.and_then(|sizes| sizes.get(&row.topic.name))));
         }
-        "partitions" => rows.sort_by_key(|row| Reverse(row.topic.partitions.len())),
+        "partitions" => rows.compact_sort_by_key(|row| Reverse(row.topic.partitions.len())),
         "health" => rows.sort_by_cached_key(|row| Reverse((row.topic.offline(), row.under_replicated, row.moving))),
         _ => return Err(input.unknown("sort", "name, size, partitions, health")),
     }
@@ -137,7 +138,7 @@ pub(super) async fn partitions(context: Context) -> Result<Response> {
     let mut topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
     let mut shown = Vec::from_iter(topic.partitions);
     let pager = Pager::paginate(&context.input, &mut shown)?;
-    topic.partitions = shown.into_iter().collect();
+    topic.partitions = shown.into_iter().collect_map();
     let (starts, ends) = only(ranges(&context.client, &[&topic]).await)?;
     let rows = topic.partitions.iter().map(|(&index, partition)| {
         let (start, end) = (starts.of(index).ok(), ends.of(index).ok());

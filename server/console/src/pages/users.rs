@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -90,7 +91,7 @@ async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
         let infos = result.credential_infos.iter();
         let credentials = infos.filter_map(|info| Some((Hash::from_number(info.mechanism)?, info.iterations)));
         let mut credentials: Credentials = credentials.collect();
-        credentials.sort_by_key(|(hash, _)| hash.number());
+        credentials.compact_sort_by_key(|(hash, _)| hash.number());
         Ok((Text::new(&result.user), credentials))
     });
     users.collect()

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use askama::Template;
+use corelane_core::compact::CompactSort;
 use corelane_core::record::{Header, Record};
 use corelane_formats::pretty_json;
 
@@ -142,7 +143,7 @@ impl Marked {
         let (mut position, end) = (character_start(bytes, window.start), character_start(bytes, window.end));
         let printed = |span: Range<usize>| print(bytes.get(span).unwrap_or_default());
         self.text.extend((position > 0).then_some('…'));
-        spans.sort_by_key(|span| span.start);
+        spans.compact_sort_by_key(|span| span.start);
         for span in spans {
             let span = span.start.max(position)..span.end.min(end);
             if !span.is_empty() {

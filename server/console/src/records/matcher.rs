@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use corelane_core::compact::CompactSort;
 use corelane_core::record::{Header, Record};
 use memchr::memmem;
 
@@ -83,7 +84,7 @@ impl Matcher {
     /// The matches of the search text in ascending order, and then those of the filter if there is a source.
     pub(super) fn spans(&self, source: Option<Source<'_>>, bytes: &[u8]) -> Vec<Range<usize>> {
         let mut spans = self.needle.as_ref().map(|needle| needle.spans(bytes)).unwrap_or_default();
-        spans.sort_by_key(|span| span.start);
+        spans.compact_sort_by_key(|span| span.start);
         if let Some((filter, source)) = self.filter.as_ref().zip(source) {
             spans.extend(filter.spans(Document { source, bytes: Some(bytes), times: &[] }));
         }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use corelane_core::compact::CompactSort;
 use memchr::memmem::Finder;
 
 use super::spelling::{FIRST_PUNCTUATION, Place, escape, json_start, locate, normalize};
@@ -27,7 +28,7 @@ impl Reading {
     fn new(normal: &[u8]) -> Self {
         let mut words: Vec<_> = normal.split(|byte| !byte.is_ascii_alphanumeric()).collect();
         words.retain(|word| !word.is_empty());
-        words.sort_by_key(|word| Reverse(word.len()));
+        words.compact_sort_by_key(|word| Reverse(word.len()));
         Self {
             finder: Finder::new(normal).into_owned(),
             has_punctuation: normal.iter().any(|byte| *byte >= FIRST_PUNCTUATION),
@@ -44,7 +45,7 @@ impl Needle {
     pub(super) fn new(text: &str) -> Self {
         let places = [Place::PlainText, Place::InString, Place::BetweenStrings];
         let mut normals = places.map(|place| normalize(text.as_bytes(), place)).to_vec();
-        normals.sort();
+        normals.compact_sort();
         normals.dedup();
         let is_ascii = normals.iter().flatten().all(|byte| byte.is_ascii() || *byte >= FIRST_PUNCTUATION);
         Self { readings: normals.iter().map(|normal| Reading::new(normal)).collect(), is_ascii }

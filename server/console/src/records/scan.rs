@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::time::Instant;
 
+use corelane_core::compact::CompactCollect;
+
 use super::cursor::{FIRST_WINDOW_OFFSETS, Unread};
 use super::{Cursor, Found, Row, Search, Start};
 use crate::failure::Result;
@@ -34,7 +36,7 @@ impl<'a> Scan<'a> {
     pub(crate) async fn step(mut self, cursor: &mut Cursor) -> Result<Step> {
         let started = Instant::now();
         let unfinished = cursor.0.iter().filter(|(_, unread)| unread.low < unread.high);
-        let mut queue: BTreeSet<_> = unfinished.map(|(partition, unread)| (unread.rank, *partition)).collect();
+        let mut queue = unfinished.map(|(partition, unread)| (unread.rank, *partition)).collect_set();
         let mut buffers = BTreeMap::<i32, VecDeque<Row>>::new();
         let (mut rows, mut found) = (Vec::new(), 0);
         while rows.len() < self.rows_max

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use corelane_core::compact::CompactCollect;
 use corelane_core::record::{BatchOptions, Record};
 use tokio::time::{Instant, timeout};
 
@@ -70,7 +71,7 @@ impl Copier {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let mut next: BTreeMap<_, _> = self.unread.iter().map(|(partition, range)| (*partition, range.start)).collect();
+        let mut next = self.unread.iter().map(|(partition, range)| (*partition, range.start)).collect_map();
         let mut held_bytes = 0;
         // The writer holds a record and its batch.
         let waiting = self.writer.waiting().map(|(place, record)| (*place, 2 * record.bytes));

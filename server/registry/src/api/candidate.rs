@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelane_core::compact::CompactSort;
 use corelane_formats::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use corelane_formats::{Format, Schema, pretty_json};
 use serde::Deserialize;
@@ -108,7 +109,7 @@ impl Api<'_> {
         let is_import = mode == Mode::Import && id.is_some();
         let is_normalized = (self.request.flag("normalize")? || self.rules(subject).normalizes) && !is_import;
         if is_normalized {
-            body.references.sort();
+            body.references.compact_sort();
             body.references.dedup();
         }
         let schema = self.parse(format, &sent, &body.references).map_err(|error| body.explain(error));

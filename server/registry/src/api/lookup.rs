@@ -3,8 +3,7 @@
 //! Texts are compared first, which parses nothing that is stored. Only then are identities compared. A version keeps
 //! the digest of its identity, so later requests do not parse it again.
 
-use std::collections::BTreeSet;
-
+use corelane_core::compact::CompactCollect;
 use corelane_formats::{Equality, Format};
 use ring::digest::{SHA256, digest};
 
@@ -85,7 +84,7 @@ impl Candidate {
     }
 
     pub(super) fn has_references_of(&self, other: &SchemaValue) -> bool {
-        BTreeSet::from_iter(&self.value.references) == BTreeSet::from_iter(&other.references)
+        self.value.references.iter().collect_set() == other.references.iter().collect_set()
     }
 
     /// Compares everything but the text.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use corelane_core::compact::CompactCollect;
 use corelane_formats::wire::SchemaId;
 use serde::Serialize;
 use serde_json::json;
@@ -126,7 +127,7 @@ impl<'a> Api<'a> {
     }
 
     pub(super) fn subjects_of_id(self, id: &str) -> Result<Outcome> {
-        self.request.page(self.uses_of_id(id)?.into_iter().map(|(subject, _)| subject).collect::<BTreeSet<_>>())
+        self.request.page(self.uses_of_id(id)?.into_iter().map(|(subject, _)| subject).collect_set())
     }
 
     pub(super) fn versions_of_id(self, id: &str) -> Result<Outcome> {
@@ -137,7 +138,7 @@ impl<'a> Api<'a> {
     fn uses_of_id(self, id: &str) -> Result<BTreeSet<(&'a str, i32)>> {
         let is_listed = self.deletion_filter()?;
         let versions = self.state.with_id(self.by_id(id)?.id).filter(|version| is_listed(version.deleted));
-        Ok(versions.map(|version| (version.subject.as_str(), version.version)).collect())
+        Ok(versions.map(|version| (version.subject.as_str(), version.version)).collect_set())
     }
 
     pub(super) fn ids_of_guid(self, guid: &str) -> Result<Outcome> {
@@ -149,7 +150,7 @@ impl<'a> Api<'a> {
         let number = self.find_version(subject, version, true)?.version;
         let is_listed = self.deletion_filter()?;
         let referrers = self.referrers(subject, Some(number)).filter(|version| is_listed(version.deleted));
-        self.request.page(referrers.map(|version| version.id).collect::<BTreeSet<_>>())
+        self.request.page(referrers.map(|version| version.id).collect_set())
     }
 
     /// The versions that refer to one version of a subject, or to any.

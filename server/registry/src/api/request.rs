@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use axum::body::Bytes;
 use axum::http::{Method, Uri};
+use corelane_core::compact::CompactCollect;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -34,7 +35,7 @@ impl Request {
             Err(_) => Err(Code::BadRequest.because("The path must be percent-encoded UTF-8.")),
         };
         let path = uri.path().trim_matches('/').split_terminator('/').map(decode).collect::<Result<_>>()?;
-        let parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
+        let parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).into_owned().collect_map();
         let request = Self { method, path, parameters, body, start: Instant::now() };
         if let Some(name) = UNSUPPORTED_PARAMETERS.iter().find(|name| request.flag(name).unwrap_or(true)) {
             return Err(Error::unsupported(&format!("the parameter {name}"), "leave it out"));

@@ -3,7 +3,6 @@
 //! Everything below the recovery point of a partition is on the device. After a reboot, a start checks everything
 //! behind it. The recovery point may lag behind what was synced, but it never runs ahead.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
@@ -11,6 +10,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::compact::CompactCollect;
 use corelane_core::log::recovery::CrashScope;
 use corelane_core::log::{OffsetCheckpoint, PreviousRun};
 
@@ -197,19 +197,19 @@ pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, checkpoint_offsets: &[Ch
         let offsets = checkpoint_offsets.iter().map(|checkpoint_offsets| {
             ((checkpoint_offsets.topic.clone(), checkpoint_offsets.index), offset(checkpoint_offsets))
         });
-        Bytes::from(OffsetCheckpoint { offsets: offsets.collect() }.to_text())
+        Bytes::from(OffsetCheckpoint { offsets: offsets.collect_map() }.to_text())
     };
     replace(sys, &root.join(RECOVERY_POINTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.recovery_point))
         .await?;
     replace(sys, &root.join(LOG_STARTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.log_start)).await?;
     replace(sys, &root.join(HIGH_WATERMARKS), checkpoint(|checkpoint_offsets| checkpoint_offsets.high_watermark))
         .await?;
-    let cleaned: BTreeMap<_, _> = checkpoint_offsets
+    let cleaned = checkpoint_offsets
         .iter()
         .filter_map(|checkpoint_offsets| {
             Some(((checkpoint_offsets.topic.clone(), checkpoint_offsets.index), checkpoint_offsets.cleaned_to?))
         })
-        .collect();
+        .collect_map();
     // An existing file is replaced even by an empty one: an old entry would count for the next topic of that name.
     if cleaned.is_empty() && sys.read_file(root.join(CLEANED)).await?.is_none_or(|bytes| bytes.is_empty()) {
         return Ok(());

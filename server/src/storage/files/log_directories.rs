@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fmt, io};
 
 use corelane_core::base::{Offset, PartitionIndex, ShardId, Uuid};
+use corelane_core::compact::CompactSort;
 use corelane_core::limits::{DIRECTORY_PROBE_MS_MAX, RESUME_FREE_BYTES};
 use corelane_core::log::PreviousRun;
 
@@ -172,7 +173,7 @@ impl LogDirectories {
     /// The ids of the directories that hold partitions, as a broker registration lists them.
     pub(crate) fn ids(&self) -> Vec<Uuid> {
         let mut ids: Vec<Uuid> = self.online().filter(|(_, it)| it.has_partitions).map(|(_, it)| it.id).collect();
-        ids.sort_unstable();
+        ids.compact_sort();
         ids
     }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
+use corelane_core::compact::CompactCollect;
 use corelane_core::log::names::SegmentFileKind;
 
 use super::segments::path_of;
@@ -47,12 +48,12 @@ pub(in crate::storage) struct LogFiles<S: Sys>(RefCell<BTreeMap<Offset, SegmentF
 impl<S: Sys> LogFiles<S> {
     /// Only the `.log` of the active segment is open.
     pub(in crate::storage) fn new(active: Offset, log: S::File) -> Rc<Self> {
-        Rc::new(Self(RefCell::new(BTreeMap::from([(active, SegmentFiles::of_log(log))]))))
+        Rc::new(Self(RefCell::new([(active, SegmentFiles::of_log(log))].collect_map())))
     }
 
     /// Closes everything and goes on with another file of the active segment.
     pub(in crate::storage) fn reset(&self, active: Offset, log: S::File) {
-        *self.0.borrow_mut() = BTreeMap::from([(active, SegmentFiles::of_log(log))]);
+        *self.0.borrow_mut() = [(active, SegmentFiles::of_log(log))].collect_map();
     }
 
     /// The `.log` of the active segment.

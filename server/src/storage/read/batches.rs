@@ -1,11 +1,11 @@
 //! Lists the batches of a range of offsets by their headers. A share partition locks offsets before they are sent, so
 //! it must know where each batch begins and ends.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
 use corelane_core::base::{FilePosition, Offset, ProducerId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{TASK_BUDGET_US, WALK_BYTES};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::read_plan::{BatchAt, HeaderWalk};
@@ -155,8 +155,7 @@ impl<S: Sys> PartitionLog<S> {
 
     async fn mark_aborted(&self, segment: Offset, from: Offset, list: &mut BatchList<S::File>) -> io::Result<()> {
         let aborted = self.aborted(segment, from, list.end).await?;
-        let by_marker: BTreeMap<_, _> =
-            aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect();
+        let by_marker = aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect_map();
         for Listed { batch, transaction, .. } in &mut list.listed {
             let (Some(producer), offset) = (*transaction, batch.offsets.start) else { continue };
             let next_abort = by_marker.range((producer, offset)..=(producer, Offset(i64::MAX))).next();

@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelane_core::base::{FilePosition, Offset};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::RECOVERY_CHUNK_BYTES;
 use corelane_core::log::epochs::LeaderEpochs;
 use corelane_core::log::index::IndexBuilder;
@@ -82,7 +83,7 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
     }
     let has_index =
         |(base, kinds): (&Offset, &BTreeSet<_>)| kinds.contains(&SegmentFileKind::TransactionIndex).then_some(*base);
-    let with_transaction_index = segments.iter().filter_map(has_index).collect();
+    let with_transaction_index = segments.iter().filter_map(has_index).collect_set();
     let facts = segments.into_iter().map(|(base_offset, kinds)| SegmentFacts {
         base_offset,
         has_indexes: kinds.contains(&SegmentFileKind::OffsetIndex) && kinds.contains(&SegmentFileKind::TimeIndex),

@@ -15,6 +15,7 @@ use std::time::Duration;
 use clap::builder::StyledStr;
 use clap::{Arg, FromArgMatches, ValueHint};
 use clap_complete::Shell;
+use corelane_core::compact::CompactCollect;
 
 use super::definition;
 use super::words::{CONNECTION, Role, Walker, value_name};
@@ -78,15 +79,15 @@ fn candidates(words: &[String]) -> Option<Candidates> {
         Role::Value { argument, start } => {
             let item = argument.get_value_delimiter().and_then(|comma| last.rfind(comma)).map_or(start, |at| at + 1);
             let whole = |value| (format!("{}{value}", &last[..item]), String::new());
-            values(argument, &connection)?.into_iter().map(whole).collect()
+            values(argument, &connection)?.into_iter().map(whole).collect_map()
         }
         _ if command.has_subcommands() && !last.starts_with('-') => {
             let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
-            visible.map(|it| (it.get_name().to_owned(), summary(it.get_about()))).collect()
+            visible.map(|it| (it.get_name().to_owned(), summary(it.get_about()))).collect_map()
         }
         _ => {
             let visible = options.filter(|it| !it.is_hide_set());
-            visible.filter_map(|it| Some((format!("--{}", it.get_long()?), summary(it.get_help())))).collect()
+            visible.filter_map(|it| Some((format!("--{}", it.get_long()?), summary(it.get_help())))).collect_map()
         }
     };
     // Other users of the cluster choose the names of groups. Control characters must not reach the terminal.

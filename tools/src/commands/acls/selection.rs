@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use clap::{Args, ValueEnum};
+use corelane_core::compact::CompactCollect;
 use corelane_core::security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::support::failure::Failure;
@@ -190,7 +191,7 @@ impl Resources {
         let named = named.into_iter().flat_map(|(kind, names)| {
             names.iter().map(move |name| Resource { kind, name: name.trim().to_owned(), pattern })
         });
-        named.chain(self.cluster.then(cluster)).collect()
+        named.chain(self.cluster.then(cluster)).collect_set()
     }
 
     /// Only literal and prefixed patterns can be stored. The others are filters.

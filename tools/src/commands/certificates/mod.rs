@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
 use corelane_core::base::Uuid;
+use corelane_core::compact::CompactSort;
 use corelane_core::security::certificates::subject_name;
 use corelane_core::security::stores::{PrivateKey, StoreRandom, read_key_store, write_key_store, write_trust_store};
 use jiff::civil::Date;
@@ -256,7 +257,7 @@ fn with_loopback(hosts: &[String]) -> Vec<String> {
     if hosts.iter().any(|host| host == "localhost") {
         all.extend(["127.0.0.1".to_owned(), "::1".to_owned()]);
     }
-    all.sort();
+    all.compact_sort();
     all.dedup();
     all
 }

@@ -5,6 +5,7 @@ use std::io::{self, IoSliceMut, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use corelane_core::compact::CompactSort;
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::finding::{Finding, SyncTimes};
@@ -40,7 +41,7 @@ pub(super) fn measure(directory: &Path) -> io::Result<Measured> {
         file.sync_data()?;
         times_us.push(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
     }
-    times_us.sort_unstable();
+    times_us.compact_sort();
     let time_us = |index: usize| times_us.get(index).copied().unwrap_or_default();
     let syncs = times_us.len();
     Ok(Measured {

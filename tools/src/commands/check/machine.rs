@@ -5,6 +5,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::PathBuf;
 
+use corelane_core::compact::CompactCollect;
+
 use super::finding::Unknown;
 
 /// The read limit per file. The mount table of a machine with ten thousand mounts is about 2 MiB.
@@ -53,7 +55,7 @@ impl Machine {
     pub(super) fn names(&self, directory: &str, prefix: &str) -> BTreeSet<String> {
         let entries = std::fs::read_dir(self.path(directory)).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        names.filter(|name| name.starts_with(prefix)).collect()
+        names.filter(|name| name.starts_with(prefix)).collect_set()
     }
 
     pub(super) fn has(&self, path: &str) -> bool {

@@ -1,6 +1,7 @@
 //! `corelane cluster elect`: elects leaders for the partitions that need one.
 
 use corelane_client::{Destination, ErrorCode};
+use corelane_core::compact::CompactSort;
 use corelane_core::controller::{UNCLEAN_DRY_RUN, explained_leader};
 use corelane_core::protocol::messages::ElectLeadersRequest;
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
@@ -45,7 +46,7 @@ pub(super) fn elect(admin: &mut Admin, arguments: &ElectArguments, json: bool) -
     let topics = response.replica_election_results.iter();
     let results = topics.flat_map(|topic| topic.partition_result.iter().map(|result| (&*topic.topic, result)));
     let mut needed = Vec::from_iter(results.filter(|(_, it)| it.error_code != ErrorCode::ELECTION_NOT_NEEDED));
-    needed.sort_unstable_by_key(|(topic, result)| (*topic, result.partition_id));
+    needed.compact_sort_by_key(|(topic, result)| (*topic, result.partition_id));
     let failed = Vec::from_iter(needed.iter().map(|(_, it)| it.error_code).filter(|code| !code.is_none()));
     let elected = needed.len() - failed.len();
     if arguments.dry_run {

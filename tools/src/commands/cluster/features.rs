@@ -1,6 +1,7 @@
 //! Prints and changes the levels of features (KIP-584).
 
 use corelane_client::Destination;
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::UpdateFeaturesRequest;
 use corelane_core::protocol::messages::update_features_request::FeatureUpdateKey;
@@ -53,7 +54,7 @@ pub(crate) fn features_of(admin: &mut Admin, node: Destination, json: bool) -> R
             epoch: versions.finalized_features_epoch,
         })
         .collect();
-    rows.sort_by(|a, b| a.feature.cmp(&b.feature));
+    rows.compact_sort_by(|a, b| a.feature.cmp(&b.feature));
     if json {
         return print_json(rows);
     }

@@ -19,6 +19,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use corelane_core::protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
@@ -175,7 +176,7 @@ pub(crate) fn describe_cluster(admin: &mut Admin) -> Result<DescribeClusterRespo
     let request = DescribeClusterRequest { endpoint_type: admin.endpoint_type(), ..DescribeClusterRequest::default() };
     let mut response = admin.call(Destination::Any, request)?;
     refused(response.error_code, response.error_message.as_ref())?;
-    response.brokers.sort_by_key(|broker| broker.broker_id);
+    response.brokers.compact_sort_by_key(|broker| broker.broker_id);
     Ok(response)
 }
 
@@ -274,7 +275,7 @@ pub(crate) fn list_endpoints(admin: &mut Admin, includes_fenced: bool) -> Result
     }
     let mut cluster = if includes_fenced { describe_registered_brokers(admin) } else { describe_cluster(admin) }?;
     refused(cluster.error_code, cluster.error_message.as_ref())?;
-    cluster.brokers.sort_by_key(|broker| broker.broker_id);
+    cluster.brokers.compact_sort_by_key(|broker| broker.broker_id);
     let rows = cluster.brokers.into_iter().map(|broker| {
         let state = if broker.is_fenced { "fenced" } else { "unfenced" };
         vec![
@@ -314,7 +315,7 @@ pub(crate) fn api_versions(admin: &mut Admin, json: bool) -> Result<(), Failure>
     let metadata = admin.metadata(Some(&[]))?;
     for broker in metadata.brokers {
         let mut served = fetch_api_versions(admin, Destination::Node(broker.node_id))?.api_keys;
-        served.sort_by_key(|api| api.api_key);
+        served.compact_sort_by_key(|api| api.api_key);
         let rows: Vec<Row> = served
             .iter()
             .map(|api| {
@@ -383,8 +384,8 @@ struct BrokerDirs {
 
 /// Prints log directories as kafka-log-dirs.sh does. With `json`, the text around the JSON is left out.
 pub(crate) fn log_dirs(admin: &mut Admin, topics: &[String], brokers: &[i32], json: bool) -> Result<(), Failure> {
-    let there: BTreeSet<i32> = admin.brokers()?.into_iter().map(|node| node.0).collect();
-    let wanted: BTreeSet<i32> = if brokers.is_empty() { there.clone() } else { brokers.iter().copied().collect() };
+    let there = admin.brokers()?.into_iter().map(|node| node.0).collect_set();
+    let wanted: BTreeSet<i32> = if brokers.is_empty() { there.clone() } else { brokers.iter().copied().collect_set() };
     let join = |ids: &mut dyn Iterator<Item = &i32>| ids.map(ToString::to_string).collect::<Vec<_>>().join(",");
     if !wanted.is_subset(&there) {
         let missing = join(&mut wanted.difference(&there));

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use corelane_core::compact::CompactCollect;
 use serde::Serialize;
 
 use super::describe_registered_brokers;
@@ -122,7 +123,7 @@ fn carry_out(
         let failure = Failure::new("other partitions are being moved");
         return Err(failure.remedy("watch them with `corelane cluster moves --wait`, or end them with --cancel"));
     }
-    let moved: BTreeSet<&TopicPartition> = steps.iter().map(|step| &step.partition).collect();
+    let moved = steps.iter().map(|step| &step.partition).collect_set();
     let replicas = |layout: &Layout, at: &TopicPartition| layout.replicas.get(at).cloned().unwrap_or_default();
     let moves: Vec<Move> = moved
         .iter()
@@ -170,7 +171,7 @@ fn accepted(refused: &[ReassignmentError]) -> Result<(), Failure> {
 
 /// Returns the current layout, the target layout, and the steps between them.
 fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout, Vec<Step>), Failure> {
-    let racks: BTreeMap<i32, Option<String>> = racks(admin)?.into_iter().map(|(id, rack)| (id.0, rack)).collect();
+    let racks: BTreeMap<i32, Option<String>> = racks(admin)?.into_iter().map(|(id, rack)| (id.0, rack)).collect_map();
     let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let there: Vec<i32> = racks.keys().copied().collect();
     if let Some(id) = arguments.to.iter().find(|id| !there.contains(id)) {
@@ -193,14 +194,14 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout,
     }
     // A broker that is down or unregistered may still have replicas to move.
     let mut known: BTreeSet<i32> =
-        describe_registered_brokers(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect();
+        describe_registered_brokers(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect_set();
     known.extend(before.replicas.values().flatten());
     if let Some(id) = arguments.from.iter().find(|id| !known.contains(id)) {
         let known = ids(&Vec::from_iter(known));
         return Err(Failure::new(format!("--from {id}: there is no such broker; there are {known}")));
     }
-    let to: BTreeSet<i32> = if arguments.to.is_empty() { &there } else { &arguments.to }.iter().copied().collect();
-    let from: BTreeSet<i32> = arguments.from.iter().copied().collect();
+    let to = if arguments.to.is_empty() { &there } else { &arguments.to }.iter().copied().collect_set();
+    let from = arguments.from.iter().copied().collect_set();
     let mut after = before.clone();
     let steps = if from.is_empty() {
         after.even_out(&to)
@@ -300,7 +301,7 @@ fn wait(admin: &mut Admin) -> Result<(), Failure> {
 
 fn lift_throttles(admin: &mut Admin) -> Result<(), Failure> {
     let topics = throttle::throttled_topics(admin)?;
-    let brokers = admin.brokers()?.into_iter().map(|id| id.0).collect();
+    let brokers = admin.brokers()?.into_iter().map(|id| id.0).collect_set();
     throttle::lift(admin, &brokers, &topics)
 }
 

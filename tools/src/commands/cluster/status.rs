@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::MetadataRequest;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use corelane_core::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
@@ -284,7 +285,7 @@ fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
             }
         }
     }
-    lacking.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    lacking.compact_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let count = |counts: &BTreeMap<NodeId, usize>, id: NodeId| counts.get(&id).copied().unwrap_or_default();
     let broker = |broker: &DescribeClusterBroker| Broker {
         id: broker.broker_id.0,
@@ -296,6 +297,6 @@ fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
         replicas: count(&replicas, broker.broker_id),
     };
     let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
-    brokers.sort_by_key(|broker| broker.id);
+    brokers.compact_sort_by_key(|broker| broker.id);
     Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking, quorum: None })
 }

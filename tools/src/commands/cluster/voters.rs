@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{NodeId, Uuid};
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::{Listener, list_elements};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData;
@@ -40,7 +41,7 @@ pub(crate) struct NewVoter {
 impl NewVoter {
     /// Reads a controller's settings file, and the directory id from the directory that it names.
     pub(crate) fn of_file(path: &Path) -> Result<Self, Failure> {
-        let settings: BTreeMap<String, String> = read_properties(path)?.into_iter().collect();
+        let settings = read_properties(path)?.into_iter().collect_map();
         let value = |name: &str| settings.get(name).map(|value| value.trim());
         let id = value("node.id").ok_or_else(|| invalid_file("node.id not found in configuration file"))?;
         let id = match id.parse() {

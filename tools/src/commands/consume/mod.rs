@@ -12,6 +12,7 @@ use corelane_client::{
     Assignor, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, MemberOptions, StartOffset, TopicMetadata,
 };
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
+use corelane_core::compact::CompactCollect;
 
 use self::printer::Printer;
 pub(crate) use self::share::Sharing;
@@ -213,7 +214,7 @@ impl Consume {
         let mut cluster = arguments.cluster(false)?;
         let names = match &self.include {
             Some(include) => included_topics(include, cluster.driver())?,
-            None => self.plain.iter().chain(&self.topic).cloned().collect(),
+            None => self.plain.iter().chain(&self.topic).cloned().collect_set(),
         };
         cluster.client.auto_create_topics = self.creates_topics;
         let mut driver = cluster.driver();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::config::BrokerConfig;
 use corelane_core::metadata::{
     ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_LEVEL,
@@ -46,7 +47,7 @@ impl Levels {
         let defaults = DEFAULTS
             .into_iter()
             .filter(|(name, _, since)| metadata_version >= *since && (*name != ELR_VERSION || config.takes_members()));
-        Self { metadata_version, features: defaults.map(|(name, level, _)| (name.to_owned(), level)).collect() }
+        Self { metadata_version, features: defaults.map(|(name, level, _)| (name.to_owned(), level)).collect_map() }
     }
 
     /// The levels that the options ask for. `is_dynamic` says whether the voters will be in the log.
@@ -140,7 +141,7 @@ pub(crate) fn check_known(name: &str, level: i16) -> Result<(), Failure> {
     let Some(feature) = known.iter().find(|feature| feature.name == name) else {
         let mut names: Vec<&str> =
             known.iter().map(|it| it.name.as_str()).filter(|it| *it != METADATA_VERSION).collect();
-        names.sort_unstable();
+        names.compact_sort();
         return Err(Failure::new(format!("Unsupported feature: {name}. Supported features are: {}", names.join(", "))));
     };
     if (0..=feature.max_supported_version).contains(&level) {

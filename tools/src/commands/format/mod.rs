@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use corelane_core::base::{LeaderEpoch, Offset, Uuid};
+use corelane_core::compact::CompactSort;
 use corelane_core::config::{BrokerConfig, Setting};
 use corelane_core::log::MetaProperties;
 use corelane_core::log::names::metadata_snapshot_name;
@@ -362,7 +363,7 @@ pub(crate) fn check_cluster_id(id: &str, tool: &str) -> Result<(), Failure> {
 pub(crate) fn all(config: &BrokerConfig) -> Vec<PathBuf> {
     let metadata = PathBuf::from(config.metadata_log_dir());
     let mut directories: Vec<PathBuf> = config.log_dirs.iter().map(PathBuf::from).chain([metadata]).collect();
-    directories.sort();
+    directories.compact_sort();
     directories.dedup();
     directories
 }

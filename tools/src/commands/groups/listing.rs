@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use corelane_client::{Destination, GroupType};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use serde::Serialize;
 
@@ -75,7 +76,7 @@ fn all(admin: &mut Admin) -> Result<Vec<Listed>, Failure> {
             kind: group.group_type.to_string(),
         }));
     }
-    found.sort();
+    found.compact_sort();
     Ok(found)
 }
 
@@ -83,7 +84,7 @@ impl Family {
     /// The state of each group of this family, by name.
     pub(crate) fn states(self, admin: &mut Admin) -> Result<BTreeMap<String, String>, Failure> {
         let found = all(admin)?.into_iter().filter(|each| GroupFilter::Readers(self).includes(each));
-        Ok(found.map(|listed| (listed.group, listed.state)).collect())
+        Ok(found.map(|listed| (listed.group, listed.state)).collect_map())
     }
 
     pub(crate) fn names(self, admin: &mut Admin) -> Result<Vec<String>, Failure> {

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use clap::{ArgAction, Args, Subcommand};
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::Offset;
+use corelane_core::compact::CompactSort;
 use corelane_core::pattern::of_request;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
@@ -335,7 +336,7 @@ pub(crate) fn parse_topics(admin: &mut Admin, topics: &[String]) -> Result<Vec<T
             }
         }
     }
-    partitions.sort();
+    partitions.compact_sort();
     partitions.dedup();
     Ok(partitions)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use corelane_client::{Destination, ErrorCode, GroupDescription, GroupType};
 use corelane_core::base::{Offset, Timestamp};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -182,7 +183,7 @@ fn current_offsets(
     if is_share {
         share_offsets::read(admin, group)?.into_iter().map(|(at, position)| Ok((at, position?.start_offset))).collect()
     } else {
-        Ok(committed(admin, group, None)?.into_iter().map(|(at, (offset, _))| (at, Some(offset.0))).collect())
+        Ok(committed(admin, group, None)?.into_iter().map(|(at, (offset, _))| (at, Some(offset.0))).collect_map())
     }
 }
 
@@ -241,7 +242,7 @@ pub(crate) fn offsets_at(
     partitions: &[TopicPartition],
     time: i64,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let wanted = partitions.iter().map(|at| (at.clone(), time)).collect();
+    let wanted = partitions.iter().map(|at| (at.clone(), time)).collect_map();
     let mut offsets = BTreeMap::new();
     for (at, found) in admin.list_offsets(&wanted)? {
         let found = found.map_err(|code| Failure::of_topic(&at.topic, code, "").during(&at.to_string()))?;

@@ -1,8 +1,9 @@
 //! Reads, sets and deletes the start offsets of a share group. All records before a start offset are done.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use corelane_client::{Destination, ErrorCode};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -102,11 +103,11 @@ pub(crate) fn delete(
         return Err(Failure::of_usage("the offsets of a share group can be deleted only for whole topics")
             .remedy(format!("Write --topic {topic}, or reset the offsets of single partitions.")));
     }
-    let topics = BTreeSet::from_iter(topics).into_iter();
+    let topics = topics.collect_set().into_iter();
     let topics = topics.map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: KafkaString::copied(name) });
     let request = DeleteShareGroupOffsetsRequest { group_id: KafkaString::copied(group), topics: topics.collect() };
     let response = admin.call_until(Destination::Group(group.to_owned()), request, i16::MAX, |it| it.error_code)?;
     check(group, response.error_code, response.error_message)?;
     let results = response.responses.into_iter();
-    Ok(results.map(|it| (it.topic_name.to_string(), check(group, it.error_code, it.error_message))).collect())
+    Ok(results.map(|it| (it.topic_name.to_string(), check(group, it.error_code, it.error_message))).collect_map())
 }

@@ -10,6 +10,7 @@ mod segment;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use corelane_core::compact::CompactSort;
 use corelane_core::log::cut_file::CutFile;
 use corelane_core::log::names::parse_metadata_snapshot_name;
 use corelane_core::log::{SegmentFile, SegmentFileKind};
@@ -125,7 +126,7 @@ fn files_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
             files.push(path);
         }
     }
-    files.sort();
+    files.compact_sort();
     match files.is_empty() {
         true => Err(Failure::new(format!("{}: there is no file that could be explained", directory.display()))),
         false => Ok(files),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use corelane_client::{ConsumerOptions, MemberOptions, StartOffset};
 use corelane_core::base::Timestamp;
+use corelane_core::compact::CompactCollect;
 use corelane_perf::consumer::{self, Consumed, ConsumerLoad, Read};
 use corelane_perf::driver::{Cluster, SocketBuffers};
 use corelane_perf::report::wall_clock;
@@ -215,7 +216,7 @@ impl ConsumerArguments {
     fn topics(&self, cluster: &Cluster) -> Result<BTreeSet<String>, Failure> {
         match &self.include {
             Some(include) => included_topics(include, cluster.driver()),
-            None => Ok(self.topic.iter().cloned().collect()),
+            None => Ok(self.topic.iter().cloned().collect_set()),
         }
     }
 

@@ -1,11 +1,11 @@
 //! Result handling that all loads share: objectives, result files, HTML pages and metrics.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use corelane_core::compact::CompactCollect;
 use corelane_perf::comparison::QUANTILES;
 use corelane_perf::driver::{Cluster, Traffic};
 use corelane_perf::report::Report;
@@ -163,7 +163,7 @@ pub(super) fn print_metrics(
     seconds: f64,
 ) -> Result<(), Failure> {
     let per_second = |total: u64| total as f64 / seconds.max(f64::MIN_POSITIVE);
-    let metrics = BTreeMap::from([
+    let metrics = [
         ("connection-creation-total", traffic.connections as f64),
         ("incoming-byte-rate", per_second(traffic.bytes_in)),
         ("incoming-byte-total", traffic.bytes_in as f64),
@@ -172,7 +172,8 @@ pub(super) fn print_metrics(
         ("outgoing-byte-total", traffic.bytes_out as f64),
         ("response-total", traffic.answers as f64),
         (records.0, records.1 as f64),
-    ]);
+    ]
+    .collect_map();
     let full = |name: &str| format!("{group}-metrics:{name}:{{client-id={client_id}}}");
     let width = metrics.keys().map(|name| full(name).len()).max().unwrap_or(0);
     let mut out = std::io::stdout().lock();

@@ -2,9 +2,8 @@
 
 mod create;
 
-use std::collections::BTreeMap;
-
 use clap::{Args, Subcommand};
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::Setting;
 use serde_json::json;
 
@@ -180,7 +179,7 @@ fn describe(profiles: &Profiles, name: Option<String>, json: bool) -> Result<(),
     let none = || Failure::new("there is no current profile").remedy("Name one of `corelane profile list`.");
     let name = name.or(profiles.selected()?).ok_or_else(none)?;
     let (settings, path) = (profiles.read(&name)?, profiles.path(&name)?.display().to_string());
-    let shown: BTreeMap<&str, String> = settings.iter().map(|it| (it.name.as_str(), without_secrets(it))).collect();
+    let shown = settings.iter().map(|it| (it.name.as_str(), without_secrets(it))).collect_map();
     if json {
         return print_json([json!({ "profile": name, "path": path, "settings": shown })]);
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -112,5 +113,5 @@ pub(crate) fn reassign<'a>(
 /// The brokers that are up, with their racks.
 pub(crate) fn racks(admin: &mut Admin) -> Result<BTreeMap<NodeId, Option<String>>, Failure> {
     let brokers = admin.metadata(Some(&[]))?.brokers.into_iter();
-    Ok(brokers.map(|broker| (broker.node_id, broker.rack.map(|rack| rack.to_string()))).collect())
+    Ok(brokers.map(|broker| (broker.node_id, broker.rack.map(|rack| rack.to_string()))).collect_map())
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelane_core::compact::CompactSort;
+
 use crate::support::admin::TopicPartition;
 
 /// The brokers and the replica assignment of a cluster.
@@ -62,9 +64,9 @@ impl Layout {
         let count = |counts: &BTreeMap<i32, usize>, id: i32| counts.get(&id).copied().unwrap_or(0);
         loop {
             let mut targets: Vec<i32> = to.iter().copied().collect();
-            targets.sort_by_key(|id| (count(&counts, *id), *id));
+            targets.compact_sort_by_key(|id| (count(&counts, *id), *id));
             let mut sources: Vec<i32> = self.racks.keys().copied().collect();
-            sources.sort_by_key(|id| (std::cmp::Reverse(count(&counts, *id)), *id));
+            sources.compact_sort_by_key(|id| (std::cmp::Reverse(count(&counts, *id)), *id));
             let pairs = targets.iter().flat_map(|to| sources.iter().map(move |from| (*from, *to)));
             let mut uneven = pairs.filter(|(from, to)| count(&counts, *from) >= count(&counts, *to) + 2);
             let found = uneven.find_map(|(from, to)| {

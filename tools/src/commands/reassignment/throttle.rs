@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -68,7 +69,10 @@ pub(crate) fn throttled_topics(admin: &mut Admin) -> Result<BTreeSet<String>, Fa
     let is_throttled = |configs: &[DescribeConfigsResourceResult]| {
         configs.iter().any(|config| config.value.as_ref().is_some_and(|value| !value.is_empty()))
     };
-    Ok(results.filter(|result| is_throttled(&result.configs)).map(|result| result.resource_name.to_string()).collect())
+    Ok(results
+        .filter(|result| is_throttled(&result.configs))
+        .map(|result| result.resource_name.to_string())
+        .collect_set())
 }
 
 /// Removes the throttle rates from these brokers, and the lists of throttled replicas from these topics.

@@ -1,6 +1,7 @@
 //! The actions that print and delete subjects and their versions.
 
 use clap::Args;
+use corelane_core::compact::CompactSort;
 use corelane_formats::pretty_json;
 use corelane_formats::wire::SchemaId;
 use serde::Deserialize;
@@ -37,7 +38,7 @@ impl List {
 
 fn subjects(registry: &mut Registry, deleted: bool) -> Result<Vec<String>, RegistryError> {
     let mut names: Vec<String> = registry.get(&format!("/subjects?deleted={deleted}"))?;
-    names.sort();
+    names.compact_sort();
     Ok(names)
 }
 

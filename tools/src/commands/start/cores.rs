@@ -1,5 +1,7 @@
 //! `--cores`: which cores the shards run on.
 
+use corelane_core::compact::CompactSort;
+
 /// Which cores the shards run on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Cores {
@@ -42,7 +44,7 @@ impl Cores {
             }
             list.extend(first..=last);
         }
-        list.sort_unstable();
+        list.compact_sort();
         let named = list.len();
         list.dedup();
         if list.is_empty() {

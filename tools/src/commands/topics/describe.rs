@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use corelane_client::{Destination, RequestError};
 use corelane_core::base::NodeId;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult as ConfigRow;
@@ -67,7 +68,7 @@ fn describe_partitions(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>
     let mut found: BTreeMap<String, Topic> = BTreeMap::new();
     let mut cursor: Option<Cursor> = None;
     let mut names = names.to_vec();
-    names.sort();
+    names.compact_sort();
     if names.is_empty() {
         return Ok(Vec::new());
     }
@@ -178,7 +179,7 @@ pub(crate) fn describe(admin: &mut Admin, names: &[String], filter: Filter, json
         let name = topic.name.clone().unwrap_or_default();
         match outcome(&name, topic.error_code, None, None) {
             Ok(()) => {
-                topic.partitions.sort_by_key(|partition| partition.partition_index);
+                topic.partitions.compact_sort_by_key(|partition| partition.partition_index);
                 known.push((name, topic));
             }
             Err(failure) => failures.push(failure),
@@ -201,7 +202,7 @@ fn row(name: &str, topic: Topic, configs: Settings) -> TopicRow {
         id: topic.topic_id.to_string(),
         is_internal: topic.is_internal,
         replication_factor: topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len()),
-        configs: configs.set.into_iter().collect(),
+        configs: configs.set.into_iter().collect_map(),
         partitions: topic
             .partitions
             .into_iter()

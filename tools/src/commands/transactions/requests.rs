@@ -1,9 +1,10 @@
 //! The requests behind `corelane transactions` and kafka-transactions.sh.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{NodeId, Offset};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_producers_request::TopicRequest;
 use corelane_core::protocol::messages::describe_producers_response::ProducerState;
@@ -46,7 +47,7 @@ pub(crate) fn list(admin: &mut Admin, request: &ListTransactionsRequest) -> Resu
         }
         found.extend(response.transaction_states.into_iter().map(|listed| (node, listed)));
     }
-    found.sort_by(|a, b| a.1.transactional_id.cmp(&b.1.transactional_id));
+    found.compact_sort_by(|a, b| a.1.transactional_id.cmp(&b.1.transactional_id));
     Ok(found)
 }
 
@@ -102,7 +103,7 @@ pub(crate) fn route_partitions(
 ) -> Result<PartitionsByBroker, Failure> {
     if let Some(broker) = broker {
         known_broker(admin, broker)?;
-        return Ok(BTreeMap::from([(broker, partitions.to_vec())]));
+        return Ok([(broker, partitions.to_vec())].collect_map());
     }
     let (led, leaderless) = admin.by_leader(partitions)?;
     match leaderless.first() {
@@ -119,7 +120,7 @@ fn partitions_on(admin: &mut Admin, broker: NodeId) -> Result<PartitionsByBroker
     let here = partitions.filter(|(_, each)| each.replica_nodes.contains(&broker));
     let name = |topic: &MetadataResponseTopic| topic.name.as_deref().unwrap_or_default().to_owned();
     let here = here.map(|(topic, each)| TopicPartition::new(&name(topic), each.partition_index.0));
-    Ok(BTreeMap::from([(broker, here.collect())]))
+    Ok([(broker, here.collect())].collect_map())
 }
 
 fn known_broker(admin: &mut Admin, broker: NodeId) -> Result<(), Failure> {
@@ -151,7 +152,7 @@ pub(crate) fn producers(admin: &mut Admin, by_broker: &PartitionsByBroker) -> Re
             }
         }
     }
-    found.sort_by(|a, b| (&a.0, a.1.producer_id).cmp(&(&b.0, b.1.producer_id)));
+    found.compact_sort_by(|a, b| (&a.0, a.1.producer_id).cmp(&(&b.0, b.1.producer_id)));
     Ok(found)
 }
 
@@ -180,14 +181,16 @@ pub(crate) fn hanging(
     if candidates.is_empty() {
         return Ok(candidates);
     }
-    let ids: BTreeSet<i64> = candidates.iter().map(|(_, producer)| producer.producer_id.0).collect();
+    let ids = candidates.iter().map(|(_, producer)| producer.producer_id.0).collect_set();
     let request = ListTransactionsRequest {
         producer_id_filters: ids.into_iter().collect(),
         duration_filter: -1,
         ..ListTransactionsRequest::default()
     };
-    let transactional_ids: BTreeMap<i64, KafkaString> =
-        list(admin, &request)?.into_iter().map(|(_, listed)| (listed.producer_id, listed.transactional_id)).collect();
+    let transactional_ids: BTreeMap<i64, KafkaString> = list(admin, &request)?
+        .into_iter()
+        .map(|(_, listed)| (listed.producer_id, listed.transactional_id))
+        .collect_map();
     let mut found = Vec::new();
     for (at, producer) in candidates {
         let known = match transactional_ids.get(&producer.producer_id.0) {

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use corelane_client::{Destination, ErrorCode};
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -191,7 +192,7 @@ pub(crate) fn list(admin: &mut Admin, users: &[String]) -> Result<Vec<Row>, Fail
             iterations: info.iterations,
         }));
     }
-    rows.sort_by(|a, b| (&a.user, &a.mechanism).cmp(&(&b.user, &b.mechanism)));
+    rows.compact_sort_by(|a, b| (&a.user, &a.mechanism).cmp(&(&b.user, &b.mechanism)));
     Ok(rows)
 }
 

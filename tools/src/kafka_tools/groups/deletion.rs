@@ -1,6 +1,7 @@
 //! Deletes groups and committed offsets, with the reports of Kafka's scripts.
 
 use corelane_client::ErrorCode;
+use corelane_core::compact::{CompactCollect, CompactSort};
 
 use crate::commands::groups::{Family, delete_groups, delete_offsets, parse_topics};
 use crate::kafka_tools::failure_style::{exception, words};
@@ -91,7 +92,7 @@ pub(super) fn delete_committed(admin: &mut Admin, group: &str, topics: &[String]
         }
         Err(failure) => {
             let code = failure.code().ok_or(failure)?;
-            let outcomes = partitions.into_iter().map(|at| (at, code)).collect();
+            let outcomes = partitions.into_iter().map(|at| (at, code)).collect_map();
             (format!("\nError: {}", words(code, "")), outcomes)
         }
     };
@@ -100,7 +101,7 @@ pub(super) fn delete_committed(admin: &mut Admin, group: &str, topics: &[String]
         false => format!("Error: {}", explained(code)),
     };
     rows.extend(outcomes.into_iter().map(|(at, code)| vec![at.topic, at.partition.to_string(), status(code)]));
-    rows.sort();
+    rows.compact_sort();
     line(format!("{verdict}\n"))?;
     table(&["TOPIC", "PARTITION", "STATUS"], &[15, 10, 15], &rows).iter().try_for_each(line)
 }

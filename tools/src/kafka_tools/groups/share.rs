@@ -1,9 +1,8 @@
 //! kafka-share-groups.sh.
 
-use std::collections::BTreeSet;
-
 use clap::{ArgGroup, Parser};
 use corelane_client::ErrorCode;
+use corelane_core::compact::CompactCollect;
 
 use super::deletion::Deletion;
 use super::{ACTIONS, GroupOptions, broker_words};
@@ -36,7 +35,7 @@ impl ShareGroups {
         if options.reset_offsets {
             return self.reset(admin, options.only_group()?);
         }
-        let groups = Vec::from_iter(BTreeSet::from_iter(options.groups(admin, Family::Share)?));
+        let groups = Vec::from_iter(options.groups(admin, Family::Share)?.collect_set());
         if options.delete {
             return Deletion::of_empty(admin, Family::Share, &groups)?.print("share", "");
         }
@@ -69,7 +68,7 @@ impl ShareGroups {
             }
             Err(failure) if failure.code().is_some() => {
                 line(format!("\n{}", error(&failure)))?;
-                BTreeSet::from_iter(topics).into_iter().map(|topic| vec![topic.clone(), error(&failure)]).collect()
+                topics.collect_set().into_iter().map(|topic| vec![topic.clone(), error(&failure)]).collect()
             }
             Err(failure) => return Err(failure),
         };

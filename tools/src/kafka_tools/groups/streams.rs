@@ -1,9 +1,10 @@
 //! kafka-streams-groups.sh.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Parser};
 use corelane_client::{ErrorCode, GroupDescription};
+use corelane_core::compact::CompactCollect;
 
 use super::deletion::{Deletion, delete_committed, quoted};
 use super::{ACTIONS, GroupOptions, broker_words};
@@ -120,7 +121,7 @@ impl StreamsGroups {
 
     fn topics_to_delete(&self, name: &str, group: &GroupDescription) -> Result<Vec<String>, Failure> {
         let parts = group.subtopologies.values();
-        let all: BTreeSet<_> = parts.flat_map(|part| part.repartition_sources.iter().chain(&part.changelogs)).collect();
+        let all = parts.flat_map(|part| part.repartition_sources.iter().chain(&part.changelogs)).collect_set();
         // An input topic can also serve as a changelog.
         let internal = &all - &group.source_topics();
         if let Some(topic) = self.delete_internal_topic.iter().find(|topic| !internal.contains(topic)) {

@@ -7,6 +7,7 @@ pub(super) mod actions;
 
 use askama::Template;
 use axum::response::{IntoResponse, Redirect, Response};
+use corelane_core::compact::CompactSort;
 
 use self::access::Authorized;
 use self::actions::view;
@@ -129,7 +130,7 @@ pub(super) async fn tasks(request: Authorized) -> Result<Response> {
     let query = format!("{}&connector={}", view(cluster, input), name.url());
     let status = cluster.status(&name).await?;
     let (connector, instance, mut tasks) = (status.summary(name), status.connector, status.tasks);
-    tasks.sort_by_key(|task| (task.state != State::Failed, task.id));
+    tasks.compact_sort_by_key(|task| (task.state != State::Failed, task.id));
     let pager = Pager::paginate(input, &mut tasks)?;
     tasks.shrink_to_fit();
     let has_trace = tasks.iter().chain([&instance]).any(|it| it.trace.is_some());

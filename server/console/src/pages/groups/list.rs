@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use axum::response::Response;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use futures_util::{StreamExt, stream};
 use tokio::time::timeout;
 
@@ -80,7 +81,7 @@ impl<'a> List<'a> {
             of_topic.as_ref().is_none_or(|topic| row.topics.contains(topic))
                 && names.any(|name| input.admits(name.raw()))
         });
-        rows.sort_by_key(|row| (order.key(row.lag), &row.group.name));
+        rows.compact_sort_by_key(|row| (order.key(row.lag), &row.group.name));
         let pager = Pager::paginate(input, &mut rows)?;
         let undescribed = rows.iter_mut().filter(|row| row.members.0.is_none()).collect();
         describe(context, all, undescribed).await;
@@ -94,7 +95,7 @@ impl<'a> List<'a> {
 impl<'a> Row<'a> {
     fn new(group: &'a GroupLag, of_topic: Option<&Text>) -> Self {
         let members = Count((group.state.raw() == "Empty").then_some(0));
-        let topics = group.topics.iter().map(|topic| topic.name.clone()).collect();
+        let topics = group.topics.iter().map(|topic| topic.name.clone()).collect_set();
         Self { group, members, topics, lag: group.lag(of_topic), trend: Trend::Unknown }
     }
 

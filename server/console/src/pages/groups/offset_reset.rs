@@ -1,9 +1,8 @@
 //! Resets the offsets of a group in one topic. The user sees the new offsets first, and can edit each.
 
-use std::collections::BTreeMap;
-
 use askama::Template;
 use axum::response::Response;
+use corelane_core::compact::CompactCollect;
 
 use super::requests;
 use crate::context::Context;
@@ -60,7 +59,7 @@ async fn plan(context: &Context, group: &Text, is_share: bool, topic: &Topic) ->
     };
     let stored = offsets::read(client, group.raw(), is_share).await?;
     let stored = stored.into_iter().filter(|(name, _)| name == topic.name.raw()).flat_map(|(_, offsets)| offsets);
-    let current: BTreeMap<_, _> = stored.filter_map(|it| Some((it.partition, it.offset?))).collect();
+    let current = stored.filter_map(|it| Some((it.partition, it.offset?))).collect_map();
     let (starts, ends) = (topic.offsets(client, EARLIEST).await, topic.offsets(client, LATEST).await);
     let rows = topic.partitions.keys().map(|&partition| {
         let (start, end) = (starts.of(partition)?, ends.of(partition)?);

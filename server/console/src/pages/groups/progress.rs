@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use corelane_client::{Assignment, GroupDescription, GroupType, MemberDescription};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use tokio::time::timeout;
 
 use super::{Order, requests};
@@ -87,7 +88,7 @@ impl<'a> Progress<'a> {
         let order = Order::read(input)?;
         let (description, group) = measure(context).await?;
         let mut positions = positions(&description, &group)?;
-        positions.sort_by_key(|position| order.key(position.lag));
+        positions.compact_sort_by_key(|position| order.key(position.lag));
         let unreached = positions.iter().filter(|position| position.end.0.is_none()).count();
         let pager = Pager::paginate(input, &mut positions)?;
         let mut topics: Vec<(Text, Vec<_>)> = Vec::new();
@@ -130,7 +131,7 @@ pub(super) async fn measure(context: &Context) -> Result<(GroupDescription, OneG
 }
 
 fn positions(description: &GroupDescription, group: &OneGroup) -> Result<Vec<Position>> {
-    let mut owners: BTreeMap<_, _> = group.partitions.keys().map(|key| (key.clone(), Vec::new())).collect();
+    let mut owners = group.partitions.keys().map(|key| (key.clone(), Vec::new())).collect_map();
     owners.extend(clients_by_partition(description)?);
     let positions = owners.into_iter().filter_map(|(key, clients)| {
         let (offset, lag) = group.partitions.get(&key).copied().unwrap_or((None, Lag::UNKNOWN));

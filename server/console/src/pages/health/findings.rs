@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactSort;
 
 use super::roster::State;
 use super::{Health, Part};
@@ -53,7 +54,7 @@ impl Summary {
         summary.figure("Partitions", "/topics?sort=partitions", (number(partitions), ""));
         summary.add_partitions(health);
         summary.add_reassignments(health);
-        summary.findings.sort_by_key(|finding| !finding.is_severe);
+        summary.findings.compact_sort_by_key(|finding| !finding.is_severe);
         summary
     }
 

@@ -14,6 +14,7 @@ use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::security::acl::Operation;
 use corelane_tokio_client::Client;
@@ -63,7 +64,7 @@ impl Health {
         .await;
         let topics = topics?;
         roster.count(&topics);
-        Ok(Self { roster, topics, quorum, reassignments, directories: directories.into_iter().flatten().collect() })
+        Ok(Self { roster, topics, quorum, reassignments, directories: directories.into_iter().flatten().collect_map() })
     }
 
     fn may_describe(&self) -> bool {

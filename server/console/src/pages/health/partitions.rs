@@ -3,6 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::metadata_response::MetadataResponsePartition;
 use corelane_tokio_client::Client;
 use futures_util::future::join3;
@@ -61,7 +62,7 @@ impl Placement {
         for topic in &self.topics {
             rows.extend(topic.partitions.values().filter_map(|partition| self.row(topic, partition)));
         }
-        rows.sort_by_key(|row| (row.has_leader, row.topic.raw().starts_with('_')));
+        rows.compact_sort_by_key(|row| (row.has_leader, row.topic.raw().starts_with('_')));
         rows
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use corelane_client::{Destination, RequestError};
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::DescribeClusterRequest;
 use corelane_core::security::acl::Operation;
@@ -97,7 +98,7 @@ impl Roster {
             (it.broker_id, Broker::new(&format!("{}:{}", it.host, it.port), it.rack.as_deref(), state))
         });
         let operations = response.cluster_authorized_operations;
-        Ok(Self { cluster: Text::new(&response.cluster_id), brokers: brokers.collect(), operations })
+        Ok(Self { cluster: Text::new(&response.cluster_id), brokers: brokers.collect_map(), operations })
     }
 
     /// Fails unless the user has this right on the cluster.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use corelane_core::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use corelane_core::quota::QuotaEntity;
@@ -130,7 +131,7 @@ async fn describe(client: &Client) -> Result<Vec<Row>> {
     check(response.error_code, response.error_message.as_ref()).map_err(needs("DescribeConfigs on the cluster"))?;
     let rows = response.entries.iter().flatten().map(|entry| {
         let entity = QuotaEntity::new(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)));
-        let values = entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect();
+        let values = entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect_map();
         Ok(Row { entity: Entity(entity.map_err(Failure::unavailable)?), values })
     });
     rows.collect()

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::response::Response;
+use corelane_core::compact::CompactSort;
 
 use crate::context::Context;
 use crate::failure::{Failure, Result};
@@ -129,7 +130,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
 pub(super) async fn show(context: Context) -> Result<Response> {
     let view = View::new(&*find(&context)?);
     let mut partitions: Vec<_> = view.partitions().collect();
-    partitions.sort_by_key(|partition| partition.next.is_none());
+    partitions.compact_sort_by_key(|partition| partition.next.is_none());
     let pager = Pager::paginate(&context.input.without("fragment"), &mut partitions)?;
     render(&context, Page { selection: Selection::new(&view.plan.choices), view, partitions, pager }).await
 }

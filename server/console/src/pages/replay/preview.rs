@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
+use corelane_core::compact::CompactCollect;
 
 use super::survey::Survey;
 use super::{SECTION, Selection};
@@ -88,7 +89,7 @@ pub(in crate::pages) async fn show(context: Context) -> Result<Response> {
 async fn fix_extent(context: &Context, reader: &mut Reader<'_>, choices: &Choices) -> Result<(Extent, Vec<String>)> {
     let ends = reader.topic.offsets(&context.client, LATEST).await;
     let stable = reader.topic.visible_offsets(&context.client, LATEST, choices.input.has("committed")).await;
-    let ranges = Cursor::new(reader, &choices.query).await?.ranges().collect();
+    let ranges = Cursor::new(reader, &choices.query).await?.ranges().collect_map();
     if let Some(warning) = reader.warnings.first() {
         let advice = "Try again, or choose one partition in the message list.";
         return Err(Failure::unavailable(format!("A replay would be incomplete now. {warning} {advice}")));

@@ -7,6 +7,7 @@ use askama::Template;
 use axum::response::Response;
 use corelane_client::{Destination, plain_setting};
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactSort;
 use corelane_core::config;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -98,7 +99,7 @@ impl Resource {
         let request = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true };
         let mut result = only(client.call(self.destination.clone(), request).await?.results)?;
         check(result.error_code, result.error_message.as_ref()).map_err(needs("DescribeConfigs"))?;
-        result.configs.sort_by_key(|config| (config.config_source, config.name.clone()));
+        result.configs.compact_sort_by_key(|config| (config.config_source, config.name.clone()));
         Ok(result.configs.iter().map(|config| self.setting(config)).collect())
     }
 

@@ -3,11 +3,12 @@
 //! ListTransactions silently omits the ids that the user may not describe, and those whose coordinator is away. So a
 //! producer that is missing from it may be alive. [`Coverage`] and [`require_all_ids`] rule out both causes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use corelane_client::Destination;
 use corelane_core::base::{LeaderEpoch, NodeId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState as Listed;
 use corelane_core::protocol::messages::{
@@ -143,7 +144,7 @@ pub(super) async fn require_all_ids(client: &Client) -> Result<()> {
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => return Err(denied()),
         code => check(code, acls.error_message.as_ref())?,
     }
-    let mut ids = BTreeSet::from([KafkaString::from(UNNAMED.to_string())]);
+    let mut ids = [KafkaString::from(UNNAMED.to_string())].collect_set();
     for resource in acls.resources {
         let (is_prefix, name) = (resource.pattern_type == PatternType::PREFIXED.0, resource.resource_name);
         ids.insert(if is_prefix { format!("{name}{UNNAMED}").into() } else { name });

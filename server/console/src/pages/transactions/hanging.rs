@@ -3,12 +3,13 @@
 //! The search reads the partitions, then the coordinators, then the partitions again. A transaction that both readings
 //! show was open while its coordinator answered. So the verdict needs no minimum age, and no producer's clock.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::DescribeProducersRequest;
 use corelane_core::protocol::messages::describe_producers_request::TopicRequest;
@@ -73,7 +74,7 @@ impl Scan {
             scan.skipped += part.skipped;
             scan.failure = scan.failure.or(part.failure);
         }
-        scan.open.sort_by(|a, b| a.key().cmp(&b.key()));
+        scan.open.compact_sort_by(|a, b| a.key().cmp(&b.key()));
         scan
     }
 
@@ -130,7 +131,7 @@ struct Owners {
 
 impl Owners {
     async fn read(client: &Client, open: &[Open]) -> Result<Self> {
-        let producers: BTreeSet<_> = open.iter().map(|open| open.producer.producer_id.0).collect();
+        let producers = open.iter().map(|open| open.producer.producer_id.0).collect_set();
         let before = Coverage::read(client).await;
         let listing = coordinators::list(client, Vec::from_iter(producers.clone())).await?;
         let mut states = BTreeMap::new();
@@ -190,7 +191,7 @@ pub(super) async fn find(client: &Client, mut topics: Vec<Topic>) -> Result<(Vec
     }
     let owners = Owners::read(client, &first.open).await?;
     let mut suspects: Vec<_> = first.open.drain(..).filter_map(|open| owners.suspect(open)).collect();
-    let places: BTreeSet<_> = suspects.iter().map(|it| (&it.open.topic, it.open.partition)).collect();
+    let places = suspects.iter().map(|it| (&it.open.topic, it.open.partition)).collect_set();
     for topic in &mut topics {
         topic.partitions.retain(|index, _| places.contains(&(&topic.name, *index)));
     }
@@ -218,7 +219,7 @@ pub(crate) async fn list(context: Context) -> Result<Response> {
     topics.retain(|topic| input.admits(topic.name.raw()));
     let partitions = topics.iter().map(|topic| topic.partitions.len()).sum();
     let (mut rows, scan) = find(client, topics).await?;
-    rows.sort_by_key(|row| row.owner.is_err());
+    rows.compact_sort_by_key(|row| row.owner.is_err());
     let pager = Pager::paginate(input, &mut rows)?;
     context.page("Transactions", "Hanging transactions", List { input, rows, pager, partitions, scan }).await
 }

@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState as Listed;
 use futures_util::future::join;
@@ -96,7 +97,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let open = ids.partition_point(|(_, it)| is_unfinished(&it.transaction_state)).min(OPEN_TRANSACTIONS_MAX);
     let mut states = coordinators::describe(client, ids.split_at(open).0).await.into_iter();
     let mut rows: Vec<_> = ids.into_iter().map(|id| Row::new(id, states.next().and_then(Result::ok))).collect();
-    rows.sort_by_key(|row| std::cmp::Reverse(row.age_ms));
+    rows.compact_sort_by_key(|row| std::cmp::Reverse(row.age_ms));
     let pager = Pager::paginate(input, &mut rows)?;
     context.page("Transactions", "Transactions", List { input, rows, pager, failures }).await
 }
@@ -127,7 +128,7 @@ pub(super) async fn show(context: Context) -> Result<Response> {
     for topic in &state.topics {
         rows.extend(topic.partitions.iter().map(|index| (Text::new(&topic.topic), *index)));
     }
-    rows.sort();
+    rows.compact_sort();
     let pager = Pager::paginate(input, &mut rows)?;
 
     let mut names: Vec<_> = rows.iter().map(|(topic, _)| topic.raw().to_owned()).collect();

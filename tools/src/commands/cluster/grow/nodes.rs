@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData;
@@ -69,7 +70,7 @@ impl Nodes {
     }
 
     pub(super) fn racks(&self) -> BTreeMap<i32, Option<&str>> {
-        self.brokers.iter().map(|(id, broker)| (id.0, broker.rack.as_deref())).collect()
+        self.brokers.iter().map(|(id, broker)| (id.0, broker.rack.as_deref())).collect_map()
     }
 
     pub(super) fn await_brokers(&self) -> Option<Step> {

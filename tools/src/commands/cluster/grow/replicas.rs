@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
 use super::checks::check_settings;
@@ -23,7 +24,7 @@ pub(super) struct Topics(BTreeMap<String, MetadataResponseTopic>);
 impl Topics {
     pub(super) fn read(admin: &mut Admin) -> Result<Self, Failure> {
         let named = admin.topics(None)?.into_iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic)));
-        Ok(Self(named.collect()))
+        Ok(Self(named.collect_map()))
     }
 
     pub(super) fn contains(&self, name: &str) -> bool {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use corelane_client::{Assignment, Destination, ErrorCode, GroupDescription, GroupType, MemberDescription};
 use corelane_core::base::PartitionIndex;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::FindCoordinatorRequest;
 use serde::Serialize;
@@ -94,7 +95,7 @@ fn offset_rows<'a>(
             owners.extend(partitions.iter().map(|partition| (TopicPartition::new(topic, partition.0), member)));
         }
     }
-    let wanted = committed.keys().chain(owners.keys()).map(|at| (at.clone(), LATEST)).collect();
+    let wanted = committed.keys().chain(owners.keys()).map(|at| (at.clone(), LATEST)).collect_map();
     let mut ends = admin.list_offsets(&wanted)?;
     if group.kind == GroupType::Streams {
         // The topics of one task may differ in their number of partitions.
@@ -204,7 +205,10 @@ fn partition_count(member: &MemberDescription) -> usize {
 }
 
 fn numbers(assignment: &Assignment) -> BTreeMap<&str, Vec<i32>> {
-    assignment.iter().map(|(name, partitions)| (name.as_str(), partitions.iter().map(|it| it.0).collect())).collect()
+    assignment
+        .iter()
+        .map(|(name, partitions)| (name.as_str(), partitions.iter().map(|it| it.0).collect()))
+        .collect_map()
 }
 
 fn number_list(partitions: &[PartitionIndex]) -> String {

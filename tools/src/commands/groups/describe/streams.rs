@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use corelane_client::{Assignment, GroupDescription, MemberDescription, Tasks};
+use corelane_core::compact::CompactCollect;
 use serde::Serialize;
 
 use super::{OffsetRow, View, number_list, numbers, offset_rows, state_row};
@@ -34,7 +35,7 @@ fn offsets(admin: &mut Admin, name: &str, group: &GroupDescription, verbose: boo
     let mut rows = offset_rows(admin, name, group)?;
     rows.retain(|row| row.member.is_some());
     let partition = |row: &OffsetRow<'_>| TopicPartition::new(&row.topic, row.partition);
-    let starts = admin.list_offsets(&rows.iter().map(|row| (partition(row), EARLIEST)).collect())?;
+    let starts = admin.list_offsets(&rows.iter().map(|row| (partition(row), EARLIEST)).collect_map())?;
     let length = |row: &OffsetRow<'_>| Some(row.log_end_offset? - starts.get(&partition(row))?.ok()?.offset?.0);
     Columns::of_group(name, &rows, verbose)
         .column("TOPIC", 15, |row| &row.topic)

@@ -13,6 +13,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::{BrokerConfig, Environment, MOUNTED_CONFIG, Notice, Setting};
 use rustix::fs::{Access, access};
 
@@ -57,7 +58,7 @@ impl Container {
     pub(super) fn from_environment() -> Result<Self, Failure> {
         let text = |value: std::ffi::OsString| value.to_string_lossy().into_owned();
         let mut variables: BTreeMap<String, String> =
-            std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
+            std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect_map();
         for name in FROM_FILES.iter().chain(users::VARIABLES).chain(stores::BITNAMI_VARIABLES) {
             if let Some(path) = variables.remove(&format!("{name}_FILE")).filter(|path| !path.is_empty()) {
                 let content = read_small_text(Path::new(&path)).map_err(|it| it.during(&format!("{name}_FILE")))?;

@@ -1,7 +1,6 @@
 //! Output that the scripts and test libraries of Kafka's images rely on.
 
-use std::collections::BTreeMap;
-
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::{BrokerConfig, Setting};
 
 /// The phrases of Kafka's log that Testcontainers waits for. Each module and mode has its own.
@@ -19,7 +18,7 @@ pub(in crate::commands::start) fn kafka_ready_lines(config: &BrokerConfig) -> St
 
 /// A properties file with the last value of each setting.
 pub(in crate::commands::start) fn to_properties(settings: &[Setting]) -> String {
-    let last: BTreeMap<&str, &str> = settings.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect();
+    let last = settings.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect_map();
     let lines = last.into_iter().map(|(name, value)| [escape(name, " =:#!"), escape(value, "")].join("=") + "\n");
     lines.collect()
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::{BrokerConfig, Notice, Setting, last_value, list_elements, listener_protocols};
 use corelane_core::security::sasl::{Hash, NewUser};
 use corelane_core::security::{JaasEntry, OAUTHBEARER_MODULE, PLAIN_MODULE};
@@ -76,7 +77,10 @@ pub(super) fn clients(secrets: &Secrets) -> Result<Vec<Login<'_>>, Failure> {
 /// The entry by which `login` logs in.
 pub(super) fn jaas_entry(module: &str, login: Option<Login<'_>>) -> JaasEntry {
     let options = login.into_iter().flat_map(|(name, password)| [("username", name), ("password", password)]);
-    JaasEntry { module: module.to_owned(), options: options.map(|(key, it)| (key.to_owned(), it.to_owned())).collect() }
+    JaasEntry {
+        module: module.to_owned(),
+        options: options.map(|(key, it)| (key.to_owned(), it.to_owned())).collect_map(),
+    }
 }
 
 /// Adds the mechanisms and logins of the listeners with SASL. Returns notices about missing and unused variables.

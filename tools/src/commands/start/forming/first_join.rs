@@ -17,6 +17,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use corelane_core::base::{NodeId, Uuid};
+use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData as QuorumState;
 use corelane_server::node;
@@ -187,7 +188,7 @@ fn step(own: (NodeId, Uuid), quorum: &QuorumState, controllers: &BTreeSet<NodeId
         caught_up_ms >= 0 && now_ms - caught_up_ms <= CAUGHT_UP_MS
     });
     let may_vote = |id: &NodeId| controllers.contains(id) && voters.iter().all(|voter| voter.replica_id != *id);
-    let candidates: BTreeSet<NodeId> = caught_up.map(|observer| observer.replica_id).filter(may_vote).collect();
+    let candidates = caught_up.map(|observer| observer.replica_id).filter(may_vote).collect_set();
     match candidates.iter().position(|id| *id == own.0) {
         Some(turns) if voters.len() + candidates.len() >= VOTERS => Step::Ask(turns.min(TURNS_MAX)),
         _ => Step::Wait,

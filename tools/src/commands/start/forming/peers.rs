@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use corelane_client::{Address, Destination, ErrorCode};
 use corelane_core::base::{NodeId, Uuid};
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::config::{Access, BrokerConfig, Listener, list_elements};
 use corelane_core::metadata::METADATA_TOPIC_NAME;
 use corelane_core::protocol::KafkaString;
@@ -101,7 +102,7 @@ impl Peers {
         }
         self.has_reached_cluster = true;
         let mut controllers = response.brokers;
-        controllers.sort_by_key(|controller| controller.broker_id != response.controller_id);
+        controllers.compact_sort_by_key(|controller| controller.broker_id != response.controller_id);
         let new: Vec<Address> = controllers.iter().map(address_of).filter(|it| !self.known.contains(it)).collect();
         self.known.extend(new);
         let admin = connect(controllers.iter().take(1).map(address_of).collect(), &self.to_controllers)?;
@@ -135,7 +136,7 @@ impl Peers {
         let quorum = leader.describe_quorum()?;
         let votes = |id| quorum.current_voters.iter().any(|voter| voter.replica_id == id);
         let voters = leader.controllers.iter().filter(|it| votes(it.broker_id));
-        let voter_addresses = voters.map(|it| (it.broker_id, address_of(it))).collect();
+        let voter_addresses = voters.map(|it| (it.broker_id, address_of(it))).collect_map();
         let settings = of_connected(&mut leader.admin, quorum.leader_id)?;
         // A controller listener lists no brokers, and the quorum forgets those that are down.
         let request = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
@@ -163,7 +164,7 @@ impl Leader {
         let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
         let response = self.admin.call(Destination::Any, request)?;
         refused(response.error_code, response.error_message.as_ref())?;
-        Ok(response.brokers.iter().map(|controller| controller.broker_id).collect())
+        Ok(response.brokers.iter().map(|controller| controller.broker_id).collect_set())
     }
 
     /// Makes the node with this `config` a voter.
@@ -195,7 +196,7 @@ impl Leader {
 impl Members {
     pub(super) fn lowest_unused_id(&self) -> NodeId {
         let replicas = self.quorum.current_voters.iter().chain(&self.quorum.observers).map(|it| it.replica_id);
-        let used: BTreeSet<NodeId> = replicas.chain(self.brokers.iter().map(|broker| broker.broker_id)).collect();
+        let used = replicas.chain(self.brokers.iter().map(|broker| broker.broker_id)).collect_set();
         (1..i32::MAX).map(NodeId).find(|id| !used.contains(id)).unwrap_or(NodeId(i32::MAX))
     }
 
