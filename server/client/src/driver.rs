@@ -10,6 +10,7 @@ use std::time::Duration;
 use corelane_client::{Address, AdminCall, AdminResult, Client, ClientConfig, LinkId};
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::protocol::Request;
+use futures_util::future::BoxFuture;
 use ring::rand::{SystemRandom, generate};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -52,37 +53,39 @@ impl Driver {
         Monotonic(u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    pub(crate) fn learn_brokers(&mut self, brokers: &BTreeMap<NodeId, Address>) {
+    pub(crate) fn begin_call(&mut self, brokers: &BTreeMap<NodeId, Address>) {
         for (node, address) in brokers {
             self.client.learn_broker(*node, address.clone());
         }
-    }
-
-    /// Runs a call to its end.
-    pub(crate) async fn settle<R: Request + Send + 'static>(
-        &mut self,
-        cluster: &Cluster,
-        mut call: AdminCall<R>,
-    ) -> AdminResult<R> {
         self.received_bytes = 0;
         // Brokers close idle connections. A request that is sent on one would be lost, and cannot safely be repeated.
         while self.poll_receive(&mut Context::from_waker(Waker::noop())).is_ready() {}
-        loop {
-            let now = self.now();
-            self.client.advance(now);
-            self.close_abandoned();
-            while let Some((id, answer)) = self.client.poll_answer(now) {
-                if let Ok(Some(result)) = call.handle_answer(now, &mut self.client, id, answer) {
-                    return result;
-                }
+    }
+
+    /// Returns the result of a call, or queues its next request.
+    pub(crate) fn advance<R: Request + Send + 'static>(&mut self, call: &mut AdminCall<R>) -> Option<AdminResult<R>> {
+        let now = self.now();
+        self.client.advance(now);
+        self.close_abandoned();
+        while let Some((id, answer)) = self.client.poll_answer(now) {
+            if let Ok(Some(result)) = call.handle_answer(now, &mut self.client, id, answer) {
+                return Some(result);
             }
-            call.advance(now, &mut self.client);
+        }
+        call.advance(now, &mut self.client);
+        None
+    }
+
+    /// Connects and sends. Then waits for bytes, or until the client or the call is due.
+    pub(crate) fn exchange<'a>(&'a mut self, cluster: &'a Cluster, call_due: Option<Monotonic>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let now = self.now();
             self.open_planned(cluster).await;
             self.transmit().await;
-            let due = self.client.poll_timeout().into_iter().chain(call.poll_timeout()).min().unwrap_or(now);
+            let due = self.client.poll_timeout().into_iter().chain(call_due).min().unwrap_or(now);
             // The next turn handles a timeout.
             let _ = timeout_at(self.start + Duration::from_nanos(due.0), poll_fn(|cx| self.poll_receive(cx))).await;
-        }
+        })
     }
 
     async fn open_planned(&mut self, cluster: &Cluster) {

@@ -16,11 +16,13 @@ use std::time::Duration;
 
 use corelane_client::{Address, AdminCall, AdminResult, ClusterMetadata, Destination, ErrorCode, RequestError};
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
 use corelane_core::protocol::{KafkaString, Request};
+use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 pub use self::attempts::{Attempt, Attempts, TooManyAttempts};
@@ -75,10 +77,7 @@ impl Client {
         version_max: i16,
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> AdminResult<R> {
-        let address = match destination {
-            Destination::Node(node) => self.address_of(node).await?,
-            _ => self.any_address().await?,
-        };
+        let address = self.address_for(&destination).await?;
         self.run(&address, destination, request, version_max, verdict).await
     }
 
@@ -87,12 +86,16 @@ impl Client {
     /// # Errors
     /// There is no response.
     pub async fn metadata(&self, topics: Option<&[String]>) -> AdminResult<MetadataRequest> {
+        self.sorted_metadata(topics).boxed().await
+    }
+
+    async fn sorted_metadata(&self, topics: Option<&[String]>) -> AdminResult<MetadataRequest> {
         if topics.is_some_and(<[String]>::is_empty) {
             return Ok(self.find_contact().await?.1);
         }
         let address = self.any_address().await?;
         let mut response = self.metadata_from(&address, topics).await?;
-        response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+        response.topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(response)
     }
 
@@ -114,6 +117,14 @@ impl Client {
         lock(&self.0.routes).retain(|address, _| current.contains(address));
         *lock(&self.0.brokers) = known.brokers;
         Ok(response)
+    }
+
+    /// Boxed, like the other steps of a call, so that the code for each type of request stays small.
+    fn address_for<'a>(&'a self, destination: &'a Destination) -> BoxFuture<'a, Result<Address, RequestError>> {
+        match destination {
+            Destination::Node(node) => Box::pin(self.address_of(*node)),
+            _ => Box::pin(self.any_address()),
+        }
     }
 
     async fn address_of(&self, node: NodeId) -> Result<Address, RequestError> {
@@ -160,17 +171,42 @@ impl Client {
         version_max: i16,
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> AdminResult<R> {
-        let pool = &*self.0;
+        let cluster = &self.0.cluster;
+        let route = self.route(address);
+        let (_permit, mut driver) = self.take_driver(&route, address).await;
+        let deadline = driver.now().plus_ms(cluster.config.request_timeout_ms);
+        let mut call = AdminCall::new(destination, request, deadline, verdict).version_max(version_max);
+        loop {
+            if let Some(result) = driver.advance(&mut call) {
+                route.put_back(driver);
+                return result;
+            }
+            driver.exchange(cluster, call.poll_timeout()).await;
+        }
+    }
+
+    fn route(&self, address: &Address) -> Arc<Route> {
         let new_route = || Arc::new(Route { calls: Semaphore::new(CALLS_MAX), idle: Mutex::default() });
-        let route = Arc::clone(lock(&pool.routes).entry(address.clone()).or_insert_with(new_route));
-        let _permit = route.calls.acquire().await;
-        let mut driver = lock(&route.idle).pop().unwrap_or_else(|| Driver::new(&pool.cluster, address));
-        driver.learn_brokers(&lock(&pool.brokers));
-        let deadline = driver.now().plus_ms(pool.cluster.config.request_timeout_ms);
-        let call = AdminCall::new(destination, request, deadline, verdict).version_max(version_max);
-        let result = driver.settle(&pool.cluster, call).await;
-        lock(&route.idle).push(driver);
-        result
+        Arc::clone(lock(&self.0.routes).entry(address.clone()).or_insert_with(new_route))
+    }
+
+    fn take_driver<'a>(
+        &'a self,
+        route: &'a Route,
+        address: &'a Address,
+    ) -> BoxFuture<'a, (SemaphorePermit<'a>, Driver)> {
+        Box::pin(async move {
+            let permit = route.calls.acquire().await.expect("nothing closes the semaphore");
+            let mut driver = lock(&route.idle).pop().unwrap_or_else(|| Driver::new(&self.0.cluster, address));
+            driver.begin_call(&lock(&self.0.brokers));
+            (permit, driver)
+        })
+    }
+}
+
+impl Route {
+    fn put_back(&self, driver: Driver) {
+        lock(&self.idle).push(driver);
     }
 }
 
