@@ -214,7 +214,7 @@ def parse_options() -> argparse.Namespace:
     if min(options.rounds, options.seconds, *options.shards) <= 0:
         parser.error("--rounds, --seconds and --shards must be above 0")
     if options.shards and not Corelane.binary.exists():
-        parser.error(f"{Corelane.binary} is missing: run `cargo build --release`, or set CORELANE")
+        parser.error(f"{Corelane.binary} is missing: run `cargo build --release -p corelane`, or set CORELANE")
     return options
 
 
