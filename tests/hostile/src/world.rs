@@ -18,6 +18,7 @@ use corelane_core::protocol::{Message, Request};
 use corelane_server::TokenKeys;
 use corelane_server::logging::Logging;
 use corelane_server::settings::{ClusterAccess, Settings};
+use corelane_server::sys::Sys;
 use corelane_server::tls::TlsListeners;
 use corelane_simulation::broker;
 use corelane_simulation::client::Link;
