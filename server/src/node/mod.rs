@@ -311,7 +311,7 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
     // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
     for log in logs.iter().filter(|log| !log.is_refused()) {
         if log.sample_stall_ms() > session_ms {
-            count(directories.index_of(log), false);
+            count(directories.index_of(log), log.is_failing() && !log.lacks_space());
         } else if log.is_failing() || services.leading.delayed.borrow().contains(&log.key) {
             count(directories.index_of(log), !log.lacks_space());
         }
