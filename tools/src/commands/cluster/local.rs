@@ -6,7 +6,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Seek, SeekFrom, Write};
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -304,6 +304,8 @@ impl Node {
 
     fn start(&mut self, index: usize, core: usize, overrides: &[String], events: Sender<Event>) -> Result<(), Failure> {
         let mut log = OpenOptions::new().create(true).append(true).mode(0o600).open(self.log_path())?;
+        // A log that exists already may get the console's password too.
+        log.set_permissions(fs::Permissions::from_mode(0o600))?;
         self.log_start = log.metadata()?.len();
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["start", "--stop-with-parent", "--cores", &format!("{core},"), "--config"]);
