@@ -332,6 +332,7 @@ fn api_versions_in_an_unsupported_version_is_answered_in_version_0() {
 
 /// Well-formed requests with absurd values. Each is answered, except a Produce with acks=0.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn every_well_formed_request_is_answered() {
     for seed in 0..12 {
         with_broker(seed, 1, |clients| async move {

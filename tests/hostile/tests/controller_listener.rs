@@ -75,6 +75,7 @@ fn new_topics(names: impl IntoIterator<Item = String>) -> CreateTopicsRequest {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn any_well_formed_request_is_answered() {
     with_controller(&[], |broker, controller| async move {
         create(&broker).await;
@@ -98,6 +99,7 @@ fn any_well_formed_request_is_answered() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn tiny_parts_take_no_memory_beside_the_budget() {
     with_controller(&[], |broker, controller| async move {
         create(&broker).await;

@@ -82,6 +82,7 @@ fn cost(shards: u16, partitions: i32, has_session: bool) -> Cost {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_consumer_costs_the_same_on_many_shards_and_with_many_partitions() {
     for has_session in [true, false] {
         let (one, wide) = (cost(1, 1, has_session), cost(1, 200, has_session));

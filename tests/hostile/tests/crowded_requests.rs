@@ -45,6 +45,7 @@ fn cost(key: ApiKey, version: i16, body: Bytes) -> usize {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn tiny_parts_take_no_memory_beside_the_budget() {
     let mut faults = Vec::new();
     for (key, versions) in SERVED {
@@ -69,6 +70,7 @@ fn tiny_parts_take_no_memory_beside_the_budget() {
 
 /// A request that is too large once decoded gets an error code if its API has one, and the connection stays open.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_request_that_does_not_fit_gets_an_error() {
     with_broker(0, 1, |clients| async move {
         // An empty group id, and empty members.
@@ -124,6 +126,7 @@ fn large_requests_that_mean_something_are_served() {
 
 /// CVE-2026-111115: fields that the broker does not know cost no memory, and there cannot be many.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn unknown_tagged_fields_cost_nothing() {
     with_broker(0, 1, |clients| async move {
         create(&clients).await;

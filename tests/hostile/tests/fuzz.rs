@@ -14,6 +14,7 @@ fn request_header() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn every_version_of_every_request() {
     for (key, version) in requests::parsed() {
         targets::request(key, version).run();

@@ -208,11 +208,13 @@ fn assert_costs_follow_sizes(
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_client_without_rights_pays_for_a_long_name_once() {
     assert_costs_follow_sizes(1, &[AUTHORIZER], async |_| {});
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_client_with_all_rights_pays_for_a_long_name_once() {
     assert_costs_follow_sizes(2, &OPEN, async |clients| {
         create(clients).await;

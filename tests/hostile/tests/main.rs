@@ -1,7 +1,7 @@
 //! All hostile tests in one program, because linking the broker takes longer than most of them run. They can share the
 //! process: memory and CPU time are counted for each thread.
 //!
-//! `cargo test -p corelane-hostile FILE::` runs the tests of one file.
+//! `cargo test --profile wide -p corelane-hostile -- --include-ignored FILE::` runs the tests of one file.
 
 mod allocations;
 mod clients;

@@ -137,6 +137,7 @@ fn costs(shards: u16, topics: usize) -> [[usize; 2]; KINDS.len()] {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_change_costs_as_much_beside_thousands_of_topics_as_beside_a_few() {
     let topics = std::env::var("CORELANE_TOPICS").map_or(MANY, |text| text.parse().expect("a number of topics"));
     for shards in [1, 2] {

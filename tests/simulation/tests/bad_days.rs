@@ -14,6 +14,7 @@ const SEEDS_MAX: usize = 6;
 const KILL: Option<Crash> = Some(Crash::Kill);
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn incidents_drawn_from_seeds() {
     assert_good(&run_drawn(SEEDS, |seed| ClusterCase::drawn_bad_day(seed, chosen::wants_incident)));
 }
@@ -45,16 +46,19 @@ fn a_restored_node_returns_last() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn an_emptied_node_returns_last() {
     returns_last(Damage::Emptied);
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_node_without_its_tails_returns_last() {
     returns_last(Damage::LostTails);
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_node_that_lacks_logs_returns_first_after_a_clean_stop() {
     for damage in [Damage::LostFolders, Damage::LostSegments, Damage::DiskTakenOut].map(Some) {
         let outage = Incident::Outage { broker: 0, end: None, damage, down_ms: 0, others_down_ms: 3000 };
@@ -63,6 +67,7 @@ fn a_node_that_lacks_logs_returns_first_after_a_clean_stop() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_voter_returns_a_minute_before_the_others() {
     // At least one of them was a follower.
     for broker in [0, 1] {
@@ -71,6 +76,7 @@ fn a_voter_returns_a_minute_before_the_others() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn voters_get_new_addresses() {
     let dynamic = |case| ClusterCase { has_dynamic_voters: true, brokers: 4, ..case };
     // Two that have moved still reach the third. Three must search.
@@ -80,21 +86,25 @@ fn voters_get_new_addresses() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn one_disk_is_full() {
     withstands(Incident::OneDiskFull { broker: 2, ms: 8000 });
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn all_nodes_restart_on_full_disks() {
     withstands(Incident::AllDisksFull { ms: 10_000, end: Some(KILL) });
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_directory_fails() {
     withstands(Incident::FailedDirectory { broker: 0, ms: 6000, restarts: true });
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn the_syncs_of_a_voter_hang() {
     withstands(Incident::HangingSyncs { broker: 1, ms: 20_000 });
 }
@@ -105,6 +115,7 @@ fn an_election_with_slow_syncs() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_replica_is_away_during_compaction() {
     let eager = |case| {
         let settings = vec![("log.cleaner.backoff.ms", "500"), ("log.cleaner.dedupe.buffer.size", "1048576")];

@@ -41,6 +41,7 @@ fn toys_that_make_no_mistake_are_not_accused() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn one_seed_is_one_run() {
     for seed in seeds(1).take(10) {
         let case = ClusterCase::drawn_bad_day(seed, |_| true);
@@ -49,6 +50,7 @@ fn one_seed_is_one_run() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn brokers_without_faults() {
     assert_good(&run_all(&[ClusterCase::quiet(1, Software::Corelane)]));
 }
@@ -59,6 +61,7 @@ fn brokers_with_faults_drawn_from_seeds() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn busy_brokers_with_faults_drawn_from_seeds() {
     let outcome = run_drawn(BUSY_SEEDS, ClusterCase::drawn_busy);
     assert_good(&outcome);

@@ -136,12 +136,14 @@ fn power_loss(point: u64) -> CrashAt {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_loss_of_power_at_every_point() {
     check(|point| vec![power_loss(point)]);
 }
 
 /// The next process finds records that were never synced, and must not show them before they are.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_at_every_point_and_then_a_loss_of_power() {
     check(|point| vec![CrashAt { point, crash: Crash::Kill }, power_loss(point * 7 % GAP_POINTS)]);
 }

@@ -18,6 +18,7 @@ fn check(cases: &[Case]) {
 /// A few reads fail in the process that starts after a crash. It must not take an unreadable log for one that has
 /// ended. Neither must the next process, if this one stops before it could read the log.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_start_that_cannot_read_a_log_loses_nothing_of_it() {
     let mut cases = Vec::new();
     for (seed, crash) in (SEED..SEED + 4).flat_map(|seed| [(seed, Crash::Kill), (seed, Crash::PowerLoss)]) {
@@ -44,6 +45,7 @@ const READS: u64 = 36;
 /// A write to a strict topic fails while a sync of earlier writes is in flight. The reopened log must not report a
 /// lower end than readers have already seen.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn what_readers_see_of_a_log_does_not_shrink_when_it_is_opened_again() {
     let mut cases = Vec::new();
     for seed in SEED..SEED + 40 {
@@ -69,6 +71,7 @@ const WRITES: u64 = 6;
 /// If the sync of a directory fails, a loss of power may remove its entries. Nothing that depends on them may be
 /// acknowledged: the folder of a new or deleted topic, or the segments of a log.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn what_a_failed_sync_of_a_directory_left_open_is_not_promised() {
     let mut cases = Vec::new();
     for life in [short_life(SEED), changing_life(SEED), changing_life(SEED + 1)] {

@@ -44,6 +44,7 @@ fn a_loss_of_power_at_every_point() {
 
 /// In the other runs, appends to strict topics bypass the page cache.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn appends_into_the_page_cache_with_a_kill_at_every_point() {
     let life = through_the_cache(short_life(SEED));
     let report = life.run();
@@ -75,6 +76,7 @@ fn has_put_segments_together(machine: &Machine) {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn logs_that_are_cleaned_with_a_kill_at_every_point() {
     // The seed sets the disk's speed, and so whether the cleaner reaches both topics before the stop.
     let is_cleaned = |seed: &u64| {
@@ -87,6 +89,7 @@ fn logs_that_are_cleaned_with_a_kill_at_every_point() {
 
 /// In a compacted topic that is not strict, a loss of power may leave a gap that looks like compaction, as in Kafka.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn logs_that_are_cleaned_with_a_loss_of_power_at_every_point() {
     let mut life = compacted_life(SEED);
     life.plan.topics.retain(|topic| topic.name == "compacted-strict");
@@ -96,12 +99,14 @@ fn logs_that_are_cleaned_with_a_loss_of_power_at_every_point() {
 
 /// Folders that are created together share one sync of their parent directory.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn partitions_that_are_made_together_with_a_loss_of_power_at_every_point() {
     check(&wide_life(SEED), Crash::PowerLoss);
 }
 
 /// A topic is created, grown, deleted and created again, with acks=0 records and fetch sessions.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn changes_of_topics_with_a_kill_at_every_point() {
     let report = changing_life(SEED).run();
     assert!(report.violations.is_empty(), "{report}");
@@ -112,6 +117,7 @@ fn changes_of_topics_with_a_kill_at_every_point() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn changes_of_topics_with_a_loss_of_power_at_every_point() {
     check(&changing_life(SEED), Crash::PowerLoss);
 }

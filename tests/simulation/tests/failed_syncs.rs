@@ -29,6 +29,7 @@ fn life(sync: u64) -> Case {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn what_a_failed_sync_left_in_the_cache_alone_is_written_again_before_it_is_shown() {
     let mut cases = Vec::new();
     for sync in 0..SYNCS {

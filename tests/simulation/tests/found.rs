@@ -19,6 +19,7 @@ fn all_go_well(cases: &[Case]) {
 /// An idempotent producer has five batches in flight, and each segment holds one or two. The producer snapshot then
 /// knows only one of the five that may be repeated. The fault: the others were rejected as out of order.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_batch_that_is_repeated_after_a_kill_is_known_however_often_its_log_has_rolled() {
     for (durability, name) in [(Durability::Plain, "rolling"), (Durability::Strict, "rolling-strict")] {
         let mut cases = Vec::new();
@@ -40,6 +41,7 @@ fn a_batch_that_is_repeated_after_a_kill_is_known_however_often_its_log_has_roll
 /// The fault: the run file named this boot before recovery had ended. The next start then trusted the whole page cache,
 /// including data that had not been checked.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_while_a_start_recovers_from_a_loss_of_power() {
     let mut cases = Vec::new();
     for seed in 0..20 {
@@ -59,6 +61,7 @@ fn a_kill_while_a_start_recovers_from_a_loss_of_power() {
 /// A first start fails at a sync, and the data stays in the page cache, where the next start finds it intact. The syncs
 /// of that start succeed, but the device still lacks the data.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_loss_of_power_after_a_start_that_follows_a_failed_sync() {
     let mut cases = Vec::new();
     for failing in 0..16 {

@@ -207,11 +207,13 @@ fn metadata_change_again_when_there_is_room() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_at_every_point() {
     check(Crash::Kill);
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_loss_of_power_at_every_point() {
     check(Crash::PowerLoss);
 }

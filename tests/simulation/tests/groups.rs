@@ -35,16 +35,19 @@ fn withstands_in_a_cluster(kind: Kind) {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn share_groups_with_a_kill_at_every_point() {
     withstands_a_kill_at_every_point(Kind::Share);
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn share_groups_with_drawn_crashes() {
     withstands_drawn_crashes(Kind::Share);
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn share_groups_in_a_cluster() {
     withstands_in_a_cluster(Kind::Share);
 }
@@ -60,6 +63,7 @@ fn streams_groups_with_drawn_crashes() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn streams_groups_in_a_cluster() {
     withstands_in_a_cluster(Kind::Streams);
 }

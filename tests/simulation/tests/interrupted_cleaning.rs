@@ -112,17 +112,20 @@ fn check(tamper: fn(&Machine), step: usize) {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_copy_takes_the_place_of_all_segments_that_it_was_made_of() {
     check(all_is_there, chosen::step(5, 1));
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn an_exchange_that_was_half_done_is_finished() {
     check(some_are_deleted, chosen::step(7, 3));
     check(the_log_is_renamed, chosen::step(7, 3));
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn copies_that_are_not_all_there_are_not_used() {
     check(copies_are_incomplete, chosen::step(7, 3));
 }

@@ -1,7 +1,7 @@
 //! Tests of whole brokers in the simulation, and of the simulation itself. They are one program, because linking the
 //! broker takes longer than most of them run.
 //!
-//! `cargo test -p corelane-simulation FILE::` runs the tests of one file.
+//! `cargo test --profile wide -p corelane-simulation -- --include-ignored FILE::` runs the tests of one file.
 
 mod bad_days;
 mod chosen;

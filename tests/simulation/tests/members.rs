@@ -12,6 +12,7 @@ const SEED: u64 = 1;
 const SEEDS: u64 = 10;
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_at_every_point() {
     let life = life_of_members(SEED);
     let report = life.run();

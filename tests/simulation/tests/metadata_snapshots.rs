@@ -43,11 +43,13 @@ fn the_log_goes_on_from_its_newest_snapshot() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_at_every_point() {
     check(Crash::Kill);
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_loss_of_power_at_every_point() {
     check(Crash::PowerLoss);
 }

@@ -36,6 +36,7 @@ fn cases(settings: &[(&'static str, &'static str)], faults: &[Planned]) -> Vec<C
 
 /// The leader's request to shrink the ISR does not reach the controller, which elects the lagging follower.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_smaller_isr_that_was_only_asked_for() {
     withstands_with_sessions(
         &SHORT_LAG,
@@ -48,6 +49,7 @@ fn a_smaller_isr_that_was_only_asked_for() {
 
 /// A leader's fetch response is lost, and the leader dies before the follower can fetch again.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn records_that_were_sent_and_did_not_arrive() {
     let faults = (0..3).flat_map(|broker| {
         let cut = Fault::CutFromBrokers { broker, ms: 20_000 };
@@ -58,12 +60,14 @@ fn records_that_were_sent_and_did_not_arrive() {
 
 /// A broker that has lost unsynced data must not report a clean shutdown.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_loss_of_power_is_no_clean_stop() {
     withstands(&[], &[(10_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
 }
 
 /// A leader goes on alone, with the consent of the controller, and dies. A follower that had left the ISR is elected.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_leader_that_is_alone_shows_nothing_new() {
     withstands(
         &SHORT_LAG,
@@ -76,6 +80,7 @@ fn a_leader_that_is_alone_shows_nothing_new() {
 
 /// A broker is elected while it reaches no other. Its records as the leader must be removed, and so must the epoch.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_leader_epoch_that_is_forgotten() {
     withstands_with_sessions(
         &[],
@@ -89,6 +94,7 @@ fn a_leader_epoch_that_is_forgotten() {
 
 /// A broker copies records of earlier leader epochs during a later one.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn records_of_earlier_leader_epochs() {
     withstands(
         &[],
@@ -99,6 +105,7 @@ fn records_of_earlier_leader_epochs() {
 /// The same broker leads again in a new leader epoch, and a follower that had not heard from the controller learns of
 /// both elections at once.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_new_leader_epoch_of_the_same_leader() {
     withstands_with_sessions(
         &[],
@@ -112,6 +119,7 @@ fn a_new_leader_epoch_of_the_same_leader() {
 
 /// The controller's disk is slow, so every decision is answered late.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn metadata_that_are_committed_late() {
     let slow =
         Fault::TroubleController { answer_ms_max: 0, lost_answers_per_mille: 0, commit_ms_max: 1500, ms: 30_000 };
@@ -120,6 +128,7 @@ fn metadata_that_are_committed_late() {
 
 /// The controller ends while it has to fence a leader, and again while that broker returns.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_controller_that_ends_during_a_failover() {
     let restart = |crash| Fault::RestartController { crash, down_ms: 1000 };
     let kill = Fault::Kill { broker: 0, down_ms: 22_000 };
@@ -129,6 +138,7 @@ fn a_controller_that_ends_during_a_failover() {
 
 /// A follower cannot store the fetched records. It resumes at the end of its log once the disk has space.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_follower_whose_disk_was_full() {
     let fill = |broker| (8000, Fault::FillDisk { broker, ms: 6000 });
     withstands(&[], &[fill(1), fill(2), fill(1), fill(0)]);
@@ -136,6 +146,7 @@ fn a_follower_whose_disk_was_full() {
 
 /// The last replica in sync is elected while its disk is full. It must take records once the disk has space.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_leader_that_is_elected_on_a_full_disk() {
     let restart = |broker| (2000, Fault::Restart { broker, down_ms: 100 });
     withstands(&[], &[(2000, Fault::FillDisk { broker: 1, ms: 20_000 }), restart(2), restart(0)]);
@@ -143,6 +154,7 @@ fn a_leader_that_is_elected_on_a_full_disk() {
 
 /// A deposed leader has synced records that nobody has copied. It removes them, and fetches others for their offsets.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn removed_batches_are_gone_from_the_device() {
     withstands(
         &[],
@@ -173,12 +185,14 @@ fn withstands_after_truncation(fault: AfterTruncation, later: &[Planned]) {
 
 /// The next start finds a log that needs no truncation.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_between_a_cut_and_its_sync() {
     withstands_after_truncation(AfterTruncation::Kill, &[]);
 }
 
 /// The log is fenced until the machine is started again.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_cut_whose_sync_fails() {
     let without_restart = run_with_fault_in_truncation(AfterTruncation::FailSync, &[]);
     let is_left_out = |failure: &&String| failure.contains("and the ISR [NodeId(2), NodeId(3)]");
@@ -188,18 +202,21 @@ fn a_cut_whose_sync_fails() {
 
 /// The recovery point of the clean stop lies beyond the truncation, so the follower must not append.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_cut_whose_checkpoints_cannot_be_lowered() {
     withstands_after_truncation(AfterTruncation::RefuseCheckpoints, &[(20_000, Fault::MendDisk { broker: 0 })]);
 }
 
 /// The indexes cannot be written again. The follower catches up once the disk has space.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_cut_on_a_full_disk() {
     withstands_after_truncation(AfterTruncation::FillDisk, &[(20_000, Fault::MendDisk { broker: 0 })]);
 }
 
 /// The others restart meanwhile. The replica must not lead or fetch from the log end before the truncation.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn leaders_change_while_a_cut_is_unfinished() {
     let restart = |broker| (1000, Fault::Restart { broker, down_ms: 100 });
     withstands_after_truncation(

@@ -64,6 +64,7 @@ fn three_voters(is_dynamic: bool, settings: &[(&'static str, &'static str)]) -> 
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn voters_with_faults_drawn_from_seeds() {
     let reports = run_all(chosen::seeds(SEEDS).map(QuorumCase::drawn).collect(), QuorumCase::run);
     if reports.len() as u64 >= SEEDS {
@@ -170,12 +171,14 @@ fn crash_at_every_point(is_killed_first: bool) {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn voters_that_lose_power_at_every_point() {
     crash_at_every_point(false);
 }
 
 /// The next process finds votes and records that were never synced, and must not promise them before they are.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn voters_that_are_killed_at_every_point_and_then_lose_power() {
     crash_at_every_point(true);
 }
@@ -319,6 +322,7 @@ fn a_leader_with_a_full_disk_resigns_only_for_a_withheld_change() {
 
 /// A vote takes four syncs in a row, which is longer than the first election timeout.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn voters_with_slow_syncs_replace_their_leader() {
     let [leader, second, third] = NODES;
     let cases = (1..=4).flat_map(|seed| [(seed, [600, 600]), (seed, [1_000, 1_000]), (seed, [0, 1_200])]);

@@ -133,6 +133,7 @@ fn check(crashes: &[(u64, Crash)]) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn every_record_is_moved_once_whatever_happens() {
     let points = check(&[]);
     assert!(points > 100, "{points} points");

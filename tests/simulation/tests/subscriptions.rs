@@ -210,6 +210,7 @@ async fn compare(mut writer: Writer, mut twins: Twins, executor: Executor, mut r
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_reader_gets_the_same_responses_with_and_without_its_subscription() {
     for seed in seeds(6) {
         let simulation = Simulation::new(seed);

@@ -24,11 +24,13 @@ fn a_kill_at_every_point_of(life: &Case) {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_at_every_point_with_clients_of_today() {
     a_kill_at_every_point_of(&transactional_life(SEED));
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_at_every_point_with_clients_that_say_what_they_write_to() {
     a_kill_at_every_point_of(&old(transactional_life(SEED)));
 }

@@ -27,6 +27,7 @@ async fn lose_victim(trial: &Trial, crash: Crash) {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn answers_right_after_a_kill_name_the_new_leaders() {
     for_each_role(async |trial: &Trial| {
         let (cluster, victim) = (&trial.cluster, node_id(trial.victim));
@@ -48,6 +49,7 @@ fn answers_right_after_a_kill_name_the_new_leaders() {
 
 /// A client sees the end of its connection before the survivor does.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn metadata_that_overtakes_the_close_names_the_new_leaders() {
     for_each_role(async |trial: &Trial| {
         trial.cluster.strike(Fault::Delay { brokers: (trial.victim, trial.survivors[0]), delay_ms: 20, ms: 1000 });
@@ -59,6 +61,7 @@ fn metadata_that_overtakes_the_close_names_the_new_leaders() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn the_hold_ends_without_a_quorum() {
     for_each_role(async |trial: &Trial| {
         match trial.role {
@@ -76,6 +79,7 @@ fn the_hold_ends_without_a_quorum() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn only_a_killed_broker_stays_listed() {
     for (crash, ms_min, ms_max) in [(Crash::Kill, 2900, 3000), (Crash::PowerLoss, 0, 5)] {
         for_each_role(async move |trial: &Trial| {
@@ -91,6 +95,7 @@ fn only_a_killed_broker_stays_listed() {
 
 /// Its clean stop can look like a kill, and tools would then try to reach it.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_broker_that_led_nothing_does_not_stay_listed() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;
@@ -104,6 +109,7 @@ fn a_broker_that_led_nothing_does_not_stay_listed() {
 
 /// The old coordinator does not know the producer's new epoch. PRODUCER_FENCED would end the application.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_replaced_coordinator_sends_the_producer_away() {
     const CUT_MS: u64 = 4000;
     for_each_role(async |trial: &Trial| {
@@ -201,6 +207,7 @@ impl Client {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn only_a_silent_loss_prompts_old_connections_once() {
     for (crash, prompt) in [(Crash::PowerLoss, PROMPTED), (Crash::Kill, SERVED)] {
         for_each_role(async move |trial: &Trial| {
@@ -229,6 +236,7 @@ fn only_a_silent_loss_prompts_old_connections_once() {
 
 /// These are the Java producer, old requests, and unknown software.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn clients_that_a_prompt_would_harm_get_none() {
     for_each_role(async |trial: &Trial| {
         let producer = |id| Client::connect(trial, Kind::IdempotentProducer { id, sequence: 0 });
@@ -252,6 +260,7 @@ fn clients_that_a_prompt_would_harm_get_none() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn only_a_recent_franz_go_gets_a_hint_in_its_prompt() {
     for_each_role(async |trial: &Trial| {
         let hinted = (ErrorCode::NOT_LEADER_OR_FOLLOWER, node_id(trial.survivors[0]));
@@ -271,6 +280,7 @@ fn only_a_recent_franz_go_gets_a_hint_in_its_prompt() {
 
 /// A producer takes the prompt to mean that its batch is not stored.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_duplicate_gets_no_prompt() {
     for_each_role(async |trial: &Trial| {
         let mut client = Client::connect(trial, Kind::IdempotentProducer { id: 1, sequence: 0 });
@@ -287,6 +297,7 @@ fn a_duplicate_gets_no_prompt() {
 
 /// OUT_OF_ORDER_SEQUENCE_NUMBER would make librdkafka renumber the batches that the lost leader has not answered.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn batches_behind_a_prompt_get_a_retriable_error() {
     for_each_role(async |trial: &Trial| {
         let mut client = Client::connect(trial, Kind::IdempotentProducer { id: 1, sequence: 0 });

@@ -25,6 +25,7 @@ async fn expect_progress(trial: &Trial, topic: &'static str, noticed_after_ms: u
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_full_disk() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;
@@ -41,6 +42,7 @@ fn a_full_disk() {
 
 /// A part of the write fits, and its removal needs a sync.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn syncs_hang_after_a_failed_write() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;
@@ -57,6 +59,7 @@ fn syncs_hang_after_a_failed_write() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_failed_disk() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;
@@ -68,6 +71,7 @@ fn a_failed_disk() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn syncs_hang_under_a_strict_topic() {
     for_each_role(async |trial: &Trial| {
         let (cluster, [first, second]) = (&trial.cluster, trial.survivors);
@@ -85,12 +89,14 @@ fn syncs_hang_under_a_strict_topic() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn syncs_hang_before_a_topic_is_created() {
     for_each_role(create_while_syncs_hang);
 }
 
 /// The controller cannot infer the directory of a new log then.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn syncs_hang_before_a_topic_is_created_in_two_directories() {
     for_each_role_in(|case| ClusterCase { has_second_directory: true, ..case }, create_while_syncs_hang);
 }

@@ -19,6 +19,7 @@ const QUORUM_SEEDS: u64 = 4;
 const MISLED_MS: u64 = 1500;
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn brokers_with_faults_drawn_from_seeds() {
     let outcome = run_drawn(CLUSTER_SEEDS, ClusterCase::drawn_misled);
     assert_good(&outcome);
@@ -30,6 +31,7 @@ fn brokers_with_faults_drawn_from_seeds() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn voters_with_faults_drawn_from_seeds() {
     // The kind of the quorum changes with each seed.
     let drawn = |seed| QuorumCase::drawn(seed * Scenario::ALL.len() as u64);
@@ -38,6 +40,7 @@ fn voters_with_faults_drawn_from_seeds() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn each_kind_fences_a_live_broker() {
     for evidence in FalseEvidence::ALL {
         for_each_role(async move |trial: &Trial| {
@@ -59,6 +62,7 @@ fn each_kind_fences_a_live_broker() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_replaced_leader_that_clients_still_reach_acknowledges_nothing() {
     const CUT_MS: u64 = 5000;
     for_each_role(async |trial: &Trial| {
@@ -89,6 +93,7 @@ fn deposes(evidence: FalseEvidence, observers: usize, runs: u64) -> bool {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn only_a_misled_majority_deposes_a_live_leader() {
     for evidence in FalseEvidence::ALL {
         assert!(!deposes(evidence, 1, 2), "one voter with {evidence:?} deposes the leader");

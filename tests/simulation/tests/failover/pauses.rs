@@ -10,6 +10,7 @@ use super::{MOVED, Trial, for_each_role};
 const PAUSE_MS: u64 = 2000;
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn slow_syncs_fence_nobody() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;
@@ -30,6 +31,7 @@ fn slow_syncs_fence_nobody() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn heartbeats_outlast_a_failed_metadata_fetch() {
     const LATE_MS: u64 = 7000;
     for_each_role(async |trial: &Trial| {
@@ -41,6 +43,7 @@ fn heartbeats_outlast_a_failed_metadata_fetch() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn repeated_pauses_fence_at_most_twice() {
     for_each_role(async |trial: &Trial| {
         for _ in 0..6 {
@@ -53,6 +56,7 @@ fn repeated_pauses_fence_at_most_twice() {
 
 /// The old leader would acknowledge the record, and then truncate it.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_record_that_waited_for_a_paused_leader_is_refused() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;
@@ -74,6 +78,7 @@ fn a_record_that_waited_for_a_paused_leader_is_refused() {
 
 /// It could overwrite a later commit, if the node coordinates the group again when its wait ends.
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_commit_that_waited_through_a_pause_is_dropped() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;

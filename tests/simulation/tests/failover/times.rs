@@ -67,6 +67,7 @@ fn a_killed_node() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_silent_loss() {
     for_each_role(async |trial: &Trial| {
         trial.expect(
@@ -78,6 +79,7 @@ fn a_silent_loss() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_kill_costs_a_session_without_fast_failover() {
     for_each_role_in(ClusterCase::without_fast_failover, async |trial: &Trial| {
         let ms = outage_ms(trial, Crash::Kill, 3).await;
@@ -86,6 +88,7 @@ fn a_kill_costs_a_session_without_fast_failover() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_restarted_node_does_not_wait_for_its_old_session() {
     type Restart = fn(usize) -> Fault;
     let restarts: [(&str, u64, Restart); 3] = [

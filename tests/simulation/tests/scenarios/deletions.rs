@@ -88,6 +88,7 @@ async fn other_topic_is_replicated(cluster: &Script) {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn the_start_of_a_log_moves_while_its_follower_cleans_it() {
     withstands(&SLOW_CLEANER, async |cluster: Script| {
         begin_cleaning(&cluster).await;
@@ -99,6 +100,7 @@ fn the_start_of_a_log_moves_while_its_follower_cleans_it() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_former_leader_has_to_cut_the_log_that_it_cleans() {
     withstands(&SLOW_CLEANER, async |cluster: Script| {
         begin_cleaning(&cluster).await;

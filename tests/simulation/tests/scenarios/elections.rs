@@ -13,6 +13,7 @@ const LATE_MS: u64 = 40;
 const RESUMED_MS_MAX: u64 = 150;
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn a_new_leader_acknowledges_soon_whichever_broker_learns_of_it_last() {
     withstands(&[], async |cluster: Script| {
         cluster.create(ORDERS.0, &[&[0, 1, 2]], &[]).await;
