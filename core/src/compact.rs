@@ -1,7 +1,7 @@
 //! Sorting and collecting that add little machine code.
 //!
 //! The standard library compiles a sort of about 6 KB for each closure, and for each iterator that is collected into a
-//! B-tree. Hundreds of those slow the build down. Use these methods instead, except where each Produce or Fetch runs.
+//! B-tree. Hundreds of those slow the build down. Use these methods instead, except in code that runs for each batch.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Replication of partitions between brokers, as decisions without I/O.
 //!
-//! A follower cuts its log only where the leader's epochs say so.
+//! A follower cuts its log only where the leader's epochs say so, or when its end is outside the leader's log.
 //!
 //! | machine | one for each | job |
 //! | --- | --- | --- |

@@ -1,6 +1,6 @@
 //! Authentication, authorization and key stores.
 //!
-//! No `Debug` output contains a secret.
+//! No `Debug` output contains a password or a key.
 
 pub mod certificates;
 pub mod client;
