@@ -16,6 +16,8 @@ mod model;
 mod parse;
 #[path = "build/samples.rs"]
 mod samples;
+#[path = "build/serving.rs"]
+mod serving;
 
 use model::Message;
 

@@ -164,7 +164,7 @@ impl Schema {
     pub fn formatted(&self, format: &str) -> Result<String> {
         match (&self.parsed, format.to_ascii_lowercase().as_str()) {
             (Parsed::Avro(schema), "resolved") => schema.print(avro::Form::Resolved),
-            (Parsed::Protobuf(schema), "serialized") => schema.serialized(),
+            (Parsed::Protobuf(schema), "serialized") => schema.serialized(true),
             (Parsed::Protobuf(_), "ignore_extensions") => {
                 Err(Error::new("format=ignore_extensions is not supported; leave the parameter out"))
             }
@@ -173,6 +173,23 @@ impl Schema {
                 "the format '{format:.80}' is unknown; use 'resolved' for Avro or 'serialized' for Protobuf"
             ))),
         }
+    }
+
+    /// The format `serialized` with each implied map entry at the place of its map, and not after all messages.
+    pub fn serialized_in_protoc_order(&self) -> Result<String> {
+        let Parsed::Protobuf(schema) = &self.parsed else { return Ok(self.canonical.clone()) };
+        schema.serialized(false)
+    }
+
+    /// Whether the index of a Protobuf message depends on whether map entries are counted.
+    pub fn has_message_after_map(&self) -> bool {
+        matches!(&self.parsed, Parsed::Protobuf(schema) if schema.has_message_after_map())
+    }
+
+    /// The text with `map<K, V>` that earlier releases stored, if the canonical text spells out map entries.
+    pub fn former_canonical(&self) -> Option<String> {
+        let Parsed::Protobuf(schema) = &self.parsed else { return None };
+        schema.folded()
     }
 
     /// The canonical text, indented.

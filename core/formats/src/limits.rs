@@ -26,6 +26,8 @@ pub const PROTOBUF_DEPTH_MAX: usize = 31;
 pub const PROTOBUF_RECORD_DEPTH_MAX: usize = 64;
 /// Declarations and options in a Protobuf schema with its imports.
 pub const PROTOBUF_DECLARATIONS_MAX: usize = 50_000;
+/// The names of their scopes, counted for each declaration. The library keeps several copies of every full name.
+pub const PROTOBUF_SCOPE_BYTES_MAX: usize = 6 << 20;
 /// Number ranges of a message, its extensions, or the fields of a oneof. The library scans them for every field.
 pub const PROTOBUF_LIST_MAX: usize = 1_000;
 /// Ranges in one `extensions` statement with options. The parser copies the options to each.
@@ -36,6 +38,9 @@ pub const PROTOBUF_DEFAULT_BYTES_MAX: usize = 512;
 pub const PATTERN_BYTES_MAX: usize = 4 << 10;
 /// A compiled regular expression.
 pub const COMPILED_PATTERN_BYTES_MAX: usize = 1 << 20;
+/// Classes of all characters whose case one check, comparison or sample may fold. Each takes about 10 ms. Smaller
+/// classes count by their size.
+pub const FOLDED_CLASSES_MAX: usize = 32;
 /// The names and values of a sample, with those that were tried and dropped.
 pub const SAMPLE_BYTES_MAX: usize = 128 << 10;
 /// Levels of a sample.

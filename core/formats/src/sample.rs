@@ -2,6 +2,7 @@
 
 use crate::error::{Result, ensure};
 use crate::json::Json;
+use crate::json_schema::Patterns;
 use crate::limits::{Budget, SAMPLE_BYTES_MAX, SAMPLE_DEPTH_MAX, STEPS_MAX};
 use crate::{Parsed, Schema};
 
@@ -19,11 +20,12 @@ impl Schema {
     /// Indented JSON that [`Self::encode`] accepts. It has the optional parts too, except those that would make it
     /// recursive or large.
     pub fn sample(&self, message: Option<&str>) -> Result<String> {
-        let attempt = |optional_depth| {
+        let mut patterns = Patterns::default();
+        let mut attempt = |optional_depth| {
             let walk = Walk { budget: Budget::default(), path: Vec::new(), optional_depth };
             let value = match &self.parsed {
                 Parsed::Avro(schema) => schema.sample(walk),
-                Parsed::Json(schema) => schema.sample(walk),
+                Parsed::Json(schema) => schema.sample(walk, &mut patterns),
                 Parsed::Protobuf(schema) => schema.sample(walk, message),
             };
             let text = value?.pretty();

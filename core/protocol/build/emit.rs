@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use crate::codec;
 use crate::model::{Field, Kind, Message, Struct, Type};
+use crate::{codec, serving};
 
 /// One module for each message, which holds its structs, and the message itself re-exported beside it.
 pub(crate) fn modules(messages: &[Message]) -> String {
@@ -17,6 +17,9 @@ pub(crate) fn modules(messages: &[Message]) -> String {
         for item in &message.structs {
             definition(&mut out, message, item);
             codec::functions(&mut out, message, item);
+            if matches!(message.kind, Kind::Response { .. }) {
+                serving::weigh(&mut out, item);
+            }
         }
         facts(&mut out, message, messages);
         out += "}\n\n";
@@ -132,6 +135,8 @@ fn facts(out: &mut String, message: &Message, all: &[Message]) {
             let api = &api.name;
             let response = format!("super::{api}Response");
             let answer = all.iter().find(|other| other.name == format!("{api}Response"));
+            let refusal = answer.map(|answer| serving::refusal(message, answer)).unwrap_or_default();
+            let drop_repeats = serving::drop_repeats(message, message.find(name), "self");
             let has_code = answer.is_some_and(|answer| answer.find(&answer.name).has("error_code"));
             let error_response = if has_code {
                 format!("Some({response} {{ error_code, ..Default::default() }})")
@@ -148,6 +153,18 @@ fn facts(out: &mut String, message: &Message, all: &[Message]) {
         #[allow(unused_variables, clippy::needless_update)]
         fn error_response(error_code: ErrorCode) -> Option<Self::Response> {{
             {error_response}
+        }}
+
+        #[inline]
+        #[allow(unused, clippy::clone_on_copy, clippy::let_and_return, clippy::useless_conversion)]
+        fn refused_with(&self, code: ErrorCode, message: &KafkaString) -> Self::Response {{
+            {refusal}
+        }}
+
+        #[inline]
+        #[allow(unused_variables)]
+        fn drop_repeats(&mut self, version: i16) {{
+            {drop_repeats}
         }}
     }}"
             );

@@ -74,6 +74,10 @@ pub(crate) struct Field {
     pub(crate) ignorable: bool,
     /// Never compact, even in flexible versions.
     pub(crate) classic: bool,
+    /// A list of a request whose repeated elements are answered once.
+    pub(crate) once: bool,
+    /// The fields of the request that this field of a response answers.
+    pub(crate) of: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -206,6 +206,8 @@ fn field(line: &Line<'_>, outer: Versions) -> Result<Field, ParseError> {
         default: None,
         ignorable: false,
         classic: false,
+        once: false,
+        of: Vec::new(),
     };
     let attributes = words.collect::<Vec<_>>().join(" ");
     for attribute in attributes.split(", ").filter(|attribute| !attribute.is_empty()) {
@@ -213,6 +215,8 @@ fn field(line: &Line<'_>, outer: Versions) -> Result<Field, ParseError> {
             None if attribute == "nullable" => field.nullable = Some(versions),
             None if attribute == "ignorable" => field.ignorable = true,
             None if attribute == "classic" => field.classic = true,
+            None if attribute == "once" && matches!(field.ty, Type::Array(_)) => field.once = true,
+            Some(("of", source)) => field.of.push(source.to_owned()),
             Some(("nullable", range)) => field.nullable = Some(parse_versions(line, range, versions.max)?),
             Some(("tag", tag)) => field.tag = Some(number(line, tag)?),
             Some(("default", value)) => field.default = Some(value.to_owned()),

@@ -16,12 +16,15 @@ mod error_code;
 mod message;
 pub mod messages;
 pub mod records;
+mod repeats;
 #[cfg(feature = "samples")]
 pub mod samples;
+mod weigh;
 pub mod wire;
 
 pub use crate::api_error::ApiError;
 pub use api_key::ApiKey;
 pub use error_code::ErrorCode;
 pub use message::{Message, Record, Request};
+pub use weigh::Weigh;
 pub use wire::KafkaString;

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::ops::RangeInclusive;
 
 use crate::wire::{DecodeError, DecodeErrorKind, EncodeError, EncodeErrorKind, Reader, Writer};
-use crate::{ApiKey, ErrorCode};
+use crate::{ApiError, ApiKey, ErrorCode, KafkaString};
 
 /// A message in all its versions.
 ///
@@ -37,8 +37,12 @@ pub trait Message: Clone + Debug + Default + PartialEq + Sized {
     /// As `decode`.
     fn decoded_bytes(reader: &Reader, version: i16) -> Result<usize, DecodeError> {
         let mut reader = reader.measuring();
-        Self::decode(&mut reader, version)?;
-        Ok(reader.measured())
+        match Self::decode(&mut reader, version) {
+            Err(DecodeError { kind: DecodeErrorKind::OutOfMemory { needed, .. }, .. }) => {
+                Ok(reader.measured().saturating_add(needed))
+            }
+            decoded => decoded.map(|_| reader.measured()),
+        }
     }
 
     /// Checks that `version` exists, before anything is read.
@@ -68,6 +72,18 @@ pub trait Request: Message {
 
     /// The response that refuses the whole request; none if the API has an error code only for each part.
     fn error_response(error_code: ErrorCode) -> Option<Self::Response>;
+
+    /// The response with this error for the whole request, and for each part that the schema marks with `of`. Some
+    /// versions of some APIs have no place for either.
+    fn refusal(&self, error: &ApiError) -> Self::Response {
+        self.refused_with(error.code, &KafkaString::copied(&error.message))
+    }
+
+    #[doc(hidden)]
+    fn refused_with(&self, code: ErrorCode, message: &KafkaString) -> Self::Response;
+
+    /// Removes the elements that equal an earlier one from the lists that the schema marks with `once`.
+    fn drop_repeats(&mut self, version: i16);
 }
 
 /// A message that is stored in an internal log under a number.

@@ -11,7 +11,7 @@ mod prelude {
 
     pub(super) use crate::base::*;
     pub(super) use crate::wire::{DecodeError, DecodeErrorKind, EncodeError, KafkaString, Reader, Writer};
-    pub(super) use crate::{ApiKey, ErrorCode, Message, Request};
+    pub(super) use crate::{ApiKey, ErrorCode, Message, Request, Weigh};
 }
 
 include!(concat!(env!("OUT_DIR"), "/messages.rs"));

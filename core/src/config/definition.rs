@@ -467,14 +467,14 @@ pub fn normalize(definition: &Definition, text: &str) -> String {
 pub(super) fn nearest<'a>(names: impl Iterator<Item = &'a str>, name: &str) -> Option<&'a str> {
     let bound = (name.len() / 4).clamp(1, 4);
     names
-        .map(|candidate| (edit_distance(candidate, name), candidate))
-        .filter(|(distance, _)| *distance <= bound)
+        .filter(|candidate| candidate.len().abs_diff(name.len()) <= bound)
+        .filter_map(|candidate| Some((edit_distance(candidate, name, bound)?, candidate)))
         .min()
         .map(|(_, candidate)| candidate)
 }
 
-/// Insertions, removals and replacements that turn `a` into `b`.
-fn edit_distance(a: &str, b: &str) -> usize {
+/// Insertions, removals and replacements that turn `a` into `b`, if they are at most `bound`.
+fn edit_distance(a: &str, b: &str, bound: usize) -> Option<usize> {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], i + 1);
@@ -483,8 +483,11 @@ fn edit_distance(a: &str, b: &str) -> usize {
             diagonal = row[j + 1];
             row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
         }
+        if row.iter().all(|distance| *distance > bound) {
+            return None;
+        }
     }
-    row[b.len()]
+    Some(row[b.len()]).filter(|distance| *distance <= bound)
 }
 
 #[cfg(test)]

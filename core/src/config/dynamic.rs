@@ -8,11 +8,13 @@ use super::broker::BrokerConfig;
 use super::broker_table::{BROKER, THROTTLES};
 use super::connections::{self, InvalidHostLimit};
 use super::definition::{Definition, Dynamic, Effect, InvalidUpdate, find, normalize};
-use super::foreign;
 use super::roles::NodeKind;
 use super::security::{SecurityProtocol, definition_of};
 use super::tls::{STORES, is_of_store};
 use super::web::CONNECT_PREFIX;
+use super::{authorizer, foreign};
+use crate::base::NodeId;
+use crate::metadata::MetadataImage;
 
 /// Why a broker setting cannot be changed at run time. The client gets INVALID_REQUEST, as from Kafka.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,6 +56,42 @@ pub(super) fn stored(name: &str, value: &str, for_all: bool) -> Option<String> {
     definition.check(value).ok().filter(|_| can_change)
 }
 
+/// Checks a setting for the node with the id `node`, or for all if that is empty. `own` is the node that checks.
+///
+/// # Errors
+/// As [`validate_broker_config`], as far as `own` can know.
+pub fn validate_node_config(
+    image: &MetadataImage,
+    own: &BrokerConfig,
+    node: &str,
+    name: &str,
+    value: &str,
+) -> Result<(), InvalidBrokerConfig> {
+    // This runs for each setting, and the id may have thousands of leading zeros.
+    let id = if node.starts_with("00") || node.starts_with(['+', '-']) { None } else { node.parse().ok() };
+    let other = id.map(NodeId).filter(|id| *id != own.node_id);
+    match (validate_broker_config(own, name, value, node.is_empty()), other) {
+        // The bounds are in the other node's file.
+        (Err(InvalidBrokerConfig::OutOfBounds { .. }), Some(_)) => Ok(()),
+        // Kafka may be able to apply the setting.
+        (Err(InvalidBrokerConfig::NeedsRestart(_) | InvalidBrokerConfig::DefaultOnly { .. }), Some(id))
+            if !runs_corelane(image, id) =>
+        {
+            Ok(())
+        }
+        (checked, _) => checked,
+    }
+}
+
+/// Our nodes register features that Kafka does not have.
+fn runs_corelane(image: &MetadataImage, id: NodeId) -> bool {
+    let is_ours = |feature: &str| feature.starts_with("corelane.");
+    match image.broker(id) {
+        Some(broker) => broker.features.iter().any(|it| is_ours(&it.name)),
+        None => image.controllers().any(|it| it.controller_id == id && it.features.iter().any(|it| is_ours(&it.name))),
+    }
+}
+
 /// Checks a setting of `broker` that a client sets while it runs. `for_all` says that it is to hold for every broker.
 ///
 /// As in Kafka, names that it does not know are accepted: plug-ins may have them.
@@ -68,6 +106,9 @@ pub fn validate_broker_config(
 ) -> Result<(), InvalidBrokerConfig> {
     if name.starts_with(CONNECT_PREFIX) {
         return Err(InvalidBrokerConfig::ReadOnly(name.to_owned()));
+    }
+    if authorizer::reads(name) {
+        return Err(InvalidBrokerConfig::NeedsRestart(name.to_owned()));
     }
     let Some(definition) = known(name) else { return check_of_listener(broker, name, value, for_all) };
     if STORES.contains(&name) {
@@ -109,9 +150,13 @@ fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
     let is_secure =
         |listener: usize| broker.security.get(listener).is_some_and(|it| it.protocol != SecurityProtocol::Plaintext);
     let of_listener = broker.listeners.iter().position(|listener| name.starts_with(&listener.settings_prefix()));
+    // A listener that this node lacks may be a secure one of another node, which can renew its own stores.
+    let is_ignored_elsewhere = broker.kind() != NodeKind::Single && (for_all || !is_of_store(name));
     match definition_of(name) {
         Some(definition) if OF_CONNECTIONS.contains(&definition.name) => Ok(definition.check_new(value).map(drop)?),
-        Some(definition) if of_listener.is_some_and(is_secure) && definition.effect == Effect::Acts => {
+        Some(definition)
+            if of_listener.map_or(is_ignored_elsewhere, is_secure) && definition.effect == Effect::Acts =>
+        {
             Err(InvalidBrokerConfig::NeedsRestart(name.to_owned()))
         }
         _ => Ok(()),

@@ -50,7 +50,7 @@ pub use describe::{
     ConfigRow, ConfigSource, ConfigSynonym, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
 };
-pub use dynamic::{InvalidBrokerConfig, validate_broker_config, why_idle};
+pub use dynamic::{InvalidBrokerConfig, validate_broker_config, validate_node_config, why_idle};
 pub use environment::{Environment, MOUNTED_CONFIG};
 pub use group_table::{
     CLIENT_METRICS, DEAD_LETTER_TOPIC, GROUP, GroupOverrides, InvalidGroupConfig, RESERVED_PREFIX,

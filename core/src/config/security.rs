@@ -136,6 +136,16 @@ impl ListenerSecurity {
         self.settings.get(name).filter(|given| given.key != name).map(|given| given.value.as_str())
     }
 
+    /// The `ssl.client.auth` that acts, if one is set. With SASL, only the listener's own setting counts, as in Kafka.
+    #[must_use]
+    pub fn client_auth(&self) -> Option<&str> {
+        match self.protocol {
+            SecurityProtocol::Ssl => self.set("ssl.client.auth"),
+            SecurityProtocol::SaslSsl => self.own("ssl.client.auth"),
+            SecurityProtocol::Plaintext | SecurityProtocol::SaslPlaintext => None,
+        }
+    }
+
     /// Value of a setting for one mechanism, which is in lower case, else as [`value`](Self::value).
     #[must_use]
     pub fn of_mechanism(&self, mechanism: &str, name: &str) -> Option<&str> {

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::topics::Decision;
 use crate::base::Uuid;
-use crate::limits::{DELETED_ACLS_LISTED_MAX, METADATA_CHANGE_RECORDS_MAX};
+use crate::limits::{ACL_COMPARISONS_MAX, DELETED_ACLS_LISTED_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::records::RemoveAccessControlEntryRecord;
 use crate::protocol::{ApiError, ErrorCode};
-use crate::security::acl::{Acl, AclFilter};
+use crate::security::acl::{Acl, AclFilter, AclSearch};
 
 /// Adds ACLs. One that already exists succeeds without a record.
 pub fn create_acls(
@@ -45,10 +45,19 @@ pub fn create_acls(
 /// matches it.
 #[must_use]
 pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Result<Vec<Acl>, ApiError>> {
+    let search = AclSearch::new(&image.acls, filters);
+    if filters.iter().map(|filter| search.cost(filter)).sum::<usize>() > ACL_COMPARISONS_MAX {
+        let message = format!(
+            "The filters need more than {ACL_COMPARISONS_MAX} comparisons with ACLs. Send fewer at once, or name a \
+             resource or a principal in each."
+        );
+        let answers = vec![Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message)); filters.len()];
+        return Decision { records: Vec::new(), answers };
+    }
     let (mut removed, mut listed) = (BTreeSet::new(), 0);
     let answers = filters.iter().map(|filter| {
         filter.check()?;
-        let selected: Vec<_> = image.acls.iter().filter(|(_, acl)| filter.selects(acl)).collect();
+        let selected = search.select(filter);
         let more = selected.iter().filter(|(id, _)| !removed.contains(id)).count();
         if removed.len() + more > METADATA_CHANGE_RECORDS_MAX {
             return Err(too_many("delete"));
@@ -181,5 +190,34 @@ mod tests {
         let deleted = delete_acls(&image, &vec![filter(None); answered + 1]);
         assert_eq!(deleted.answers.iter().position(Result::is_err), Some(answered));
         assert_eq!(deleted.records.len(), wanted.len());
+
+        let too_many = ACL_COMPARISONS_MAX / wanted.len() + 1;
+        assert!(delete_acls(&image, &vec![filter(None); too_many]).answers.iter().all(Result::is_err));
+        assert!(delete_acls(&image, &vec![filter(Some("7")); too_many]).answers.iter().all(Result::is_ok));
+    }
+
+    #[test]
+    fn the_index_finds_what_a_scan_finds() {
+        let (mut wanted, mut filters) = (Vec::new(), Vec::new());
+        for name in ["a", "ab", "b", "*"] {
+            for pattern_type in [PatternType::LITERAL, PatternType::PREFIXED, PatternType::MATCH, PatternType::ANY] {
+                for (principal, host) in [("User:a", "*"), ("User:a", "10.0.0.1"), ("User:b", "10.0.0.0/8")] {
+                    wanted.push(Acl { pattern_type, host: host.into(), ..acl(name, principal) });
+                    filters.extend((0..8).map(|named| AclFilter {
+                        pattern_type,
+                        principal: (named & 1 > 0).then(|| principal.into()),
+                        host: (named & 2 > 0).then(|| host.into()),
+                        ..filter((named & 4 > 0).then_some(name))
+                    }));
+                }
+            }
+        }
+        let (mut image, mut ids) = (MetadataImage::default(), 1..);
+        let made = create_acls(&image, &wanted, &mut || ids.next().unwrap());
+        made.records.iter().for_each(|record| apply(&mut image, record).unwrap());
+        for (filter, found) in filters.iter().zip(delete_acls(&image, &filters).answers) {
+            let scanned = image.acls.iter().map(|(_, acl)| Acl::clone(acl)).filter(|acl| filter.selects(acl));
+            assert_eq!(found, Ok(scanned.collect()), "{filter:?}");
+        }
     }
 }

@@ -13,7 +13,7 @@ use super::{alter_partition, directories, elections, heartbeats, producer_ids, r
 use crate::base::Monotonic;
 use crate::failover::{Evidence, Suspicion};
 use crate::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS};
-use crate::metadata::{BrokerRegistration, ELR_VERSION, MetadataRecord};
+use crate::metadata::{BrokerRegistration, ELR_VERSION, MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, ElectLeadersRequest};
 
@@ -27,7 +27,7 @@ pub struct ElectionCounts {
     pub from_elr: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ClusterControl {
     cluster_id: String,
     sessions: Sessions,
@@ -123,6 +123,27 @@ impl ClusterControl {
         };
         self.note_elections(context, &records);
         (records, response)
+    }
+
+    /// Takes over the records of an administrative decision that a clone has made on an `earlier` image. Returns false
+    /// if they are out of date.
+    ///
+    /// Only the requests of nodes and the timers may have changed the image since then. They change registrations, the
+    /// state of partitions and the next producer id.
+    pub fn adopt(&mut self, context: &Context<'_>, earlier: &MetadataImage, records: &[MetadataRecord]) -> bool {
+        let image = context.image;
+        let still_fits = |record: &MetadataRecord| {
+            let MetadataRecord::PartitionChange(change) = record else { return true };
+            let [then, now] =
+                [earlier, image].map(|it| it.topic_by_id(change.topic_id)?.partition(change.partition_id));
+            then == now
+        };
+        let has_same_nodes = || earlier.brokers == image.brokers && earlier.controllers().eq(image.controllers());
+        let is_current = records.is_empty() || (has_same_nodes() && records.iter().all(still_fits));
+        if is_current {
+            self.note_elections(context, records);
+        }
+        is_current
     }
 
     fn register(
@@ -264,7 +285,7 @@ impl ClusterControl {
 }
 
 /// The timer of one kind of periodic election.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Periodic {
     interval_ms: u64,
     due: Monotonic,

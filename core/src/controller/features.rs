@@ -13,7 +13,7 @@ use crate::metadata::{
     ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, KRAFT_VERSION_DYNAMIC, METADATA_VERSION,
     METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX, METADATA_VERSION_WITH_ADDRESS_RANGES, MetadataImage,
     MetadataRecord, SHARE_VERSION, SHARE_VERSION_LEVEL_MAX, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION,
-    TRANSACTION_VERSION_LEVEL,
+    TRANSACTION_VERSION_LEVEL, quoted,
 };
 use crate::protocol::{ApiError, ErrorCode};
 
@@ -80,7 +80,7 @@ pub struct FeatureUpdate {
     pub upgrade_type: UpgradeType,
 }
 
-/// Decides an UpdateFeatures request. The updates are atomic: if one is rejected, every answer carries the first error.
+/// Decides an UpdateFeatures request. The updates are atomic: if one is rejected, its error is the only answer.
 ///
 /// `config` is the configuration of the controller's node.
 #[must_use]
@@ -93,12 +93,13 @@ pub fn update_features(
     let wanted = updates.iter().map(|update| (update.name.as_str(), update)).collect_map();
     let rejected = wanted.values().find_map(|update| Some((update, rejection_reason(image, update, config)?)));
     if let Some((FeatureUpdate { name, level, .. }, why)) = rejected {
+        let name = quoted(name);
         let message = format!(
             "The update failed for all features since the following feature had an error: Invalid update version \
              {level} for feature {name}. {why}"
         );
         let refused = Err(ApiError::new(ErrorCode::INVALID_UPDATE_VERSION, message));
-        return Decision { records: Vec::new(), answers: vec![refused; updates.len()] };
+        return Decision { records: Vec::new(), answers: vec![refused] };
     }
     let starts_elr = wanted.get(ELR_VERSION).is_some_and(|update| update.level > 0);
     let mut records = if starts_elr { elr_start_records(image, config) } else { Vec::new() };
@@ -126,7 +127,7 @@ fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate, config: &Brok
     if *level == current {
         // A single node lets any name be turned off.
         let is_known = served.is_some() || current > 0;
-        return (!is_known && config.takes_members()).then(|| format!("Feature {name} not found."));
+        return (!is_known && config.takes_members()).then(|| format!("Feature {} not found.", quoted(name)));
     }
     if served.is_none() && *level > 0 {
         return refused(&format!("Local controller {node} does not support this feature."));
@@ -311,6 +312,6 @@ mod tests {
             &[feature_update(TRANSACTION_VERSION, 2, 1), feature_update("sharp.version", 1, 1)],
             &BrokerConfig::default(),
         );
-        assert!(records.is_empty() && answers.iter().all(Result::is_err));
+        assert!(records.is_empty() && matches!(answers[..], [Err(_)]));
     }
 }

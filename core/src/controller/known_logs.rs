@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use super::directories::is_online;
 use super::disk_marks::readable_mark;
@@ -46,7 +47,7 @@ impl fmt::Display for Replica {
 }
 
 /// The reports on one partition, in one leader epoch.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Reports {
     by_broker: BTreeMap<NodeId, (BrokerEpoch, Option<LogEnd>)>,
     is_wait_logged: bool,
@@ -54,21 +55,22 @@ struct Reports {
     awaits_round: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct KnownLogs {
     session_ms: u64,
     /// The brokers that were not unfenced since they registered, and the time at which each counts as down.
     starting: BTreeMap<NodeId, Monotonic>,
     /// The failed directories in the last heartbeat of each broker.
     failing: BTreeMap<NodeId, Vec<Uuid>>,
-    reports: BTreeMap<(Key, LeaderEpoch), Reports>,
+    /// Shared, because a decision on a helper thread works on a clone.
+    reports: Arc<BTreeMap<(Key, LeaderEpoch), Reports>>,
 }
 
 impl KnownLogs {
     pub(super) fn new(context: &Context<'_>, session_ms: u64) -> Self {
         let fenced = context.image.brokers.values().filter(|broker| broker.fenced);
         let starting = fenced.map(|broker| (broker.broker_id, context.now.plus_ms(session_ms))).collect_map();
-        Self { session_ms, starting, failing: BTreeMap::new(), reports: BTreeMap::new() }
+        Self { session_ms, starting, failing: BTreeMap::new(), reports: Arc::default() }
     }
 
     pub(super) fn note_start(&mut self, id: NodeId, now: Monotonic) {
@@ -83,7 +85,8 @@ impl KnownLogs {
         let id = request.broker_id;
         let Some(broker) = registered(context.image, id, request.broker_epoch) else { return };
         // A replica on a full disk can lead until the others have copied its records.
-        let is_listed = |id: Uuid| request.offline_log_dirs.contains(&id);
+        let listed = request.offline_log_dirs.iter().copied().collect_set();
+        let is_listed = |id: Uuid| listed.contains(&id);
         let failing = broker.log_dirs.iter().copied().filter(|it| is_listed(*it) && !is_listed(readable_mark(*it)));
         self.failing.insert(id, failing.collect());
         if broker.fenced && !request.want_fence && !request.want_shut_down {
@@ -101,33 +104,39 @@ impl KnownLogs {
         let key = ((report.topic, report.index), report.leader_epoch);
         let is_valid = leaderless(image, key).is_some_and(|it| it.replicas.contains(&broker.broker_id));
         if is_valid {
-            self.reports.entry(key).or_default().by_broker.insert(broker.broker_id, (broker.broker_epoch, report.end));
+            Arc::make_mut(&mut self.reports)
+                .entry(key)
+                .or_default()
+                .by_broker
+                .insert(broker.broker_id, (broker.broker_epoch, report.end));
         }
         is_valid
     }
 
     /// Returns true at the first call in each leader epoch of a reported partition.
     pub(super) fn note_wait(&mut self, key: Key, partition: &Partition) -> bool {
-        let reports = self.reports.get_mut(&(key, partition.leader_epoch));
+        let reports = Arc::make_mut(&mut self.reports).get_mut(&(key, partition.leader_epoch));
         reports.is_some_and(|it| !std::mem::replace(&mut it.is_wait_logged, true))
     }
 
     /// Notes a topic's `unclean.leader.election.enable`, and returns whether it is in effect. As in Kafka, turning it
     /// on elects nobody before the next [round](Self::begin_round).
     pub(super) fn note_setting(&mut self, key: Key, partition: &Partition, is_on: bool) -> bool {
-        let Some(reports) = self.reports.get_mut(&(key, partition.leader_epoch)) else { return is_on };
+        let Some(reports) = Arc::make_mut(&mut self.reports).get_mut(&(key, partition.leader_epoch)) else {
+            return is_on;
+        };
         reports.awaits_round |= !is_on;
         !reports.awaits_round
     }
 
     /// Kafka's rule looks at all leaderless partitions now: periodically, and when a broker is unfenced.
     pub(super) fn begin_round(&mut self) {
-        self.reports.values_mut().for_each(|reports| reports.awaits_round = false);
+        Arc::make_mut(&mut self.reports).values_mut().for_each(|reports| reports.awaits_round = false);
     }
 
     /// Forgets the partitions that have a leader again, and those partitions and brokers that are gone.
     pub(super) fn prune(&mut self, image: &MetadataImage) {
-        self.reports.retain(|key, _| leaderless(image, *key).is_some());
+        Arc::make_mut(&mut self.reports).retain(|key, _| leaderless(image, *key).is_some());
         self.starting.retain(|id, _| image.broker(*id).is_some());
         self.failing.retain(|id, _| image.broker(*id).is_some());
     }

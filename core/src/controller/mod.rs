@@ -23,6 +23,7 @@ mod partition_change;
 mod placement;
 mod producer_ids;
 mod quotas;
+mod random_stream;
 mod reassignment;
 mod registration;
 mod requests;
@@ -31,6 +32,7 @@ mod sessions;
 mod suspects;
 mod tokens;
 mod topics;
+mod totals;
 mod unclean;
 
 pub use acls::{create_acls, delete_acls};
@@ -41,6 +43,7 @@ pub use disk_marks::{METADATA_DISK_FULL, readable_mark};
 pub use elections::UNCLEAN_DRY_RUN;
 pub use features::{FeatureUpdate, UpgradeType, controller_features, served_levels, update_features};
 pub use quotas::{AlteredQuotas, alter_client_quotas};
+pub use random_stream::RandomStream;
 pub use requests::{Context, Request, Response, Sender};
 pub use scram::alter_scram_credentials;
 pub use tokens::{TokenChange, change_token};
@@ -48,6 +51,7 @@ pub use topics::{
     CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete,
     ValidateConfigs, auto_create_topics, create_partitions, create_topics, delete_topics,
 };
+pub use totals::check_totals;
 pub use unclean::explained_leader;
 
 #[cfg(test)]

@@ -3,15 +3,13 @@
 //! A partition has its old and its new replicas meanwhile. The change that brings the last new one into the ISR also
 //! removes the old ones; see `partition_change`.
 
-use std::collections::BTreeSet;
-
 use super::changes::Changes;
 use super::log_reports::are_compared;
 use super::partition_change::{Election, PartitionChange, without};
 use super::requests::Context;
 use crate::base::{NodeId, PartitionIndex};
 use crate::compact::CompactSort;
-use crate::limits::{METADATA_CHANGE_RECORDS_MAX, REPEATS_ANSWERED_MAX};
+use crate::limits::METADATA_CHANGE_RECORDS_MAX;
 use crate::metadata::{MetadataImage, MetadataRecord, Partition, Topic, quoted};
 use crate::protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use crate::protocol::messages::alter_partition_reassignments_response::{
@@ -169,13 +167,10 @@ pub(super) fn list(
     image: &MetadataImage,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    let (mut seen, mut repeats) = (BTreeSet::new(), 0);
-    let mut ongoing = |topic: &Topic, index: PartitionIndex| {
+    let ongoing = |topic: &Topic, index: PartitionIndex| {
         let partition = topic.partition(index).filter(|partition| is_moving(partition))?;
-        let is_new = seen.insert((topic.id, index));
-        repeats += usize::from(!is_new);
         let numbers = |ids: &[NodeId]| ids.iter().map(|id| id.0).collect();
-        (is_new || repeats <= REPEATS_ANSWERED_MAX).then(|| OngoingPartitionReassignment {
+        Some(OngoingPartitionReassignment {
             partition_index: index.0,
             replicas: numbers(&partition.replicas),
             adding_replicas: numbers(&partition.adding_replicas),

@@ -1,5 +1,7 @@
 //! Brokers and controllers join the cluster, and brokers leave it for good.
 
+use std::collections::BTreeMap;
+
 use super::changes::{Cause, Changes};
 use super::log_reports::sends_reports;
 use super::only_broker::{is_only_broker, is_own_broker, retake_all};
@@ -203,8 +205,10 @@ fn check_directories(image: &MetadataImage, id: NodeId, directories: &[Uuid]) ->
 fn checked_endpoints(endpoints: Vec<Endpoint>) -> Result<Vec<Endpoint>, ErrorCode> {
     let has_protocols = endpoints.iter().all(|endpoint| SECURITY_PROTOCOLS.contains(&endpoint.security_protocol));
     let mut distinct: Vec<Endpoint> = Vec::new();
+    let mut positions = BTreeMap::new();
     for endpoint in endpoints {
-        match distinct.iter_mut().find(|earlier| earlier.name == endpoint.name) {
+        let position = *positions.entry(endpoint.name.clone()).or_insert(distinct.len());
+        match distinct.get_mut(position) {
             Some(earlier) => *earlier = endpoint,
             None => distinct.push(endpoint),
         }

@@ -14,7 +14,7 @@ use crate::metadata::{BrokerRegistration, MetadataImage};
 /// The applied offset of a broker that has not reported one.
 pub(super) const NOTHING_APPLIED: Offset = Offset(-1);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Session {
     epoch: BrokerEpoch,
     /// The time of the last heartbeat, until the session ends. A registration alone begins no session.
@@ -57,7 +57,7 @@ impl Session {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Sessions {
     timeout_ms: u64,
     by_broker: BTreeMap<NodeId, Session>,

@@ -10,7 +10,7 @@ use crate::base::{Monotonic, NodeId};
 use crate::compact::CompactCollect;
 
 /// The end of the wait for each broker.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Suspects(BTreeMap<NodeId, Monotonic>);
 
 impl Suspects {

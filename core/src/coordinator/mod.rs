@@ -2,12 +2,13 @@
 
 pub mod relocation;
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use crate::base::{Monotonic, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
-use crate::limits::COORDINATOR_BATCH_BYTES_MAX;
+use crate::limits::{COORDINATOR_BATCH_BYTES_MAX, COORDINATOR_WARNING_MS};
 use crate::protocol::wire::{EncodeError, Writer};
 use crate::protocol::{ErrorCode, KafkaString, Record};
 use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, RecordError};
@@ -127,6 +128,28 @@ pub(crate) fn append_error(code: ErrorCode) -> ErrorCode {
             ErrorCode::UNKNOWN_SERVER_ERROR
         }
         other => other,
+    }
+}
+
+/// Tells the server when to log that a coordinator has refused to grow.
+#[derive(Debug, Default)]
+pub struct LimitWarning {
+    is_raised: Cell<bool>,
+    quiet_until: Option<Monotonic>,
+}
+
+impl LimitWarning {
+    pub(crate) fn raise(&self) {
+        self.is_raised.set(true);
+    }
+
+    /// Whether a warning is due.
+    pub fn take(&mut self, now: Now) -> bool {
+        let is_due = self.is_raised.take() && self.quiet_until.is_none_or(|until| until <= now.monotonic);
+        if is_due {
+            self.quiet_until = Some(now.monotonic.plus_ms(COORDINATOR_WARNING_MS));
+        }
+        is_due
     }
 }
 

@@ -176,7 +176,10 @@ impl GroupCoordinator {
                 let has_own_code = committer.version >= GROUP_NOT_FOUND_FROM && !committer.is_transactional;
                 Err(if has_own_code { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::ILLEGAL_GENERATION })
             }
-            None if self.groups.len() >= GROUPS_MAX => Err(ErrorCode::POLICY_VIOLATION),
+            None if self.groups.len() >= GROUPS_MAX => {
+                self.limit_warning.raise();
+                Err(ErrorCode::POLICY_VIOLATION)
+            }
             None => {
                 self.create(now, committer.group_id);
                 Ok(())
@@ -199,6 +202,10 @@ impl GroupCoordinator {
         if is_too_long(topic) || partition < 0 {
             return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         }
+        if gathering.log_bytes > self.settings.batch_bytes_max {
+            // The request will fail as a whole, so the rest of it need not take memory or time.
+            return ErrorCode::NONE;
+        }
         let partition = PartitionIndex(partition);
         let growth =
             self.groups.get(group_id).map_or(0, |group| group.offsets.growth(topic, partition, &committed.metadata));
@@ -206,11 +213,8 @@ impl GroupCoordinator {
         let count = self.offset_count + gathering.changes.len();
         // A commit that adds no state, such as the next one for a known partition, is never refused for size.
         if growth > 0 && (bytes > self.settings.state_bytes_max || count >= GROUP_OFFSETS_MAX) {
+            self.limit_warning.raise();
             return ErrorCode::POLICY_VIOLATION;
-        }
-        if gathering.log_bytes > self.settings.batch_bytes_max {
-            // The request will fail as a whole, so the rest of it need not take memory.
-            return ErrorCode::NONE;
         }
         let key = OffsetKey { group: group_id.clone(), topic: topic.clone(), partition };
         let record = offset_record(&key, &committed);

@@ -1,5 +1,6 @@
 //! The context in which a group handles one event. It collects the resulting answers and appends.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -7,15 +8,17 @@ use bytes::Bytes;
 use super::classic::Protocol;
 use super::log_record::CommittedOffset;
 use super::message::{Answer, Request};
+use super::offsets::{OFFSET_BYTES, Offsets};
 use super::record_key::RecordKey;
 use super::settings::GroupSettings;
 use super::share::StateJob;
 use super::topic_history::TopicHistory;
 use crate::base::{PartitionIndex, ProducerEpoch, ProducerId};
 use crate::coordinator::{LogRecord, Now, RequestId};
+use crate::limits::{GROUP_STATE_BYTES_MAX, GROUPS_MAX};
 use crate::metadata::MetadataImage;
 use crate::protocol::wire::EncodeError;
-use crate::protocol::{ErrorCode, KafkaString};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
 
 /// The inputs for handling one event, and the steps that have resulted so far.
@@ -25,6 +28,18 @@ pub(super) struct GroupContext<'a> {
     pub(super) metadata: &'a MetadataImage,
     pub(super) history: &'a TopicHistory,
     pub(super) steps: Vec<Step>,
+    /// The estimated memory of the coordinator, with the growth that this event has reserved.
+    pub(super) state_bytes: Cell<usize>,
+    /// A reservation has failed.
+    pub(super) lacks_room: Cell<bool>,
+}
+
+pub(super) fn coordinator_full() -> ApiError {
+    let message = format!(
+        "This coordinator has reached its limit of {GROUPS_MAX} groups or {GROUP_STATE_BYTES_MAX} bytes of state. \
+         Delete unused groups, or use another group id."
+    );
+    ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
 }
 
 /// An action for the coordinator, which performs steps in order.
@@ -61,6 +76,23 @@ pub(super) struct Draft {
     /// The changes that the records make to the group's offsets, in record order.
     pub(super) changes: Vec<OffsetChange>,
     pub(super) on_append: OnAppend,
+}
+
+impl Draft {
+    /// The memory that a group with these offsets gains only once the records are acknowledged.
+    pub(super) fn growth_bytes(&self, offsets: &Offsets) -> usize {
+        if let OnAppend::Assigned { assignments, .. } = &self.on_append {
+            return assignments.iter().map(|(_, assignment)| assignment.len()).sum();
+        }
+        let growth = |change: &OffsetChange| match &change.committed {
+            // Each open transaction has an offset of its own.
+            Some(it) if self.producer.is_some() => OFFSET_BYTES + it.metadata.len(),
+            Some(it) if !it.metadata.is_empty() => offsets.growth(&change.topic, change.partition, &it.metadata),
+            // `GROUP_OFFSETS_MAX` bounds the others.
+            _ => 0,
+        };
+        self.changes.iter().map(growth).sum()
+    }
 }
 
 /// The change to an offset that applies once its record is acknowledged.
@@ -120,7 +152,27 @@ impl<'a> GroupContext<'a> {
         metadata: &'a MetadataImage,
         history: &'a TopicHistory,
     ) -> Self {
-        Self { now, settings, metadata, history, steps: Vec::new() }
+        Self {
+            now,
+            settings,
+            metadata,
+            history,
+            steps: Vec::new(),
+            state_bytes: Cell::new(0),
+            lacks_room: Cell::new(false),
+        }
+    }
+
+    /// Reserves memory for members that have joined already. Their subscriptions and topics could otherwise grow until
+    /// the coordinator cannot be loaded.
+    pub(super) fn reserve(&self, growth_bytes: usize) -> Result<(), ApiError> {
+        let bytes = self.state_bytes.get();
+        if growth_bytes > self.settings.room_bytes(bytes) {
+            self.lacks_room.set(true);
+            return Err(coordinator_full());
+        }
+        self.state_bytes.set(bytes + growth_bytes);
+        Ok(())
     }
 
     pub(super) fn answer(&mut self, request_id: RequestId, answer: Answer) {

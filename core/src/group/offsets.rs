@@ -12,7 +12,7 @@ use crate::protocol::KafkaString;
 
 /// Estimated memory of a topic, an offset and an in-flight commit, without their strings, in bytes.
 const TOPIC_BYTES: usize = 192;
-const OFFSET_BYTES: usize = 192;
+pub(super) const OFFSET_BYTES: usize = 192;
 const IN_FLIGHT_BYTES: usize = 48;
 
 /// A committed offset and the position of its record in `__consumer_offsets`.

@@ -5,7 +5,7 @@ use super::share::ShareGroupSettings;
 use super::streams::StreamsSettings;
 use super::timing::TimingSettings;
 use crate::config::BrokerConfig;
-use crate::limits::{GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
+use crate::limits::{COORDINATOR_GROWTH_FACTOR, GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
 use crate::security::acl::AclRules;
 
 /// The settings of a coordinator. The defaults are Kafka's.
@@ -116,6 +116,11 @@ impl GroupSettings {
             authorizer: broker.authorizer.clone(),
             ..Self::default()
         }
+    }
+
+    /// The bytes by which the existing groups of a coordinator with this much state may grow.
+    pub(super) fn room_bytes(&self, state_bytes: usize) -> usize {
+        self.state_bytes_max.saturating_mul(COORDINATOR_GROWTH_FACTOR).saturating_sub(state_bytes)
     }
 }
 

@@ -4,26 +4,34 @@
 //! defect. Names end in their unit and `_MAX`.
 
 mod cleanup;
+mod data_path;
+mod decisions;
 mod directories;
 mod elections;
 mod failover;
 mod full_disk;
 mod quorum;
+mod responses;
 mod share_fetch;
 mod share_group;
 mod share_state;
 mod streams;
+mod totals;
 
 pub use cleanup::*;
+pub use data_path::*;
+pub use decisions::*;
 pub use directories::*;
 pub use elections::*;
 pub use failover::*;
 pub use full_disk::*;
 pub use quorum::*;
+pub use responses::*;
 pub use share_fetch::*;
 pub use share_group::*;
 pub use share_state::*;
 pub use streams::*;
+pub use totals::*;
 
 /// Partitions that one CreateTopics request may ask for in all, as in Kafka.
 pub const CREATE_TOPICS_PARTITIONS_MAX: usize = 10_000;
@@ -51,11 +59,6 @@ pub const CONTROLLER_QUEUE_MAX: usize = 4_096;
 
 /// Bytes in the metadata log's queue above which administrative requests wait. Heartbeats wait for this queue too.
 pub const METADATA_BACKLOG_BYTES_MAX: usize = 512 * 1024;
-
-/// After a decision that took this long, administrative requests wait for the same time.
-pub const CONTROLLER_REST_MS_MIN: u64 = 50;
-/// The longest such wait. It exceeds the default interval of heartbeats.
-pub const CONTROLLER_REST_MS_MAX: u64 = 3_000;
 
 /// Periodic elections in one decision, as in Kafka.
 pub const PERIODIC_ELECTIONS_MAX: usize = 1_000;
@@ -363,9 +366,6 @@ pub const SERVED_BYTES_FREE: usize = 1024 * 1024;
 /// Group or transaction lookups that one request has in flight to coordinators.
 pub const REQUESTED_AT_ONCE_MAX: usize = 256;
 
-/// Duplicate names in one request that still get a result.
-pub const REPEATS_ANSWERED_MAX: usize = 100;
-
 /// Extra memory for each part of a request until it is answered: its part of the response and of the messages between
 /// shards. tests/hostile measures this for every API.
 pub const SERVED_PART_BYTES: usize = 768;
@@ -642,9 +642,6 @@ pub const GROUP_LOAD_FACTOR: usize = 4;
 /// Bytes of a client's name or address that a group keeps. They must fit into a record and into responses to other
 /// clients.
 pub const CLIENT_NAME_BYTES_MAX: usize = 16 * 1024;
-
-/// Compiled size of a pattern that matches clients.
-pub const CLIENT_PATTERN_BYTES_MAX: usize = 1024 * 1024;
 
 /// Length of a pattern of topics or of transactional ids in a request, in bytes.
 pub const REQUEST_PATTERN_BYTES_MAX: usize = 4 * 1024;

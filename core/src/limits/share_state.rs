@@ -17,6 +17,12 @@ pub const SHARE_STATE_BATCHES_MAX: usize = 32 * 1024;
 /// Bytes of requests that wait for a share coordinator's next append. More get a retriable error.
 pub const SHARE_STATE_QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+/// Bytes of a group id with which a request may name any number of share partitions.
+pub const SHARE_GROUP_ID_FREE_BYTES: usize = 1024;
+
+/// The further bytes of a group id, times the share partitions of one request.
+pub const SHARE_REQUEST_KEY_BYTES_MAX: usize = 1024 * 1024;
+
 /// Bytes at which an append of a share coordinator takes no further record.
 pub const SHARE_STATE_APPEND_BYTES: usize = 256 * 1024;
 

@@ -17,6 +17,7 @@ use super::image::{
 };
 use super::records::{BrokerId, MetadataRecord};
 use super::topic_name::{TopicNameError, check_topic_name};
+use super::totals::Totals;
 use crate::base::{LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
 use crate::quota::UnknownEntityType;
 use crate::security::acl::Acl;
@@ -57,6 +58,14 @@ pub enum ApplyError {
 /// # Errors
 /// The contradiction between the record and the image.
 pub fn apply(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), ApplyError> {
+    let before = Totals::addressed_by(record, image);
+    change_entries(image, record)?;
+    let after = Totals::addressed_by(record, image);
+    image.totals.replace(before, after);
+    Ok(())
+}
+
+fn change_entries(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), ApplyError> {
     match record {
         MetadataRecord::RegisterBroker(registration) => {
             Arc::make_mut(&mut image.brokers).insert(registration.broker_id, Arc::new(kept(registration)));

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use corelane_protocol::{KafkaString, records as schema};
 
 use super::scram::ScramKey;
+use super::totals::Totals;
 pub use crate::base::{BrokerEpoch, PartitionEpoch};
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, Uuid};
 use crate::quota::ClientQuotas;
@@ -55,6 +56,7 @@ pub struct MetadataImage {
     pub(super) controllers: SharedMap<NodeId, Arc<schema::RegisterControllerRecord>>,
     /// Records of unknown types, in their order. A snapshot writes them unchanged, so that none is lost.
     pub(super) unknown_records: Arc<Vec<Bytes>>,
+    pub(super) totals: Totals,
 }
 
 /// How far a metadata log is applied.
@@ -420,6 +422,7 @@ impl PartialEq for MetadataImage {
             && self.tokens == other.tokens
             && self.controllers == other.controllers
             && self.unknown_records == other.unknown_records
+            && self.totals == other.totals
     }
 }
 

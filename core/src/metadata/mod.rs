@@ -22,6 +22,7 @@ mod snapshot;
 mod snapshot_rules;
 mod tokens;
 mod topic_name;
+mod totals;
 mod usable_replicas;
 
 pub use apply::{ApplyError, apply};
@@ -50,3 +51,5 @@ pub use snapshot::{bootstrap_checkpoint, encode_snapshot, image_records, last_co
 pub use snapshot_rules::{SinceSnapshot, SnapshotFile, SnapshotRules, SnapshottedSegment};
 pub use tokens::may_renew;
 pub use topic_name::{METADATA_TOPIC_NAME, TopicNameError, check_topic_name, is_internal_topic, quoted};
+pub use totals::MetadataKind;
+pub(crate) use totals::token_bytes;

@@ -51,7 +51,7 @@ mod writes;
 pub use config::{Address, NodeIdentity, ReplicaConfig};
 pub use fetch::{FetchPlan, LogView};
 pub use fetch_snapshot::{SnapshotPart, SnapshotPlan};
-pub use leader::{Append, Proposal, ProposeError};
+pub use leader::{Append, Basis, Prepared, Proposal, ProposeError};
 pub use log::ReplicatedLog;
 pub use other_quorum::LaterLeader;
 pub use publication::MergedDeltas;

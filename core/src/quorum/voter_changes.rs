@@ -3,6 +3,7 @@
 //! The majorities of two successive sets must overlap. So a change adds or removes one voter, and waits until the
 //! previous change and a record of the leader's epoch are committed.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::replica::Role;
@@ -186,12 +187,13 @@ impl Replica {
     fn check_endpoints(&self, endpoints: &[VoterEndpoint]) -> Result<Address, ApiError> {
         let listener = &self.config.listener;
         let text_bytes: usize = endpoints.iter().map(|endpoint| endpoint.listener.len() + endpoint.host.len()).sum();
-        let is_valid = |(index, endpoint): (usize, &VoterEndpoint)| {
-            let is_repeated = on_listener(&endpoints[..index], &endpoint.listener).is_some();
+        let mut names = BTreeSet::new();
+        let is_valid = |endpoint: &VoterEndpoint| {
+            let is_repeated = !names.insert(endpoint.listener.to_ascii_uppercase());
             !is_repeated && !endpoint.listener.is_empty() && !endpoint.host.trim().is_empty() && endpoint.port != 0
         };
         let is_small = endpoints.len() <= REGISTRATION_ENTRIES_MAX && text_bytes <= REGISTRATION_TEXT_BYTES_MAX;
-        if !is_small || !endpoints.iter().enumerate().all(is_valid) {
+        if !is_small || !endpoints.iter().all(is_valid) {
             return refuse(
                 ErrorCode::INVALID_REQUEST,
                 "each listener of a voter needs its own name, a host and a port",

@@ -76,8 +76,8 @@ pub fn fuzz_legacy_produce(data: &[u8]) {
     assert!(messages == 0 || messages == 1 || records == messages, "a record for each plain message");
 }
 
-/// Treats `data` as a byte that chooses the old format and the limit, then stored batches. If the byte's top bit is
-/// set, the checksum of the first batch is repaired first.
+/// Treats `data` as a byte that chooses the old format and the limit, then stored batches or messages. If the byte's
+/// top bit is set, the checksums of the first batch or of all messages are repaired first.
 ///
 /// # Panics
 /// If the output is not messages of that format, or does not let the client make progress.
@@ -87,11 +87,12 @@ pub fn fuzz_down_conversion(data: &[u8]) {
     let bytes_max = usize::from(choice & 0x7e) * 8;
     let mut run = run.to_vec();
     if choice & 0x80 != 0 {
-        make_checksum_right(&mut run);
+        let is_legacy = BatchHeader::parse_stored(&run).is_some_and(|header| header.is_legacy());
+        if is_legacy { make_message_checksums_right(&mut run) } else { make_checksum_right(&mut run) }
     }
     let run = Bytes::from(run);
     let Ok(converted) = down_convert(&run, format, Offset(i64::from(choice & 2)), bytes_max) else { return };
-    let whole = Batches::new(run).take_while(Result::is_ok).count();
+    let whole = Batches::stored(run).take_while(Result::is_ok).count();
     assert_eq!(converted.next.is_some(), whole > 0, "where there is a batch, the reader gets on");
     let magic = u8::from(format == Format::V1);
     let mut bytes = 0;
@@ -196,6 +197,11 @@ mod tests {
             }
             fuzz_legacy_produce(&data);
         }
+    }
+
+    #[test]
+    fn a_stored_message_of_format_0_lets_the_reader_get_on() {
+        fuzz_down_conversion(&[&[0x80][..], &[0; 11], &[14], &[0; 6], &[0xff; 8]].concat());
     }
 
     #[test]

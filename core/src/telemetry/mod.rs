@@ -4,7 +4,9 @@
 //! metrics at the interval in the response.
 
 mod pushes;
+mod search;
 mod subscriptions;
 
 pub use pushes::TelemetryClients;
-pub use subscriptions::{ClientSoftware, Subscription, TelemetryClient, WantedMetrics};
+pub use search::{SubscriptionSearch, Subscriptions, WantedMetrics};
+pub use subscriptions::{ClientSoftware, Subscription, TelemetryClient};

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::subscriptions::{Subscriptions, TelemetryClient, WantedMetrics};
+use super::search::WantedMetrics;
 use crate::base::{Monotonic, Uuid};
 use crate::limits::{TELEMETRY_CLIENTS_MAX, TELEMETRY_MEMORY_MS_MIN};
-use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::PushTelemetryRequest;
 use crate::record::Codec;
@@ -13,7 +12,6 @@ use crate::record::Codec;
 /// The clients that have recently requested a subscription or pushed metrics.
 #[derive(Debug, Default)]
 pub struct TelemetryClients {
-    subscriptions: Subscriptions,
     clients: BTreeMap<Uuid, Known>,
     /// When each is forgotten.
     by_expiry: BTreeSet<(Monotonic, Uuid)>,
@@ -38,11 +36,6 @@ impl Known {
 }
 
 impl TelemetryClients {
-    /// Returns the metrics that the subscriptions in the metadata request from a client.
-    pub fn wanted(&mut self, client: &TelemetryClient, image: &MetadataImage) -> WantedMetrics {
-        self.subscriptions.wanted(client, image)
-    }
-
     /// Records a client's GetTelemetrySubscriptions request.
     ///
     /// # Errors

@@ -1,23 +1,21 @@
-//! Client metrics subscriptions, and which of them apply to a client.
+//! Client metrics subscriptions, and the patterns by which they select clients.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::OnceLock;
 
 use regex::RegexSet;
 
 use crate::base::Uuid;
 use crate::compact::CompactCollect;
 use crate::config::list_elements;
-use crate::limits::CLIENT_PATTERN_BYTES_MAX;
-use crate::metadata::{ConfigOverrides, MetadataImage};
-use crate::pattern::whole_match;
+use crate::limits::{CLIENT_METRICS_NEW_PATTERNS_MAX, CLIENT_PATTERN_BYTES_MAX};
+use crate::metadata::ConfigOverrides;
+use crate::pattern::{PatternError, of_request, whole_match};
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 /// By default, clients push every five minutes.
-const INTERVAL_MS_DEFAULT: i32 = 5 * 60 * 1000;
-/// The metric name that subscribes to all metrics.
-const ALL_METRICS: &str = "*";
+pub(super) const INTERVAL_MS_DEFAULT: i32 = 5 * 60 * 1000;
 
 /// The software name and version that a client sends in ApiVersions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,32 +82,58 @@ impl Label {
 /// The metrics that an operator requests, and from which clients.
 #[derive(Debug)]
 pub struct Subscription {
-    metrics: BTreeSet<String>,
-    interval_ms: i32,
+    pub(super) metrics: BTreeSet<String>,
+    pub(super) interval_ms: i32,
     /// All of them have to match.
-    clients: Vec<(Label, RegexSet)>,
+    pub(super) patterns: Vec<ClientPattern>,
 }
 
 impl Subscription {
-    /// Reads the settings of a subscription.
+    /// Reads the settings of a subscription, without compiling its patterns.
     ///
     /// # Errors
     /// As in Kafka: INVALID_REQUEST for an unknown setting or a wrong interval, INVALID_CONFIG for a wrong pattern.
     pub fn parse(settings: &ConfigOverrides) -> Result<Self, ApiError> {
-        let mut this = Self { metrics: BTreeSet::new(), interval_ms: INTERVAL_MS_DEFAULT, clients: Vec::new() };
+        let mut this = Self { metrics: BTreeSet::new(), interval_ms: INTERVAL_MS_DEFAULT, patterns: Vec::new() };
         for (name, value) in settings {
             match name.as_str() {
                 "metrics" => this.metrics.extend(list_elements(value).map(str::to_owned)),
                 "interval.ms" => this.interval_ms = interval_ms(value)?,
-                "match" => this.clients = list_elements(value).map(pattern).collect::<Result<_, _>>()?,
+                "match" => this.patterns = list_elements(value).map(ClientPattern::parse).collect::<Result<_, _>>()?,
                 _ => return Err(invalid_request(format!("Unknown client metrics configuration: {name}"))),
             }
         }
         Ok(this)
     }
 
-    fn is_about(&self, client: &TelemetryClient) -> bool {
-        self.clients.iter().all(|(label, pattern)| pattern.is_match(&label.of(client)))
+    /// Checks a change of the settings. Only new patterns are compiled, so stored ones never prevent a change.
+    /// `compiled_count` counts them over all subscriptions of a request.
+    ///
+    /// # Errors
+    /// As for [`parse`](Self::parse), and POLICY_VIOLATION for too many new patterns.
+    pub fn check_change(
+        before: &ConfigOverrides,
+        after: &ConfigOverrides,
+        compiled_count: &mut usize,
+    ) -> Result<(), ApiError> {
+        Self::parse(after)?;
+        let [before, after] = [before, after].map(|settings| settings.get("match").map_or("", String::as_str));
+        let stored = list_elements(before).collect_set();
+        for text in list_elements(after).filter(|text| !stored.contains(text)) {
+            *compiled_count += 1;
+            if *compiled_count > CLIENT_METRICS_NEW_PATTERNS_MAX {
+                let message = format!(
+                    "The request has more than {CLIENT_METRICS_NEW_PATTERNS_MAX} new client matching patterns. Send \
+                     several requests."
+                );
+                return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message));
+            }
+            of_request(&ClientPattern::parse(text)?.text).map_err(|why| match why {
+                PatternError::Syntax(_) => illegal_pattern(text),
+                _ => illegal_pattern(&format!("{text:.256}: {why}")),
+            })?;
+        }
+        Ok(())
     }
 }
 
@@ -125,65 +149,34 @@ fn interval_ms(text: &str) -> Result<i32, ApiError> {
     })
 }
 
-/// Parses `label=pattern`. The pattern must match the whole attribute.
-fn pattern(text: &str) -> Result<(Label, RegexSet), ApiError> {
-    let parse = || {
-        let (label, pattern) = text.split_once('=')?;
-        let pattern = Some(pattern.trim()).filter(|pattern| !pattern.is_empty() && !pattern.contains('='))?;
-        Some((Label::from_name(label.trim())?, whole_match(pattern, CLIENT_PATTERN_BYTES_MAX).ok()?))
-    };
-    parse().ok_or_else(|| ApiError::new(ErrorCode::INVALID_CONFIG, format!("Illegal client matching pattern: {text}")))
+fn illegal_pattern(text: &str) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_CONFIG, format!("Illegal client matching pattern: {text}"))
 }
 
-/// The metrics that a client must push.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WantedMetrics {
-    /// Changes whenever the metrics or the interval change.
-    pub subscription_id: i32,
-    /// Time between two pushes.
-    pub interval_ms: i32,
-    /// Prefixes of metric names. `*` selects all metrics, and an empty set selects none.
-    pub metrics: BTreeSet<String>,
+/// A regular expression that must match a whole attribute.
+#[derive(Debug)]
+pub(super) struct ClientPattern {
+    label: Label,
+    text: String,
+    /// Set by the first match. A pattern that this broker cannot compile matches no client.
+    compiled: OnceLock<Option<RegexSet>>,
 }
 
-/// All subscriptions. They are parsed only when their settings change, because compiling patterns is slow.
-#[derive(Debug, Default)]
-pub(super) struct Subscriptions {
-    settings: Vec<Arc<ConfigOverrides>>,
-    all: Vec<Subscription>,
-}
-
-impl Subscriptions {
-    /// Parses the subscriptions again if the image has new settings. Images share unchanged settings.
-    fn follow(&mut self, image: &MetadataImage) {
-        if image.client_metrics_configs().map(Arc::as_ptr).eq(self.settings.iter().map(Arc::as_ptr)) {
-            return;
-        }
-        self.settings = image.client_metrics_configs().cloned().collect();
-        // The controller has validated the settings. A subscription that this broker cannot parse is ignored.
-        self.all = self.settings.iter().filter_map(|settings| Subscription::parse(settings).ok()).collect();
+impl ClientPattern {
+    /// Parses `label=pattern`.
+    fn parse(text: &str) -> Result<Self, ApiError> {
+        let parse = || {
+            let (label, pattern) = text.split_once('=')?;
+            let pattern = Some(pattern.trim()).filter(|pattern| !pattern.is_empty() && !pattern.contains('='))?;
+            Some(Self { label: Label::from_name(label.trim())?, text: pattern.to_owned(), compiled: OnceLock::new() })
+        };
+        parse().ok_or_else(|| illegal_pattern(text))
     }
 
-    /// Merges all subscriptions that match a client.
-    pub(super) fn wanted(&mut self, client: &TelemetryClient, image: &MetadataImage) -> WantedMetrics {
-        self.follow(image);
-        let (interval_ms, metrics) = (INTERVAL_MS_DEFAULT, BTreeSet::new());
-        let mut wanted = WantedMetrics { subscription_id: 0, interval_ms, metrics };
-        for subscription in self.all.iter().filter(|subscription| subscription.is_about(client)) {
-            wanted.interval_ms = wanted.interval_ms.min(subscription.interval_ms);
-            wanted.metrics.extend(subscription.metrics.iter().cloned());
-        }
-        if wanted.metrics.contains(ALL_METRICS) {
-            wanted.metrics = [ALL_METRICS.to_owned()].collect_set();
-        }
-        let mut hash = crc32c::crc32c(&client.instance.0);
-        hash = crc32c::crc32c_append(hash, &wanted.interval_ms.to_be_bytes());
-        for name in &wanted.metrics {
-            hash = crc32c::crc32c_append(hash, name.as_bytes());
-            hash = crc32c::crc32c_append(hash, b",");
-        }
-        wanted.subscription_id = hash.cast_signed();
-        wanted
+    pub(super) fn matches(&self, client: &TelemetryClient) -> bool {
+        // Kafka and earlier releases store patterns beyond the limits of requests.
+        let compile = || of_request(&self.text).or_else(|_| whole_match(&self.text, CLIENT_PATTERN_BYTES_MAX)).ok();
+        self.compiled.get_or_init(compile).as_ref().is_some_and(|regex| regex.is_match(&self.label.of(client)))
     }
 }
 
@@ -205,7 +198,9 @@ mod tests {
     }
 
     fn parse(settings: &[(&str, &str)]) -> Result<Subscription, ApiError> {
-        Subscription::parse(&settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        Subscription::check_change(&ConfigOverrides::new(), &settings, &mut 0)?;
+        Subscription::parse(&settings)
     }
 
     #[test]
@@ -219,7 +214,8 @@ mod tests {
             ("client_source_port=40000", true),
         ] {
             let subscription = parse(&[("metrics", "*"), ("match", patterns)]).unwrap();
-            assert_eq!(subscription.is_about(&client("apache-kafka-java")), is_meant, "{patterns}");
+            let client = client("apache-kafka-java");
+            assert_eq!(subscription.patterns.iter().all(|it| it.matches(&client)), is_meant, "{patterns}");
         }
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::entry::Entry;
 use super::log_record;
 use super::message::{
     Answer, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, MarkerRequest, MarkerResult, ProducerIdAndEpoch,
@@ -18,45 +19,17 @@ use super::state::NO_PRODUCER;
 use super::state::{Ending, Refused, Transaction, TransactionState};
 use super::verification::PendingVerification;
 use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
-use crate::coordinator::{Append, AppendId, Appends, LogRecord, Now, RequestId, append_error, is_too_long};
+use crate::coordinator::{
+    Append, AppendId, Appends, LimitWarning, LogRecord, Now, RequestId, append_error, is_too_long,
+};
 use crate::limits::{
-    TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS, TRANSACTION_STATE_BYTES_MAX, TRANSACTIONAL_IDS_MAX,
+    COORDINATOR_GROWTH_FACTOR, TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS, TRANSACTION_STATE_BYTES_MAX,
+    TRANSACTIONAL_IDS_MAX,
 };
 use crate::protocol::messages::describe_transactions_response::{self, TopicData};
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
-
-/// The state of a transactional id.
-#[derive(Debug)]
-pub(super) struct Entry {
-    /// The state in the log; `None` until the first record is acknowledged.
-    pub(super) settled: Option<Transaction>,
-    /// A change is in flight.
-    pub(super) is_changing: bool,
-    /// The partitions of a decided transaction that have no marker yet.
-    unmarked: BTreeSet<TopicPartition>,
-    /// The subset of `unmarked` whose marker failed and must be sent again.
-    to_retry: BTreeSet<TopicPartition>,
-    /// Partitions that wait to be added.
-    pub(super) verifications: Vec<PendingVerification>,
-}
-
-impl Entry {
-    fn new(settled: Option<Transaction>) -> Self {
-        Self {
-            settled,
-            is_changing: false,
-            unmarked: BTreeSet::new(),
-            to_retry: BTreeSet::new(),
-            verifications: Vec::new(),
-        }
-    }
-
-    fn bytes(&self, id: &KafkaString) -> usize {
-        id.len() + 128 + self.settled.as_ref().map_or(0, Transaction::bytes)
-    }
-}
 
 /// The change that an append makes.
 #[derive(Debug)]
@@ -107,6 +80,7 @@ pub struct TransactionCoordinator {
     pub(super) entries: BTreeMap<KafkaString, Entry>,
     /// Estimated memory of the entries.
     bytes: usize,
+    pub limit_warning: LimitWarning,
 
     appends: Appends<Change>,
     /// The pending verifications of all ids, by deadline.
@@ -135,6 +109,7 @@ impl TransactionCoordinator {
             epoch,
             entries: BTreeMap::new(),
             bytes: 0,
+            limit_warning: LimitWarning::default(),
             appends: Appends::default(),
             verifications: BTreeMap::new(),
             timeout_check_at: Monotonic(0),
@@ -510,6 +485,12 @@ impl TransactionCoordinator {
         if self.appends.len() >= TRANSACTION_APPENDS_MAX && !matches!(on_append, OnAppend::Completed) {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
+        // Only added partitions grow an id, so a transaction can always end.
+        let growth_bytes = self.settled(id).map_or(0, |(_, current)| next.bytes().saturating_sub(current.bytes()));
+        if growth_bytes > (COORDINATOR_GROWTH_FACTOR * TRANSACTION_STATE_BYTES_MAX).saturating_sub(self.bytes) {
+            self.limit_warning.raise();
+            return Err(ErrorCode::POLICY_VIOLATION);
+        }
         let id = KafkaString::copied(id);
         let record = log_record::encode(&id, &next, self.settings.version);
         let records = self.fitting(record.map(|record| vec![record]))?;
@@ -519,6 +500,8 @@ impl TransactionCoordinator {
         });
         assert!(!entry.is_changing, "one change of an id is on its way at a time");
         entry.is_changing = true;
+        entry.reserved_bytes = growth_bytes;
+        self.bytes += growth_bytes;
         self.append(now, records, Change::To(id, Box::new(next), on_append));
         Ok(())
     }
@@ -566,6 +549,7 @@ impl TransactionCoordinator {
     ) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.is_changing = false;
+        self.bytes -= std::mem::take(&mut entry.reserved_bytes);
         if let Err(code) = result {
             if entry.settled.is_none() {
                 self.forget(id);

@@ -34,6 +34,12 @@ pub(super) fn explain(error: &TlsError, has_certificate: bool) -> String {
                 format!("it wants a certificate of its clients ({alert:?}); set ssl.keystore.location")
             }
         }
+        // TLS 1.2 has no alert for a missing client certificate. OpenSSL and newer JDKs send this one (JDK-8311644).
+        Some(Error::AlertReceived(alert @ Alert::HandshakeFailure)) if !has_certificate => format!(
+            "it wants a certificate of its clients, or it shares no version of TLS and no cipher suite with this side \
+             ({alert:?}); set ssl.keystore.location, or compare ssl.enabled.protocols and ssl.cipher.suites. Its log \
+             names the cause"
+        ),
         Some(Error::AlertReceived(
             alert @ (Alert::HandshakeFailure | Alert::ProtocolVersion | Alert::InsufficientSecurity),
         )) => {

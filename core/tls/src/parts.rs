@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use corelane_core::config::{ConfigError, ListenerSecurity, list_elements};
-use rustls::SupportedProtocolVersion;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
+use rustls::{SignatureAlgorithm, SupportedProtocolVersion};
 
 use super::own_key;
 use super::stores::{self, ReadFile};
@@ -41,6 +41,25 @@ impl Parts {
         let key = stores::key_candidates(security, read_file)?.map(|all| own_key::choose(all, &provider)).transpose();
         let key = key.map_err(|why| security.error(key_setting(security), &why.to_string()))?;
         Ok(Self { provider: Arc::new(provider), versions, key })
+    }
+
+    /// As [`read`](Self::read), for the server's side. A suite of TLS 1.2 names the kind of the server's key.
+    ///
+    /// # Errors
+    /// Also if the key fits no suite, so that every handshake would fail.
+    pub fn of_listener(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Self, ConfigError> {
+        let parts = Self::read(security, read_file)?;
+        let Some(algorithm) = parts.key.as_ref().map(|key| key.key.algorithm()) else { return Ok(parts) };
+        let mut offered = parts.provider.cipher_suites.iter().filter(|suite| parts.versions.contains(&suite.version()));
+        if offered.any(|suite| suite.usable_for_signature_algorithm(algorithm)) {
+            return Ok(parts);
+        }
+        let kind = if algorithm == SignatureAlgorithm::RSA { "RSA" } else { "ECDSA" };
+        let message = format!(
+            "none of them fits the listener's {algorithm:?} key; add TLS_ECDHE_{kind}_WITH_AES_256_GCM_SHA384, \
+             or use another key"
+        );
+        Err(security.error(CIPHER_SUITES, &message))
     }
 }
 

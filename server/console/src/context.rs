@@ -1,13 +1,14 @@
 //! The argument of every page and action. It exists only for a user who is logged in.
 
-use std::mem;
 use std::sync::Arc;
+use std::{mem, panic};
 
 use askama::Template;
 use axum::extract::{FromRequest, Request};
 use axum::response::Response;
 use corelane_tokio_client::Client;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{SemaphorePermit, oneshot};
+use tokio::task::spawn_blocking;
 
 use crate::Console;
 use crate::failure::{Failure, Result};
@@ -44,6 +45,23 @@ impl Context {
     /// Waits for a permit to hold records or schemas in memory. A request must not take two.
     pub(crate) async fn reader_permit(&self) -> Result<SemaphorePermit<'_>> {
         self.console.readers.acquire().await.map_err(Failure::unavailable)
+    }
+
+    /// Runs work on a schema beside the thread that serves all pages.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> std::result::Result<T, corelane_formats::Error> + Send + 'static,
+    ) -> Result<T> {
+        // The worker keeps the permit, so that requests whose users have left cannot pile up.
+        let permit = Arc::clone(&self.console.workers).acquire_owned().await;
+        let (sender, result) = oneshot::channel();
+        let job: Box<dyn FnOnce() + Send> = Box::new(move || drop((sender.send(work()), permit)));
+        if let Err(error) = spawn_blocking(job).await
+            && error.is_panic()
+        {
+            panic::resume_unwind(error.into_panic());
+        }
+        result.await.map_err(Failure::unavailable)?.map_err(Failure::invalid)
     }
 
     /// Renders a page below one section of the navigation.

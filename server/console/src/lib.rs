@@ -133,6 +133,7 @@ struct Console {
     lag: lag::LagHistory,
     pacer: records::Pacer,
     readers: Semaphore,
+    workers: Arc<Semaphore>,
     replays: replay::Jobs,
 }
 
@@ -147,6 +148,7 @@ pub fn router(options: Options) -> (Router, impl Future<Output = ()> + Send) {
         lag: lag::LagHistory::default(),
         pacer: records::Pacer::new(options.search_bytes_per_second),
         readers: Semaphore::new(limits::READERS_MAX),
+        workers: Arc::new(Semaphore::new(limits::WORKERS_MAX)),
         replays: replay::Jobs::default(),
         options,
     });

@@ -170,6 +170,7 @@ impl Stored {
                 Task::Fetch(_) => {}
             }
         }
-        Ok((Schema::parse(self.format, &self.text, &references).map_err(Failure::invalid)?, bytes))
+        let (format, text) = (self.format, self.text.clone());
+        Ok((context.compute(move || Schema::parse(format, &text, &references)).await?, bytes))
     }
 }

@@ -140,6 +140,10 @@ pub(crate) struct SchemaValue {
     pub(crate) schema: String,
     #[serde(default)]
     pub(crate) deleted: bool,
+    /// Ours alone: a Protobuf text with a message after a map, whose clients count no implied map entries. Earlier
+    /// releases stored the same text for clients that count them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) map_entries_last: bool,
     /// The timestamp of its record.
     #[serde(skip)]
     pub(crate) timestamp_ms: Option<i64>,
@@ -179,6 +183,11 @@ impl SchemaValue {
     pub(crate) fn has_same_schema(&self, other: &Self) -> bool {
         (&self.schema, self.type_name(), &self.references) == (&other.schema, other.type_name(), &other.references)
             && self.contract().eq(other.contract())
+    }
+
+    /// Whether Confluent's registry surely wrote it. Ours stores a digest only beside metadata or rules.
+    pub(crate) fn is_from_confluent(&self) -> bool {
+        self.md5.is_some() && self.contract().next().is_none()
     }
 
     pub(crate) fn guid(&self) -> Guid {

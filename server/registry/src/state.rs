@@ -35,6 +35,8 @@ pub(crate) struct Version {
     value: SchemaValue,
     pub(crate) guid: Guid,
     former_guid: Option<Guid>,
+    /// Orders the versions of one id by their first records.
+    rank: u64,
     /// The digest of its identity under each [`Equality`], made when first needed. `None` if it cannot be parsed.
     pub(crate) identity_digests: [OnceLock<Option<Vec<u8>>>; Equality::COUNT],
 }
@@ -74,9 +76,10 @@ pub(crate) type Settings = Map<String, Value>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     subjects: BTreeMap<String, BTreeMap<i32, Arc<Version>>>,
-    /// The versions that have each id, in the order of their first records.
-    ids: BTreeMap<i32, Vec<Arc<Version>>>,
-    guids: BTreeSet<(Guid, i32)>,
+    /// By id and rank. All subjects may share one id, so no change walks over the versions of an id.
+    ids: BTreeMap<(i32, u64), Arc<Version>>,
+    guids: BTreeSet<(Guid, i32, u64)>,
+    next_rank: u64,
     /// The JSON of `CONFIG` and `MODE` records.
     settings: BTreeMap<Key, String>,
     /// Keys that another registry spelled in its own way. Compaction removes each spelling only by its own tombstone.
@@ -110,13 +113,16 @@ impl State {
     }
 
     pub(crate) fn with_id(&self, id: i32) -> impl Iterator<Item = &Version> {
-        self.ids.get(&id).into_iter().flatten().map(Arc::as_ref)
+        self.ids.range((id, 0)..=(id, u64::MAX)).map(|(_, version)| version.as_ref())
     }
 
     /// One version for each id that has this guid.
     pub(crate) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = &Version> {
-        let ids = self.guids.range((guid, i32::MIN)..=(guid, i32::MAX));
-        ids.filter_map(move |(_, id)| self.with_id(*id).find(|version| version.guids().any(|it| it == guid)))
+        let first_from = move |id: i32| {
+            let (_, id, rank) = self.guids.range((guid, id, 0)..=(guid, i32::MAX, u64::MAX)).next()?;
+            self.ids.get(&(*id, *rank)).map(Arc::as_ref)
+        };
+        std::iter::successors(first_from(i32::MIN), move |version| first_from(version.id.checked_add(1)?))
     }
 
     /// Whether consumers that ask for this version's id get its schema, or the id is free.
@@ -198,14 +204,15 @@ impl State {
     }
 
     fn insert(&mut self, value: SchemaValue) -> Arc<Version> {
-        let position = self.with_id(value.id).position(|it| it.version == value.version && it.subject == value.subject);
+        let replaced = self.version(&value.subject, value.version).filter(|old| old.id == value.id);
+        let rank = replaced.map_or(self.next_rank, |old| old.rank);
+        self.next_rank += 1;
         self.remove(&value.subject, value.version);
         let (guid, former_guid) = (value.guid(), value.former_guid());
-        let version = Arc::new(Version { guid, former_guid, value, identity_digests: Default::default() });
+        let version = Arc::new(Version { guid, former_guid, rank, value, identity_digests: Default::default() });
         self.size_bytes += version.size_bytes();
-        self.guids.extend(version.guids().map(|guid| (guid, version.id)));
-        let with_id = self.ids.entry(version.id).or_default();
-        with_id.insert(position.unwrap_or(with_id.len()), Arc::clone(&version));
+        self.guids.extend(version.guids().map(|guid| (guid, version.id, rank)));
+        self.ids.insert((version.id, rank), Arc::clone(&version));
         self.subjects.entry(version.subject.clone()).or_default().insert(version.version, Arc::clone(&version));
         version
     }
@@ -217,13 +224,9 @@ impl State {
             self.subjects.remove(subject);
         }
         self.size_bytes -= removed.size_bytes();
-        let with_id = self.ids.entry(removed.id).or_default();
-        with_id.retain(|version| !Arc::ptr_eq(version, &removed));
-        for guid in removed.guids().filter(|guid| with_id.iter().flat_map(|it| it.guids()).all(|it| it != *guid)) {
-            self.guids.remove(&(guid, removed.id));
-        }
-        if with_id.is_empty() {
-            self.ids.remove(&removed.id);
+        self.ids.remove(&(removed.id, removed.rank));
+        for guid in removed.guids() {
+            self.guids.remove(&(guid, removed.id, removed.rank));
         }
     }
 
@@ -235,7 +238,8 @@ impl State {
     }
 
     fn clear(&mut self, subject: Option<&str>) {
-        let doomed = self.all_versions().filter(|it| it.deleted && subject.is_none_or(|subject| subject == it.subject));
+        let scope: Vec<_> = subject.map_or_else(|| self.all_versions().collect(), |it| self.versions(it).collect());
+        let doomed = scope.into_iter().filter(|version| version.deleted);
         for (subject, number) in doomed.map(|it| (it.subject.clone(), it.version)).collect::<Vec<_>>() {
             self.remove(&subject, number);
         }

@@ -121,7 +121,8 @@ pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     if !shard.view(request.origin).reaches(owner) {
         return Q::response_from(body.refuse(request.version, ErrorCode::NOT_COORDINATOR));
     }
-    let group_call = GroupCall { partition, context: context(shard, request), request: body };
+    let account = request.account().clone();
+    let group_call = GroupCall { partition, context: context(shard, request), request: body, account };
     Q::response_from(*shard.call(owner, Group(Box::new(group_call))).await)
 }
 

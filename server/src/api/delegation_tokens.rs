@@ -37,7 +37,13 @@ pub(super) async fn change<S: ShardSys>(
     if shard.settings.config.token_rules().is_none() {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED);
     }
-    shard.call(shard.sys.control(), ChangeToken(change)).await.map_err(|why| why.code())?
+    shard.call(shard.sys.control(), ChangeToken(change)).await.map_err(|why| {
+        // The response has no field for a message.
+        if why.code() == ErrorCode::POLICY_VIOLATION {
+            tracing::warn!(%why, "a delegation token was refused");
+        }
+        why.code()
+    })?
 }
 
 /// Splits a principal into type and name.

@@ -141,14 +141,16 @@ fn check_batches<S: ShardSys>(
     body: ProduceRequest,
 ) -> (ProduceResponse, ByOwner<ResultPosition, AppendItem>) {
     let shard = &services.shard;
-    let catalog = shard.catalog();
+    let catalog = &*shard.catalog();
     let view = shard.view(request.origin);
     let mut appends = ByOwner::new();
     let ProduceRequest { acks, topic_data, transactional_id, .. } = body;
     let mut lacks_transactional_id = false;
     let access = services.security.access(request);
-    let may_use_id = OnceCell::new();
-    let produce = Produce { services, request, catalog: &catalog, access, acks, transactional_id, may_use_id };
+    let (may_use_id, copied_id) = (OnceCell::new(), OnceCell::new());
+    let batch_count = topic_data.iter().map(|topic| topic.partition_data.len()).sum();
+    let produce =
+        Produce { services, request, catalog, access, acks, batch_count, transactional_id, may_use_id, copied_id };
     let mut responses = Vec::with_capacity(topic_data.len());
     for TopicProduceData { name, topic_id, partition_data, .. } in topic_data {
         let topic = if request.version >= VERSION_WITH_TOPIC_IDS {
@@ -169,7 +171,7 @@ fn check_batches<S: ShardSys>(
         for PartitionProduceData { index, records, .. } in partition_data {
             let records = records.unwrap_or_default();
             let (bytes, traffic) = (records.len(), traffic.clone());
-            let records = ProducedRecords::new(records, request.version);
+            let records = ProducedRecords::new(records, request.version).among(batch_count);
             let sent = produce.note_arrival(&records, PartitionIndex(index), topic_hash);
             let follows = sent.is_some_and(|sent| sent.follows);
             let partition = partition_responses.len();
@@ -211,9 +213,12 @@ struct Produce<'a, S: ShardSys> {
     catalog: &'a Catalog,
     access: Access<'a>,
     acks: i16,
+    batch_count: usize,
     transactional_id: Option<KafkaString>,
     /// Whether the client may write with this id. Only transactional records trigger the check.
     may_use_id: OnceCell<bool>,
+    /// Several batches share one copy of the id, which may be long.
+    copied_id: OnceCell<KafkaString>,
 }
 
 impl<S: ShardSys> Produce<'_, S> {
@@ -323,8 +328,10 @@ impl<S: ShardSys> Produce<'_, S> {
     fn verification(&self, batch: &Incoming) -> Option<TransactionVerification> {
         let transactional_id = self.transactional_id.as_deref()?;
         let header = batch.header().filter(|header| header.attributes().is_transactional())?;
+        let copy = || KafkaString::copied(transactional_id);
         Some(TransactionVerification {
-            transactional_id: KafkaString::copied(transactional_id),
+            // The first clone allocates.
+            transactional_id: if self.batch_count == 1 { copy() } else { self.copied_id.get_or_init(copy).clone() },
             producer: header.producer_id(),
             epoch: header.producer_epoch(),
             adds: self.request.version >= VERSION_WITH_ADDING,

@@ -55,7 +55,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let lease = Lease::take(&services.fetches, &request.peer, reader(shard, request, &body, bytes_max));
     let router = || FetchRouter::new(services, request, is_of_follower);
     let (mut read, reservation) = loop {
-        subscribe(services, &lease.subscription, &fetch);
+        subscribe(services, &lease.subscription, &mut fetch);
         if prompts {
             lease.subscription.table.borrow_mut().touch_all();
         }
@@ -63,10 +63,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         request.peer.affinity.note(lease.subscription.table.borrow().owners());
         let mut read = lease.subscription.table.borrow_mut().take(fetch.is_full(), ReadPartition::new);
         services.fetches.sessions.borrow().sort(&fetch, &mut read, |partition| &partition.taken.key);
-        let reservation = read_found(services, &mut read, bytes_max, request.version).await;
+        let reservation = read_found(shard, &lease, &mut read, bytes_max, request.version).await;
         if !skip_unconvertible(&mut fetch, &read) {
             break (read, reservation);
         }
+        shard.sys.yield_now().await;
     };
     if prompts {
         prompt(services, request, &mut read);
@@ -124,15 +125,20 @@ fn replica(body: &FetchRequest) -> Option<(NodeId, Option<BrokerEpoch>)> {
     (body.replica_id >= 0).then_some((NodeId(body.replica_id), None))
 }
 
-/// Gives a subscription the partitions of a request, or of its session.
+/// Gives a subscription the partitions of a request, or of its session. A full request loses its repetitions.
 fn subscribe<S: ShardSys>(
     services: &Services<S>,
     subscription: &Subscription<S::File>,
-    fetch: &SessionFetch<SessionKey>,
+    fetch: &mut SessionFetch<SessionKey>,
 ) {
     let (mut table, known) = (subscription.table.borrow_mut(), subscription.session.take());
     match fetch.continues() {
-        None => table.set_all(&fetch.wanted),
+        None => {
+            table.set_all(&fetch.wanted);
+            if table.len() < fetch.wanted.len() {
+                fetch.wanted = table.listed();
+            }
+        }
         version if version == known => table.change(&fetch.forgotten, &fetch.wanted),
         Some(_) => {
             table.set_all(&services.fetches.sessions.borrow().partitions(fetch));
@@ -182,7 +188,7 @@ fn finish<S: ShardSys>(
     let outcomes = read.iter().map(|partition| (&partition.taken.key, outcome(partition)));
     let random_id = i32::try_from(services.shard.sys.random() >> 33).unwrap_or(1);
     let finished = services.fetches.sessions.borrow_mut().finish(fetch, outcomes, services.shard.sys.now(), random_id);
-    subscription.session.set(finished.version.filter(|_| !subscription.table.borrow().has_repetitions()));
+    subscription.session.set(finished.version);
     let mut mentioned = finished.mentioned.into_iter();
     read.retain(|_| mentioned.next() == Some(true));
     finished.id

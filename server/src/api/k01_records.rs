@@ -1,20 +1,27 @@
 //! Reads the records of a Fetch response by the plans of their owners, or leaves them in their files.
+//!
+//! | step | memory | bound |
+//! | --- | --- | --- |
+//! | a plan is in a notice or a subscription | its aborted transactions | `PLANNED_ABORTED_MAX`; else it has no list |
+//! | records are copied or converted | their bytes | the reservation, or `FETCH_UNRESERVED_BYTES`, or one batch |
+//! | a plan without a list is made again | the list for the records that are sent | the same, and the open transactions of one partition |
+//! | the response waits for its client | its frame, without the records in files | the reservation becomes that size |
 
 use std::io;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
-use corelane_core::log::read_plan::{ReadLimits, Walked};
+use corelane_core::limits::{FETCH_UNRESERVED_BYTES, LISTED_ABORTED_BYTES};
+use corelane_core::log::read_plan::{HeaderWalk, ReadLimits, Walked};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::stand_in;
-use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::legacy::Format;
 
 use super::k01_down_conversion::{convert, error_code};
 use crate::request::memory_budget::ResponseMemory;
-use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::read::{Range, ReadResult};
+use crate::subscription::reading::Lease;
 use crate::subscription::table::Taken;
 
 /// First version with a limit on the whole response, besides those on partitions.
@@ -36,11 +43,29 @@ impl<File> ReadPartition<File> {
     pub(super) fn new(taken: Taken<File>) -> Self {
         Self { taken, records: Bytes::new(), file: None, skip_to: None }
     }
+
+    fn list_bytes(&self) -> usize {
+        self.taken.result.aborted.as_ref().map_or(0, Vec::len) * LISTED_ABORTED_BYTES
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.list_bytes() + if self.file.is_none() { self.records.len() } else { 0 }
+    }
+
+    /// Drops the aborted transactions that begin behind the copied records.
+    fn trim_aborted(&mut self) {
+        if let Some(aborted) = self.taken.result.aborted.as_mut().filter(|aborted| !aborted.is_empty())
+            && let Some(last) = HeaderWalk::new(&self.records, FilePosition(0)).map_while(Result::ok).last()
+        {
+            aborted.retain(|aborted| aborted.first_offset <= last.last_offset);
+        }
+    }
 }
 
 /// Reads as many of the found records as the response may hold.
 pub(super) async fn read_found<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
+    lease: &Lease<'_, S>,
     partitions: &mut [ReadPartition<S::File>],
     bytes_max: usize,
     version: i16,
@@ -54,7 +79,7 @@ pub(super) async fn read_found<S: ShardSys>(
     let needed = usize::try_from(needed).unwrap_or(usize::MAX);
     // Responses stay in memory until slow clients read them. Once they use up the budget, further ones are sent from
     // their files: that takes no memory, though it costs more time for small ones.
-    let mut reservation = services.fetches.response_budget.reserve_up_to(needed);
+    let mut reservation = shard.response_budget.reserve_up_to(needed);
     let options = ReadOptions {
         file_bytes_min: match format {
             // Records are converted in memory.
@@ -63,12 +88,14 @@ pub(super) async fn read_found<S: ShardSys>(
             None => FILE_BYTES_MIN,
         },
         may_copy: reservation.bytes() == needed,
+        memory_bytes: reservation.bytes().max(FETCH_UNRESERVED_BYTES),
         format,
         // Without a limit on the whole response, the first batch of each partition is sent whatever its size.
         each_is_first: version < VERSION_WITH_BYTES_MAX,
     };
-    read_partitions(&services.shard, &mut found, bytes_max, options).await;
-    reservation.settle(found.iter().filter(|partition| partition.file.is_none()).map(|p| p.records.len()).sum());
+    let bytes_max = if format.is_some() && !options.may_copy { bytes_max.min(options.memory_bytes) } else { bytes_max };
+    read_partitions(shard, lease, &mut found, bytes_max, options).await;
+    reservation.settle(found.iter().map(|partition| partition.memory_bytes()).sum());
     reservation
 }
 
@@ -79,6 +106,8 @@ struct ReadOptions {
     file_bytes_min: u64,
     /// The memory budget allows copying the smaller ranges.
     may_copy: bool,
+    /// The memory for converted records, or for long lists of aborted transactions. No file can stand in for those.
+    memory_bytes: usize,
     /// The message format of an old client.
     format: Option<Format>,
     /// The first batch of every partition is sent whole, not only that of the first partition.
@@ -100,20 +129,32 @@ fn from_file<File>(range: &Range<File>, limit: usize, is_first: bool, options: R
 /// whatever its size, so that a consumer always makes progress.
 async fn read_partitions<S: ShardSys>(
     shard: &Shard<S>,
+    lease: &Lease<'_, S>,
     found: &mut [&mut ReadPartition<S::File>],
     bytes_max: usize,
     options: ReadOptions,
 ) {
-    let mut left = bytes_max;
+    let (mut left, mut left_for_lists) = (bytes_max, options.memory_bytes);
     let mut none_yet = true;
     for partition in found {
-        let Some(range) = partition.taken.result.range.take() else { continue };
         let is_first = none_yet || (options.each_is_first && options.may_copy && left > 0);
         let limit = usize::try_from(partition.taken.wanted.bytes_max).unwrap_or(0).min(left);
+        let is_listed = partition.taken.result.aborted.is_some();
+        let limit = if is_listed { limit } else { limit.min(left_for_lists) };
+        let fits = |range: &Range<S::File>| is_first || range.first_bytes <= limit as u64;
+        let mut range = partition.taken.result.range.take().filter(fits);
+        if range.is_some() && !is_listed {
+            Box::pin(lease.find_with_aborted(&mut partition.taken, limit)).await;
+            left_for_lists = left_for_lists.saturating_sub(partition.list_bytes());
+            range = partition.taken.result.range.take().filter(fits);
+        }
+        let Some(range) = range else { continue };
+        let mut is_cut = false;
         if let Some((stand_in, bytes)) = from_file(&range, limit, is_first, options) {
             (partition.records, partition.file) = (stand_in, Some((range.file, range.position, bytes)));
-        } else if (limit > 0 && options.may_copy) || is_first {
-            match (copy(shard, &range, limit, is_first).await, options.format) {
+        } else if options.may_copy || is_first {
+            is_cut = range.whole_bytes > range.first_bytes.max(limit as u64);
+            match (copy(shard, &range, limit).await, options.format) {
                 (Ok(bytes), None) => partition.records = bytes,
                 (Ok(bytes), Some(format)) => convert_into(shard, partition, bytes, format, limit).await,
                 (Err(error), _) => {
@@ -122,9 +163,12 @@ async fn read_partitions<S: ShardSys>(
                 }
             }
         }
-        if !partition.records.is_empty() {
-            none_yet = false;
-            left = left.saturating_sub(partition.records.len());
+        none_yet &= partition.records.is_empty();
+        left = left.saturating_sub(partition.records.len());
+        if is_cut {
+            partition.trim_aborted();
+            // As in Kafka, the batch that was cut off fills the response. Else each partition would read as much.
+            left = 0;
         }
     }
 }
@@ -140,7 +184,7 @@ async fn convert_into<S: ShardSys>(
     let limit = limit.max(batches.len());
     match convert(&shard.sys, batches, format, partition.taken.wanted.offset, limit).await {
         Ok(converted) if converted.messages.is_empty() => partition.skip_to = converted.next,
-        Ok(converted) => partition.records = converted.messages.into(),
+        Ok(converted) => partition.records = converted.messages.into_boxed_slice().into(),
         Err(error) => {
             tracing::info!(%error, "records could not be converted for an old client");
             partition.taken.result = ReadResult::failed(error_code(error));
@@ -148,30 +192,22 @@ async fn convert_into<S: ShardSys>(
     }
 }
 
-/// Reads the whole batches of a range that fit `limit`. If `is_first`, the first batch is read whatever its size.
-async fn copy<S: ShardSys>(
-    shard: &Shard<S>,
-    range: &Range<S::File>,
-    limit: usize,
-    is_first: bool,
-) -> io::Result<Bytes> {
-    let available = usize::try_from(range.bytes).unwrap_or(usize::MAX);
-    let wanted = limit.max(HEADER_BYTES).min(available);
-    let chunk = shard.sys.read_at(&range.file, range.position, wanted).await?;
+/// Reads the whole batches of a range that fit `limit`, and at least the first.
+async fn copy<S: ShardSys>(shard: &Shard<S>, range: &Range<S::File>, limit: usize) -> io::Result<Bytes> {
+    let bytes_max = range.first_bytes.max(limit as u64).min(range.whole_bytes);
+    let wanted = usize::try_from(bytes_max).map_err(io::Error::other)?;
+    let mut chunk = shard.sys.read_at(&range.file, range.position, wanted).await?;
     let limits = ReadLimits {
         start: range.position,
-        bytes_max: limit as u64,
+        bytes_max,
         // The range has visible records only.
         readable_end: Offset(i64::MAX),
-        is_first_batch_whole: is_first,
+        is_first_batch_whole: true,
     };
     let (Walked::Found(end) | Walked::ReadAt(end)) = limits
         .find_end(&chunk, range.position)
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "no batch where one should begin"))?;
-    let whole = usize::try_from(end.0 - range.position.0).map_err(io::Error::other)?;
-    if whole <= chunk.len() {
-        return Ok(chunk.slice(..whole));
-    }
-    // The first batch alone is larger than the limit.
-    shard.sys.read_at(&range.file, range.position, whole.min(available)).await
+    chunk.truncate(usize::try_from(end.0 - range.position.0).map_err(io::Error::other)?);
+    // A small part must not keep a large buffer.
+    Ok(if chunk.len() < wanted / 2 { Bytes::copy_from_slice(&chunk) } else { chunk })
 }

@@ -67,16 +67,21 @@ pub(super) fn respond<S: ShardSys>(
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
     let response = FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
-    Ok(Response::Frame(frame_with_files(request, &response, files)?, Some(reservation)))
+    respond_with_files(request, &response, files, reservation)
 }
 
-/// Encodes a response. `files` has the piece of a file for each of its stand-ins, in their order.
-pub(super) fn frame_with_files<File>(
+/// Encodes a response, and charges its size in memory. `files` has the piece of a file for each of its stand-ins, in
+/// their order.
+pub(super) fn respond_with_files<File>(
     request: &Request,
     response: &impl Message,
     files: Vec<(File, FilePosition, u32)>,
-) -> Result<Vec<Piece<File>>, ServeError> {
-    let frame = request.encode(request.version, response)?.into_frame_pieces().map_err(ServeError::Encode)?;
+    mut reservation: ResponseMemory,
+) -> Result<Response<File>, ServeError> {
+    let writer = request.encode(request.version, response)?;
+    let encoded_bytes = writer.len() - files.iter().map(|(_, _, len)| *len as usize).sum::<usize>();
+    let frame = writer.into_frame_pieces().map_err(ServeError::Encode)?;
+    reservation.settle(encoded_bytes + frame.len() * size_of::<Piece<File>>());
     let mut files = files.into_iter();
     let pieces = frame.into_iter().map(|piece| match piece {
         WrittenPiece::Bytes(bytes) => Piece::Bytes(bytes),
@@ -86,7 +91,7 @@ pub(super) fn frame_with_files<File>(
             Piece::File { file, position, len }
         }
     });
-    Ok(pieces.collect())
+    Ok(Response::Frame(pieces.collect(), Some(reservation)))
 }
 
 /// The current leader of a partition, if its error may come from stale metadata in the client.
@@ -136,7 +141,10 @@ fn partition_data<File>(
                 producer_id: aborted.producer,
                 first_offset: aborted.first_offset,
             };
-            result.aborted.iter().map(entry).collect()
+            if partition.records.is_empty() {
+                return Vec::new();
+            }
+            result.aborted.as_ref().expect("records are read only with their list").iter().map(entry).collect()
         }),
         preferred_read_replica: result.preferred.unwrap_or(NodeId::NONE),
         records: Some(std::mem::take(&mut partition.records)),

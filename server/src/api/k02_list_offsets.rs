@@ -136,10 +136,8 @@ async fn serve_by_segments<S: ShardSys>(
         let count_max = usize::try_from(partition.max_num_offsets).unwrap_or(0);
         Ok(SegmentsItem { partition: key?, time, count_max })
     };
-    let named = body
-        .topics
-        .iter()
-        .map(|topic| (&topic.name, topic.partitions.iter().map(|partition| (partition.partition_index, partition))));
+    let named = each_once(&body.topics).into_iter();
+    let named = named.map(|(name, all)| (name, all.into_iter().map(|(it, _)| (it.partition_index, it))));
     let call = |owner, items| services.shard.call(owner, Segments(items));
     let access = services.security.access(request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
@@ -159,7 +157,7 @@ async fn serve_by_segments<S: ShardSys>(
         });
         ListOffsetsTopicResponse { name: name.clone(), partitions: partitions.collect() }
     });
-    request.respond(&ListOffsetsResponse { topics: topics.collect(), ..Default::default() })
+    request.respond(&ListOffsetsResponse { topics: request.collect(topics), ..Default::default() })
 }
 
 fn partition_response(

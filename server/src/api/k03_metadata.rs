@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use corelane_core::base::Uuid;
 use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::is_internal_topic;
-use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
+use corelane_core::protocol::{ErrorCode, Request as _};
 use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::HandlerResult;
@@ -37,7 +37,10 @@ const NO_OPERATIONS: i32 = i32::MIN;
 pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let body: MetadataRequest = request.decode()?;
+    let mut body: MetadataRequest = request.decode()?;
+    if request.version >= VERSION_WITH_TOPIC_IDS {
+        prefer_ids(&mut body, request.version);
+    }
     let shard = &services.shard;
     let wanted = match &body.topics {
         None => None,
@@ -66,11 +69,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let mut topics: Vec<MetadataResponseTopic> = match wanted {
         None => {
             let visible = catalog.topics().filter(|topic| access.lists(ResourceType::TOPIC, &topic.image.name));
-            visible.map(|topic| describe(&view, topic)).collect()
+            request.collect(visible.map(|topic| describe(&view, topic)))
         }
         Some(wanted) => {
             let find = |wanted| find(&view, &catalog, &access, &uncreatable, wanted);
-            once_each(wanted).map(find).collect()
+            request.collect(wanted.iter().map(find))
         }
     };
     let operations = body.include_topic_authorized_operations && request.version >= 8;
@@ -107,7 +110,7 @@ async fn await_failover<S: ShardSys>(services: &Services<S>, wanted: Option<&[Me
     };
     let topics: Vec<_> = match wanted {
         None => catalog.topics().collect(),
-        Some(wanted) => once_each(wanted).filter_map(find).collect(),
+        Some(wanted) => wanted.iter().filter_map(find).collect(),
     };
     let partitions = || topics.iter().flat_map(|topic| topic.image.partitions()).map(|(_, partition)| partition);
     services.failover.check.run(&services.shard, partitions().filter_map(|it| it.leader)).await;
@@ -122,14 +125,13 @@ fn is_by_id(wanted: &MetadataRequestTopic) -> bool {
     wanted.name.is_none() || has_id(wanted)
 }
 
-/// The topics of a request without repetitions. If any of them has an id, topics without one are left out, as in Kafka.
-fn once_each(wanted: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataRequestTopic> {
-    let by_id = wanted.iter().any(has_id);
-    let mut seen = BTreeSet::new();
-    wanted.iter().filter(move |wanted| {
-        let name = if by_id { None } else { wanted.name.as_deref() };
-        (has_id(wanted) || !by_id) && seen.insert((name, wanted.topic_id))
-    })
+/// As in Kafka, names do not count once any topic has an id.
+fn prefer_ids(body: &mut MetadataRequest, version: i16) {
+    if let Some(topics) = body.topics.as_mut().filter(|topics| topics.iter().any(has_id)) {
+        topics.retain(has_id);
+        topics.iter_mut().for_each(|topic| topic.name = None);
+        body.drop_repeats(version);
+    }
 }
 
 /// The response to a request that names topics by id in a version that cannot. As in Kafka, it has no brokers, and an

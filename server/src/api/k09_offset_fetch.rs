@@ -1,7 +1,5 @@
 //! OffsetFetch: gives the committed offsets of one group, or of several from version 8 on.
 
-use std::collections::BTreeSet;
-
 use corelane_core::base::Uuid;
 use corelane_core::group::{OffsetFetch, offset_fetch_groups, offset_fetch_response};
 use corelane_core::protocol::ErrorCode;
@@ -24,10 +22,7 @@ const VERSION_WITH_TOPIC_IDS: i16 = 10;
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: OffsetFetchRequest = request.decode()?;
     let require_stable = body.require_stable;
-    let mut seen = BTreeSet::new();
-    // A request for all offsets of a group is answered only once, even if it is repeated.
     let groups = offset_fetch_groups(&body, request.version).into_iter();
-    let groups = groups.filter(|group| group.topics.is_some() || seen.insert(group.group_id.clone()));
     let fetched = each_of(groups.map(|group| fetch(services, request, group, require_stable))).await;
     request.respond(&offset_fetch_response(fetched, request.version))
 }

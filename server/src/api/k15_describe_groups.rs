@@ -4,7 +4,7 @@ use corelane_core::group::DescribeGroup;
 use corelane_core::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
-use super::{HandlerResult, answered, coordinator};
+use super::{HandlerResult, coordinator};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -15,7 +15,7 @@ const VERSION_WITH_OPERATIONS: i16 = 3;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeGroupsRequest = request.decode()?;
-    let described = answered(body.groups).map(async |group_id| {
+    let described = body.groups.into_iter().map(async |group_id| {
         let typed = DescribeGroup(group_id.clone());
         coordinator::call_if_authorized(services, request, Operation::DESCRIBE, &group_id, typed).await
     });

@@ -20,7 +20,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     let view = shard.view(request.origin);
     let context = || Box::new(coordinator::context(shard, request));
-    let lists = view.shards().map(|to| shard.call(to, ListGroups(context(), body.clone())));
+    let lists = view
+        .shards()
+        .map(|to| shard.call(to, ListGroups(context(), Box::new(body.clone()), request.account().clone())));
     let mut response = ListGroupsResponse::default();
     for list in all_of(lists.collect()).await.into_iter().flatten() {
         if response.error_code.is_none() {

@@ -10,13 +10,15 @@ use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::{TopicOverrides, describe_topic};
 use corelane_core::controller::CreatedTopic;
+use corelane_core::limits::CREATE_TOPICS_PARTITIONS_MAX;
 use corelane_core::metadata::METADATA_TOPIC_NAME;
 use corelane_core::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use corelane_core::protocol::{ApiError, ErrorCode};
+use corelane_core::protocol::{ApiError, ErrorCode, Weigh};
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
+use crate::controller::pacing::{TimeSlice, extract_if};
 use crate::quota::changes;
 use crate::request::Request;
 use crate::security::{Access, repeated};
@@ -31,7 +33,13 @@ const VERSION_WITH_QUOTA: i16 = 6;
 const VERSION_WITH_DETAILS: i16 = 5;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let topics = create(services, request, request.decode()?).await;
+    let body: CreateTopicsRequest = request.decode()?;
+    if request.version >= VERSION_WITH_DETAILS {
+        // The result for each new topic lists all settings.
+        let created_max = body.topics.len().min(CREATE_TOPICS_PARTITIONS_MAX);
+        request.reserve(created_max * configs(&services.shard, &TopicOverrides::default()).heap_bytes())?;
+    }
+    let topics = create(services, request, body).await;
     request.respond(&CreateTopicsResponse { topics, ..Default::default() })
 }
 
@@ -47,13 +55,15 @@ pub(super) async fn create<S: ShardSys>(
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
     let access = services.security.access(request);
-    let mut rejected = take_denied(&access, &mut body);
+    let mut rejected = take_denied(&shard.sys, &access, &mut body).await;
     rejected.extend(take_throttled(services, request, &mut body).await);
     let mut topics = match shard.call(shard.sys.control(), CreateTopics(body.clone())).await {
         Ok(answers) => {
             let by_name = body.topics.iter().map(|topic| (&*topic.name, topic)).collect_map();
             let mut topics = Vec::with_capacity(answers.len());
+            let mut slice = TimeSlice::begin(&shard.sys);
             for (name, outcome) in answers {
+                slice.renew(&shard.sys).await;
                 let unopened = match &outcome {
                     Ok(created) if !body.validate_only && !shard.is_control() => unopened_logs(shard, created.id).await,
                     _ => 0,
@@ -124,18 +134,22 @@ pub(super) async fn create<S: ShardSys>(
 }
 
 /// Removes the topics that the client may not create, and returns their results.
-fn take_denied(access: &Access<'_>, body: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
+async fn take_denied(
+    sys: &impl ShardSys,
+    access: &Access<'_>,
+    body: &mut CreateTopicsRequest,
+) -> Vec<CreatableTopicResult> {
     if !access.has_authorizer() || access.has_cluster(Operation::CREATE) {
         return Vec::new();
     }
     // A topic that is named twice, or whose name is the metadata log's, gets its own error.
     let repeated = repeated(body.topics.iter().map(|topic| topic.name.clone()));
-    let denied = body.topics.extract_if(.., |topic| {
+    let denied = extract_if(sys, &mut body.topics, |topic| {
         let is_odd = *topic.name == *METADATA_TOPIC_NAME || repeated.contains(&topic.name);
         !is_odd && access.topic(Operation::CREATE, &topic.name).is_err()
     });
     let error = ApiError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Authorization failed.");
-    denied.map(|topic| refused(topic.name.to_string(), &error)).collect()
+    denied.await.into_iter().map(|topic| refused(topic.name.to_string(), &error)).collect()
 }
 
 /// Removes the topics that exceed the client's quota, and returns their results. Topics that cannot be created do not

@@ -7,6 +7,7 @@ use corelane_core::protocol::messages::{DeleteTopicsRequest, DeleteTopicsRespons
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
+use crate::controller::pacing::extract_if;
 use crate::quota::changes;
 use crate::request::Request;
 use crate::security::repeated;
@@ -31,7 +32,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     };
     let mut rejected = Vec::new();
     if shard.settings.config.delete_topics {
-        rejected = take_denied(services, request, &mut unwanted);
+        rejected = take_denied(services, request, &mut unwanted).await;
         rejected.extend(take_throttled(services, request, &mut unwanted).await);
     }
     let failed = |code: ErrorCode, why: &str| {
@@ -67,7 +68,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 
 /// Removes the topics that the client may not delete, and returns their results. A client that may not even describe a
 /// topic does not learn the name that belongs to an id.
-fn take_denied<S: ShardSys>(
+async fn take_denied<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
     unwanted: &mut Vec<(Option<String>, Uuid)>,
@@ -79,7 +80,7 @@ fn take_denied<S: ShardSys>(
     let catalog = services.shard.catalog();
     // A topic that is named twice, or in two ways, gets its own error.
     let repeated = repeated(unwanted.iter().cloned());
-    let denied = unwanted.extract_if(.., |topic| {
+    let denied = extract_if(&services.shard.sys, unwanted, |topic| {
         let by_id = catalog.topic_by_id(topic.1).map(|known| known.image.name.to_string());
         let is_odd = repeated.contains(topic) || topic.0.is_some() == (topic.1 != Uuid::ZERO);
         if is_odd {
@@ -94,7 +95,7 @@ fn take_denied<S: ShardSys>(
         }
         is_denied
     });
-    let refused = denied.map(|(name, topic_id)| {
+    let refused = denied.await.into_iter().map(|(name, topic_id)| {
         let (error_code, message) = match name {
             None if catalog.topic_by_id(topic_id).is_none() => {
                 (ErrorCode::UNKNOWN_TOPIC_ID, "This server does not host this topic ID.")

@@ -30,6 +30,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         }
         Err(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
     };
+    let code = transactions::abortable(code, request.version);
     let error_code = transactions::known_fence(code, request.version, VERSION_WITH_FENCE);
     request.respond(&AddOffsetsToTxnResponse { error_code, ..Default::default() })
 }

@@ -8,7 +8,7 @@ use corelane_core::protocol::messages::txn_offset_commit_response::{
 use corelane_core::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, coordinator};
+use super::{HandlerResult, coordinator, transactions};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -46,6 +46,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let group_id = body.group_id.clone();
         coordinator::call(&services.shard, request, &group_id, body).await
     };
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.error_code = transactions::abortable(partition.error_code, request.version);
+    }
     coordinator::add_topics(
         &mut response.topics,
         unknown,

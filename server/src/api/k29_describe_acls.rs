@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::protocol::Weigh;
 use corelane_core::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use corelane_core::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use corelane_core::security::acl::{AclFilter, Operation, PatternType, Permission, ResourceType};
 
 use super::{HandlerResult, acls};
+use crate::controller::pacing::TimeSlice;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -33,13 +35,27 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     let catalog = services.shard.catalog();
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
-    for (_, acl) in catalog.image.acls.iter().filter(|(_, acl)| filter.selects(acl)) {
-        resources.entry((acl.resource_type, &acl.resource_name, acl.pattern_type)).or_default().push(AclDescription {
+    let mut slice = TimeSlice::begin(&services.shard.sys);
+    for (_, acl) in catalog.image.acls.iter() {
+        slice.renew(&services.shard.sys).await;
+        if !filter.selects(acl) {
+            continue;
+        }
+        let described = AclDescription {
             principal: acl.principal.clone(),
             host: acl.host.clone(),
             operation: acl.operation.0,
             permission_type: acl.permission.0,
-        });
+        };
+        let acls = resources.entry((acl.resource_type, &acl.resource_name, acl.pattern_type)).or_default();
+        let resource_bytes =
+            if acls.is_empty() { size_of::<DescribeAclsResource>() + acl.resource_name.len() } else { 0 };
+        if !request.account().charge(resource_bytes + described.weight_bytes()) {
+            break;
+        }
+        // Most resources have one or two ACLs, and a vector would begin with room for four.
+        acls.reserve_exact(usize::from(acls.len() < 2));
+        acls.push(described);
     }
     let resources = resources.into_iter().map(|((resource_type, name, pattern_type), acls)| DescribeAclsResource {
         resource_type: resource_type.0,

@@ -2,21 +2,24 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use corelane_core::config::{
     ConfigRow, ConfigSource, describe_all_brokers, describe_broker, describe_client_metrics, describe_group,
     describe_topic,
 };
+use corelane_core::limits::DESCRIBED_AT_ONCE_MAX;
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind};
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use corelane_core::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::protocol::wire::{EncodeError, Writer};
+use corelane_core::protocol::{ErrorCode, KafkaString, Message};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, without_repeats};
-use crate::request::Request;
+use super::HandlerResult;
+use crate::request::{Request, ServeError};
 use crate::security::words;
 use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
@@ -28,13 +31,12 @@ const BROKER_LOGGER: i8 = 8;
 const LOGGER_SOURCE: i8 = 6;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
+const VERSION_FLEXIBLE: i16 = 4;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let mut body: DescribeConfigsRequest = request.decode()?;
-    let mut is_answered = without_repeats();
-    body.resources.retain(|resource| is_answered((resource.resource_type, resource.resource_name.clone())));
+    let body: DescribeConfigsRequest = request.decode()?;
     let access = services.security.access(request);
-    let results = body.resources.iter().map(|resource| {
+    let describe = |resource: &DescribeConfigsResource| {
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         if let Err(error_code) = access.configs(Operation::DESCRIBE_CONFIGS, ConfigResourceKind(kind), name) {
             return DescribeConfigsResult {
@@ -59,8 +61,43 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             resource_name: resource.resource_name.clone(),
             configs: rows.into_iter().map(|row| config(row, body.include_synonyms, request.version)).collect(),
         }
-    });
-    request.respond(&DescribeConfigsResponse { results: results.collect(), ..Default::default() })
+    };
+    // Tools ask for the settings of all topics at once. Encoded, they take a fifth of the memory.
+    let mut response = request.encode_header(request.version)?;
+    write_head(&mut response, body.resources.len(), request.version).map_err(ServeError::Encode)?;
+    for resources in body.resources.chunks(DESCRIBED_AT_ONCE_MAX) {
+        let mut results = Vec::new();
+        for resource in resources {
+            let result = encode(describe(resource), request.version).map_err(ServeError::Encode)?;
+            request.charge(result.len())?;
+            results.push(result);
+        }
+        response.splice(&results.concat().into());
+        if resources.len() == DESCRIBED_AT_ONCE_MAX {
+            services.shard.sys.yield_now().await;
+        }
+    }
+    response.raw(tail(request.version));
+    request.frame(response)
+}
+
+/// Writes the fields before the results: the throttle time, and their count.
+fn write_head(writer: &mut Writer, count: usize, version: i16) -> Result<(), EncodeError> {
+    writer.i32(0);
+    writer.array_length(count, version >= VERSION_FLEXIBLE)
+}
+
+/// The bytes after the results: no tagged fields.
+fn tail(version: i16) -> &'static [u8] {
+    if version >= VERSION_FLEXIBLE { &[0] } else { &[] }
+}
+
+fn encode(result: DescribeConfigsResult, version: i16) -> Result<Bytes, EncodeError> {
+    let (mut head, mut whole) = (Writer::new(), Writer::new());
+    write_head(&mut head, 1, version)?;
+    DescribeConfigsResponse { results: vec![result], throttle_time_ms: 0 }.encode(&mut whole, version)?;
+    let end = whole.len() - tail(version).len();
+    Ok(whole.into_bytes().slice(head.len()..end))
 }
 
 /// Loggers and their levels (KIP-412).

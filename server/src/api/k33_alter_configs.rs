@@ -13,6 +13,7 @@ use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
 use super::{HandlerResult, forwarded, renewal};
+use crate::controller::pacing::TimeSlice;
 use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
@@ -23,12 +24,15 @@ use crate::shard::{Shard, ShardSys};
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterConfigsRequest = request.decode()?;
     let shard = &services.shard;
-    let mut denied = denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+    let mut denied =
+        denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name))).await;
+    let mut slice = TimeSlice::begin(&shard.sys);
     for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
+        slice.renew(&shard.sys).await;
         let set = resource.configs.iter().map(|config| (&*config.name, ConfigOperation::Set(config.value.as_deref())));
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
-        *denied = renewal::store_error(shard, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
+        *denied = renewal::change_error(shard, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
@@ -69,21 +73,22 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 }
 
 /// Returns an error for each resource whose settings the client may not change. Authorization comes before validation.
-pub(super) fn denied<'a, S: ShardSys>(
+pub(super) async fn denied<'a, S: ShardSys>(
     services: &Services<S>,
     request: &Request,
     resources: impl Iterator<Item = (i8, &'a str)>,
 ) -> Vec<Option<(ErrorCode, Option<KafkaString>)>> {
     let access = services.security.access(request);
-    let denied = resources.map(|(kind, name)| {
+    let (mut denied, mut slice) = (Vec::new(), TimeSlice::begin(&services.shard.sys));
+    for (kind, name) in resources {
+        slice.renew(&services.shard.sys).await;
         let kind = ConfigResourceKind(kind);
         // Kafka asks for this right before it changes the loggers of a controller.
         let is_of_controller = kind == ConfigResourceKind::BROKER_LOGGER && services.shard.is_control();
         let operation = if is_of_controller { Operation::CLUSTER_ACTION } else { Operation::ALTER_CONFIGS };
-        let code = access.configs(operation, kind, name).err()?;
-        Some((code, Some(words(code).into())))
-    });
-    denied.collect()
+        denied.push(access.configs(operation, kind, name).err().map(|code| (code, Some(words(code).into()))));
+    }
+    denied
 }
 
 /// Logs accepted settings that do nothing here. The protocol has no field for a notice. The broker that forwards a

@@ -49,7 +49,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     let directories = start.directories.0.iter().zip(topics).filter(|(directory, _)| directory.has_partitions);
     let results = all_of(directories.map(|(directory, topics)| describe(shard, directory, topics)).collect()).await;
-    request.respond(&DescribeLogDirsResponse { results, ..Default::default() })
+    request.respond(&DescribeLogDirsResponse { results: request.collect(results.into_iter()), ..Default::default() })
 }
 
 async fn describe<S: ShardSys>(

@@ -8,6 +8,7 @@ use corelane_core::protocol::messages::{CreatePartitionsRequest, CreatePartition
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
+use crate::controller::pacing::extract_if;
 use crate::quota::changes;
 use crate::request::Request;
 use crate::security::{Access, repeated};
@@ -24,7 +25,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     for assignment in body.topics.iter_mut().filter_map(|topic| topic.assignments.as_mut()).flatten() {
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
-    let denied = take_denied(&services.security.access(request), &mut body);
+    let denied = take_denied(&services.shard.sys, &services.security.access(request), &mut body).await;
     let too_much = take_throttled(services, request, &mut body).await;
     let mut results: Vec<CreatePartitionsTopicResult> =
         match services.shard.call(services.shard.sys.control(), CreatePartitions(body.clone())).await {
@@ -60,7 +61,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 }
 
 /// Removes the topics that the client may not change.
-fn take_denied(access: &Access<'_>, body: &mut CreatePartitionsRequest) -> Vec<CreatePartitionsTopic> {
+async fn take_denied(
+    sys: &impl ShardSys,
+    access: &Access<'_>,
+    body: &mut CreatePartitionsRequest,
+) -> Vec<CreatePartitionsTopic> {
     if !access.has_authorizer() {
         return Vec::new();
     }
@@ -69,7 +74,7 @@ fn take_denied(access: &Access<'_>, body: &mut CreatePartitionsRequest) -> Vec<C
     let is_denied = |topic: &mut CreatePartitionsTopic| {
         !repeated.contains(&topic.name) && access.topic(Operation::ALTER, &topic.name).is_err()
     };
-    body.topics.extract_if(.., is_denied).collect()
+    extract_if(sys, &mut body.topics, is_denied).await
 }
 
 /// Removes the topics whose new partitions exceed the client's quota, and returns their results. Topics that fail

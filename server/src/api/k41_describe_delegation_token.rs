@@ -44,7 +44,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 || access.lists(ResourceType::DELEGATION_TOKEN, &token.token_id)
                 || access.tokens_of(Operation::DESCRIBE_TOKENS, &token.owner).is_ok())
     });
-    let tokens = tokens.map(|token| described(token, &rules, request.version)).collect();
+    let tokens = request.collect(tokens.map(|token| described(token, &rules, request.version)));
     request.respond(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
 }
 

@@ -1,7 +1,5 @@
 //! DeleteGroups: deletes groups without members, and their offsets.
 
-use std::collections::BTreeSet;
-
 use corelane_core::group::DeleteGroup;
 use corelane_core::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use corelane_core::security::acl::Operation;
@@ -14,10 +12,7 @@ use crate::task_sync::each_of;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DeleteGroupsRequest = request.decode()?;
-    // As in Kafka, a group that is named several times has one result.
-    let mut seen = BTreeSet::new();
-    let named = body.groups_names.into_iter().filter(|group_id| seen.insert(group_id.clone()));
-    let deleted = named.map(async |group_id| {
+    let deleted = body.groups_names.into_iter().map(async |group_id| {
         let typed = DeleteGroup(group_id.clone());
         coordinator::call_if_authorized(services, request, Operation::DELETE, &group_id, typed).await
     });

@@ -11,6 +11,7 @@ use corelane_core::protocol::messages::{IncrementalAlterConfigsRequest, Incremen
 
 use super::k33_alter_configs::{denied, in_order, log_idle, name_node, outcomes};
 use super::{HandlerResult, forwarded, renewal};
+use crate::controller::pacing::TimeSlice;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -19,14 +20,17 @@ use crate::shard::calls::IncrementalAlterConfigs;
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: IncrementalAlterConfigsRequest = request.decode()?;
     let shard = &services.shard;
-    let mut denied = denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+    let mut denied =
+        denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name))).await;
+    let mut slice = TimeSlice::begin(&shard.sys);
     for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
+        slice.renew(&shard.sys).await;
         let changes = resource.configs.iter().map(|config| {
             (&*config.name, ConfigOperation::from_number(config.config_operation, config.value.as_deref()))
         });
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
-        *denied = renewal::store_error(shard, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
+        *denied = renewal::change_error(shard, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);

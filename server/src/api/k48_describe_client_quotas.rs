@@ -35,16 +35,15 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             ..Default::default()
         },
         None => {
-            let entries = entries(&body, &services.shard.catalog().image.quotas);
+            let entries = request.collect(entries(&body, &services.shard.catalog().image.quotas));
             DescribeClientQuotasResponse { entries: Some(entries), ..Default::default() }
         }
     };
     request.respond(&response)
 }
 
-fn entries(body: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> Vec<EntryData> {
-    let mut entries = Vec::new();
-    for (entity, values) in quotas.iter() {
+fn entries(body: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> impl Iterator<Item = EntryData> {
+    quotas.iter().filter_map(|(entity, values)| {
         let entity: Vec<(KafkaString, Option<KafkaString>)> = entity.parts().collect();
         let is_selected = body.components.iter().all(|component| {
             entity.iter().any(|(kind, name)| {
@@ -52,13 +51,12 @@ fn entries(body: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> Vec<Ent
                 *kind == component.entity_type && (component.match_type == SPECIFIED || *name == component.r#match)
             })
         });
-        if is_selected && (!body.strict || entity.len() == body.components.len()) {
+        (is_selected && (!body.strict || entity.len() == body.components.len())).then(|| {
             let part = |(entity_type, entity_name)| EntityData { entity_type, entity_name };
             let values = values.iter().map(|(key, value)| ValueData { key: key.clone(), value: *value });
-            entries.push(EntryData { entity: entity.into_iter().map(part).collect(), values: values.collect() });
-        }
-    }
-    entries
+            EntryData { entity: entity.into_iter().map(part).collect(), values: values.collect() }
+        })
+    })
 }
 
 /// The error for a wrong filter, with Kafka's message.

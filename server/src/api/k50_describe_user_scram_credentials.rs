@@ -58,5 +58,5 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             ..Default::default()
         }
     });
-    request.respond(&DescribeUserScramCredentialsResponse { results: results.collect(), ..Default::default() })
+    request.respond(&DescribeUserScramCredentialsResponse { results: request.collect(results), ..Default::default() })
 }

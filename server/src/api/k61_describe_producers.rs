@@ -1,7 +1,5 @@
 //! DescribeProducers: lists the producers that have written to partitions lately.
 
-use std::collections::BTreeMap;
-
 use corelane_core::base::Offset;
 use corelane_core::metadata::{check_topic_name, quoted};
 use corelane_core::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
@@ -9,8 +7,8 @@ use corelane_core::protocol::messages::{DescribeProducersRequest, DescribeProduc
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
+use super::HandlerResult;
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, without_repeats};
 use crate::catalog::Catalog;
 use crate::request::Request;
 use crate::security::words;
@@ -22,17 +20,11 @@ use crate::storage::transactions::producers::ActiveProducer;
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let mut body: DescribeProducersRequest = request.decode()?;
+    let body: DescribeProducersRequest = request.decode()?;
     let shard = &services.shard;
-    let (mut is_answered, mut numbers) = (without_repeats(), BTreeMap::new());
-    for (position, topic) in body.topics.iter_mut().enumerate() {
-        // A number stands for the name, so that a long one is not compared for each partition.
-        let number = *numbers.entry(topic.name.clone()).or_insert(position);
-        topic.partition_indexes.retain(|index| is_answered((number, *index)));
-    }
     let catalog = shard.catalog();
     let named = body.topics.iter().map(|topic| (&topic.name, topic.partition_indexes.iter().map(|index| (*index, ()))));
-    let call = |owner, keys| shard.call(owner, Producers(keys));
+    let call = |owner, keys| shard.call(owner, Producers(keys, request.account().clone()));
     let access = services.security.access(request);
     let may_see = |topic: &str| match check_topic_name(topic) {
         Ok(()) => access.topic(Operation::READ, topic),

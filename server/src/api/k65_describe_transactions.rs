@@ -1,11 +1,12 @@
 //! DescribeTransactions: describes the state of transactional ids (KIP-664).
 
+use corelane_core::protocol::Weigh;
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 use corelane_core::transaction::DescribeTransaction;
 
-use super::{HandlerResult, answered, transactions};
+use super::{HandlerResult, transactions};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -14,15 +15,17 @@ use crate::task_sync::each_of;
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeTransactionsRequest = request.decode()?;
     let access = &services.security.access(request);
-    let described = answered(body.transactional_ids).map(async |transactional_id| {
-        if let Err(error_code) = access.transactional_id(Operation::DESCRIBE, &transactional_id) {
-            return TransactionState { error_code, transactional_id, ..Default::default() };
-        }
-        let typed = DescribeTransaction(transactional_id.clone());
-        let mut state = transactions::call(services, request, &transactional_id, typed).await;
-        state.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.topic));
-        state
-    });
+    let described =
+        body.transactional_ids.into_iter().take_while(|_| request.account().is_open()).map(async |transactional_id| {
+            if let Err(error_code) = access.transactional_id(Operation::DESCRIBE, &transactional_id) {
+                return TransactionState { error_code, transactional_id, ..Default::default() };
+            }
+            let typed = DescribeTransaction(transactional_id.clone());
+            let mut state = transactions::call(services, request, &transactional_id, typed).await;
+            state.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.topic));
+            request.account().charge(state.weight_bytes());
+            state
+        });
     let transaction_states = each_of(described).await;
     request.respond(&DescribeTransactionsResponse { transaction_states, ..Default::default() })
 }

@@ -47,7 +47,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         return request.respond(&response);
     }
     let view = shard.view(request.origin);
-    let lists = view.shards().map(|to| shard.call(to, ListTransactions(filter.clone())));
+    let lists =
+        view.shards().map(|to| shard.call(to, ListTransactions(Box::new(filter.clone()), request.account().clone())));
     for list in all_of(lists.collect()).await {
         match list {
             Ok(list) => response.transaction_states.extend(list),

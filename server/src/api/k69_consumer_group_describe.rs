@@ -7,7 +7,7 @@ use corelane_core::protocol::messages::consumer_group_describe_response::Describ
 use corelane_core::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
-use super::{HandlerResult, answered, coordinator};
+use super::{HandlerResult, coordinator};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -17,7 +17,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let body: ConsumerGroupDescribeRequest = request.decode()?;
     let is_served = coordinator::has_consumer_protocol(&services.shard.catalog());
     let access = &services.security.access(request);
-    let described = answered(body.group_ids).map(async |group_id| {
+    let described = body.group_ids.into_iter().map(async |group_id| {
         let refused =
             |code: ErrorCode| DescribedGroup { error_code: code, group_id: group_id.clone(), ..Default::default() };
         if group_id.is_empty() {

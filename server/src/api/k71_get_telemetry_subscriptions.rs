@@ -27,13 +27,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Uuid::ZERO => Uuid::from_random(shard.random_bits()),
         known => known,
     };
-    let (client, now) = (telemetry::client(request, instance), shard.sys.now());
-    let (wanted, recorded) = {
-        let mut clients = services.metrics.telemetry_clients.borrow_mut();
-        let wanted = clients.wanted(&client, &shard.catalog().image);
-        let recorded = clients.on_subscription_request(instance, &wanted, now);
-        (wanted, recorded)
-    };
+    let now = shard.sys.now();
+    let wanted = telemetry::wanted(services, telemetry::client(request, instance)).await;
+    let recorded = services.metrics.telemetry_clients.borrow_mut().on_subscription_request(instance, &wanted, now);
     if let Err(error_code) = recorded {
         return refuse(error_code);
     }

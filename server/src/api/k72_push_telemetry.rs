@@ -12,11 +12,15 @@ use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let push: PushTelemetryRequest = request.decode()?;
-    let error_code = take(services, request, push).err().unwrap_or(ErrorCode::NONE);
+    let error_code = take(services, request, push).await.err().unwrap_or(ErrorCode::NONE);
     request.respond(&PushTelemetryResponse { error_code, ..Default::default() })
 }
 
-fn take<S: ShardSys>(services: &Services<S>, request: &Request, push: PushTelemetryRequest) -> Result<(), ErrorCode> {
+async fn take<S: ShardSys>(
+    services: &Services<S>,
+    request: &Request,
+    push: PushTelemetryRequest,
+) -> Result<(), ErrorCode> {
     let shard = &services.shard;
     let queries = services.metrics.telemetry().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
     if push.client_instance_id == Uuid::ZERO {
@@ -24,9 +28,10 @@ fn take<S: ShardSys>(services: &Services<S>, request: &Request, push: PushTeleme
     }
     let client = telemetry::client(request, push.client_instance_id);
     let bytes_max = telemetry::bytes_max(shard);
-    let mut clients = services.metrics.telemetry_clients.borrow_mut();
-    let wanted = clients.wanted(&client, &shard.catalog().image);
-    let codec = clients.on_push(&push, &wanted, bytes_max, shard.sys.now())?;
+    // The time of the search must not make the next push seem early.
+    let now = shard.sys.now();
+    let wanted = telemetry::wanted(services, client.clone()).await;
+    let codec = services.metrics.telemetry_clients.borrow_mut().on_push(&push, &wanted, bytes_max, now)?;
     if push.metrics.is_empty() || wanted.metrics.is_empty() {
         return Ok(());
     }

@@ -41,17 +41,19 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let catalog = services.shard.catalog();
     let mut config_resources = Vec::new();
     for kind in KINDS.into_iter().filter(|kind| wanted.contains(kind)) {
-        let mut list = |name: &str| {
-            config_resources.push(ConfigResource { resource_name: name.to_owned().into(), resource_type: kind.0 });
+        let mut list = |names: &mut dyn Iterator<Item = &str>| {
+            let resource = |name: &str| ConfigResource { resource_name: name.to_owned().into(), resource_type: kind.0 };
+            config_resources.extend(request.collect(names.map(resource)));
         };
         match kind {
-            ConfigResourceKind::TOPIC => catalog.topics().for_each(|topic| list(&topic.image.name)),
+            ConfigResourceKind::TOPIC => list(&mut catalog.topics().map(|topic| &*topic.image.name)),
             ConfigResourceKind::BROKER | ConfigResourceKind::BROKER_LOGGER => {
-                list(&services.shard.view(request.origin).this_broker().to_string());
+                let id = services.shard.view(request.origin).this_broker().to_string();
+                list(&mut std::iter::once(&*id));
             }
             kind => {
                 let set = catalog.image.other_configs().map(|(resource, _)| resource);
-                set.filter(|resource| resource.kind == kind).for_each(|resource| list(&resource.name));
+                list(&mut set.filter(|resource| resource.kind == kind).map(|resource| &*resource.name));
             }
         }
     }

@@ -67,6 +67,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         topic_authorized_operations: i32::MIN,
         ..Default::default()
     }));
+    let topics = request.collect(topics.into_iter());
     request.respond(&DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() })
 }
 

@@ -6,7 +6,7 @@ use corelane_core::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDes
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::{Operation, ResourceType};
 
-use super::{HandlerResult, answered, coordinator};
+use super::{HandlerResult, coordinator};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -15,7 +15,7 @@ use crate::task_sync::each_of;
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ShareGroupDescribeRequest = request.decode()?;
     let access = &services.security.access(request);
-    let described = answered(body.group_ids).map(async |group_id| {
+    let described = body.group_ids.into_iter().map(async |group_id| {
         let refused = |error_code| DescribedGroup { error_code, group_id: group_id.clone(), ..Default::default() };
         let explained =
             |error: ApiError| DescribedGroup { error_message: Some(error.message.into()), ..refused(error.code) };

@@ -15,12 +15,11 @@ use corelane_core::share::partition::AcquiredRange;
 
 use super::HandlerResult;
 use super::k01_records::FILE_BYTES_MIN;
-use super::k01_response::frame_with_files;
+use super::k01_response::respond_with_files;
 use super::metadata_fields::{Broker, leading_brokers};
 use super::share_requests::{NO_LEADER, error_fields, leader_hint};
 use crate::request::Request;
 use crate::request::memory_budget::ResponseMemory;
-use crate::request::response::Response;
 use crate::services::Services;
 use crate::shard::share_calls::Acquired;
 use crate::shard::{Shard, ShardSys};
@@ -76,7 +75,7 @@ impl<File> Rows<File> {
 
 /// Copies small ranges into the response while the shard's budget lasts, as Fetch does.
 pub(super) async fn read_records<S: ShardSys>(services: &Services<S>, rows: &mut Rows<S::File>) -> ResponseMemory {
-    let (mut memory, mut copied) = (services.fetches.response_budget.reserve_up_to(rows.record_bytes()), 0);
+    let (mut memory, mut copied) = (services.shard.response_budget.reserve_up_to(rows.record_bytes()), 0);
     for row in rows.0.values_mut().filter(|row| row.error.is_none()) {
         let Some(acquired) = &row.acquired else { continue };
         let bytes = usize::try_from(acquired.bytes).unwrap_or(usize::MAX);
@@ -125,7 +124,7 @@ pub(super) fn respond<S: ShardSys>(
         .map(|Broker { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack })
         .collect();
     let response = ShareFetchResponse { acquisition_lock_timeout_ms, responses, node_endpoints, ..Default::default() };
-    Ok(Response::Frame(frame_with_files(request, &response, files)?, memory))
+    respond_with_files(request, &response, files, memory.unwrap_or_else(|| shard.response_budget.reserve_up_to(0)))
 }
 
 fn partition_data<File>(key: PartitionKey, row: Row<File>, (leader_id, leader_epoch): (i32, i32)) -> PartitionData {

@@ -6,12 +6,10 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use bytes::Bytes;
 use corelane_core::compact::CompactCollect;
 use corelane_core::group::{StreamsHeartbeatAnswer, topology_topics};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_core::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbeatRequest};
-use corelane_core::protocol::wire::Reader;
 use corelane_core::protocol::{ApiError, ApiKey, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
@@ -90,15 +88,7 @@ fn begin_creation<S: ShardSys>(
     let failures = services.streams_topics.borrow().failures(missing);
     let topics = services.streams_topics.borrow_mut().begin(services.shard.sys.now(), missing);
     if !topics.is_empty() {
-        let as_client = Request {
-            key: ApiKey::CreateTopics,
-            version: CREATE_TOPICS_VERSION,
-            client_id: request.client_id.as_deref().map(KafkaString::copied),
-            peer: Rc::clone(&request.peer),
-            meter: request.meter.clone(),
-            body: Reader::new(Bytes::new()),
-            ..*request
-        };
+        let as_client = request.implied(ApiKey::CreateTopics, CREATE_TOPICS_VERSION);
         let retry_ms = RETRY_INTERVALS * u64::from(answer.response.heartbeat_interval_ms.unsigned_abs());
         services.shard.sys.spawn("streams topics", create(Rc::clone(services), as_client, topics, retry_ms));
     }

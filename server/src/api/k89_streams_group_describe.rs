@@ -9,7 +9,7 @@ use corelane_core::protocol::messages::{StreamsGroupDescribeRequest, StreamsGrou
 use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::k88_streams_group_heartbeat::check_enabled;
-use super::{HandlerResult, answered, coordinator};
+use super::{HandlerResult, coordinator};
 use crate::request::Request;
 use crate::security::Access;
 use crate::services::Services;
@@ -23,7 +23,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let body: StreamsGroupDescribeRequest = request.decode()?;
     let enabled = &check_enabled(&services.shard.catalog());
     let access = &services.security.access(request);
-    let described = answered(body.group_ids).map(async |group_id| {
+    let described = body.group_ids.into_iter().map(async |group_id| {
         let refused = |error_code| DescribedGroup { error_code, group_id: group_id.clone(), ..Default::default() };
         if let Err(error) = enabled {
             return DescribedGroup { error_message: Some(error.message.clone().into()), ..refused(error.code) };

@@ -21,7 +21,7 @@ use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 use corelane_core::share::state::{StatePartition, Summary, standard_message};
 
-use super::{HandlerResult, coordinator, without_repeats};
+use super::{HandlerResult, coordinator};
 use crate::inter_node::retries::Retries;
 use crate::request::Request;
 use crate::services::Services;
@@ -33,9 +33,8 @@ const VERSION_WITH_LAG: i16 = 1;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeShareGroupOffsetsRequest = request.decode()?;
-    let mut is_answered = without_repeats();
-    let named = body.groups.into_iter().filter(|group| group.topics.is_some() || is_answered(group.group_id.clone()));
-    let mut groups = each_of(named.map(|group| list_partitions(services, request, group))).await;
+    let mut groups = each_of(body.groups.into_iter().map(|group| list_partitions(services, request, group))).await;
+    request.reserve(0)?;
     // Each group queries many partitions at once, so the groups take turns. They share the time for retries.
     let retries = services.coordination.share_state.retries();
     let mut summaries = Vec::with_capacity(groups.len());
@@ -74,7 +73,7 @@ async fn list_partitions<S: ShardSys>(services: &Services<S>, request: &Request,
             Ok(()) => blank(catalog.image.topic_id(&topic.topic_name).unwrap_or(Uuid::ZERO), topic, ErrorCode::NONE),
             Err(code) => blank(Uuid::ZERO, topic, code),
         });
-        return ResponseGroup { topics: topics.collect(), ..response };
+        return ResponseGroup { topics: request.collect(topics), ..response };
     }
     let all = match coordinator::call(&services.shard, request, group_id, ListStatePartitions(group_id.clone())).await {
         Ok(all) => all,
@@ -90,7 +89,7 @@ async fn list_partitions<S: ShardSys>(services: &Services<S>, request: &Request,
             ErrorCode::NONE,
         ))
     });
-    ResponseGroup { topics: topics.collect(), ..response }
+    ResponseGroup { topics: request.collect(topics), ..response }
 }
 
 fn blank(topic_id: TopicId, topic: RequestTopic, error_code: ErrorCode) -> ResponseTopic {

@@ -12,7 +12,7 @@ use corelane_core::protocol::messages::alter_share_group_offsets_response::{
 use corelane_core::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
-use corelane_core::share::state::{StatePartition, refusal, standard_message};
+use corelane_core::share::state::{StatePartition, check_key_bytes, refusal, standard_message};
 
 use super::{HandlerResult, coordinator};
 use crate::request::Request;
@@ -59,6 +59,7 @@ async fn alter<S: ShardSys>(
         });
         topics.push(ResponseTopic { partitions: partitions.collect(), topic_name: topic.topic_name, topic_id });
     }
+    check_key_bytes(&body.group_id, starts.len())?;
     let reset = ChangeOffsets { group_id: body.group_id.clone(), change: OffsetsChange::Reset(starts) };
     let failures = coordinator::call(&services.shard, request, &body.group_id, reset).await?;
     for topic in &mut topics {

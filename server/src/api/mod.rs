@@ -98,21 +98,20 @@ mod share_state;
 mod telemetry;
 mod transactions;
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::limits::REPEATS_ANSWERED_MAX;
-use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
     BrokerRegistrationRequest, ControllerRegistrationRequest, DeleteShareGroupStateRequest,
     InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
     WriteShareGroupStateRequest,
 };
+use corelane_core::protocol::{ApiError, ApiKey};
 
-use self::controller_listener::{k58_envelope, members, quorum};
+use self::controller_listener::{admission, k58_envelope, members, quorum};
+pub(crate) use self::forwarded::goes_to_controllers;
 use crate::request::peer::Peer;
 use crate::request::response::{Response, Serving};
 use crate::request::{HeaderError, Request, ServeError, response_or_close};
@@ -277,13 +276,30 @@ pub(crate) fn serve<S: ShardSys>(services: Rc<Services<S>>, request: Request) ->
 
 fn handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
     if services.shard.is_control() {
-        return handle_as_controller(services, request);
+        return admission::admit(services, request);
+    }
+    if goes_to_controllers(&services.shard, request.key)
+        && let Some(error) = admission::size_error(&request, forwarded::bytes_max(&services.shard, &request))
+    {
+        return reject(services, request, error);
     }
     let goes_on = forwarded::is_forwarded(request.key) && !forwarded::is_checked_here(request.key);
     if forwarded::OF_CONTROLLERS.contains(&request.key) || (goes_on && services.shard.forwards_changes()) {
-        return Box::pin(async move { response_or_close(forwarded::serve(&services, &request).await, request) });
+        return Box::pin(async move {
+            match forwarded::serve(&services, &request).await {
+                // Only the handler knows the type of the response.
+                Err(ServeError::Abandoned(error)) => reject(services, request, *error).await,
+                answered => response_or_close(answered, request),
+            }
+        });
     }
     handle_as_broker(services, request)
+}
+
+/// Answers a request for the controllers with an error.
+fn reject<S: ShardSys>(services: Rc<Services<S>>, request: Request, error: ApiError) -> Serving<S> {
+    let request = request.rejected(error, services.shard.settings.request_bytes_max());
+    handle_as_controller(services, request)
 }
 
 /// Decodes the header of a frame.
@@ -291,7 +307,7 @@ fn handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S
 /// # Errors
 /// The request is malformed or is not served, so the connection must be closed.
 pub(crate) fn parse<S: ShardSys>(frame: Bytes, peer: &Rc<Peer>, shard: &Shard<S>) -> Result<Request, HeaderError> {
-    Request::parse(frame, peer, |key| served_versions(shard, key))
+    Request::parse(frame, peer, &shard.response_budget, |key| served_versions(shard, key))
 }
 
 /// Whether the version of an ApiVersions request is served. Other APIs do not get past [`parse`] in other versions.
@@ -310,23 +326,6 @@ fn served<S: ShardSys>(shard: &Shard<S>) -> impl Iterator<Item = (ApiKey, RangeI
 
 fn served_versions<S: ShardSys>(shard: &Shard<S>, key: ApiKey) -> Option<RangeInclusive<i16>> {
     served(shard).find_map(|(served, versions)| (served == key).then_some(versions))
-}
-
-/// Returns a filter that limits how many repeated names of a request are answered. A name has a few bytes, and its
-/// result may take thousands of times as many.
-fn without_repeats<T: Ord>() -> impl FnMut(T) -> bool {
-    let (mut seen, mut repeats) = (BTreeSet::new(), 0);
-    move |name| {
-        let is_new = seen.insert(name);
-        repeats += usize::from(!is_new);
-        is_new || repeats <= REPEATS_ANSWERED_MAX
-    }
-}
-
-/// The names in a request that are answered.
-fn answered<T: Clone + Ord>(names: Vec<T>) -> impl Iterator<Item = T> {
-    let mut is_answered = without_repeats();
-    names.into_iter().filter(move |name| is_answered(name.clone()))
 }
 
 /// The isolation level of clients that read only committed transactions.

@@ -1,11 +1,13 @@
-//! Validates new key stores and trust stores of this node. They are opened before the change is recorded, so that the
-//! client gets the error.
+//! Validates changes of broker settings before they are recorded, so that the client gets the error. Kafka's controller
+//! stores any value, and no controller can open the new key stores and trust stores of this node.
 
 use std::sync::Arc;
 
-use corelane_core::config::{ConfigError, InvalidBrokerConfig, validate_broker_config};
+use corelane_core::config::{
+    BrokerConfig, ConfigError, InvalidBrokerConfig, validate_broker_config, validate_node_config,
+};
 use corelane_core::controller::ConfigOperation;
-use corelane_core::metadata::{ConfigOverrides, ConfigResource, ConfigResourceKind};
+use corelane_core::metadata::{ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataImage};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 
@@ -14,7 +16,7 @@ use crate::shard::{Shard, ShardSys};
 /// The prefix of per-listener settings.
 const OF_LISTENERS: &str = "listener.name.";
 
-/// New stores cannot be used.
+/// New settings cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum RenewalError {
     #[error("Unexpected broker id, expected {expected} or empty string, but received {received}")]
@@ -25,28 +27,50 @@ enum RenewalError {
     Store(#[from] ConfigError),
 }
 
-/// Returns an error if the new settings of a resource name unusable stores. With `is_incremental`, settings that the
+/// Returns an error if the new settings of a broker cannot take effect. With `is_incremental`, settings that the
 /// request does not name keep their values.
-pub(super) async fn store_error<S: ShardSys>(
+pub(super) async fn change_error<S: ShardSys>(
     shard: &Shard<S>,
     kind: i8,
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
     is_incremental: bool,
 ) -> Option<(ErrorCode, Option<KafkaString>)> {
-    let is_of_listener = |(key, _): &(&str, ConfigOperation<'_>)| key.starts_with(OF_LISTENERS);
-    if ConfigResourceKind(kind) != ConfigResourceKind::BROKER || !operations.iter().any(is_of_listener) {
+    if ConfigResourceKind(kind) != ConfigResourceKind::BROKER {
         return None;
     }
+    let mut checked = Ok(());
     // A controller records the settings of other nodes, and cannot open their files.
-    if shard.is_control() && name != shard.settings.config.node_id.to_string() {
-        return None;
+    let is_elsewhere = shard.is_control() && name != shard.settings.config.node_id.to_string();
+    if !is_elsewhere && operations.iter().any(|(key, _)| key.starts_with(OF_LISTENERS)) {
+        checked = check_stores(shard, name, operations, is_incremental).await;
     }
-    let checked = check(shard, name, operations, is_incremental).await;
+    if checked.is_ok() && shard.forwards_changes() {
+        checked = check_values(&shard.catalog().image, &shard.settings.config, name, operations).map_err(Into::into);
+    }
     checked.err().map(|why| (ErrorCode::INVALID_REQUEST, Some(why.to_string().into())))
 }
 
-async fn check<S: ShardSys>(
+fn check_values(
+    image: &MetadataImage,
+    own: &BrokerConfig,
+    node: &str,
+    operations: &[(&str, ConfigOperation<'_>)],
+) -> Result<(), InvalidBrokerConfig> {
+    use ConfigOperation::{Append, Set, Subtract};
+    use InvalidBrokerConfig::{DefaultOnly, Value};
+    for (key, operation) in operations {
+        let (Set(Some(value)) | Append(Some(value)) | Subtract(Some(value))) = operation else { continue };
+        match (operation, validate_node_config(image, own, node, key, value)) {
+            // Only the controller knows the list that results.
+            (Append(_), Err(Value(_))) | (Subtract(_), Err(Value(_) | DefaultOnly { .. })) => {}
+            (_, checked) => checked?,
+        }
+    }
+    Ok(())
+}
+
+async fn check_stores<S: ShardSys>(
     shard: &Shard<S>,
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],

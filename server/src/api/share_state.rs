@@ -34,13 +34,21 @@ pub(super) async fn serve<S: ShardSys, R: StateRequest>(services: &Services<S>, 
         }
         replaces
     });
+    let allowed = allowed.map_err(|code| ApiError::new(code, words(code)));
+    let allowed = &allowed.and_then(|()| state::check_key_bytes(&group, operations.len()));
     let (keys, client) = (CoordinatorKeys::of(&group), &services.coordination.share_state);
-    let calls = operations.into_iter().map(|(partition, operation)| {
+    let calls = operations.into_iter().take_while(|_| request.account().is_open()).map(|(partition, operation)| {
         let key = StateKey { partition, group: group.clone() };
         async move {
             match allowed {
-                Ok(()) => (partition, client.call_here(keys, state::Request { key, operation }).await),
-                Err(code) => (partition, Err(ApiError::new(code, words(code)))),
+                Ok(()) => {
+                    let answer = client.call_here(keys, state::Request { key, operation }).await;
+                    if let Ok(state::Outcome::State(stored)) = &answer {
+                        request.account().charge(size_of_val(&*stored.batches));
+                    }
+                    (partition, answer)
+                }
+                Err(error) => (partition, Err(error.clone())),
             }
         }
     });

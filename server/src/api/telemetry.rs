@@ -2,9 +2,10 @@
 
 use corelane_core::base::Uuid;
 use corelane_core::protocol::ApiKey;
-use corelane_core::telemetry::TelemetryClient;
+use corelane_core::telemetry::{SubscriptionSearch, TelemetryClient, WantedMetrics};
 
 use crate::request::Request;
+use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
 
 /// Whether an API is served only where there is an admin plane, which takes the metrics.
@@ -21,6 +22,15 @@ pub(super) fn client(request: &Request, instance: Uuid) -> TelemetryClient {
         address: request.origin.peer,
         port: request.origin.port,
     }
+}
+
+/// The metrics that the subscriptions request from a client.
+pub(super) async fn wanted<S: ShardSys>(services: &Services<S>, client: TelemetryClient) -> WantedMetrics {
+    let mut search = services.shard.catalog().client_metrics.search(client);
+    if !search.is_done() {
+        search = services.coordination.patterns.run_steps(&services.shard.sys, search, SubscriptionSearch::step).await;
+    }
+    search.finish()
 }
 
 /// The size limit of one push, both compressed and decompressed (`telemetry.max.bytes`).

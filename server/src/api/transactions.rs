@@ -54,6 +54,12 @@ pub(super) fn partition(topic: &str, index: i32) -> TopicPartition {
     TopicPartition { topic: KafkaString::copied(topic), index: PartitionIndex(index) }
 }
 
+/// Translates the refusal of a full coordinator for AddOffsetsToTxn and TxnOffsetCommit, where it is fatal for Java's
+/// producer. Clients know TRANSACTION_ABORTABLE from version 4 of both. librdkafka can abort after either code.
+pub(super) fn abortable(code: ErrorCode, version: i16) -> ErrorCode {
+    if code == ErrorCode::POLICY_VIOLATION && version >= 4 { ErrorCode::TRANSACTION_ABORTABLE } else { code }
+}
+
 /// Translates PRODUCER_FENCED for clients of versions before `fenced_from`, which do not know it.
 pub(super) fn known_fence(code: ErrorCode, version: i16, fenced_from: i16) -> ErrorCode {
     match code {

@@ -23,6 +23,7 @@ use corelane_core::replication::Throttles;
 use corelane_core::share::session::SessionDirectory;
 use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::shared_map::SharedMap;
+use corelane_core::telemetry::Subscriptions;
 
 use self::ranks::PartitionRanks;
 use crate::inter_node::access::ClusterAccess;
@@ -118,6 +119,7 @@ pub struct Catalog {
     pub(crate) access: ClusterAccess,
     /// Epoch of this process's own registration, even after another process has replaced it; −1 before there is one.
     pub(crate) broker_epoch: BrokerEpoch,
+    pub(crate) client_metrics: Subscriptions,
     /// The settings of a topic that overrides nothing.
     defaults: Arc<TopicSettings>,
     topics: SharedMap<TopicId, Arc<Topic>>,
@@ -133,7 +135,8 @@ impl Catalog {
     ) -> Self {
         let defaults = Arc::new(TopicSettings::new(Arc::default(), &broker));
         let broker_epoch = BrokerEpoch::NONE;
-        Self { start, image: Arc::default(), broker, tls, access, broker_epoch, defaults, topics: SharedMap::new() }
+        let (client_metrics, topics) = (Subscriptions::default(), SharedMap::new());
+        Self { start, image: Arc::default(), broker, tls, access, broker_epoch, client_metrics, defaults, topics }
     }
 
     /// Builds the catalog of a new image, which differs from that of `before` by `delta`. `fixed` is the broker's
@@ -150,6 +153,7 @@ impl Catalog {
         };
         let mut next = Self { image, ..before.clone() };
         next.broker_epoch = next.own_registration().unwrap_or(before.broker_epoch);
+        next.client_metrics.follow(&next.image);
         if Arc::ptr_eq(&before.broker, &broker) || TopicConfig::has_same_defaults(&before.broker, &broker) {
             next.broker = broker;
             for change in &delta.topics {

@@ -7,13 +7,13 @@
 //! The deadline includes the wait behind other requests, so none is sent long after its client has given up. A request
 //! in flight is aborted when the active controller changes, because an unresponsive one closes no connection.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-use corelane_core::base::NodeId;
+use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::controller::{self, Sender};
 use corelane_core::limits::{
     CONTROLLER_BACKOFF_MS_MAX, CONTROLLER_BACKOFF_MS_MIN, CONTROLLER_LOGIN_MS_MIN, CONTROLLER_TIMEOUT_MS,
@@ -40,6 +40,16 @@ pub(crate) struct ControllerChannel<S: Sys> {
     open: RefCell<Option<(ActiveController, Channel<S>)>>,
     /// One request at a time.
     mutex: Mutex,
+    /// Set once the current attempt has a connection.
+    sent: Cell<Option<Sent>>,
+}
+
+/// An attempt that has reached a controller.
+#[derive(Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) at: Monotonic,
+    /// The controller has just accepted this connection, and then closed it in place of an answer.
+    pub(super) was_cut_off: bool,
 }
 
 impl<S: Sys> ControllerChannel<S> {
@@ -51,6 +61,7 @@ impl<S: Sys> ControllerChannel<S> {
             access: Rc::clone(access),
             open: RefCell::default(),
             mutex: Mutex::default(),
+            sent: Cell::new(None),
         }
     }
 
@@ -65,13 +76,26 @@ impl<S: Sys> ControllerChannel<S> {
         patience_ms: u64,
         error_of: impl Fn(&R::Response) -> ErrorCode,
     ) -> io::Result<R::Response> {
-        self.retry(patience_ms, error_of, async |timeout_ms| self.try_once(request, timeout_ms).await).await
+        self.call_while(request, patience_ms, error_of, &|_| Ok(())).await
+    }
+
+    /// As [`call`](Self::call). `go_on` is asked before each attempt and after each failed one, and ends the call by
+    /// an error.
+    pub(super) async fn call_while<R: Request>(
+        &self,
+        request: &R,
+        patience_ms: u64,
+        error_of: impl Fn(&R::Response) -> ErrorCode,
+        go_on: &dyn Fn(Option<Sent>) -> io::Result<()>,
+    ) -> io::Result<R::Response> {
+        self.retry(patience_ms, error_of, go_on, async |timeout_ms| self.try_once(request, timeout_ms).await).await
     }
 
     async fn retry<T>(
         &self,
         patience_ms: u64,
         error_of: impl Fn(&T) -> ErrorCode,
+        go_on: &dyn Fn(Option<Sent>) -> io::Result<()>,
         attempt: impl AsyncFn(u64) -> io::Result<T>,
     ) -> io::Result<T> {
         let deadline = self.sys.now().plus_ms(patience_ms);
@@ -81,6 +105,8 @@ impl<S: Sys> ControllerChannel<S> {
         }
         let mut backoff_ms = CONTROLLER_BACKOFF_MS_MIN;
         loop {
+            go_on(None)?;
+            self.sent.set(None);
             let left_ms = deadline.since_ns(self.sys.now()) / 1_000_000;
             // A heartbeat's timeout may be too short for a TLS handshake and a login, so that it would never connect.
             let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
@@ -93,6 +119,7 @@ impl<S: Sys> ControllerChannel<S> {
                 Err(error) => error,
             };
             self.open.take();
+            go_on(self.sent.get())?;
             if self.sys.now().plus_ms(backoff_ms) >= deadline {
                 return Err(failure);
             }
@@ -136,6 +163,7 @@ impl<S: Sys> ControllerChannel<S> {
     async fn exchange<R: Request>(&self, leader: &ActiveController, request: &R) -> io::Result<R::Response> {
         // Take the connection out, so that a timeout in mid-request drops it.
         let known = self.open.take().filter(|(to, _)| to == leader);
+        let is_new = known.is_none();
         let mut channel = match known {
             Some((_, channel)) => channel,
             None => {
@@ -146,7 +174,10 @@ impl<S: Sys> ControllerChannel<S> {
                 channel
             }
         };
-        let response = channel.call(request).await?;
+        let sent = Sent { at: self.sys.now(), was_cut_off: false };
+        self.sent.set(Some(sent));
+        let answered = channel.call(request).await;
+        let response = answered.inspect_err(|_| self.sent.set(Some(Sent { was_cut_off: is_new, ..sent })))?;
         *self.open.borrow_mut() = Some((leader.clone(), channel));
         Ok(response)
     }
@@ -181,7 +212,9 @@ impl<S: ShardSys> ControllerChannel<S> {
             }
             leader => self.try_at(leader, request, timeout_ms).await,
         };
-        self.retry(patience_ms, error_of, attempt).await.map_err(|error| ChangeError::Unanswered(error.into()))
+        self.retry(patience_ms, error_of, &|_| Ok(()), attempt)
+            .await
+            .map_err(|error| ChangeError::Unanswered(error.into()))
     }
 }
 

@@ -10,6 +10,7 @@ use corelane_core::limits::CONTROLLER_TIMEOUT_MS;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse};
 
 use super::controllers::ControllerChannel;
+use super::forwarding::Forwarding;
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
 use crate::failover::Failover;
@@ -31,7 +32,8 @@ pub(crate) struct Cluster<S: ShardSys> {
     pub(super) offline: RefCell<BTreeSet<Uuid>>,
     /// The replicated partitions of this broker that have no leader.
     pub(super) leaderless: RefCell<BTreeSet<PartitionKey>>,
-    /// For forwarded requests, and for this broker's requests that have no channel of their own.
+    pub(super) forwarding: Forwarding<S>,
+    /// For this broker's requests that have no channel of their own.
     pub(super) requests: ControllerChannel<S>,
     /// For heartbeats, which nothing else may delay.
     pub(super) heartbeats: ControllerChannel<S>,
@@ -54,6 +56,7 @@ impl<S: ShardSys> Cluster<S> {
             lifecycle: Lifecycle::default(),
             offline: RefCell::default(),
             leaderless: RefCell::default(),
+            forwarding: Forwarding::new(&shard.sys, channel),
             requests: channel(),
             heartbeats: channel(),
             alter_partition: channel(),

@@ -5,7 +5,7 @@
 use std::cell::Cell;
 
 use corelane_core::base::Monotonic;
-use corelane_core::limits::{FRAME_BYTES_PER_MS_MIN, FRAME_WAIT_MS};
+use corelane_core::limits::{FRAME_BYTES_PER_MS_MIN, FRAME_WAIT_MS, RESPONSE_BYTES_PER_MS_MIN};
 
 /// Decides whether a connection stays open.
 pub(crate) struct Liveness {
@@ -17,6 +17,9 @@ pub(crate) struct Liveness {
     check_at: Cell<Monotonic>,
     /// When the connection must give up the memory of its large request if others wait for memory.
     due: Cell<Option<Monotonic>>,
+    /// The same for its large responses.
+    read_due: Cell<Option<Monotonic>>,
+    unread_responses: Cell<usize>,
 }
 
 impl Liveness {
@@ -26,6 +29,8 @@ impl Liveness {
             waits_for_memory: Cell::new(false),
             check_at: Cell::new(now),
             due: Cell::new(None),
+            read_due: Cell::new(None),
+            unread_responses: Cell::new(0),
         }
     }
 
@@ -64,6 +69,25 @@ impl Liveness {
     /// Notes that the large request is complete.
     pub(super) fn has_received_large(&self) {
         self.due.set(None);
+    }
+
+    /// Notes that a large response is ready.
+    pub(super) fn sends_large(&self, now: Monotonic, bytes: usize) {
+        let from = self.read_due.get().unwrap_or(now.plus_ms(FRAME_WAIT_MS));
+        self.read_due.set(Some(from.plus_ms(bytes as u64 / RESPONSE_BYTES_PER_MS_MIN)));
+        self.unread_responses.set(self.unread_responses.get() + 1);
+    }
+
+    /// Notes that the socket has taken a large response.
+    pub(super) fn has_sent_large(&self, now: Monotonic) {
+        self.unread_responses.set(self.unread_responses.get() - 1);
+        let due = self.read_due.get().filter(|_| self.unread_responses.get() > 0);
+        self.read_due.set(due.map(|due| due.max(now.plus_ms(FRAME_WAIT_MS))));
+    }
+
+    /// Whether the client reads too slowly to keep the memory of its responses while that memory is short.
+    pub(super) fn reads_too_slowly(&self, now: Monotonic) -> bool {
+        self.read_due.get().is_some_and(|due| now >= due)
     }
 
     /// Whether a large request comes too slowly to keep its memory while others wait for memory.

@@ -356,5 +356,7 @@ fn malformed<S: ShardSys>(error: ServeError) -> End<S> {
         ServeError::Decode(error) => format!("malformed request: {error}"),
         ServeError::Encode(error) => format!("a response could not be encoded: {error}"),
         ServeError::Memory { bytes, .. } => format!("a request of a login would take {bytes} bytes of memory"),
+        ServeError::Stopped(_) => "a response of a login would take too much memory".to_owned(),
+        ServeError::Rejected(error, _) | ServeError::Abandoned(error) => error.message,
     })
 }

@@ -6,12 +6,13 @@
 //! the queues of their partitions, or into the rings that lead to the owners.
 
 use std::cell::RefCell;
+use std::io;
 use std::rc::Rc;
 use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, TASK_BUDGET_US};
+use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, MEMORY_CHECK_INTERVAL_MS, TASK_BUDGET_US};
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::wire::{Frame, next_frame};
 
@@ -27,10 +28,10 @@ use crate::counters::latency::Stage;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestMemory;
 use crate::request::peer::Peer;
-use crate::request::response::Response;
+use crate::request::response::{Response, Serving};
 use crate::request::{Postponed, Request};
 use crate::shard::{Shard, ShardSys};
-use crate::task_sync::{Either, first_of};
+use crate::task_sync::{Either, LocalBoxFuture, first_of};
 use crate::transport::{Released, Transport};
 
 /// Reads the requests of one connection.
@@ -48,6 +49,8 @@ pub(super) struct RequestReader<'a, S: ShardSys> {
     was_held: bool,
     large: LargeRequest,
     read_ahead: ReadAhead,
+    /// The next receive, if it began during a forwarded request. A receive cannot be cancelled.
+    begun_receive: Option<LocalBoxFuture<'a, (io::Result<usize>, BytesMut)>>,
     /// Requests whose appends the write batcher has deferred. It is empty whenever the reader has to wait.
     deferred: Vec<InProgress<S>>,
     /// The last reading of the clock.
@@ -87,6 +90,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             was_held: false,
             large,
             read_ahead,
+            begun_receive: None,
             deferred,
             now,
         }
@@ -210,7 +214,10 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         if let Some(since) = self.large.held_since() {
             responses.liveness.receives_large(since, self.buffer.len());
         }
-        let (received, buffer) = transport.receive(std::mem::take(&mut self.buffer), receivable_bytes).await;
+        let (received, buffer) = match self.begun_receive.take() {
+            Some(begun) => begun.await,
+            None => transport.receive(std::mem::take(&mut self.buffer), receivable_bytes).await,
+        };
         self.buffer = buffer;
         self.now = shard.sys.now();
         self.received_at = self.now;
@@ -295,14 +302,18 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         shard.counters.stages.add(Stage::Socket, self.received_at, begun);
         shard.counters.requests.begun(request.key, request.version);
         let number = responses.push(request.key, self.received_at);
+        let is_watched = !overlaps && self.buffer.is_empty() && api::goes_to_controllers(shard, request.key);
         let mut handler = api::serve(Rc::clone(&connections.services), request);
         if !overlaps {
-            let mut response = handler.await;
+            let mut response = if is_watched { Box::pin(self.serve_watching(handler)).await } else { handler.await };
             if let Response::Postponed(postponed) = response {
                 response = match self.grant(*postponed, &mut memory).await {
                     Ok(request) => api::serve(Rc::clone(&connections.services), request).await,
                     Err(refused) => refused,
                 };
+            }
+            if let Response::AwaitsTurn(request) = response {
+                response = Box::pin(self.serve_in_turn(*request)).await;
             }
             drop(memory);
             self.now = shard.sys.now();
@@ -342,6 +353,24 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         Ok(())
     }
 
+    /// Runs a handler, and lets it know if the client closes the connection meanwhile. The buffer must be empty.
+    async fn serve_watching(&mut self, mut handler: Serving<S>) -> Response<S::File> {
+        let mut receive = Box::pin(self.transport.receive(BytesMut::new(), 0));
+        match first_of(&mut handler, &mut receive).await {
+            Either::First(response) => {
+                self.begun_receive = Some(receive);
+                response
+            }
+            Either::Second(received) => {
+                if !matches!(received.0, Ok(bytes) if bytes > 0) {
+                    self.peer.end();
+                }
+                self.begun_receive = Some(Box::pin(std::future::ready(received)));
+                handler.await
+            }
+        }
+    }
+
     /// Waits for the memory that a postponed request needs. The error is the response to send if it never gets it.
     async fn grant(
         &mut self,
@@ -367,6 +396,16 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         };
         memory.push(more);
         Ok(postponed.granted())
+    }
+
+    /// Serves a request again, once its response may exceed the pool.
+    async fn serve_in_turn(&self, request: Request) -> Response<S::File> {
+        let Self { shard, connections, responses, .. } = *self;
+        let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(MEMORY_CHECK_INTERVAL_MS));
+        match first_of(shard.response_budget.turn(pause), responses.until_closed()).await {
+            Either::First(turn) => api::serve(Rc::clone(&connections.services), request.with_turn(turn)).await,
+            Either::Second(()) => Response::Close,
+        }
     }
 
     /// Re-authenticates the client (KIP-368), after all its earlier requests are answered.

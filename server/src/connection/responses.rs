@@ -40,7 +40,7 @@ struct SentResponse {
     received_at: Monotonic,
     served_at: Monotonic,
     /// Held until the response is sent.
-    _memory: Option<ResponseMemory>,
+    memory: Option<ResponseMemory>,
 }
 
 /// Names a request among those of its connection, from 0.
@@ -102,6 +102,9 @@ impl<S: ShardSys> ResponseQueue<S> {
         let nth = (number.0 - self.first_number.get()) as usize;
         let request = requests.get_mut(nth).expect("a request is in the queue until its response is sent");
         assert!(request.response.is_none(), "a request gets one response");
+        if let Some(bytes) = response.pooled_bytes() {
+            self.liveness.sends_large(served_at, bytes);
+        }
         request.response = Some(response);
         request.served_at = served_at;
     }
@@ -171,7 +174,7 @@ impl<S: ShardSys> ResponseQueue<S> {
             let (pieces, memory) = match response {
                 Response::Nothing => (Vec::new(), None),
                 Response::Frame(pieces, memory) => (pieces, memory),
-                Response::Close | Response::Postponed(_) => {
+                Response::Close | Response::Postponed(_) | Response::AwaitsTurn(_) => {
                     if !slices.is_empty() {
                         // The connection ends either way.
                         let _ = self.transport.send(std::mem::take(&mut slices)).await;
@@ -180,7 +183,7 @@ impl<S: ShardSys> ResponseQueue<S> {
                     break;
                 }
             };
-            sent.push(SentResponse { key, received_at, served_at, _memory: memory });
+            sent.push(SentResponse { key, received_at, served_at, memory });
             if self.send_frame(&mut slices, pieces).await.is_err() {
                 self.close();
             }
@@ -218,7 +221,10 @@ impl<S: ShardSys> ResponseQueue<S> {
     fn record_sent(&self, sent: &mut Vec<SentResponse>) {
         let now = self.sys.now();
         self.liveness.active(now);
-        for SentResponse { key, received_at, served_at, .. } in sent.drain(..) {
+        for SentResponse { key, received_at, served_at, memory } in sent.drain(..) {
+            if memory.is_some_and(|memory| memory.pooled_bytes().is_some()) {
+                self.liveness.has_sent_large(now);
+            }
             self.stages.add(Stage::Respond, served_at, now);
             self.stages.add(Stage::Whole, received_at, now);
             self.counters.ended(key, received_at, now);

@@ -1,9 +1,9 @@
 //! The connections of a shard.
 //!
-//! An idle connection is closed after `connections.max.idle.ms`. So is a connection whose large request arrives too
-//! slowly while others wait for its memory. The shard checks each connection once per idle period, so requests need no
-//! timer updates. Every byte received or sent counts as activity. A connection with a request in progress is not idle;
-//! the kernel detects whether its client is still there (see `sys::linux::socket`).
+//! An idle connection is closed after `connections.max.idle.ms`. So is a connection whose large request or response
+//! travels too slowly while others wait for its memory. The shard checks each connection once per idle period, so
+//! requests need no timer updates. Every byte received or sent counts as activity. A connection with a request in
+//! progress is not idle; the kernel detects whether its client is still there (see `sys::linux::socket`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,9 +116,7 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn close_idle_and_slow(&self) {
         let now = self.shard.sys.now();
         self.close_idle(now);
-        if self.request_budget.is_awaited() {
-            self.close_slow(now);
-        }
+        self.close_slow(now);
     }
 
     /// Notifies the other shards when this one becomes busy or stops being busy.
@@ -180,17 +178,23 @@ impl<S: ShardSys> Connections<S> {
         }
     }
 
-    /// Closes the connections whose requests arrive too slowly to hold the memory that others wait for.
-    pub(crate) fn close_slow(&self, now: Monotonic) {
-        if now < self.slow_check_at.get() {
+    /// Closes the connections whose clients are too slow to hold the memory that others wait for.
+    fn close_slow(&self, now: Monotonic) {
+        let (for_requests, for_responses) =
+            (self.request_budget.is_awaited(), self.shard.response_budget.pool().is_exceeded());
+        if !(for_requests || for_responses) || now < self.slow_check_at.get() {
             return;
         }
         self.slow_check_at.set(now.plus_ms(FRAME_CHECK_INTERVAL_MS));
-        let is_slow = |responses: &&Rc<ResponseQueue<S>>| responses.liveness.is_too_slow(now);
-        let slow: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().filter(is_slow).cloned().collect();
-        for responses in slow {
-            tracing::info!(target: LOGGER, "connection closed: a large request came too slowly while others waited for its memory");
-            responses.close();
+        let serving: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().cloned().collect();
+        for responses in serving {
+            if for_requests && responses.liveness.is_too_slow(now) {
+                tracing::info!(target: LOGGER, "connection closed: a large request came too slowly while others waited for its memory");
+                responses.close();
+            } else if for_responses && responses.liveness.reads_too_slowly(now) {
+                tracing::warn!(target: LOGGER, "connection closed: a large response was read too slowly while responses exceeded corelane.response.max.bytes");
+                responses.close();
+            }
         }
     }
 }

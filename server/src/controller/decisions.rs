@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use corelane_core::base::Timestamp;
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{
-    self, AlteredQuotas, ConfigAlteration, ConfigOperation, CreatedTopic, Decision, NewPartitions, NewTopic,
-    TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete, validate_new_topic,
+    self, AlteredQuotas, ConfigAlteration, ConfigOperation, Context, CreatedTopic, Decision, NewPartitions, NewTopic,
+    RandomStream, TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete, validate_new_topic,
 };
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
@@ -16,6 +18,7 @@ use corelane_core::security::acl::Acl;
 
 use crate::cluster::membership::Cluster;
 use crate::metadata::internal_topics;
+use crate::settings::Settings;
 use crate::shard::calls::{
     AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken, CreateAcls,
     CreateInternalTopic, CreateOwnTopics, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics,
@@ -25,12 +28,35 @@ use crate::shard::errors::ChangeError;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
-/// A metadata change that the control thread handles.
-pub(crate) trait Change<S: ShardSys> {
+/// All that a change may read besides the image.
+pub(crate) struct Inputs {
+    settings: Arc<Settings>,
+    /// This node's settings, with the dynamic ones.
+    broker: Arc<BrokerConfig>,
+    wall: Timestamp,
+    random: RandomStream,
+}
+
+impl Inputs {
+    pub(super) fn of<S: ShardSys>(shard: &Shard<S>) -> Self {
+        let (settings, broker) = (Arc::clone(&shard.settings), Arc::clone(&shard.catalog().broker));
+        Self { settings, broker, wall: shard.sys.wall(), random: RandomStream::new(shard.random_bits()) }
+    }
+}
+
+/// A metadata change. In a cluster it is decided on a helper thread, while leaders and ISRs may change.
+pub(crate) trait Change<S: ShardSys>: Send + Sync + 'static {
     /// The result for the caller, once the change is recorded.
-    type Outcome;
+    type Outcome: Send + 'static;
     /// Whether the change can free disk space, by a deletion or by a shorter retention.
     const FREES_SPACE: bool = false;
+    /// Whether the cluster itself needs the change, however much metadata it has.
+    const IGNORES_TOTALS: bool = false;
+
+    /// Whether the records are dropped after all checks.
+    fn validates_only(&self) -> bool {
+        false
+    }
 
     /// The longest wait for its turn, if that is positive.
     fn timeout_ms(&self) -> i32 {
@@ -41,7 +67,16 @@ pub(crate) trait Change<S: ShardSys> {
     ///
     /// # Errors
     /// The change is rejected as a whole.
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>>;
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>>;
+
+    /// Decides, and refuses growth beyond the totals of the metadata.
+    fn decide_within_totals(&self, inputs: &Inputs, context: &Context<'_>) -> Changed<Decided<Self::Outcome>> {
+        let (records, outcome) = self.decide(inputs, context.image)?;
+        if !Self::IGNORES_TOTALS {
+            controller::check_totals(context.image, &records, context.config).map_err(ChangeError::Rejected)?;
+        }
+        Ok((if self.validates_only() { Vec::new() } else { records }, outcome))
+    }
 
     /// Sends the change to controllers in other processes. Only changes that the broker itself starts override this.
     /// Clients' requests are forwarded earlier, and never get here.
@@ -65,32 +100,36 @@ fn topic_defaults(config: &BrokerConfig, image: &MetadataImage) -> TopicDefaults
 impl<S: ShardSys> Change<S> for CreateTopics {
     type Outcome = Vec<TopicAnswer<CreatedTopic>>;
 
+    fn validates_only(&self) -> bool {
+        self.0.validate_only
+    }
+
     fn timeout_ms(&self) -> i32 {
         self.0.timeout_ms
     }
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let (Self(request), config) = (self, &shard.settings.config);
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+        let (Self(request), config) = (self, &inputs.settings.config);
         let wanted = request.topics.iter().map(|topic| as_requested(config, new_topic(topic)));
         let wanted: Vec<NewTopic<'_>> = wanted.collect();
         let (defaults, validate) =
             (topic_defaults(config, image), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
-        let mut random = || shard.random_bits();
-        decided(controller::create_topics(image, &wanted, request.validate_only, defaults, &validate, &mut random))
+        let mut random = || inputs.random.draw();
+        decided(controller::create_topics(image, &wanted, defaults, &validate, &mut random))
     }
 }
 
 impl<S: ShardSys> Change<S> for AutoCreateTopics {
     type Outcome = Vec<TopicAnswer<CreatedTopic>>;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let (Self(names), config) = (self, &shard.settings.config);
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+        let (Self(names), config) = (self, &inputs.settings.config);
         // Another client may have created a topic since this call was sent.
         let missing = names.iter().filter(|name| image.topic(name).is_none());
         let wanted: Vec<NewTopic<'_>> = missing.map(|name| with_defaults(config, image, name, -1)).collect();
         let (defaults, validate) =
             (topic_defaults(config, image), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
-        decided(controller::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
+        decided(controller::auto_create_topics(image, &wanted, defaults, &validate, &mut || inputs.random.draw()))
     }
 
     async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
@@ -101,10 +140,10 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
 impl<S: ShardSys> Change<S> for CreateOwnTopics {
     type Outcome = Vec<TopicAnswer<CreatedTopic>>;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let mut request = CreateTopics(Default::default());
         request.0.topics.extend(self.0.iter().filter(|topic| image.topic(&topic.name).is_none()).cloned());
-        request.decide(shard, image)
+        Change::<S>::decide(&request, inputs, image)
     }
 
     async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
@@ -114,17 +153,18 @@ impl<S: ShardSys> Change<S> for CreateOwnTopics {
 
 impl<S: ShardSys> Change<S> for CreateInternalTopic {
     type Outcome = ();
+    const IGNORES_TOTALS: bool = true;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<()>> {
-        let (Self(name), config) = (self, &shard.settings.config);
-        let mut random = || shard.random_bits();
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<()>> {
+        let (Self(name), config) = (self, &inputs.settings.config);
+        let mut random = || inputs.random.draw();
         let Decision { records, answers } = match image.topic(name) {
             Some(_) if config.takes_members() => return Ok((Vec::new(), ())),
             Some(topic) => internal_topics::mend(config, image, topic, &mut random),
             None => {
                 let topic = with_defaults(config, image, name, 1);
                 let anything = |_: &BTreeMap<&str, &str>| Ok(());
-                controller::create_topics(image, &[topic], false, topic_defaults(config, image), &anything, &mut random)
+                controller::create_topics(image, &[topic], topic_defaults(config, image), &anything, &mut random)
             }
         };
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
@@ -153,7 +193,7 @@ impl<S: ShardSys> Change<S> for DeleteTopics {
         self.1
     }
 
-    fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let unwanted = self.0.iter().map(|(name, id)| TopicToDelete { name: name.as_deref(), id: *id });
         decided(controller::delete_topics(image, &unwanted.collect::<Vec<_>>()))
     }
@@ -162,11 +202,15 @@ impl<S: ShardSys> Change<S> for DeleteTopics {
 impl<S: ShardSys> Change<S> for CreatePartitions {
     type Outcome = Vec<TopicAnswer<()>>;
 
+    fn validates_only(&self) -> bool {
+        self.0.validate_only
+    }
+
     fn timeout_ms(&self) -> i32 {
         self.0.timeout_ms
     }
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;
         let wanted = request.topics.iter().map(|topic| NewPartitions {
             name: &topic.name,
@@ -177,7 +221,7 @@ impl<S: ShardSys> Change<S> for CreatePartitions {
                 .map(|assignments| assignments.iter().map(|assignment| assignment.broker_ids.clone()).collect()),
         });
         let wanted: Vec<NewPartitions<'_>> = wanted.collect();
-        decided(controller::create_partitions(image, &wanted, request.validate_only, &mut || shard.random_bits()))
+        decided(controller::create_partitions(image, &wanted, &mut || inputs.random.draw()))
     }
 }
 
@@ -185,7 +229,11 @@ impl<S: ShardSys> Change<S> for AlterConfigs {
     type Outcome = Vec<Result<(), ApiError>>;
     const FREES_SPACE: bool = true;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn validates_only(&self) -> bool {
+        self.0.validate_only
+    }
+
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;
         let wanted = request.resources.iter().map(|resource| ConfigAlteration {
             resource: config_resource(resource.resource_type, &resource.resource_name),
@@ -197,7 +245,7 @@ impl<S: ShardSys> Change<S> for AlterConfigs {
             incremental: false,
         });
         let wanted: Vec<_> = wanted.collect();
-        decided(controller::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
+        decided(controller::alter_configs(image, &wanted, &inputs.broker))
     }
 }
 
@@ -205,7 +253,11 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
     type Outcome = Vec<Result<(), ApiError>>;
     const FREES_SPACE: bool = true;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn validates_only(&self) -> bool {
+        self.0.validate_only
+    }
+
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;
         let wanted = request.resources.iter().map(|resource| ConfigAlteration {
             resource: config_resource(resource.resource_type, &resource.resource_name),
@@ -220,22 +272,22 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
             incremental: true,
         });
         let wanted: Vec<_> = wanted.collect();
-        decided(controller::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
+        decided(controller::alter_configs(image, &wanted, &inputs.broker))
     }
 }
 
 impl<S: ShardSys> Change<S> for CreateAcls {
     type Outcome = Vec<Result<(), ApiError>>;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        decided(controller::create_acls(image, &self.0, &mut || shard.random_bits()))
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+        decided(controller::create_acls(image, &self.0, &mut || inputs.random.draw()))
     }
 }
 
 impl<S: ShardSys> Change<S> for DeleteAcls {
     type Outcome = Vec<Result<Vec<Acl>, ApiError>>;
 
-    fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         decided(controller::delete_acls(image, &self.0))
     }
 }
@@ -243,17 +295,20 @@ impl<S: ShardSys> Change<S> for DeleteAcls {
 impl<S: ShardSys> Change<S> for UpdateFeatures {
     type Outcome = Vec<Result<(), ApiError>>;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let Self(updates, validate_only) = self;
-        let (records, answers) = decided(controller::update_features(image, updates, &shard.settings.config))?;
-        Ok((if *validate_only { Vec::new() } else { records }, answers))
+    fn validates_only(&self) -> bool {
+        self.1
+    }
+
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+        let Self(updates, _) = self;
+        decided(controller::update_features(image, updates, &inputs.settings.config))
     }
 }
 
 impl<S: ShardSys> Change<S> for AlterScramCredentials {
     type Outcome = Vec<(KafkaString, Result<(), ApiError>)>;
 
-    fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         decided(controller::alter_scram_credentials(image, &self.0))
     }
 }
@@ -261,20 +316,23 @@ impl<S: ShardSys> Change<S> for AlterScramCredentials {
 impl<S: ShardSys> Change<S> for AlterClientQuotas {
     type Outcome = Vec<AlteredQuotas>;
 
-    fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+    fn validates_only(&self) -> bool {
+        self.0.validate_only
+    }
+
+    fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;
-        let (records, answers) = decided(controller::alter_client_quotas(image, &request.entries))?;
-        Ok((if request.validate_only { Vec::new() } else { records }, answers))
+        decided(controller::alter_client_quotas(image, &request.entries))
     }
 }
 
 impl<S: ShardSys> Change<S> for ChangeToken {
     type Outcome = Result<DelegationTokenRecord, ErrorCode>;
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let rules = shard.settings.config.token_rules().ok_or(ChangeError::TokensDisabled)?;
-        let mut random = || shard.random_bits();
-        Ok(controller::change_token(image, &self.0, &rules, shard.sys.wall(), &mut random))
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+        let rules = inputs.settings.config.token_rules().ok_or(ChangeError::TokensDisabled)?;
+        let mut random = || inputs.random.draw();
+        Ok(controller::change_token(image, &self.0, &rules, inputs.wall, &mut random))
     }
 }
 

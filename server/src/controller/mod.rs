@@ -1,6 +1,6 @@
 //! The active controller, on the control thread. It decides on the proposed image, and answers once that is committed.
 //!
-//! A decision is synchronous, so decisions are ordered as their records are. Its answer, also a refusal, waits until
+//! Decisions take [`turns`], so they are ordered as their records are. Its answer, also a refusal, waits until
 //! the [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier
 //! change, the decision has seen a state that never came to be, and is made again. If the leadership ends first, the
 //! answer is NOT_CONTROLLER.
@@ -14,31 +14,34 @@
 
 mod admin_queue;
 pub(crate) mod decisions;
+pub(crate) mod pacing;
 mod timers;
+mod turns;
 
 use std::cell::RefCell;
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::LeaderEpoch;
+use corelane_core::base::{LeaderEpoch, Monotonic};
 use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{ClusterControl, Context, Request, Response, Sender, activation_records};
 use corelane_core::limits::{LOG_REPORT_PAUSE_MS_MIN, UNCLEAN_ELECTION_WAIT_MS_MAX};
-use corelane_core::metadata::{ConfigOverrides, MetadataImage, MetadataRecord};
+use corelane_core::metadata::{ConfigOverrides, MetadataImage};
 use corelane_core::protocol::messages::{BrokerRegistrationRequest, ElectLeadersRequest};
-use corelane_core::quorum::{Proposal, ProposeError};
+use corelane_core::quorum::Proposal;
 
 use self::admin_queue::{AdminQueue, Precedence};
-use self::decisions::{Change, Decided};
+use self::decisions::{Change, Inputs};
+use self::turns::{job, typed};
 use crate::catalog::broker_resource;
 use crate::cluster::controller_registration::Incarnation;
 use crate::failover::Failover;
 use crate::failover::clock::SessionClock;
 use crate::logging::loggers;
-use crate::quorum::{CommitError, Quorum};
-use crate::shard::errors::{ChangeError, Changed};
+use crate::quorum::Quorum;
+use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
+use crate::task_sync::Mutex;
 
 /// The controller of this process, for one epoch that the node leads.
 pub(crate) struct Controller<S: ShardSys> {
@@ -52,6 +55,8 @@ pub(crate) struct Controller<S: ShardSys> {
     settings: RefCell<ProposedSettings>,
     clock: SessionClock,
     queue: AdminQueue,
+    /// Held by the decision that may change `cluster` and the proposed image.
+    turn: Mutex,
 }
 
 /// The counts since the start.
@@ -66,18 +71,18 @@ pub(crate) struct ControllerCounters {
 struct ProposedSettings {
     /// The overrides of this node, and those of all.
     overrides: [Option<Arc<ConfigOverrides>>; 2],
-    config: Rc<BrokerConfig>,
+    config: Arc<BrokerConfig>,
 }
 
 impl ProposedSettings {
-    fn of(&mut self, fixed: &BrokerConfig, image: &MetadataImage) -> Rc<BrokerConfig> {
+    fn of(&mut self, fixed: &BrokerConfig, image: &MetadataImage) -> Arc<BrokerConfig> {
         let overrides =
             [fixed.node_id.to_string(), String::new()].map(|name| image.config(&broker_resource(name)).cloned());
         if overrides != self.overrides {
             let [own, of_all] = overrides.clone().map(Option::unwrap_or_default);
-            *self = Self { overrides, config: Rc::new(fixed.with_dynamic(&own, &of_all)) };
+            *self = Self { overrides, config: Arc::new(fixed.with_dynamic(&own, &of_all)) };
         }
-        Rc::clone(&self.config)
+        Arc::clone(&self.config)
     }
 }
 
@@ -95,7 +100,7 @@ impl<S: ShardSys> Controller<S> {
     ) -> Changed<Rc<Self>> {
         let (fixed, image) = (&shard.settings.config, quorum.proposed());
         warn_of_ignored_acls(fixed, &image);
-        let mut settings = ProposedSettings { overrides: [None, None], config: Rc::new(fixed.clone()) };
+        let mut settings = ProposedSettings { overrides: [None, None], config: Arc::new(fixed.clone()) };
         let config = settings.of(fixed, &image);
         let context = Context::new(&image, &config, shard.sys.now());
         let controller = Rc::new(Self {
@@ -108,15 +113,19 @@ impl<S: ShardSys> Controller<S> {
             settings: RefCell::new(settings),
             clock: SessionClock::stopped_at(context.now),
             queue: AdminQueue::default(),
+            turn: Mutex::default(),
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
-        let bootstrap = |context: &Context<'_>| {
-            Ok((activation_records(context.image, quorum.formatted().as_ref(), context.config), ()))
+        let bootstrap = |this: &Self| {
+            let records = this.on_proposed(|it| activation_records(it.image, quorum.formatted().as_ref(), it.config));
+            job(|_, _| (records, ()))
         };
-        controller.commit(first, Precedence::AtOnce, bootstrap).await?;
-        let register =
-            |context: &Context<'_>| Ok((Vec::from_iter(incarnation.registration(context.image, context.config)), ()));
-        controller.commit(first, Precedence::AtOnce, register).await?;
+        controller.commit(first, Precedence::AtOnce, &bootstrap).await?;
+        let register = |this: &Self| {
+            let record = this.on_proposed(|it| incarnation.registration(it.image, it.config));
+            job(|_, _| (Vec::from_iter(record), ()))
+        };
+        controller.commit(first, Precedence::AtOnce, &register).await?;
         controller.start_timers();
         Ok(controller)
     }
@@ -127,19 +136,29 @@ impl<S: ShardSys> Controller<S> {
     }
 
     /// Decides on a change of topics, settings or rights. Its records are kept or lost together.
-    pub(crate) async fn change<C: Change<S>>(&self, change: &C) -> Changed<C::Outcome> {
+    pub(crate) async fn change<C: Change<S>>(self: &Rc<Self>, change: C) -> Changed<C::Outcome> {
         let how = Proposal { is_atomic: true, may_use_reserve: C::FREES_SPACE };
-        self.commit(how, self.queued(change.timeout_ms()), |context| change.decide(&self.shard, context.image)).await
+        let (precedence, change) = (self.queued(change.timeout_ms()), Arc::new(change));
+        let new_job = move |this: &Self| {
+            let (change, inputs) = (Arc::clone(&change), Inputs::of(&this.shard));
+            job(move |_, context| match change.decide_within_totals(&inputs, context) {
+                Ok((records, outcome)) => (records, Ok(outcome)),
+                Err(error) => (Vec::new(), Err(error)),
+            })
+        };
+        self.submit(how, precedence, Box::new(new_job)).await.and_then(typed)
     }
 
     /// Decides on a request about brokers or partitions.
-    pub(crate) async fn decide(&self, request: Request, version: i16, sender: Sender) -> Changed<Response> {
+    pub(crate) async fn decide(self: &Rc<Self>, request: Request, version: i16, sender: Sender) -> Changed<Response> {
         let how = Proposal { is_atomic: false, may_use_reserve: request.may_use_reserve() };
         let precedence = match &request {
             Request::ElectLeaders(request) => self.queued(request.timeout_ms),
             Request::AlterPartitionReassignments(request) => self.queued(request.timeout_ms),
-            Request::ListPartitionReassignments(_) | Request::UnregisterBroker(_) => self.queued(0),
-            Request::BrokerRegistration(_)
+            Request::ListPartitionReassignments(_) => self.queued(0),
+            // As a fencing does, it must see every ISR that the broker is in.
+            Request::UnregisterBroker(_)
+            | Request::BrokerRegistration(_)
             | Request::BrokerHeartbeat(_)
             | Request::AlterPartition(_)
             | Request::AllocateProducerIds(_)
@@ -163,13 +182,14 @@ impl<S: ShardSys> Controller<S> {
             }
             _ => None,
         };
-        let decide = |context: &Context<'_>| {
+        let new_job = move |this: &Self| {
             if let Request::BrokerRegistration(request) = &request {
-                self.check_predecessor(context, request, sender);
+                this.on_proposed(|context| this.check_predecessor(context, request, sender));
             }
-            Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender))
+            let request = request.clone();
+            job(move |cluster, context| cluster.decide(context, request, version, sender))
         };
-        self.commit(how, precedence, decide).await
+        self.submit(how, precedence, Box::new(new_job)).await.map(typed)
     }
 
     /// Gives starting replicas time to report their logs, within half of the request's timeout.
@@ -180,8 +200,10 @@ impl<S: ShardSys> Controller<S> {
         let Precedence::Queued(queue_deadline) = precedence else { return Ok(()) };
         while sys.now() < deadline {
             let permit = self.queue.acquire(sys, &self.quorum, queue_deadline).await?;
-            if !self.is_active() || !self.on_proposed(|context| self.cluster.borrow().awaits_replica(context, request))
-            {
+            let request = request.clone();
+            let awaits = job(move |cluster, context| (Vec::new(), cluster.awaits_replica(context, &request)));
+            let (_, (_, awaits)) = self.draft(&permit, awaits).await?;
+            if !typed::<bool>(awaits) {
                 break;
             }
             drop(permit);
@@ -203,7 +225,7 @@ impl<S: ShardSys> Controller<S> {
     /// The precedence of an administrative request. A timeout of 0 sets no deadline, because librdkafka then reports
     /// REQUEST_TIMED_OUT as success.
     fn queued(&self, timeout_ms: i32) -> Precedence {
-        // Without other brokers, no session can end during a decision.
+        // Without other nodes, no vote, ping or session waits for this thread.
         if !self.shard.settings.config.takes_members() {
             return Precedence::AtOnce;
         }
@@ -221,84 +243,16 @@ impl<S: ShardSys> Controller<S> {
         }
     }
 
-    /// Makes a decision, and returns its outcome once it is committed.
-    async fn commit<T>(
-        &self,
-        how: Proposal,
-        precedence: Precedence,
-        decide: impl Fn(&Context<'_>) -> Changed<Decided<T>>,
-    ) -> Changed<T> {
-        loop {
-            let permit = match precedence {
-                Precedence::AtOnce => None,
-                Precedence::Queued(deadline) => {
-                    Some(self.queue.acquire(&self.shard.sys, &self.quorum, deadline).await?)
-                }
-            };
-            if !self.is_active() {
-                return Err(ChangeError::NotController);
-            }
-            let (records, outcome) = match self.on_proposed(&decide) {
-                Ok((records, outcome)) => (records, Ok(outcome)),
-                Err(error) => (Vec::new(), Err(error)),
-            };
-            let recorded = self.record(records, how);
-            drop(permit);
-            match recorded.await {
-                Ok(()) => return outcome,
-                Err(CommitError::Dropped) => {}
-                Err(CommitError::NotLeader) => return Err(ChangeError::NotController),
-                Err(CommitError::Failed(error)) => return Err(ChangeError::NotRecorded(error)),
-            }
-        }
+    fn settings_and_time(&self) -> (Arc<BrokerConfig>, Monotonic) {
+        let config = self.settings.borrow_mut().of(&self.shard.settings.config, &self.quorum.proposed());
+        (config, self.clock.now(self.shard.sys.now()))
     }
 
-    fn on_proposed<T>(&self, decide: impl FnOnce(&Context<'_>) -> T) -> T {
-        let image = self.quorum.proposed();
-        let config = self.settings.borrow_mut().of(&self.shard.settings.config, &image);
-        decide(&Context::new(&image, &config, self.clock.now(self.shard.sys.now())))
+    /// Reads the proposed image on this thread, so `read` must be quick.
+    fn on_proposed<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
+        let (config, now) = self.settings_and_time();
+        read(&Context::new(&self.quorum.proposed(), &config, now))
     }
-
-    /// Proposes records at once. The future waits for their commit.
-    fn record(&self, records: Vec<MetadataRecord>, how: Proposal) -> impl Future<Output = Result<(), CommitError>> {
-        let (proposed, has_records) = (self.quorum.propose(&records, how), !records.is_empty());
-        if proposed.is_ok() && self.shard.settings.config.takes_members() {
-            records.iter().for_each(log_membership);
-        }
-        for warning in self.cluster.borrow_mut().take_warnings() {
-            tracing::warn!(target: loggers::CONTROLLER, "{warning}");
-        }
-        drop(records);
-        async move {
-            let committed = match proposed {
-                Ok(commit) => commit.await.map(drop),
-                Err(ProposeError::NotLeader) => Err(CommitError::NotLeader),
-                Err(error) => Err(CommitError::Failed(Arc::new(io::Error::other(error)))),
-            };
-            match committed {
-                Err(CommitError::Failed(error)) if has_records => {
-                    tracing::error!(target: loggers::CONTROLLER, %error, "metadata change could not be recorded");
-                    Err(CommitError::Failed(error))
-                }
-                other => other,
-            }
-        }
-    }
-}
-
-/// Logs the decisions that an operator looks for after a failure.
-fn log_membership(record: &MetadataRecord) {
-    let (broker, what) = match record {
-        MetadataRecord::RegisterBroker(it) => (it.broker_id, "registering"),
-        MetadataRecord::UnregisterBroker(it) => (it.broker_id, "unregistering"),
-        MetadataRecord::BrokerRegistrationChange(it) if it.fenced > 0 => (it.broker_id, "fencing"),
-        MetadataRecord::BrokerRegistrationChange(it) if it.fenced < 0 => (it.broker_id, "unfencing"),
-        MetadataRecord::BrokerRegistrationChange(it) if it.in_controlled_shutdown > 0 => {
-            (it.broker_id, "shutting down")
-        }
-        _ => return,
-    };
-    tracing::info!(target: loggers::CONTROLLER, %broker, "{what} a broker");
 }
 
 fn warn_of_ignored_acls(config: &BrokerConfig, image: &MetadataImage) {

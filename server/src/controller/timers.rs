@@ -2,14 +2,15 @@
 
 use std::rc::Rc;
 
-use corelane_core::controller::TokenChange;
-use corelane_core::failover::Evidence;
+use corelane_core::controller::{ClusterControl, Context, TokenChange};
+use corelane_core::failover::{Evidence, Suspicion};
 use corelane_core::limits::RESUME_INTERVAL_MS;
 use corelane_core::metadata::MetadataRecord;
 use corelane_core::protocol::records::NoOpRecord;
 use corelane_core::quorum::Proposal;
 
 use super::Controller;
+use super::turns::{Proposed, job};
 use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
@@ -44,32 +45,21 @@ impl<S: ShardSys> Controller<S> {
     async fn fence_and_elect(self: Rc<Self>) {
         while self.is_active() && !self.shard.stopping.get() {
             let suspected = self.failover.suspected.next();
-            let records = self.fence_lost().unwrap_or_else(|| self.tick());
+            let turn = self.turn.lock().await;
+            let lost = self.failover.take_lost();
+            let due_work = job(move |cluster, context| match lost {
+                Some(lost) => (fence_lost(cluster, context, lost), ()),
+                None => (tick(cluster, context), ()),
+            });
+            let how = Proposal { is_atomic: false, may_use_reserve: true };
+            let Ok(proposed) = self.propose(turn, how, 0, due_work).await else { return };
             let due = self.clock.run_until(self.cluster.borrow().next_tick(), self.shard.sys.now());
-            if records.is_empty() {
+            if proposed.has_records {
+                if !matches!(proposed.committed().await, Ok(Some(_))) {
+                    self.pause(RESUME_INTERVAL_MS).await;
+                }
+            } else if lost.is_none() {
                 first_of(suspected, self.shard.sys.sleep_until(due)).await;
-            } else if self.record(records, Proposal { is_atomic: false, may_use_reserve: true }).await.is_err() {
-                self.pause(RESUME_INTERVAL_MS).await;
-            }
-        }
-    }
-
-    fn tick(&self) -> Vec<MetadataRecord> {
-        let records = self.on_proposed(|context| self.cluster.borrow_mut().tick(context));
-        warn_of_ended_sessions(&records);
-        records
-    }
-
-    /// The records that fence one broker on evidence.
-    fn fence_lost(&self) -> Option<Vec<MetadataRecord>> {
-        loop {
-            let lost = self.failover.take_lost()?;
-            let records = self.on_proposed(|context| self.cluster.borrow_mut().fence_early(context, lost));
-            if !records.is_empty() {
-                let what =
-                    if lost.evidence == Some(Evidence::Silent) { "fallen silent" } else { "closed its connection" };
-                tracing::warn!(target: loggers::CONTROLLER, broker = %lost.node, "a broker has {what}, and is fenced");
-                return Some(records);
             }
         }
     }
@@ -82,7 +72,10 @@ impl<S: ShardSys> Controller<S> {
             if is_followed && self.quorum.full_voters() == 0 {
                 // The few records before a full disk is noticed must not cost the leadership.
                 let how = Proposal { is_atomic: true, may_use_reserve: true };
-                if let Ok(commit) = self.quorum.propose(&[NoOpRecord::default().into()], how) {
+                let no_op = job(|_, _| (vec![NoOpRecord::default().into()], ()));
+                if let Ok(Proposed { commit: Ok(commit), .. }) =
+                    self.propose(self.turn.lock().await, how, 1, no_op).await
+                {
                     let _ = commit.await;
                 }
             }
@@ -91,15 +84,26 @@ impl<S: ShardSys> Controller<S> {
 
     async fn remove_expired_tokens(self: Rc<Self>) {
         while self.pause(self.shard.settings.config.token_check_ms()).await {
-            if let Err(why) = self.change(&ChangeToken(TokenChange::RemoveExpired)).await {
+            if let Err(why) = self.change(ChangeToken(TokenChange::RemoveExpired)).await {
                 tracing::warn!(%why, "delegation tokens that have ended could not be removed");
             }
         }
     }
 }
 
-fn warn_of_ended_sessions(records: &[MetadataRecord]) {
-    for record in records {
+/// The records that fence one broker on evidence.
+fn fence_lost(cluster: &mut ClusterControl, context: &Context<'_>, lost: Suspicion) -> Vec<MetadataRecord> {
+    let records = cluster.fence_early(context, lost);
+    if !records.is_empty() {
+        let what = if lost.evidence == Some(Evidence::Silent) { "fallen silent" } else { "closed its connection" };
+        tracing::warn!(target: loggers::CONTROLLER, broker = %lost.node, "a broker has {what}, and is fenced");
+    }
+    records
+}
+
+fn tick(cluster: &mut ClusterControl, context: &Context<'_>) -> Vec<MetadataRecord> {
+    let records = cluster.tick(context);
+    for record in &records {
         if let MetadataRecord::BrokerRegistrationChange(change) = record
             && change.fenced > 0
         {
@@ -107,4 +111,5 @@ fn warn_of_ended_sessions(records: &[MetadataRecord]) {
             tracing::warn!(target: loggers::CONTROLLER, %broker, "a broker has sent no heartbeat for a session, and is fenced");
         }
     }
+    records
 }

@@ -1,28 +1,33 @@
 //! Serves the calls of shards to the coordinators here.
 
 use corelane_core::group::{self, RequestContext};
-use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+use corelane_core::protocol::{ErrorCode, Weigh};
 use corelane_core::transaction::{self, ListFilter};
 
 use super::Coordination;
+use crate::request::memory_budget::responses::Account;
 use crate::shard::ShardSys;
 use crate::shard::calls::{GroupCall, TransactionCall};
 
 impl<S: ShardSys> Coordination<S> {
     pub(crate) async fn serve_group(&self, call: GroupCall) -> Box<group::Answer> {
-        let GroupCall { partition, context, request } = call;
-        Box::new(match self.groups.get(partition) {
+        let GroupCall { partition, context, request, account } = call;
+        // Once the account has stopped, no client sees the answer.
+        let answer = match self.groups.get(partition).filter(|_| account.is_open()) {
             Some(coordinator) => coordinator.prepare_and_call(&context, request).await,
             None => request.refuse(context.version, ErrorCode::NOT_COORDINATOR),
-        })
+        };
+        account.charge(read_bytes(&answer));
+        Box::new(answer)
     }
 
     pub(crate) async fn list_groups(
         &self,
         context: &RequestContext,
         request: ListGroupsRequest,
+        account: &Account,
     ) -> Vec<ListGroupsResponse> {
         let coordinators = self.groups.all();
         let mut lists = Vec::with_capacity(coordinators.len());
@@ -33,7 +38,11 @@ impl<S: ShardSys> Coordination<S> {
         for coordinator in coordinators {
             let filters =
                 group::ListGroups { states: request.states_filter.clone(), types: request.types_filter.clone() };
-            lists.push(coordinator.call_typed(context, filters).await);
+            let list = coordinator.call_typed(context, filters).await;
+            if !account.charge(list.weight_bytes()) {
+                break;
+            }
+            lists.push(list);
         }
         lists
     }
@@ -53,14 +62,48 @@ impl<S: ShardSys> Coordination<S> {
         })
     }
 
-    pub(crate) async fn list_transactions(&self, filter: ListFilter) -> Result<Vec<TransactionState>, ErrorCode> {
+    pub(crate) async fn list_transactions(
+        &self,
+        filter: ListFilter,
+        account: &Account,
+    ) -> Result<Vec<TransactionState>, ErrorCode> {
         if !self.transactions.are_all_started(&self.shard, transaction::TRANSACTION_TOPIC_NAME) {
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         let mut listed = Vec::new();
         for coordinator in self.transactions.all() {
-            listed.extend(coordinator.call_typed(&(), filter.clone()).await?);
+            let list = coordinator.call_typed(&(), filter.clone()).await?;
+            if !account.charge(list.weight_bytes()) {
+                break;
+            }
+            listed.extend(list);
         }
         Ok(listed)
+    }
+}
+
+/// The memory of the answer to a request that only reads. Other requests must not stop, so they count as 0.
+fn read_bytes(answer: &group::Answer) -> usize {
+    use group::Answer::*;
+    match answer {
+        OffsetFetch(group) => group.weight_bytes(),
+        DescribeGroup(group) => group.weight_bytes(),
+        DescribeConsumerGroup(group) => group.weight_bytes(),
+        DescribeShareGroup(group) => group.weight_bytes(),
+        DescribeStreamsGroup(group) => group.weight_bytes(),
+        ListGroups(list) => list.weight_bytes(),
+        ListStatePartitions(partitions) => partitions.as_deref().map_or(0, size_of_val),
+        JoinGroup(_)
+        | SyncGroup(_)
+        | Heartbeat(_)
+        | LeaveGroup(_)
+        | OffsetCommit(_)
+        | TxnOffsetCommit(_)
+        | OffsetDelete(_)
+        | DeleteGroup(_)
+        | ConsumerGroupHeartbeat(_)
+        | ShareGroupHeartbeat(_)
+        | ChangeShareOffsets(_)
+        | StreamsGroupHeartbeat(_) => 0,
     }
 }

@@ -56,7 +56,16 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
     }
 
     fn handle(&mut self, now: Now, id: RequestId, context: &RequestContext, request: Request) -> Vec<Effect> {
-        Self::handle(self, now, id, context, request)
+        let effects = Self::handle(self, now, id, context, request);
+        if self.limit_warning.take(now) {
+            tracing::warn!(
+                bytes = self.state_bytes(),
+                groups = self.group_count(),
+                "a partition of __consumer_offsets has reached its limit of group state, so commits may fail and \
+                 partitions may stay unassigned; delete unused groups"
+            );
+        }
+        effects
     }
 
     fn waits_for_clients(request: &Request) -> bool {

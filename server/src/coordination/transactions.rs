@@ -68,7 +68,15 @@ impl<S: ShardSys> Machine<S> for Transactions<S> {
     }
 
     fn handle(&mut self, now: Now, id: RequestId, (): &(), request: Request) -> Vec<Effect> {
-        self.coordinator.handle(now, id, &request, &mut || self.ids.take())
+        let effects = self.coordinator.handle(now, id, &request, &mut || self.ids.take());
+        if self.coordinator.limit_warning.take(now) {
+            tracing::warn!(
+                bytes = self.coordinator.state_bytes(),
+                "a partition of __transaction_state has reached its limit of transaction state, so transactions \
+                 cannot add partitions; end open transactions"
+            );
+        }
+        effects
     }
 
     fn waits_for_clients(_: &Request) -> bool {

@@ -18,6 +18,8 @@ pub struct ShareReport {
     pub counts: ShareCounts,
     /// Share partitions in memory.
     pub partitions: usize,
+    /// Their ranges, with each locked offset as one.
+    pub ranges: u64,
     /// ShareFetch requests that wait for records.
     pub waiting_fetches: usize,
     /// The sessions of the node. Only shard 0 reports them.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use corelane_core::base::Offset;
+use corelane_core::config::{BrokerConfig, InvalidBrokerConfig, validate_broker_config};
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 
 use super::{first_publication, log_search, warn_of_ignored_settings};
@@ -19,6 +20,7 @@ pub(crate) async fn next_catalog<S: ShardSys>(
 ) -> Arc<Catalog> {
     let before = shard.catalog();
     warn_of_ignored_settings(&before.image, &image, delta);
+    warn_of_ignored_broker_settings(&shard.settings.config, &image, delta);
     let mut catalog = Catalog::next(&before, image, delta, &shard.settings.config);
     let is_start = is_first(shard);
     // A node that is no broker may have the partitions of an earlier role, which a later one needs again.
@@ -36,6 +38,19 @@ pub(crate) async fn next_catalog<S: ShardSys>(
         }
     }
     Arc::new(catalog)
+}
+
+/// Warns of settings for this node that Kafka or an earlier release has stored, and that act only in its file.
+fn warn_of_ignored_broker_settings(fixed: &BrokerConfig, image: &MetadataImage, delta: &MetadataDelta) {
+    for resource in [fixed.node_id.to_string(), String::new()].map(broker_resource) {
+        let Some(settings) = image.config(&resource).filter(|_| delta.configs.contains(&resource)) else { continue };
+        for (name, value) in settings.iter() {
+            let checked = validate_broker_config(fixed, name, value, resource.name.is_empty());
+            if let Err(why @ InvalidBrokerConfig::NeedsRestart(_)) = checked {
+                tracing::warn!("a setting in the cluster's metadata has no effect: {why}");
+            }
+        }
+    }
 }
 
 /// Whether no image was published yet.

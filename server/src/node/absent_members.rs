@@ -3,6 +3,8 @@
 //! They may still run, and hold acknowledged records that this node lacks. So the node goes on without them only if it
 //! is told to.
 
+use std::rc::Rc;
+
 use corelane_core::controller::{Request, Sender};
 use corelane_core::metadata::{BrokerId, BrokerRegistration, ELR_VERSION, MetadataImage};
 use corelane_core::protocol::ApiKey;
@@ -45,7 +47,7 @@ fn has_run_alone(own: &BrokerRegistration) -> bool {
 ///
 /// # Errors
 /// The metadata log takes no records.
-pub(super) async fn fence<S: ShardSys>(controller: &Controller<S>, absent: Vec<BrokerId>) -> Changed<()> {
+pub(super) async fn fence<S: ShardSys>(controller: &Rc<Controller<S>>, absent: Vec<BrokerId>) -> Changed<()> {
     for BrokerId { id: broker_id, broker_epoch } in absent {
         tracing::warn!(broker = %broker_id, "a broker that cannot reach this controller is fenced");
         let request = BrokerHeartbeatRequest { broker_id, broker_epoch, want_fence: true, ..Default::default() };

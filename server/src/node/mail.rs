@@ -16,7 +16,7 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
     let (shard, services) = (&connections.shard, &connections.services);
     if shard.sys.shard() == FIRST_SHARD {
         for other in shard.all_shards().filter(|other| *other != FIRST_SHARD) {
-            shard.outbox.post(other, Mail::RequestPool(connections.request_budget.pool()));
+            shard.outbox.post(other, Mail::Pools(connections.request_budget.pool(), shard.response_budget.pool()));
         }
     }
     loop {
@@ -30,7 +30,10 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Ended(origin) => services.node().connection_ended(from, origin),
             Mail::Busy(is_busy) => connections.placement.set_busy(from, is_busy),
             Mail::CloseFiles => shard.open_files.close_unneeded(),
-            Mail::RequestPool(pool) => connections.request_budget.share(pool),
+            Mail::Pools(requests, responses) => {
+                connections.request_budget.share(requests);
+                shard.response_budget.share(responses);
+            }
             Mail::Reply(ticket, reply) => shard.calls.replied(ticket, reply),
             Mail::Subscribe(subscribe) => services.fetches.subscribe(from, subscribe),
             Mail::Notice(notice) => services.fetches.subscriptions.noticed(from, notice),

@@ -40,7 +40,9 @@ macro_rules! route {
 pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId, call: Call) -> ServingCall<S::File> {
     route! { call, connections, |services, shard|
         Append(append) => services.append(append).await,
-        Read(Read(item)) => Box::new(read::find(shard.partitions.served(item.partition), &item).await),
+        Read(Read(item)) => {
+            Box::new(read::find_listing(shard.partitions.served(item.partition), &item, usize::MAX).await)
+        },
         List(List(items)) => all_of(items.into_iter().map(|item| services.leading.list_offset(item)).collect()).await,
         Segments(Segments(items)) => {
             let find = |item: SegmentsItem| segment_offsets(shard.partitions.served(item.partition), item);
@@ -56,7 +58,10 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
             });
             all_of(deleted.collect()).await
         },
-        Producers(Producers(keys)) => keys.into_iter().map(|key| producers(shard.partitions.get(key))).collect(),
+        Producers(Producers(keys, account)) => {
+            let found = keys.into_iter().map(|key| producers(shard.partitions.get(key).filter(|_| account.is_open())));
+            found.map(|it| it.filter(|producers| account.charge(size_of_val(producers.as_slice())))).collect()
+        },
         AwaitLogs(AwaitLogs(keys)) => shard.partitions.count_failed_openings(&keys).await,
 
         ChangeShareFeed(ChangeShareFeed(session, changes)) => services.shares.change_feed(session, *changes).await,
@@ -67,9 +72,13 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
 
         WriteMarkers(WriteMarkers(items, deadline)) => services.coordination.write_markers(items, deadline).await,
         Group(Group(call)) => services.coordination.serve_group(*call).await,
-        ListGroups(ListGroups(context, request)) => services.coordination.list_groups(&context, request).await,
+        ListGroups(ListGroups(context, request, account)) => {
+            services.coordination.list_groups(&context, *request, &account).await
+        },
         Transaction(Transaction(call)) => services.coordination.serve_transaction(*call).await,
-        ListTransactions(ListTransactions(filter)) => services.coordination.list_transactions(filter).await,
+        ListTransactions(ListTransactions(filter, account)) => {
+            services.coordination.list_transactions(*filter, &account).await
+        },
         ShareState(ShareState(index, request)) => services.coordination.serve_share_state(index, *request).await,
 
         CreateTopics(change) => services.control().change(change, from).await,

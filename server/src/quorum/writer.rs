@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use corelane_core::base::Offset;
 use corelane_core::limits::RESUME_INTERVAL_MS;
-use corelane_core::metadata::MetadataRecord;
-use corelane_core::quorum::{Proposal, ProposeError, Replica};
+use corelane_core::quorum::{Basis, Prepared, ProposeError, Replica};
 
 use super::store::AppendFailure;
 use super::{Commit, LOGGER, Quorum};
@@ -17,15 +16,18 @@ use crate::error_hints::WithRemedy;
 use crate::shard::ShardSys;
 
 impl<S: ShardSys> Quorum<S> {
-    /// Applies records to the proposed image and queues them for the log. Without records, this only waits for the
-    /// earlier proposals.
+    pub(crate) fn basis(&self) -> Option<Basis> {
+        self.replica().basis()
+    }
+
+    /// Queues records for the log. Without records, this only waits for the earlier proposals.
     ///
     /// # Errors
     /// The records were rejected, and nothing was queued.
-    pub(crate) fn propose(&self, records: &[MetadataRecord], how: Proposal) -> Result<Commit, ProposeError> {
-        let (first, end) = self.without_effects(|replica| (replica.end_offset(), replica.propose(records, how)));
+    pub(crate) fn propose(&self, records: Prepared) -> Result<Commit, ProposeError> {
+        let (first, end) = self.without_effects(|replica| (replica.end_offset(), replica.propose_prepared(records)));
         let end = end?;
-        if records.is_empty() {
+        if end == first {
             return Ok(self.all_committed());
         }
         self.driven.raise();

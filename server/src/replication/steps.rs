@@ -191,6 +191,9 @@ async fn append<S: ShardSys>(
     let records = split_records(records, offsets, state_of(log), leader_epoch)?;
     if let Some(offset) = records.restart_at {
         log.truncate_fully_and_start_at(offset).await.map_err(StoreError::Reset)?;
+    } else if offsets.log_start == state_of(log).end {
+        // Order: on a full disk, the append begins a new segment if it knows that all records before it are deleted.
+        apply(log, offsets);
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
     log.append_replicated(records.batches).await.map_err(StoreError::Append)?;

@@ -1,28 +1,61 @@
 //! Requests and responses as connections, handlers and services pass them around.
 //!
-//! Decoding is bounded in memory, because it happens before rights are checked.
+//! Decoding is bounded in memory, because it happens before rights are checked. It also drops repeated names.
+//!
+//! A handler whose response grows with the node's state builds its parts through [`Request::collect`] or charges them
+//! to [`Request::account`]. Builds with debug assertions check that.
 
 pub(crate) mod handover;
 pub(crate) mod memory_budget;
 pub(crate) mod meter;
+mod outcome;
 pub(crate) mod peer;
 pub(crate) mod response;
 
+use std::cell::{Cell, OnceCell};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::limits::{SERVED_BYTES_FREE, SERVED_PART_BYTES};
 use corelane_core::protocol::Request as RequestMessage;
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
-use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, EncodeError, KafkaString, Reader, Writer};
-use corelane_core::protocol::{ApiKey, ErrorCode, Message};
+use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, KafkaString, Reader, Writer};
+use corelane_core::protocol::{ApiError, ApiKey, Message, Weigh};
 
+use self::memory_budget::ResponseBudget;
+use self::memory_budget::responses::{Account, Turn};
 use self::meter::Meter;
+use self::outcome::Refuse;
+pub(crate) use self::outcome::{Postponed, ServeError, response_or_close};
 use self::peer::{Origin, Peer};
 use self::response::{Piece, Response};
 
 const LOGGER: &str = "corelane_server::api";
+
+/// The APIs whose responses grow with the state, and are charged only when they are complete. Each has another bound.
+const CHARGED_WHEN_COMPLETE: [ApiKey; 12] = [
+    // One group.
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::StreamsGroupHeartbeat,
+    // One decision of the controller.
+    ApiKey::DeleteAcls,
+    ApiKey::ElectLeaders,
+    ApiKey::ListPartitionReassignments,
+    ApiKey::Envelope,
+    // One read of the metadata log.
+    ApiKey::Fetch,
+    ApiKey::FetchSnapshot,
+    // The stored subscriptions.
+    ApiKey::GetTelemetrySubscriptions,
+];
+
+/// How often a response may repeat a name of its request, in its own field and in error messages.
+const ECHOES_MAX: usize = 4;
 
 /// A request with its header decoded.
 pub(crate) struct Request {
@@ -38,6 +71,13 @@ pub(crate) struct Request {
     /// A broker has sent it in an Envelope. `peer` is then the client of that broker.
     pub(crate) is_forwarded: bool,
     pub(crate) body: Reader,
+    budget: ResponseBudget,
+    account: OnceCell<Arc<Account>>,
+    turn: Option<Rc<Turn>>,
+    /// Known once the body is decoded.
+    refuse: Cell<Option<Refuse>>,
+    /// See [`Request::rejected`].
+    rejection: Option<Box<ApiError>>,
 }
 
 impl Request {
@@ -48,6 +88,7 @@ impl Request {
     pub(crate) fn parse(
         frame: Bytes,
         peer: &Rc<Peer>,
+        budget: &ResponseBudget,
         served_versions: impl Fn(ApiKey) -> Option<RangeInclusive<i16>>,
     ) -> Result<Self, HeaderError> {
         let origin = peer.origin;
@@ -57,31 +98,50 @@ impl Request {
         let correlation_id = peek.field("correlation_id").i32()?;
         let key = ApiKey::from_i16(number).ok_or(HeaderError::UnknownApi(number))?;
         let served = served_versions(key).ok_or(HeaderError::UnsupportedApi(key))?;
-        let refused = !served.contains(&version);
-        if refused && key == ApiKey::ApiVersions {
+        let (client_id, body) = if served.contains(&version) {
+            let mut body = Reader::new(frame);
+            let header = RequestHeader::decode(&mut body, key.request_header_version(version))?;
+            (header.client_id, body)
+        } else if key == ApiKey::ApiVersions {
             // Only this API responds to versions that are not served. It does not read their body.
-            let body = Reader::new(Bytes::new());
-            let peer = Rc::clone(peer);
-            return Ok(Self {
-                key,
-                version,
-                correlation_id,
-                client_id: None,
-                origin,
-                peer,
-                meter: None,
-                is_forwarded: false,
-                body,
-            });
-        }
-        if refused {
+            (None, Reader::new(Bytes::new()))
+        } else {
             return Err(HeaderError::UnsupportedVersion { key, version, served });
+        };
+        Ok(Self {
+            key,
+            version,
+            correlation_id,
+            client_id,
+            origin,
+            peer: Rc::clone(peer),
+            meter: None,
+            is_forwarded: false,
+            body: body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES),
+            budget: budget.clone(),
+            account: OnceCell::new(),
+            turn: None,
+            refuse: Cell::new(None),
+            rejection: None,
+        })
+    }
+
+    /// A request without a body that the broker makes for the same client. It does not keep this frame alive.
+    pub(crate) fn implied(&self, key: ApiKey, version: i16) -> Self {
+        Self {
+            key,
+            version,
+            client_id: self.client_id.as_deref().map(KafkaString::copied),
+            peer: Rc::clone(&self.peer),
+            meter: self.meter.clone(),
+            body: Reader::new(Bytes::new()),
+            budget: self.budget.clone(),
+            account: OnceCell::new(),
+            turn: None,
+            refuse: Cell::new(None),
+            rejection: None,
+            ..*self
         }
-        let mut body = Reader::new(frame);
-        let header = RequestHeader::decode(&mut body, key.request_header_version(version))?;
-        let body = body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES);
-        let (client_id, peer) = (header.client_id, Rc::clone(peer));
-        Ok(Self { key, version, correlation_id, client_id, origin, peer, meter: None, is_forwarded: false, body })
     }
 
     /// Bytes of the whole request.
@@ -92,13 +152,51 @@ impl Request {
     /// Decodes the body. Comes before everything else that a handler does, because it may end in
     /// [`ServeError::Memory`], and the request is then served again.
     pub(crate) fn decode<M: RequestMessage>(&self) -> Result<M, ServeError> {
-        M::decode(&mut self.body.clone(), self.version).map_err(|error| match error.kind {
+        if let Some(error) = &self.rejection {
+            return Err(ServeError::Rejected(error.clone(), Self::refuse::<M>));
+        }
+        let mut body = M::decode(&mut self.body.clone(), self.version).map_err(|error| match error.kind {
             DecodeErrorKind::OutOfMemory { .. } => match M::decoded_bytes(&self.body, self.version) {
                 Ok(bytes) => Self::lacks_memory::<M>(bytes),
                 Err(error) => ServeError::Decode(error),
             },
             _ => ServeError::Decode(error),
-        })
+        })?;
+        body.drop_repeats(self.version);
+        self.refuse.set(Some(Self::refuse::<M>));
+        Ok(body)
+    }
+
+    /// The account for the parts of the response. Only a request that may be served twice uses it.
+    pub(crate) fn account(&self) -> &Arc<Account> {
+        self.account.get_or_init(|| Arc::new(Account::new(self.budget.pool(), self.turn.is_some())))
+    }
+
+    /// Charges the rest of the response ahead: before the request changes anything, or waits for long.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<(), ServeError> {
+        self.charge(bytes)?;
+        if let Some(turn) = &self.turn {
+            turn.end();
+        }
+        Ok(())
+    }
+
+    /// Charges a part that has just been built.
+    pub(crate) fn charge(&self, bytes: usize) -> Result<(), ServeError> {
+        self.account().charge(bytes);
+        self.account().stop().map_or(Ok(()), |stop| Err(ServeError::Stopped(stop)))
+    }
+
+    /// Builds and charges one part after the other. It ends early if the account stops, and `respond` then fails.
+    pub(crate) fn collect<T: Weigh>(&self, mut parts: impl Iterator<Item = T>) -> Vec<T> {
+        let (account, mut collected) = (self.account(), Vec::new());
+        while account.is_open()
+            && let Some(part) = parts.next()
+        {
+            account.charge(part.weight_bytes());
+            collected.push(part);
+        }
+        collected
     }
 
     /// The error that postpones a request until it has `bytes` of memory.
@@ -108,12 +206,14 @@ impl Request {
 
     /// Marks the request as the content of an Envelope. It may use the memory that the Envelope was granted.
     pub(crate) fn forwarded_in(self, envelope: &Self) -> Self {
-        Self { is_forwarded: true, ..self.with_memory(envelope.body.memory_left()) }
+        Self { is_forwarded: true, turn: envelope.turn.clone(), ..self.with_memory(envelope.body.memory_left()) }
     }
 
-    /// The response that refuses the whole request; none if its API has no error code for that.
-    fn refuse<M: RequestMessage>(&self) -> Option<Vec<Bytes>> {
-        self.encode(self.version, &M::error_response(ErrorCode::INVALID_REQUEST)?).ok()?.into_frame().ok()
+    /// The response that refuses the whole request. It names the request's parts if there is memory to decode them.
+    fn refuse<M: RequestMessage>(&self, error: &ApiError) -> Option<Vec<Bytes>> {
+        let mut body = M::decode(&mut self.body.clone(), self.version).unwrap_or_default();
+        body.drop_repeats(self.version);
+        self.encode(self.version, &body.refusal(error)).ok()?.into_frame().ok()
     }
 
     /// Lets the decoded request use up to `bytes` of memory.
@@ -128,16 +228,45 @@ impl Request {
 
     /// Encodes the response in a version that may differ from the request's.
     pub(crate) fn respond_in<F, M: Message>(&self, version: i16, message: &M) -> Result<Response<F>, ServeError> {
-        let slices = self.encode(version, message)?.into_frame().map_err(ServeError::Encode)?;
+        self.frame(self.encode(version, message)?)
+    }
+
+    /// Ends a response that was begun with [`encode_header`](Self::encode_header).
+    pub(crate) fn frame<F>(&self, writer: Writer) -> Result<Response<F>, ServeError> {
+        debug_assert!(
+            CHARGED_WHEN_COMPLETE.contains(&self.key)
+                || writer.len() <= self.prepaid_bytes() + self.account.get().map_or(0, |account| account.bytes()),
+            "the handler of {} has built {} bytes without charging them",
+            self.key.name(),
+            writer.len(),
+        );
+        let slices = writer.into_frame().map_err(ServeError::Encode)?;
         Ok(Response::Frame(slices.into_iter().map(Piece::Bytes).collect(), None))
+    }
+
+    /// The size of response that the request's own size accounts for.
+    fn prepaid_bytes(&self) -> usize {
+        self.body.memory_left().saturating_add(ECHOES_MAX * self.bytes())
     }
 
     /// Encodes header and body of the response. The result still has to become a frame.
     pub(crate) fn encode<M: Message>(&self, version: i16, message: &M) -> Result<Writer, ServeError> {
+        let mut writer = self.encode_header(version)?;
+        message.encode(&mut writer, version).map_err(ServeError::Encode)?;
+        Ok(writer)
+    }
+
+    pub(crate) fn encode_header(&self, version: i16) -> Result<Writer, ServeError> {
+        if let Some(stop) = self.account.get().and_then(|account| account.stop()) {
+            return Err(ServeError::Stopped(stop));
+        }
         let mut writer = Writer::frame();
+        // Fetches have reserved their memory.
+        if !matches!(self.key, ApiKey::Fetch | ApiKey::ShareFetch) {
+            writer.limit(self.prepaid_bytes().saturating_add(self.budget.response_bytes_max()));
+        }
         let header = ResponseHeader { correlation_id: self.correlation_id };
         header.encode(&mut writer, self.key.response_header_version(version)).map_err(ServeError::Encode)?;
-        message.encode(&mut writer, version).map_err(ServeError::Encode)?;
         Ok(writer)
     }
 }
@@ -153,73 +282,4 @@ pub(crate) enum HeaderError {
     UnsupportedApi(ApiKey),
     #[error("{} version {version} is not served, only {served:?}", .key.name())]
     UnsupportedVersion { key: ApiKey, version: i16, served: RangeInclusive<i16> },
-}
-
-/// The reason why there is no response, and the connection is closed.
-#[derive(Debug)]
-pub(crate) enum ServeError {
-    /// The request is malformed, which is the client's fault.
-    Decode(DecodeError),
-    /// The response could not be encoded, which is the broker's fault.
-    Encode(EncodeError),
-    /// Decoding the request needs more memory than it has reserved.
-    Memory {
-        bytes: usize,
-        /// Builds the response for the case that the memory is denied.
-        refuse: fn(&Request) -> Option<Vec<Bytes>>,
-    },
-}
-
-/// A request that waits for memory.
-pub(crate) struct Postponed {
-    request: Request,
-    /// The memory that it needs in addition to its frame.
-    pub(crate) bytes: usize,
-    refuse: fn(&Request) -> Option<Vec<Bytes>>,
-}
-
-impl Postponed {
-    /// The request, to be served again with the memory that it wants.
-    pub(crate) fn granted(self) -> Request {
-        self.request.with_memory(self.bytes)
-    }
-
-    /// The response to a request that needs more memory than any request may have.
-    pub(crate) fn refuse<F>(&self) -> Response<F> {
-        let Request { key, version, client_id, body, .. } = &self.request;
-        let (api, client) = (key.name(), client_id.as_deref().unwrap_or_default());
-        let (bytes, needed) = (body.whole().len(), self.bytes);
-        tracing::warn!(
-            target: LOGGER, api,
-            version,
-            client,
-            "a request of {bytes} bytes was refused, because it would take {needed} bytes of memory; \
-             send it in parts, or raise socket.request.max.bytes"
-        );
-        match (self.refuse)(&self.request) {
-            Some(slices) => Response::Frame(slices.into_iter().map(Piece::Bytes).collect(), None),
-            None => Response::Close,
-        }
-    }
-}
-
-/// Converts the result of a handler. Malformed requests and encoding errors are logged, and close the connection.
-pub(crate) fn response_or_close<F>(answered: Result<Response<F>, ServeError>, request: Request) -> Response<F> {
-    answered.unwrap_or_else(|error| {
-        if let ServeError::Memory { bytes, refuse } = error {
-            return Response::Postponed(Box::new(Postponed { request, bytes, refuse }));
-        }
-        let (api, version) = (request.key.name(), request.version);
-        let client = request.client_id.as_deref().unwrap_or_default();
-        match error {
-            ServeError::Decode(error) => {
-                tracing::info!(target: LOGGER, api, version, client, %error, "malformed request")
-            }
-            ServeError::Encode(error) => {
-                tracing::error!(target: LOGGER, api, version, client, %error, "answer could not be encoded")
-            }
-            ServeError::Memory { .. } => unreachable!("is looked at above"),
-        }
-        Response::Close
-    })
 }

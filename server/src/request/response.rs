@@ -6,8 +6,8 @@ use std::pin::Pin;
 use bytes::Bytes;
 use corelane_core::base::FilePosition;
 
-use super::Postponed;
 use super::memory_budget::ResponseMemory;
+use super::{Postponed, Request};
 use crate::sys::Sys;
 
 /// A part of a response.
@@ -28,6 +28,15 @@ pub(crate) enum Response<F> {
     Close,
     /// None yet: the request is to be served again when it has memory.
     Postponed(Box<Postponed>),
+    /// None yet: other responses fill the memory, and the request is to be served again when it has the turn.
+    AwaitsTurn(Box<Request>),
+}
+
+impl<F> Response<F> {
+    /// Its size, if it is charged to the pool of all shards.
+    pub(crate) fn pooled_bytes(&self) -> Option<usize> {
+        if let Self::Frame(_, Some(memory)) = self { memory.pooled_bytes() } else { None }
+    }
 }
 
 /// A request that is being served.

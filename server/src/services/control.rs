@@ -12,6 +12,7 @@ use corelane_core::protocol::ApiError;
 use crate::cluster::membership::Cluster;
 use crate::controller::Controller;
 use crate::controller::decisions::Change;
+use crate::controller::pacing::Pacer;
 use crate::failover::Failover;
 use crate::quorum::Quorum;
 use crate::quota::state::ConnectionQuotas;
@@ -27,6 +28,7 @@ pub(crate) struct ControlServices<S: ShardSys> {
     pub(crate) quorum: Rc<Quorum<S>>,
     /// The controller of the last epoch that this node has led.
     pub(crate) controller: RefCell<Option<Rc<Controller<S>>>>,
+    pub(crate) pacer: Pacer,
     pub(crate) failover: Rc<Failover<S>>,
     pub(crate) cluster: Rc<Cluster<S>>,
     /// As in Kafka, the controller listeners count their connections apart from the broker's.
@@ -44,6 +46,7 @@ impl<S: ShardSys> ControlServices<S> {
             shard: Rc::clone(shard),
             controller: RefCell::default(),
             cluster: Cluster::new(shard, &quorum, &failover),
+            pacer: Pacer::default(),
             failover,
             connection_quotas: ConnectionQuotas::new(shard),
             key_renewal: KeyRenewal::new(security),
@@ -70,7 +73,7 @@ impl<S: ShardSys> ControlServices<S> {
                 return Ok(checked);
             }
             if let Err(error) = self.quorum.make_dynamic(validate_only).await {
-                return Ok(vec![Err(error); updates.len()]);
+                return Ok(vec![Err(error)]);
             }
         }
         self.change(UpdateFeatures(updates, validate_only), from).await
@@ -81,7 +84,7 @@ impl<S: ShardSys> ControlServices<S> {
         let Some(controller) = self.active_controller() else {
             return change.send_to_controllers(&self.cluster, &self.shard).await;
         };
-        let outcome = controller.change(&change).await?;
+        let outcome = controller.change(change).await?;
         self.await_shards(from).await;
         Ok(outcome)
     }

@@ -57,6 +57,12 @@ impl Settings {
         usize::try_from(self.config.request_max_bytes).unwrap_or(usize::MAX)
     }
 
+    /// The memory of one response.
+    pub(crate) fn response_bytes_max(&self) -> usize {
+        let bytes = self.config.value("corelane.response.max.bytes").and_then(|text| text.trim().parse().ok());
+        bytes.unwrap_or(corelane_core::limits::RESPONSE_BYTES_MAX)
+    }
+
     /// The idle time after which a connection is closed. As in Kafka, a negative setting means no limit.
     pub(crate) fn connection_idle_ms_max(&self) -> Option<u64> {
         let text = self.config.value("connections.max.idle.ms")?;

@@ -16,6 +16,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId, Offset, PartitionIndex, ShardId, TopicId};
@@ -53,6 +54,7 @@ use crate::error_hints::StartError;
 use crate::outbox::Outbox;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestPool;
+use crate::request::memory_budget::responses::{Account, ResponsePool};
 use crate::request::peer::{Origin, SubscriptionId};
 use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
@@ -79,8 +81,8 @@ pub enum Mail<File, Socket> {
     Busy(bool),
     /// The process has run out of descriptors: the receiving shard closes the files that it can do without.
     CloseFiles,
-    /// The memory for large requests that all shards share.
-    RequestPool(Arc<RequestPool>),
+    /// The memory for large requests and responses that all shards share.
+    Pools(Arc<RequestPool>, Arc<ResponsePool>),
     /// A call, and the number that its reply will carry.
     Call(Ticket, Call),
     /// The reply to the call of that number.
@@ -107,6 +109,8 @@ pub struct GroupCall {
     pub partition: PartitionIndex,
     pub context: RequestContext,
     pub request: group::Request,
+    /// Pays for descriptions and offsets.
+    pub account: Arc<Account>,
 }
 
 /// A request to the coordinator of a transactional id.
@@ -153,7 +157,7 @@ macro_rules! calls {
 calls! { <File>
     /// Appends batches, in order. One result for each; a timeout for those that are not acknowledged by the deadline.
     Append(Vec<AppendItem>, Option<Monotonic>) -> Vec<AppendResult>;
-    /// Plans a read for the broker's own use. Clients read through subscriptions.
+    /// Plans one read outside a subscription, with all its aborted transactions.
     Read(Box<ReadItem>) -> Box<ReadResult<File>>;
     /// Looks offsets up by timestamp. One result for each item.
     List(Vec<ListItem>) -> Vec<ListResult>;
@@ -166,7 +170,7 @@ calls! { <File>
     /// Writes markers that end transactions. One result for each, by the deadline if there is one.
     WriteMarkers(Vec<MarkerItem>, Option<Monotonic>) -> Vec<Result<(), ErrorCode>>;
     /// Lists the active producers of partitions; `None` for a partition that is not here.
-    Producers(Vec<PartitionKey>) -> Vec<Option<Vec<ActiveProducer>>>;
+    Producers(Vec<PartitionKey>, Arc<Account>) -> Vec<Option<Vec<ActiveProducer>>>;
     /// Waits for those of these logs that are being opened. Returns the number of logs that are not open then.
     AwaitLogs(Vec<PartitionKey>) -> usize;
 
@@ -184,11 +188,11 @@ calls! { <File>
     /// Sends a request to the coordinator of a group. The reply may take minutes.
     Group(Box<GroupCall>) -> Box<group::Answer>;
     /// Lists the groups of every coordinator. One list for each coordinator.
-    ListGroups(Box<RequestContext>, ListGroupsRequest) -> Vec<ListGroupsResponse>;
+    ListGroups(Box<RequestContext>, Box<ListGroupsRequest>, Arc<Account>) -> Vec<ListGroupsResponse>;
     /// Sends a request to the coordinator of a transactional id.
     Transaction(Box<TransactionCall>) -> Box<transaction::Answer>;
     /// Lists the transactions of every coordinator. Fails if one of them is still loading.
-    ListTransactions(ListFilter) -> Result<Vec<TransactionState>, ErrorCode>;
+    ListTransactions(Box<ListFilter>, Arc<Account>) -> Result<Vec<TransactionState>, ErrorCode>;
     /// Sends a request to the coordinator of a partition of `__share_group_state`.
     ShareState(PartitionIndex, Box<share_state::Request>) -> share_state::Answer;
 
@@ -228,8 +232,8 @@ calls! { <File>
     /// Reserves a block of producer ids.
     AllocateProducerIds -> Changed<ProducerIdBlock>;
     /// Hands a client's request, header included, to the controllers of the cluster, with the client's address. Returns
-    /// the response with its header.
-    Forward(Bytes, IpAddr, Arc<Principal>) -> Result<Bytes, ErrorCode>;
+    /// the response with its header. The flag is raised when the client has gone.
+    Forward(Bytes, IpAddr, Arc<Principal>, Arc<AtomicBool>) -> Result<Option<Bytes>, ErrorCode>;
     /// Has the controllers change in-sync replicas.
     AlterPartition(AlterPartitionRequest) -> Changed<AlterPartitionResponse>;
     /// Has the controller of this process decide on a request of this version about brokers or partitions.

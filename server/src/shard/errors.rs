@@ -19,7 +19,7 @@ pub enum ChangeError {
     ProducerIdsDenied(ErrorCode),
     #[error("{0} is not there yet")]
     TopicPending(&'static str),
-    /// The creation of an internal topic was rejected.
+    /// The change exceeds a limit, or the creation of an internal topic was rejected.
     #[error("{}", .0.message)]
     Rejected(ApiError),
     /// The metadata log did not accept the change. The kind of the cause distinguishes a full disk from other failures.

@@ -32,6 +32,7 @@ use crate::catalog::{Catalog, StartFacts};
 use crate::counters::Counters;
 use crate::inter_node::peers::Address;
 use crate::outbox::Outbox;
+use crate::request::memory_budget::ResponseBudget;
 use crate::request::peer::Origin;
 use crate::settings::Settings;
 use crate::storage::PartitionKey;
@@ -66,6 +67,8 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) directories: Vec<DirectoryUse>,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
+    /// Bounds the memory of responses that are not sent yet.
+    pub(crate) response_budget: ResponseBudget,
     /// The node stops, so nothing new begins.
     pub(crate) stopping: Cell<bool>,
 }
@@ -78,6 +81,7 @@ fn no_metadata(settings: &Settings, facts: Arc<StartFacts>) -> Arc<Catalog> {
 impl<S: ShardSys> Shard<S> {
     pub(crate) fn new(sys: S, settings: Arc<Settings>) -> Rc<Self> {
         let outbox = Outbox::new(sys.clone());
+        let fetch_bytes_max = settings.answer_memory_bytes_max / usize::from(sys.shards());
         Rc::new(Self {
             calls: Calls::new(sys.shard(), Rc::clone(&outbox)),
             outbox,
@@ -88,6 +92,7 @@ impl<S: ShardSys> Shard<S> {
             directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
             write_batcher: Rc::default(),
             open_files: Rc::default(),
+            response_budget: ResponseBudget::new(fetch_bytes_max, settings.response_bytes_max()),
             stopping: Cell::new(false),
             settings,
             sys,

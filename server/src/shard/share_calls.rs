@@ -39,7 +39,9 @@ impl Allowance {
 
     pub(crate) fn spend<File>(&mut self, acquired: &Acquired<File>) {
         self.limits.records_max -= acquired.ranges.iter().map(AcquiredRange::length).sum::<i64>();
-        self.bytes_max = self.bytes_max.saturating_sub(acquired.bytes);
+        // A small compressed batch can have thousands of ranges.
+        let range_bytes = size_of_val(acquired.ranges.as_slice()) as u64;
+        self.bytes_max = self.bytes_max.saturating_sub(acquired.bytes.max(range_bytes));
         self.is_first_batch_whole = false;
     }
 }

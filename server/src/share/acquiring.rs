@@ -104,6 +104,8 @@ impl<S: ShardSys> Shares<S> {
         })?;
         active.log.traffic.fetched(ErrorCode::NONE);
         let (holder, now) = (feed.session.holder(), self.shard.sys.now());
+        // Other share partitions may have filled the budget.
+        active.charge.update(entry.key(), &mut active.machine.borrow_mut());
         let ranges = active.machine.borrow_mut().acquire(&holder, list.batches(), limits, now);
         self.changed(entry);
         let offsets = ranges.first().zip(ranges.last()).map(|(first, last)| first.offsets.start..last.offsets.end);

@@ -38,6 +38,7 @@ impl<S: ShardSys> Shares<S> {
         if !is_needed && self.entry(entry.key()).is_some_and(|known| Rc::ptr_eq(&known, entry)) {
             entry.fail(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
             self.entries.borrow_mut().remove(&entry.key());
+            self.budget.forget(entry.key());
             if let Some(at) = entry.timer_at.take() {
                 self.timers.borrow_mut().remove(&(at, entry.key()));
             }
@@ -48,6 +49,7 @@ impl<S: ShardSys> Shares<S> {
     fn announce(&self, entry: &Entry<S>) {
         if let Some(active) = entry.active() {
             active.machine.borrow_mut().follow_log_start(active.log.machine.borrow().log_start());
+            active.charge.update(entry.key(), &mut active.machine.borrow_mut());
         }
         let (has_records, has_failed) = (entry.has_records(), entry.error().is_some());
         let mut subscribers = entry.subscribers.borrow_mut();
@@ -151,6 +153,8 @@ impl<S: ShardSys> Shares<S> {
             }
             self.changed(&entry);
         }
+        self.budget.warn_if_confining(now);
+        self.budget.take_freed().into_iter().filter_map(|key| self.entry(key)).for_each(|entry| self.changed(&entry));
         self.groups.borrow_mut().retain(|_, group| group.strong_count() > 0);
     }
 

@@ -34,10 +34,12 @@
 //! | `long_poll` | the connection | collects records from the owners, and waits for them |
 //! | `feeds` | the owner | applies the changes and acknowledgements of a session |
 //! | `acquiring` | the owner | reads batch headers, and locks offsets |
+//! | `budget` | the owner | bounds the memory of all windows |
 //! | `events` | the owner | follows logs, metadata and time, and wakes requests |
 //! | `persistence` | the owner | calls the share coordinator and the dead-letter writer |
 
 mod acquiring;
+mod budget;
 mod events;
 mod feeds;
 pub(crate) mod long_poll;
@@ -53,6 +55,7 @@ use corelane_core::base::Monotonic;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::share::session::SessionId;
 
+use self::budget::WindowBudget;
 use self::state::{Entry, EntryKey, Feed, Group};
 use crate::coordination::share_client::ShareStateClient;
 use crate::counters::share::{ShareCounts, ShareReport};
@@ -76,6 +79,7 @@ pub(crate) struct Shares<S: ShardSys> {
     timers: RefCell<BTreeSet<(Monotonic, EntryKey)>>,
     waiting: RefCell<BTreeMap<SessionId, Rc<Signal>>>,
     counts: RefCell<ShareCounts>,
+    budget: Rc<WindowBudget>,
 }
 
 impl<S: ShardSys> Shares<S> {
@@ -97,6 +101,7 @@ impl<S: ShardSys> Shares<S> {
             timers: RefCell::default(),
             waiting: RefCell::default(),
             counts: RefCell::default(),
+            budget: Rc::default(),
         })
     }
 
@@ -106,6 +111,7 @@ impl<S: ShardSys> Shares<S> {
         ShareReport {
             counts: *self.counts.borrow(),
             partitions: self.entries.borrow().len(),
+            ranges: self.budget.ranges(),
             waiting_fetches: self.waiting.borrow().len(),
             sessions: directory.map_or(0, |directory| directory.session_count()),
             session_partitions: directory.map_or(0, |directory| directory.partition_count()),

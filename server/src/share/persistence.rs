@@ -10,6 +10,7 @@ use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::share::partition::SharePartition;
 use corelane_core::share::state::{StatePartition, Write};
 
+use super::budget::Charge;
 use super::state::{Active, Entry, Phase};
 use super::{Shares, error_of};
 use crate::logging::Printable;
@@ -127,6 +128,7 @@ impl<S: ShardSys> Shares<S> {
             log,
             leader_epoch,
             machine: RefCell::new(SharePartition::load(&stored, entry.group.settings.get())),
+            charge: Charge::new(&self.budget),
             awaiting: RefCell::default(),
             reading: Mutex::default(),
             doubts: Cell::new(entry.is_load_doubted.get().into()),

@@ -12,6 +12,7 @@ use corelane_core::share::session::{Session, SessionId};
 use corelane_core::share::settings::DeliverySettings;
 use corelane_core::share::state::CoordinatorKeys;
 
+use super::budget::Charge;
 use crate::storage::read::watches::WatchId;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Sys;
@@ -97,6 +98,7 @@ pub(super) struct Active<S: Sys> {
     pub(super) log: Rc<PartitionLog<S>>,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) machine: RefCell<SharePartition>,
+    pub(super) charge: Charge,
     /// The acknowledgements that the next write stores.
     pub(super) awaiting: RefCell<Vec<WriteSlot>>,
     /// Two fetches that wait for the disk would list the same batches.

@@ -17,6 +17,7 @@ use crate::request::peer::SubscriptionId;
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe};
+use crate::storage::PartitionKey;
 use crate::storage::read::watches::{Interest, WatchId};
 use crate::storage::read::{self, ReadItem, ReadResult};
 
@@ -25,6 +26,17 @@ impl Reader {
         let Wanted { offset, log_start, .. } = *wanted;
         let has_room = wanted.bytes_max != NO_ROOM_BYTES;
         self.replica.map(|(replica, broker_epoch)| FollowerFetch { replica, broker_epoch, offset, log_start, has_room })
+    }
+
+    pub(super) fn read_item(&self, partition: PartitionKey, wanted: Wanted) -> ReadItem {
+        ReadItem {
+            partition,
+            wanted: Wanted { bytes_max: wanted.bytes_max.min(self.bytes_max), ..wanted },
+            committed_only: self.committed_only,
+            from_any_replica: self.from_any_replica,
+            follower: self.follower_fetch(&wanted),
+            is_held_back: false,
+        }
     }
 
     fn interest(&self, wanted: &Wanted) -> Interest {
@@ -207,16 +219,10 @@ impl<S: ShardSys> Fetches<S> {
     /// Reads one partition. The flag says whether its log has changed while the read waited.
     async fn read_entry(&self, reader: &Reader, entry: &FeedEntry) -> (Found<S::File>, bool) {
         let FeedEntry { partition, wanted, .. } = *entry;
-        let follower = reader.follower_fetch(&wanted);
-        let item = ReadItem {
-            partition,
-            wanted: Wanted { bytes_max: wanted.bytes_max.min(reader.bytes_max), ..wanted },
-            committed_only: reader.committed_only,
-            from_any_replica: reader.from_any_replica,
-            follower,
-            is_held_back: follower
-                .is_some_and(|fetch| !fetch.has_room || throttling::holds_back(&self.shard, partition, fetch.replica)),
-        };
+        let mut item = reader.read_item(partition, wanted);
+        let follower = item.follower;
+        item.is_held_back = follower
+            .is_some_and(|fetch| !fetch.has_room || throttling::holds_back(&self.shard, partition, fetch.replica));
         let (log, interest) = (self.shard.partitions.served(partition), reader.interest(&wanted));
         let before = log.as_ref().ok().map(|log| (Rc::clone(log), log.view(interest)));
         let mut result = read::find(log, &item).await;

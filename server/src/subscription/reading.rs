@@ -4,15 +4,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::{Monotonic, ShardId};
+use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::{
     REPLICA_STEP_WAIT_MS_MAX, SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX,
 };
 
 use super::state::{Fetches, Subscription};
-use super::table::Router;
+use super::table::{Router, Taken};
 use crate::request::peer::{Peer, SubscriptionId};
 use crate::shard::ShardSys;
-use crate::shard::calls::Mail;
+use crate::shard::calls::{Mail, Read};
 use crate::shard::notices::{Change, Reader, Subscribe};
 use crate::task_sync::{Either, first_of};
 
@@ -97,6 +98,15 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             }
             self.collect_here().await;
         }
+    }
+
+    /// Replaces a result by one of at most `bytes_max`, or one batch, with all its aborted transactions. A list alone
+    /// would not do: a cleaner may have dropped transactions that the file of the old plan still has.
+    pub(crate) async fn find_with_aborted(&self, taken: &mut Taken<S::File>, bytes_max: usize) {
+        let (shard, partition) = (&self.fetches.shard, taken.partition.expect("a plan comes from an owner"));
+        let wanted = Wanted { bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX), ..taken.wanted };
+        let item = self.subscription.board.reader.read_item(partition, wanted);
+        taken.result = *shard.call(shard.owner_of(partition), Read(Box::new(item))).await;
     }
 
     /// The deadline of this request, which is earlier just after leaders have moved.

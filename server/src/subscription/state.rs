@@ -12,7 +12,6 @@ use corelane_core::limits::NEW_LEADER_SHORT_POLLS_MS;
 use super::table::Table;
 use crate::replication::roles::Leading;
 use crate::request::handover::SessionKey;
-use crate::request::memory_budget::ResponseBudget;
 use crate::request::peer::SubscriptionId;
 use crate::shard::notices::{Board, Notice, Reader};
 use crate::shard::{Shard, ShardSys};
@@ -27,8 +26,6 @@ pub(crate) struct Fetches<S: ShardSys> {
     pub(crate) sessions: RefCell<SessionCache<SessionKey>>,
     pub(crate) subscriptions: Subscriptions<S::File>,
     pub(crate) feeds: Feeds,
-    /// Bounds the memory of responses that are not sent yet.
-    pub(crate) response_budget: ResponseBudget,
 }
 
 impl<S: ShardSys> Fetches<S> {
@@ -40,7 +37,6 @@ impl<S: ShardSys> Fetches<S> {
             sessions: RefCell::new(SessionCache::new(settings.fetch_sessions_max().div_ceil(shards))),
             subscriptions: Subscriptions::default(),
             feeds: Feeds::default(),
-            response_budget: ResponseBudget::new(settings.answer_memory_bytes_max / shards),
         })
     }
 }

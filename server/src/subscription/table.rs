@@ -50,18 +50,10 @@ struct Row<File> {
     /// The log has changed since `found`, which still serves the request in progress.
     is_stale: bool,
     is_touched: bool,
-    state: RowState,
+    is_free: bool,
     /// The last full request that listed this row, and the row that followed it there.
     listed_in: u64,
     successor: u32,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum RowState {
-    Free,
-    Indexed,
-    /// A duplicate: the same full request has already named this partition.
-    Repeated,
 }
 
 impl<File> Row<File> {
@@ -70,14 +62,21 @@ impl<File> Row<File> {
     }
 
     fn is_indexed_as(&self, key: &SessionKey) -> bool {
-        self.state == RowState::Indexed && self.key.1.index == key.1.index && is_same_topic(&self.key, key)
+        !self.is_free && self.key.1.index == key.1.index && is_same_topic(&self.key, key)
     }
+}
+
+/// The name comes last, so that a long one is not compared again for each of its partitions.
+type IndexKey = (PartitionKey, Option<Arc<str>>);
+
+fn index_key((name, partition): &SessionKey) -> IndexKey {
+    (*partition, name.clone())
 }
 
 /// The rows of one subscription.
 pub(crate) struct Table<File> {
     rows: Vec<Row<File>>,
-    index: BTreeMap<SessionKey, u32>,
+    index: BTreeMap<IndexKey, u32>,
     free: Vec<u32>,
     touched: Vec<u32>,
     /// The rows of the last full request, in its order.
@@ -121,9 +120,9 @@ impl<File> Table<File> {
         self.rows.len()
     }
 
-    /// Whether a partition has several rows, which it cannot have in a session.
-    pub(crate) fn has_repetitions(&self) -> bool {
-        self.index.len() != self.len()
+    /// The partitions of the last full request, each once.
+    pub(crate) fn listed(&self) -> Vec<(SessionKey, Wanted)> {
+        self.listed.iter().map(|row| &self.rows[*row as usize]).map(|row| (row.key.clone(), row.wanted)).collect()
     }
 
     /// The shards that serve its partitions.
@@ -131,7 +130,8 @@ impl<File> Table<File> {
         (0..).zip(&self.owned).filter(|(_, rows)| **rows > 0).map(|(shard, _)| ShardId(shard))
     }
 
-    /// Replaces the partitions with those of a full request.
+    /// Replaces the partitions with those of a full request. As in Kafka, a repeated partition has the place of its
+    /// first entry and the values of its last.
     pub(crate) fn set_all(&mut self, wanted: &[(SessionKey, Wanted)]) {
         self.full_requests += 1;
         self.listed.clear();
@@ -141,22 +141,23 @@ impl<File> Table<File> {
             let previous = self.listed.last().map(|row| *row as usize);
             let guess = previous.map(|row| self.rows[row].successor);
             let guess = guess.filter(|row| self.rows[*row as usize].is_indexed_as(key));
-            let row = match guess.or_else(|| self.index.get(key).copied()) {
-                Some(row) if self.rows[row as usize].listed_in != self.full_requests => row,
-                Some(_) => self.add(key, *wanted, RowState::Repeated),
-                None => self.add(key, *wanted, RowState::Indexed),
-            };
+            let row = guess.or_else(|| self.find(key)).unwrap_or_else(|| self.add(key, *wanted));
             self.set_wanted(row, *wanted);
-            self.rows[row as usize].listed_in = self.full_requests;
+            if std::mem::replace(&mut self.rows[row as usize].listed_in, self.full_requests) == self.full_requests {
+                continue;
+            }
             if let Some(previous) = previous {
                 self.rows[previous].successor = row;
             }
             self.listed.push(row);
         }
+        if self.listed.len() < wanted.len() {
+            self.rows.shrink_to_fit();
+        }
         if self.listed.len() < self.len() {
             for row in self.numbers() {
-                let Row { state, listed_in, .. } = self.rows[row as usize];
-                if state != RowState::Free && listed_in != self.full_requests {
+                let Row { is_free, listed_in, .. } = self.rows[row as usize];
+                if !is_free && listed_in != self.full_requests {
                     self.remove(row);
                 }
             }
@@ -166,13 +167,13 @@ impl<File> Table<File> {
     /// Applies the changes of an incremental request.
     pub(crate) fn change(&mut self, forgotten: &[SessionKey], wanted: &[(SessionKey, Wanted)]) {
         for key in forgotten {
-            if let Some(row) = self.index.get(key).copied() {
+            if let Some(row) = self.find(key) {
                 self.remove(row);
             }
         }
         for (key, wanted) in wanted {
-            let known = self.index.get(key).copied();
-            let row = known.unwrap_or_else(|| self.add(key, *wanted, RowState::Indexed));
+            let known = self.find(key);
+            let row = known.unwrap_or_else(|| self.add(key, *wanted));
             self.set_wanted(row, *wanted);
         }
     }
@@ -182,11 +183,15 @@ impl<File> Table<File> {
         self.numbers().for_each(|row| self.touch(row));
     }
 
+    fn find(&self, key: &SessionKey) -> Option<u32> {
+        self.index.get(&index_key(key)).copied()
+    }
+
     fn numbers(&self) -> std::ops::Range<u32> {
         0..u32::try_from(self.rows.len()).expect("the size of a request bounds its partitions")
     }
 
-    fn add(&mut self, key: &SessionKey, wanted: Wanted, state: RowState) -> u32 {
+    fn add(&mut self, key: &SessionKey, wanted: Wanted) -> u32 {
         let number = self.free.pop().unwrap_or(self.numbers().end);
         let row = Row {
             key: key.clone(),
@@ -196,7 +201,7 @@ impl<File> Table<File> {
             found: None,
             is_stale: false,
             is_touched: self.rows.get(number as usize).is_some_and(|free| free.is_touched),
-            state,
+            is_free: false,
             listed_in: 0,
             successor: number,
         };
@@ -204,9 +209,7 @@ impl<File> Table<File> {
             Some(free) => *free = row,
             None => self.rows.push(row),
         }
-        if state == RowState::Indexed {
-            self.index.insert(key.clone(), number);
-        }
+        self.index.insert(index_key(key), number);
         self.touch(number);
         number
     }
@@ -214,9 +217,8 @@ impl<File> Table<File> {
     fn remove(&mut self, number: u32) {
         self.set_source(number, None);
         let row = &mut self.rows[number as usize];
-        if std::mem::replace(&mut row.state, RowState::Free) == RowState::Indexed {
-            self.index.remove(&row.key);
-        }
+        row.is_free = true;
+        self.index.remove(&index_key(&row.key));
         row.key.0 = None;
         self.free.push(number);
     }
@@ -254,7 +256,7 @@ impl<File> Table<File> {
     }
 
     fn touched_rows(&self) -> impl Iterator<Item = &Row<File>> + Clone {
-        self.touched.iter().map(|row| &self.rows[*row as usize]).filter(|row| row.state != RowState::Free)
+        self.touched.iter().map(|row| &self.rows[*row as usize]).filter(|row| !row.is_free)
     }
 
     /// Whether a row has no result and no owner, so that [`route`](Self::route) has work.
@@ -268,7 +270,7 @@ impl<File> Table<File> {
         let mut numbers = if again { self.numbers().collect() } else { self.touched.clone() };
         numbers.retain(|number| {
             let row = &self.rows[*number as usize];
-            row.state != RowState::Free && (again || row.source.is_none() && row.lacks_result())
+            !row.is_free && (again || row.source.is_none() && row.lacks_result())
         });
         let mut rest = numbers.as_slice();
         while let Some(first) = rest.first().map(|first| &self.rows[*first as usize].key) {
@@ -346,7 +348,7 @@ impl<File> Table<File> {
         let mut taken = Vec::with_capacity(numbers.len());
         for number in numbers {
             let row = &mut self.rows[*number as usize];
-            if row.state == RowState::Free {
+            if row.is_free {
                 continue;
             }
             let found = row.found.as_mut().expect("each row has a result before a response");
@@ -360,7 +362,7 @@ impl<File> Table<File> {
         }
         self.touched.retain(|number| {
             let row = &mut self.rows[*number as usize];
-            row.is_touched &= row.state != RowState::Free;
+            row.is_touched &= !row.is_free;
             row.is_touched
         });
         taken

@@ -51,7 +51,7 @@ impl TlsListener {
         security: &ListenerSecurity,
         read_file: &dyn Fn(&str) -> io::Result<Vec<u8>>,
     ) -> Result<Self, ConfigError> {
-        let Parts { provider, versions, key } = Parts::read(security, read_file)?;
+        let Parts { provider, versions, key } = Parts::of_listener(security, read_file)?;
         let key = key.ok_or_else(|| {
             let message = "a listener with TLS needs a key and a certificate; name a PEM, PKCS#12 or JKS file here";
             security.error("ssl.keystore.location", message)
@@ -128,10 +128,8 @@ fn client_verifier(
     provider: &Arc<CryptoProvider>,
     read_file: &dyn Fn(&str) -> io::Result<Vec<u8>>,
 ) -> Result<(Arc<dyn ClientCertVerifier>, Option<Certificates>), ConfigError> {
-    // Where clients log in by SASL, only the listener's own setting counts, as in Kafka.
-    let client_auth =
-        if security.protocol.has_sasl() { security.own(CLIENT_AUTH) } else { security.value(CLIENT_AUTH) };
-    let is_required = match client_auth.map(|client_auth| client_auth.trim().to_ascii_lowercase()).as_deref() {
+    let is_required = match security.client_auth().map(|client_auth| client_auth.trim().to_ascii_lowercase()).as_deref()
+    {
         Some("required") => true,
         Some("requested") => false,
         _ => return Ok((Arc::new(NoClientAuth {}), None)),

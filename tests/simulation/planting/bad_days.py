@@ -67,8 +67,8 @@ MISTAKES = {
     "10": Mistake(
         "a share partition forgets to move its start, which its assertions see",
         [Edit(
-            "core/src/share/partition/window.rs", "self.start = last.offsets.end;",
-            "if !PLANTED { self.start = last.offsets.end; }",
+            "core/src/share/partition/window.rs", "self.start = self.start_of(done);",
+            "if !PLANTED { self.start = self.start_of(done); }",
         )],
         [Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")],
     ),

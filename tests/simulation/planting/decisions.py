@@ -2,7 +2,7 @@
 
 from .mistake import Check, Edit, Mistake, Suite
 
-ACTIVE = "server/src/controller/mod.rs"
+ACTIVE = "server/src/controller/turns.rs"
 HEARTBEATS = "core/src/controller/heartbeats.rs"
 REGISTRATION = "core/src/controller/registration.rs"
 
@@ -19,8 +19,9 @@ MISTAKES = {
         "a decision is answered before it is synced",
         [Edit(
             # The records of the activation are still awaited, so that the node starts.
-            ACTIVE, "            Ok(commit) => commit.await",
-            "            Ok(_) if PLANTED && !how.may_use_reserve => Ok(()),\n            Ok(commit) => commit.await",
+            ACTIVE, "if let Some(outcome) = proposed.committed()",
+            "if PLANTED && !how.may_use_reserve && proposed.commit.is_ok() { return Ok(proposed.outcome); }\n"
+            "if let Some(outcome) = proposed.committed()",
         )],
         [POWER_LOSS],
     ),
@@ -77,8 +78,10 @@ MISTAKES = {
     "14": Mistake(
         "a decision does not see the records that are in flight",
         [Edit(
-            ACTIVE, "        let image = self.quorum.proposed();\n",
-            "        let image = if PLANTED { self.quorum.committed() } else { self.quorum.proposed() };\n",
+            ACTIVE, "let drafting = ",
+            "let seen = if PLANTED { self.quorum.committed() } else { Arc::clone(&basis.image) };\nlet drafting = ",
+        ), Edit(
+            ACTIVE, "job(&mut cluster, &Context::new(&basis.image,", "job(&mut cluster, &Context::new(&seen,",
         )],
         [CONCURRENT],
     ),

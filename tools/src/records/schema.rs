@@ -19,6 +19,11 @@ impl Part {
         if self == Self::Key { "key" } else { "value" }
     }
 
+    /// The subject that serializers use by default.
+    pub(crate) fn subject(self, topic: &str) -> String {
+        format!("{topic}-{}", self.name())
+    }
+
     /// The record header that can name this part's schema.
     pub(crate) fn header(self) -> &'static [u8] {
         if self == Self::Key { KEY_HEADER.as_bytes() } else { VALUE_HEADER.as_bytes() }

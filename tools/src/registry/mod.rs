@@ -4,6 +4,8 @@ mod https;
 mod schemas;
 mod settings;
 
+use std::collections::HashSet;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -11,11 +13,15 @@ use serde_json::Value;
 use ureq::Agent;
 use ureq::http::{Method, Request, StatusCode};
 
-pub(crate) use self::schemas::{Link, Parsed, SchemaCache, Selector, Stored, Version, parse_id, parse_subject};
+pub(crate) use self::schemas::{
+    Link, Parsed, SchemaCache, Selector, Stored, Version, context_of, parse_id, parse_subject, qualified,
+};
 pub(crate) use self::settings::{RegistryArguments, is_setting, missing};
 use crate::support::failure::Failure;
 
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
+/// Confluent's default for `schema.search.max.limit`.
+const PAGE_ITEMS: usize = 1_000;
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 pub(crate) const SUBJECT_NOT_FOUND: u32 = 40401;
@@ -54,6 +60,35 @@ impl Registry {
         self.call(&Method::GET, path, None)
     }
 
+    /// All pages of a list. A registry may send shorter pages than it is asked for, or always the whole list.
+    pub(crate) fn list<T: DeserializeOwned>(&mut self, path: &str) -> Result<Vec<T>, RegistryError> {
+        let items = self.pages(path)?;
+        serde_json::from_value(items.into()).map_err(|_| self.unusable("its list is not that of a schema registry"))
+    }
+
+    fn pages(&mut self, path: &str) -> Result<Vec<Value>, RegistryError> {
+        let (mut items, mut seen, mut offset, mut bytes) = (Vec::new(), HashSet::new(), 0, 0);
+        let separator = if path.contains('?') { '&' } else { '?' };
+        while bytes as u64 <= RESPONSE_BYTES_MAX {
+            let mut page: Vec<Value> = self.get(&format!("{path}{separator}offset={offset}&limit={PAGE_ITEMS}"))?;
+            offset += page.len();
+            page.retain(|item| {
+                let text = item.to_string();
+                bytes += size_of::<Value>() + text.len();
+                seen.insert(text)
+            });
+            if page.is_empty() {
+                return Ok(items);
+            }
+            items.append(&mut page);
+        }
+        Err(self.unusable(&format!("its list exceeds the limit of {RESPONSE_BYTES_MAX} bytes")))
+    }
+
+    fn unusable(&self, why: &str) -> RegistryError {
+        RegistryError::Unreachable { url: self.endpoints[0].url.clone(), why: why.to_owned() }
+    }
+
     /// Sends a request to one instance after the other, until one can serve it.
     pub(crate) fn call<T: DeserializeOwned>(
         &mut self,
@@ -78,12 +113,11 @@ impl Registry {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, RegistryError> {
-        let unreachable = |why| RegistryError::Unreachable { url: self.endpoints[0].url.clone(), why };
         let (status, bytes) = self.exchange(method, path, body).map_err(|error| match error {
-            ureq::Error::Timeout(_) => unreachable("it does not answer within --request-timeout-ms".to_owned()),
-            other => unreachable(other.into_io().to_string()),
+            ureq::Error::Timeout(_) => self.unusable("it does not answer within --request-timeout-ms"),
+            other => self.unusable(&other.into_io().to_string()),
         })?;
-        let foreign = || unreachable(format!("its response ({status}) is not that of a schema registry"));
+        let foreign = || self.unusable(&format!("its response ({status}) is not that of a schema registry"));
         if status.is_success() {
             return serde_json::from_slice(&bytes).map_err(|_| foreign());
         }
@@ -120,6 +154,11 @@ impl Registry {
 /// Escapes a subject for a path.
 pub(crate) fn segment(subject: &str) -> String {
     utf8_percent_encode(subject, ESCAPED_IN_PATH).to_string()
+}
+
+/// The query that selects the context in which an id counts.
+pub(crate) fn subject_query(subject: Option<&str>) -> String {
+    subject.map(|subject| format!("?subject={}", segment(subject))).unwrap_or_default()
 }
 
 impl RegistryError {

@@ -10,7 +10,7 @@ use corelane_formats::{Format, Reference, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Registry, RegistryError, segment};
+use super::{Registry, RegistryError, segment, subject_query};
 use crate::support::value_error::ValueError;
 
 /// The cache is emptied when it has so many entries, or so many bytes of schema text.
@@ -73,6 +73,16 @@ pub(crate) fn parse_subject(text: &str) -> Result<String, ValueError> {
     }
 }
 
+/// The prefix of a subject such as `:.prod:orders-value`. Each context of Confluent's registry has its own ids.
+pub(crate) fn context_of(subject: &str) -> Option<&str> {
+    subject.strip_suffix(subject.strip_prefix(":.")?.split_once(':')?.1)
+}
+
+/// The subject that a reference in a schema of `parent` means.
+pub(crate) fn qualified(subject: &str, parent: &str) -> String {
+    [context_of(parent).filter(|_| context_of(subject).is_none()).unwrap_or_default(), subject].concat()
+}
+
 /// Parses a numeric id or a GUID.
 pub(crate) fn parse_id(text: &str) -> Result<SchemaId, ValueError> {
     let guid = u128::from_str_radix(&text.replace('-', ""), 16).ok().map(|bits| SchemaId::Guid(bits.to_be_bytes()));
@@ -111,9 +121,11 @@ pub(crate) struct Link {
 }
 
 impl Registry {
-    pub(crate) fn by_id(&mut self, id: SchemaId) -> Result<Stored, RegistryError> {
+    /// The registry prefers a context in which `subject` has this id.
+    pub(crate) fn by_id(&mut self, id: SchemaId, subject: Option<&str>) -> Result<Stored, RegistryError> {
+        let query = subject_query(subject);
         Ok(match id {
-            SchemaId::Id(id) => Stored { id: Some(id), ..self.get(&format!("/schemas/ids/{id}"))? },
+            SchemaId::Id(id) => Stored { id: Some(id), ..self.get(&format!("/schemas/ids/{id}{query}"))? },
             SchemaId::Guid(_) => Stored { guid: Some(id.to_string()), ..self.get(&format!("/schemas/guids/{id}"))? },
         })
     }
@@ -138,7 +150,7 @@ pub(crate) struct Parsed {
 /// Also remembers missing schemas, because any bytes that begin with a zero seem to name one.
 pub(crate) struct SchemaCache {
     pub(crate) registry: Registry,
-    schemas: HashMap<SchemaId, Result<Rc<Parsed>, RegistryError>>,
+    schemas: HashMap<(SchemaId, String), Result<Rc<Parsed>, RegistryError>>,
     text_bytes: usize,
 }
 
@@ -156,16 +168,17 @@ impl SchemaCache {
         Self { registry, schemas: HashMap::new(), text_bytes: 0 }
     }
 
-    pub(crate) fn get(&mut self, id: SchemaId) -> Result<Rc<Parsed>, RegistryError> {
-        if let Some(known) = self.schemas.get(&id) {
+    pub(crate) fn get(&mut self, id: SchemaId, subject: String) -> Result<Rc<Parsed>, RegistryError> {
+        let key = (id, subject);
+        if let Some(known) = self.schemas.get(&key) {
             return known.clone();
         }
         if self.schemas.len() >= CACHED_SCHEMAS_MAX || self.text_bytes > CACHED_BYTES_MAX {
             self.schemas.clear();
             self.text_bytes = 0;
         }
-        let parsed = self.registry.by_id(id).and_then(|stored| self.parse(&stored));
-        self.schemas.insert(id, parsed.clone());
+        let parsed = self.registry.by_id(id, Some(&key.1)).and_then(|stored| self.parse(&stored));
+        self.schemas.insert(key, parsed.clone());
         parsed
     }
 
@@ -189,8 +202,9 @@ impl SchemaCache {
         }
         for link in stored.references.iter().flatten() {
             if all.names.insert(link.name.clone()) {
+                let subject = qualified(&link.subject, stored.subject.as_deref().unwrap_or_default());
                 // Old records may need a version that was soft-deleted since.
-                let other = self.registry.by_version(&link.subject, Version::Number(link.version), true)?;
+                let other = self.registry.by_version(&subject, Version::Number(link.version), true)?;
                 self.fetch_references(&other, depth + 1, all)?;
                 all.ordered.push(Reference { name: link.name.clone(), text: other.schema });
             }

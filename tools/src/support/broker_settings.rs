@@ -25,6 +25,10 @@ pub(crate) struct BrokerSettings {
 }
 
 impl BrokerSettings {
+    pub(crate) fn names_file(&self) -> bool {
+        self.config.is_some()
+    }
+
     /// Reads and validates the settings. Also returns notices about those without effect.
     pub(crate) fn read(&self) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
         configure(&self.all()?)

@@ -74,6 +74,11 @@ pub(crate) fn data_line(text: impl std::fmt::Display) -> Result<(), Failure> {
     if out.is_terminal() { line(text) } else { Ok(writeln!(out, "{text}")?) }
 }
 
+/// A number with its noun, as in "1 partition" and "2 partitions".
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Prints a message on the standard error.
 pub(crate) fn note(text: impl std::fmt::Display) {
     // A write error cannot be reported anywhere else.

@@ -1,14 +1,19 @@
 //! Avro compatibility: the specification's rules of schema resolution must succeed for every value of the writer.
 
+use std::collections::HashMap;
+
 use indexmap::{IndexMap, IndexSet};
 
-use super::{Avro, Field, Kind, Type, TypeId, split_name};
+use super::{Avro, Field, Kind, Type, TypeId, short_alias, split_name};
 use crate::compatibility::{Findings, Memo, Roles};
 use crate::error::Result;
 use crate::json::Json;
 
+/// An entry in the index of a union takes about 100 bytes.
+const INDEX_ENTRY_STEPS: usize = 6;
+
 pub(crate) fn compare(reader: &Avro, writer: &Avro, roles: Roles) -> Result<Findings> {
-    Comparison { reader, writer, roles, memo: Memo::default() }.types(reader.root, writer.root)
+    Comparison { reader, writer, roles, memo: Memo::default(), unions: HashMap::new() }.types(reader.root, writer.root)
 }
 
 struct Comparison<'a> {
@@ -16,6 +21,8 @@ struct Comparison<'a> {
     writer: &'a Avro,
     roles: Roles,
     memo: Memo,
+    /// For each union of the reader, the positions of the branches with each simple name or alias, or with no name.
+    unions: HashMap<TypeId, HashMap<Option<&'a str>, Vec<usize>>>,
 }
 
 impl Comparison<'_> {
@@ -32,7 +39,7 @@ impl Comparison<'_> {
                     findings.merge(self.types(read_id, *branch)?);
                 }
             }
-            (Kind::Union(branches), _) => findings = self.any_branch(branches, written_id)?,
+            (Kind::Union(branches), _) => findings = self.any_branch(read_id, branches, written_id)?,
             (Kind::Array(read), Kind::Array(written)) => findings = self.types(*read, *written)?.within("items"),
             (Kind::Map(read), Kind::Map(written)) => findings = self.types(*read, *written)?.within("values"),
             (Kind::Record(read_fields), Kind::Record(written_fields)) => {
@@ -76,20 +83,19 @@ impl Comparison<'_> {
         }
     }
 
-    fn any_branch(&mut self, branches: &[TypeId], written_id: TypeId) -> Result<Findings> {
+    fn any_branch(&mut self, union: TypeId, branches: &[TypeId], written_id: TypeId) -> Result<Findings> {
         let Roles { reader, writer } = self.roles;
         let written = &self.writer.types[written_id];
         let mut findings = Findings::one(
             "MISSING_UNION_BRANCH",
             format!("no branch of the union in {reader} can read '{}' of {writer}", written.label()),
         );
-        self.memo.budget.spend(branches.len())?;
-        for branch in branches {
-            let read = &self.reader.types[*branch];
+        for branch in self.candidates(union, branches, written)?.into_iter().map(|position| branches[position]) {
+            let read = &self.reader.types[branch];
             if !names_match(read, written) {
                 continue;
             }
-            let reasons = self.types(*branch, written_id)?;
+            let reasons = self.types(branch, written_id)?;
             if reasons.is_empty() {
                 return Ok(reasons);
             }
@@ -99,6 +105,25 @@ impl Comparison<'_> {
             }
         }
         Ok(findings)
+    }
+
+    /// The positions of the branches that may read a type. Trying all would be quadratic for two wide unions.
+    fn candidates(&mut self, union: TypeId, branches: &[TypeId], written: &Type) -> Result<Vec<usize>> {
+        let index = self.unions.entry(union).or_default();
+        if index.is_empty() {
+            for (position, branch) in branches.iter().enumerate() {
+                let name = self.reader.types[*branch].name.as_ref();
+                let aliases = name.into_iter().flat_map(|name| &name.aliases).map(Some);
+                for key in aliases.chain([name.map(|name| &name.full)]) {
+                    self.memo.budget.spend(INDEX_ENTRY_STEPS)?;
+                    let positions = index.entry(key.map(|name| split_name(name).1)).or_default();
+                    positions.extend((positions.last() != Some(&position)).then_some(position));
+                }
+            }
+        }
+        let key = written.name.as_ref().map(|name| split_name(&name.full).1);
+        let found = index.get(&key).cloned().unwrap_or_default();
+        self.memo.budget.spend(found.len()).map(|()| found)
     }
 
     fn names(&self, read: &Type, written: &Type) -> Findings {
@@ -151,5 +176,6 @@ impl Comparison<'_> {
 /// Namespaces count only in aliases. Types without a name have nothing to disagree on.
 fn names_match(read: &Type, written: &Type) -> bool {
     let (Some(read), Some(written)) = (&read.name, &written.name) else { return true };
-    split_name(&read.full).1 == split_name(&written.full).1 || read.aliases.contains(&written.full)
+    let ((namespace, simple), written) = (split_name(&read.full), split_name(&written.full));
+    simple == written.1 || read.aliases.contains(&short_alias(written, namespace))
 }

@@ -40,15 +40,25 @@ struct Writer<'a> {
     normalize: bool,
     /// The named types in the order of their first use.
     named: IndexSet<TypeId>,
+    /// The same for namespaces.
+    namespaces: IndexSet<&'a str>,
     out: String,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
     /// The depth of the JSON bounds this recursion, because it ends at every named type.
     fn usage(&mut self, id: TypeId) {
         let Some(name) = &self.types[id].name else { return self.definition(id) };
         self.named.insert(id);
-        self.out += &format!("{:?}", name.full);
+        self.name(&name.full);
+    }
+
+    /// A namespace is spelled out once, so that the identity grows only as the schema's text does.
+    fn name(&mut self, full: &'a str) {
+        let (namespace, simple) = full.split_at(full.rfind('.').map_or(0, |dot| dot + 1));
+        let (number, is_new) = self.namespaces.insert_full(namespace);
+        let text = if is_new { full } else { simple };
+        self.out += &format!("#{number},{}:{text}", text.len());
     }
 
     fn definition(&mut self, id: TypeId) {
@@ -72,7 +82,7 @@ impl Writer<'_> {
         self.attributes(attributes, this.name.iter().flat_map(|name| &name.aliases));
     }
 
-    fn field(&mut self, name: &str, field: &Field) {
+    fn field(&mut self, name: &str, field: &'a Field) {
         self.out += &format!("{name:?}:");
         self.usage(field.type_id);
         let mut attributes = field.attributes.clone();
@@ -98,12 +108,14 @@ impl Writer<'_> {
         }
     }
 
-    fn attributes<'n>(&mut self, mut attributes: Members, aliases: impl Iterator<Item = &'n String>) {
+    fn attributes(&mut self, mut attributes: Members, aliases: impl Iterator<Item = &'a String>) {
         attributes.retain(|name, value| name != "doc" || value.as_str().is_some());
         let mut attributes = Json::Object(Box::new(attributes));
         attributes.sort();
         attributes.rewrite_numbers(as_java_number);
-        self.out += &format!("{attributes}{:?}", aliases.collect::<BTreeSet<_>>());
+        self.out += &format!("{attributes}[");
+        aliases.collect::<BTreeSet<_>>().into_iter().for_each(|alias| self.name(alias));
+        self.out.push(']');
     }
 }
 

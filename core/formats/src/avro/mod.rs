@@ -63,7 +63,7 @@ enum Kind {
 #[derive(Debug)]
 struct Name {
     full: String,
-    /// Full names.
+    /// Each in the form of [`short_alias`].
     aliases: IndexSet<String>,
 }
 
@@ -78,6 +78,12 @@ struct Field {
 /// Splits a full name into its namespace and its simple name.
 fn split_name(full: &str) -> (&str, &str) {
     full.rsplit_once('.').unwrap_or(("", full))
+}
+
+/// The one spelling of an alias of a type in `enclosing`. It repeats that namespace only for the name of a primitive.
+fn short_alias((namespace, simple): (&str, &str), enclosing: &str) -> String {
+    let is_enough = namespace == enclosing && (namespace.is_empty() || parse::primitive(simple).is_none());
+    if is_enough { simple.to_owned() } else { [namespace, simple].join(".") }
 }
 
 impl Type {

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::{Avro, Field, Kind, Name, Type, TypeId, identity, split_name};
+use super::{Avro, Field, Kind, Name, Type, TypeId, identity, short_alias, split_name};
 use crate::Reference;
 use crate::error::{Error, Result, bail, ensure};
 use crate::json::{Json, Members, Syntax};
@@ -81,7 +81,7 @@ impl Parser {
 
     fn qualify(&mut self, name: &str, namespace: &str) -> Result<String> {
         let (namespace, simple) = name.rsplit_once('.').unwrap_or((namespace, name));
-        let full = if namespace.is_empty() { simple.to_owned() } else { format!("{namespace}.{simple}") };
+        let full = if namespace.is_empty() { simple.to_owned() } else { [namespace, simple].join(".") };
         check_length(&full)?;
         self.budget.spend_bytes(full.len())?;
         Ok(full)
@@ -138,8 +138,14 @@ impl Parser {
         };
         let full = self.qualify(string(json, "name")?, namespace)?;
         ensure!(primitive(&full).is_none(), "'{full}' is a primitive type; choose another name");
-        let aliases =
-            aliases(json)?.iter().map(|alias| self.qualify(alias, split_name(&full).0)).collect::<Result<_>>()?;
+        let namespace = split_name(&full).0;
+        let shorten = |alias: &String| {
+            let (space, simple) = alias.rsplit_once('.').unwrap_or((namespace, alias));
+            let bytes = space.len() + usize::from(!space.is_empty()) + simple.len();
+            ensure!(bytes <= NAME_BYTES_MAX, "the alias '{alias:.40}' exceeds the limit of {NAME_BYTES_MAX} bytes");
+            self.budget.spend_bytes(bytes).map(|()| short_alias((space, simple), namespace))
+        };
+        let aliases = aliases(json)?.iter().map(shorten).collect::<Result<_>>()?;
         Ok(Name { full, aliases })
     }
 

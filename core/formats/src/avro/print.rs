@@ -79,12 +79,7 @@ impl Printer<'_> {
             _ => {}
         }
         out.copy_rest(&this.attributes, self.form);
-        let aliases = this.name.iter().flat_map(|name| &name.aliases).map(|alias| {
-            // Without the dot, an alias that has no namespace would get the type's.
-            let dot = if alias.contains('.') || namespace.is_empty() { "" } else { "." };
-            format!("{dot}{}", relative(alias, namespace))
-        });
-        out.aliases(aliases.collect(), self.form);
+        out.aliases(this.name.iter().flat_map(|name| &name.aliases).cloned().collect(), self.form);
         Ok(Json::Object(out.0))
     }
 

@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use regex_syntax::hir::Hir;
+
 use super::patterns::Patterns;
 use super::{Array, Combinator, JsonSchema, Node, NodeId, Object, ROOT, Shape};
 use crate::error::{Error, Result, bail, ensure};
@@ -13,7 +15,8 @@ type Evaluated = HashSet<usize>;
 
 impl JsonSchema {
     pub(crate) fn check(&self, value: &Json) -> Result<()> {
-        let mut checker = Checker::new(&self.nodes);
+        let mut patterns = Patterns::default();
+        let mut checker = Checker::new(&self.nodes, &mut patterns);
         let result = checker.check(ROOT, value);
         checker.undecided.map_or(result.map(drop), Err)
     }
@@ -21,15 +24,15 @@ impl JsonSchema {
 
 pub(super) struct Checker<'a> {
     nodes: &'a [Node],
-    patterns: Patterns,
+    patterns: &'a mut Patterns,
     budget: Budget,
     /// A part of the schema could not be applied. This fails the check even inside a `not` or an `anyOf`.
-    undecided: Option<Error>,
+    pub undecided: Option<Error>,
 }
 
 impl<'a> Checker<'a> {
-    pub(super) fn new(nodes: &'a [Node]) -> Self {
-        Self { nodes, patterns: Patterns::default(), budget: Budget::default(), undecided: None }
+    pub(super) fn new(nodes: &'a [Node], patterns: &'a mut Patterns) -> Self {
+        Self { nodes, patterns, budget: Budget::default(), undecided: None }
     }
 
     pub(super) fn check(&mut self, id: NodeId, value: &Json) -> Result<Evaluated> {
@@ -211,6 +214,10 @@ impl<'a> Checker<'a> {
             schemas.extend(self.matches(pattern, name)?.then_some(*schema));
         }
         Ok(schemas)
+    }
+
+    pub(super) fn tree(&mut self, pattern: &str) -> Result<Hir> {
+        self.patterns.tree(pattern, &mut self.budget)
     }
 
     fn matches(&mut self, pattern: &str, text: &str) -> Result<bool> {

@@ -9,6 +9,7 @@ mod compare;
 mod compare_containers;
 mod compile;
 mod look_around;
+mod pattern_cost;
 mod patterns;
 mod resolve;
 mod sample;
@@ -17,6 +18,7 @@ mod sample_text;
 use indexmap::{IndexMap, IndexSet};
 
 pub(crate) use self::compare::compare;
+pub(crate) use self::patterns::Patterns;
 use crate::error::{Error, Result};
 use crate::json::{Decimal, Json};
 

@@ -1,4 +1,4 @@
-//! The regular expressions of one comparison or check. They are compiled on first use.
+//! The regular expressions of one comparison, check or sample. They are compiled on first use.
 
 use std::collections::HashMap;
 
@@ -9,14 +9,12 @@ use regex_syntax::ast::parse::Parser;
 use regex_syntax::hir::Hir;
 
 use super::look_around::{self, LOOK_AROUNDS};
+use super::pattern_cost::{ALL_CHARS, folded_chars};
 use crate::error::{Error, Result, bail, ensure};
-use crate::limits::{Budget, COMPILED_PATTERN_BYTES_MAX, PATTERN_BYTES_MAX};
+use crate::limits::{Budget, COMPILED_PATTERN_BYTES_MAX, FOLDED_CLASSES_MAX, PATTERN_BYTES_MAX};
 
 /// Most expressions compile to less than this.
 const SMALL_BYTES: usize = COMPILED_PATTERN_BYTES_MAX / 64;
-
-/// For each byte of an expression with flags.
-const CASE_FOLDING_STEPS: usize = 2_000;
 
 /// For each byte of an expression with look-around. Its tree holds the ranges of every class.
 const TREE_STEPS: usize = 64;
@@ -24,8 +22,9 @@ const TREE_STEPS: usize = 64;
 const NESTING_MAX: u32 = 32;
 
 #[derive(Default)]
-pub(super) struct Patterns {
+pub(crate) struct Patterns {
     compiled: HashMap<String, Compiled>,
+    folded_chars: usize,
 }
 
 enum Compiled {
@@ -37,7 +36,8 @@ enum Compiled {
 impl Patterns {
     pub(super) fn matches(&mut self, pattern: &str, text: &str, budget: &mut Budget) -> Result<bool> {
         if !self.compiled.contains_key(pattern) {
-            self.compiled.insert(pattern.to_owned(), compile(pattern, budget)?);
+            let compiled = self.compile(pattern, budget)?;
+            self.compiled.insert(pattern.to_owned(), compiled);
         }
         match &self.compiled[pattern] {
             Compiled::Linear(regex, bytes) => {
@@ -46,6 +46,47 @@ impl Patterns {
             }
             Compiled::WithLookAround(tree) => look_around::is_match(tree, text, budget),
         }
+    }
+
+    /// The syntax tree, in which each look-around is a named group.
+    pub(super) fn tree(&mut self, pattern: &str, budget: &mut Budget) -> Result<Hir> {
+        check_length(pattern)?;
+        let (translated, _) = translate(pattern);
+        self.charge(&translated, budget)?;
+        parse(&translated)
+    }
+
+    fn compile(&mut self, pattern: &str, budget: &mut Budget) -> Result<Compiled> {
+        check_length(pattern)?;
+        let (translated, has_look_around) = translate(pattern);
+        if has_look_around {
+            budget.spend(pattern.len() * TREE_STEPS)?;
+            self.charge(&translated, budget)?;
+            if let Ok(tree) = parse(&translated) {
+                return Ok(Compiled::WithLookAround(tree));
+            }
+        } else {
+            for bytes in [SMALL_BYTES, COMPILED_PATTERN_BYTES_MAX] {
+                budget.spend_bytes(bytes)?;
+                self.charge(&translated, budget)?;
+                // A set does not capture groups. A `Regex` would take memory for each group in each of its states.
+                if let Ok(set) = RegexSetBuilder::new([&translated]).size_limit(bytes).nest_limit(NESTING_MAX).build() {
+                    return Ok(Compiled::Linear(set, bytes));
+                }
+            }
+        }
+        bail!("the pattern '{pattern:.80}' cannot be checked: it is invalid or too large, or has backreferences")
+    }
+
+    /// Precedes each time that the regex engine reads a pattern.
+    fn charge(&mut self, translated: &str, budget: &mut Budget) -> Result<()> {
+        let total = self.folded_chars + folded_chars(translated, budget)?;
+        ensure!(
+            total <= FOLDED_CLASSES_MAX * ALL_CHARS,
+            "the patterns ignore case in more large classes than the limit of {FOLDED_CLASSES_MAX}; leave out (?i)"
+        );
+        self.folded_chars = total;
+        Ok(())
     }
 }
 
@@ -68,38 +109,13 @@ pub(super) fn check_syntax(pattern: &str) -> Result<()> {
     Ok(())
 }
 
-fn compile(pattern: &str, budget: &mut Budget) -> Result<Compiled> {
-    ensure!(pattern.len() <= PATTERN_BYTES_MAX, "a pattern exceeds the limit of {PATTERN_BYTES_MAX} bytes");
-    // With a flag such as (?i), folding the case of a large class takes milliseconds.
-    if has_flags(pattern) {
-        budget.spend(pattern.len() * CASE_FOLDING_STEPS)?;
-    }
-    let (translated, has_look_around) = translate(pattern);
-    if has_look_around {
-        budget.spend(pattern.len() * TREE_STEPS)?;
-        if let Ok(tree) = tree(pattern) {
-            return Ok(Compiled::WithLookAround(tree));
-        }
-    } else {
-        for bytes in [SMALL_BYTES, COMPILED_PATTERN_BYTES_MAX] {
-            budget.spend_bytes(bytes)?;
-            // A set does not capture groups. A `Regex` would take memory for each group in each of its states.
-            if let Ok(regex) = RegexSetBuilder::new([&translated]).size_limit(bytes).nest_limit(NESTING_MAX).build() {
-                return Ok(Compiled::Linear(regex, bytes));
-            }
-        }
-    }
-    bail!("the pattern '{pattern:.80}' cannot be checked: it is invalid or too large, or has backreferences")
+fn parse(translated: &str) -> Result<Hir> {
+    ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(translated).map_err(Error::new)
 }
 
-pub(super) fn has_flags(pattern: &str) -> bool {
-    pattern.split("(?").skip(1).any(|group| group.starts_with(char::is_alphabetic))
-}
-
-/// The syntax tree, in which each look-around is a named group.
-pub(super) fn tree(pattern: &str) -> Result<Hir> {
+fn check_length(pattern: &str) -> Result<()> {
     ensure!(pattern.len() <= PATTERN_BYTES_MAX, "a pattern exceeds the limit of {PATTERN_BYTES_MAX} bytes");
-    ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&translate(pattern).0).map_err(Error::new)
+    Ok(())
 }
 
 /// Translates from ECMAScript, where `\d` and `\w` match only ASCII. Also returns whether there is look-around.

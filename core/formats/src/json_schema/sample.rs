@@ -4,8 +4,8 @@ use indexmap::IndexSet;
 
 use super::check::Checker;
 use super::sample_text::matching;
-use super::{Array, Combinator, JsonSchema, Node, NodeId, Object, ROOT, Shape};
-use crate::error::{Result, bail};
+use super::{Array, Combinator, JsonSchema, Node, NodeId, Object, Patterns, ROOT, Shape};
+use crate::error::{Error, Result, bail};
 use crate::json::{Json, Members};
 use crate::sample::{KEY, TEXT, Walk, number};
 
@@ -13,8 +13,12 @@ use crate::sample::{KEY, TEXT, Walk, number};
 const CONSTANTS_MAX: usize = 16;
 
 impl JsonSchema {
-    pub(crate) fn sample(&self, mut walk: Walk) -> Result<Json> {
-        Sampler { nodes: &self.nodes, checker: Checker::new(&self.nodes) }.value(&[ROOT], 0, &mut walk)
+    pub(crate) fn sample(&self, mut walk: Walk, patterns: &mut Patterns) -> Result<Json> {
+        let mut sampler = Sampler { nodes: &self.nodes, checker: Checker::new(&self.nodes, patterns) };
+        sampler.value(&[ROOT], 0, &mut walk).map_err(|error| match sampler.checker.undecided {
+            Some(cause) => Error::new(format!("{error}: {cause}")),
+            None => error,
+        })
     }
 }
 
@@ -83,7 +87,7 @@ impl<'a> Sampler<'a> {
             Some(Shape::Array(_)) => {
                 vec![walk.nested(name, |walk| self.array(&demands, walk))?, Json::Array(Vec::new())]
             }
-            Some(Shape::String { .. }) => demands.strings(variant, walk)?,
+            Some(Shape::String { .. }) => demands.strings(variant, &mut self.checker, walk)?,
             Some(Shape::Number { .. }) => demands.numbers(variant),
             _ => vec![Json::String(numbered(TEXT, variant)), number(variant), Json::Bool(variant > 0), Json::Null],
         };
@@ -106,7 +110,8 @@ impl<'a> Sampler<'a> {
         for index in 0..count_min.max(1).saturating_sub(names.len()) {
             walk.charge(0)?;
             let pattern = objects.iter().find_map(|object| object.patterns.keys().next());
-            names.insert(pattern.map_or_else(|| Ok(numbered(KEY, index)), |it| matching(it, 0, index, walk))?);
+            let name = pattern.map(|it| matching(it, 0, index, &mut self.checker, walk)).transpose()?;
+            names.insert(name.unwrap_or_else(|| numbered(KEY, index)));
         }
         let mut members = Members::new();
         for name in names {
@@ -193,7 +198,7 @@ impl<'a> Demands<'a> {
         self.0.iter().filter_map(|node| node.limit(keyword)).reduce(f64::min)
     }
 
-    fn strings(&self, variant: usize, walk: &mut Walk) -> Result<Vec<Json>> {
+    fn strings(&self, variant: usize, checker: &mut Checker<'_>, walk: &mut Walk) -> Result<Vec<Json>> {
         let length_min = self.least("minLength").unwrap_or_default() as usize;
         walk.charge(length_min)?;
         let mut plain = numbered(TEXT, variant);
@@ -202,7 +207,7 @@ impl<'a> Demands<'a> {
         let mut texts = vec![plain];
         for node in &self.0 {
             if let Shape::String { pattern: Some(pattern) } = &node.shape {
-                texts.extend(matching(pattern, length_min, variant, walk));
+                texts.extend(matching(pattern, length_min, variant, checker, walk));
             }
         }
         Ok(texts.into_iter().map(Json::String).collect())

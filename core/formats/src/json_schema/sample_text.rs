@@ -2,15 +2,12 @@
 
 use regex_syntax::hir::{Class, Hir, HirKind};
 
+use super::check::Checker;
 use super::look_around::LOOK_AROUNDS;
-use super::patterns::{has_flags, tree};
 use crate::error::Result;
 use crate::json::Json;
 use crate::limits::NAME_BYTES_MAX;
 use crate::sample::{DATE_TIME, UUID, Walk};
-
-/// The charge for each byte of a pattern with flags. Folding the case of a large class takes milliseconds.
-const FLAGGED_PATTERN_FACTOR: usize = 128;
 
 /// A short value that a subschema suggests, as JSON.
 pub(super) fn example(schema: &Json) -> Option<Box<str>> {
@@ -38,9 +35,15 @@ pub(super) fn example(schema: &Json) -> Option<Box<str>> {
 }
 
 /// A text that matches a pattern, unless its look-around objects.
-pub(super) fn matching(pattern: &str, length_min: usize, variant: usize, walk: &mut Walk) -> Result<String> {
-    walk.charge(pattern.len() * if has_flags(pattern) { FLAGGED_PATTERN_FACTOR } else { 1 })?;
-    let tree = tree(pattern)?;
+pub(super) fn matching(
+    pattern: &str,
+    length_min: usize,
+    variant: usize,
+    checker: &mut Checker<'_>,
+    walk: &mut Walk,
+) -> Result<String> {
+    walk.charge(pattern.len())?;
+    let tree = checker.tree(pattern)?;
     let spare = length_min.saturating_sub(tree.properties().minimum_len().unwrap_or_default());
     let mut writer = Writer { text: String::new(), spare, variant, walk };
     writer.write(&tree).map(|()| writer.text)

@@ -6,6 +6,7 @@ use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, Oneof
 
 use super::Protobuf;
 use super::print::oneof_index;
+use super::record::{message_named, messages};
 use crate::compatibility::{Findings, Roles};
 use crate::error::Result;
 use crate::limits::Budget;
@@ -19,8 +20,8 @@ pub(crate) fn compare(read: &Protobuf, written: &Protobuf, roles: Roles) -> Resu
     }
     let mut findings = Findings::default();
     let mut comparison = Comparison { roles, queue: Vec::new(), seen: HashSet::new() };
-    for message in written.messages() {
-        match read.own_message(message.full_name()) {
+    for message in messages(&written.linked) {
+        match message_named(&read.linked, message.full_name()) {
             Some(counterpart) => comparison.enqueue(counterpart, message),
             None => findings.add(
                 local_name(&message),

@@ -34,7 +34,7 @@ pub(super) fn print(bytes: &[u8], pool: &DescriptorPool) -> Result<Printed> {
     speller.declaration(&mut message, 0)?;
     let file: FileDescriptorProto = message.transcode_to().map_err(invalid)?;
     ensure!(matches!(file.syntax(), "" | "proto2" | "proto3"), "{NO_EDITIONS}");
-    Ok(Printed { text: super::print::print(&file, false), unknown_option: speller.unknown_option })
+    Ok(Printed { text: super::print::canonical(&file), unknown_option: speller.unknown_option })
 }
 
 /// Rewrites all options as the parser would deliver them: as names and values in text.

@@ -10,7 +10,7 @@ use prost_reflect::prost_types::{
 };
 
 use super::aggregate::{Fields, Value, assign};
-use super::options::{self, flag, is_map_entry, options_of};
+use super::options::{self, is_map_entry, is_spelled_entry};
 use super::{Protobuf, link, print};
 use crate::Equality;
 
@@ -38,7 +38,7 @@ impl Protobuf {
 
     pub(crate) fn declares_map_entries(&self) -> bool {
         fn declares(message: &DescriptorProto) -> bool {
-            flag(options_of!(message), "map_entry") == Some(true) || message.nested_type.iter().any(declares)
+            is_spelled_entry(message) || message.nested_type.iter().any(declares)
         }
         self.written.message_type.iter().any(declares)
     }
@@ -48,7 +48,7 @@ impl Protobuf {
         let mut file = if is_normalized { link::qualified(&self.written, &self.linked) } else { self.written.clone() };
         let moves_maps = is_normalized || (equality == Equality::Text && !self.declares_map_entries());
         Rewriter { equality, moves_maps, keeps, pool: self.linked.parent_pool() }.file(&mut file);
-        print::print(&file, is_normalized)
+        print::folded(&file, is_normalized)
     }
 }
 

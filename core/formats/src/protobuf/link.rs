@@ -13,7 +13,7 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 
 use super::options::{flag, is_map_entry, options_of};
 use crate::error::{Error, Result, ensure};
-use crate::limits::{Budget, NAME_BYTES_MAX, PROTOBUF_DEFAULT_BYTES_MAX, PROTOBUF_LIST_MAX};
+use crate::limits::{Budget, NAME_BYTES_MAX, PROTOBUF_DEFAULT_BYTES_MAX, PROTOBUF_LIST_MAX, PROTOBUF_SCOPE_BYTES_MAX};
 
 /// Links with only those options that affect the encoding. The others need no definition: Kafka Connect registers
 /// schemas that use `(confluent.field_meta)` without importing it.
@@ -28,6 +28,29 @@ pub(super) fn link(file: &FileDescriptorProto, imports: &[FileDescriptorProto]) 
         ensure!(widest <= PROTOBUF_LIST_MAX, "a oneof of {name} exceeds the limit of {PROTOBUF_LIST_MAX} fields");
     }
     Ok(linked)
+}
+
+/// Applies only to new schemas, because earlier releases stored larger ones.
+pub(super) fn check_scopes(file: &FileDescriptorProto, imports: &[FileDescriptorProto]) -> Result<()> {
+    ensure!(
+        imports.iter().chain([file]).map(scope_bytes).sum::<usize>() <= PROTOBUF_SCOPE_BYTES_MAX,
+        "the full names exceed the limit of {PROTOBUF_SCOPE_BYTES_MAX} bytes; shorten those of packages and messages"
+    );
+    Ok(())
+}
+
+/// The bytes that qualifying adds to the names of all declarations.
+fn scope_bytes(file: &FileDescriptorProto) -> usize {
+    fn of_types(scope: usize, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> usize {
+        let messages = messages.iter().map(|it| {
+            let (inner, members) = (scope + it.name().len(), it.field.len() + it.extension.len() + it.oneof_decl.len());
+            scope + inner * members + of_types(inner, &it.nested_type, &it.enum_type)
+        });
+        messages.chain(enums.iter().map(|it| scope * (1 + it.value.len()))).sum()
+    }
+    let scope = file.package().len();
+    let services: usize = file.service.iter().map(|it| scope + (scope + it.name().len()) * it.method.len()).sum();
+    services + scope * file.extension.len() + of_types(scope, &file.message_type, &file.enum_type)
 }
 
 /// Links again with all options, if they all have definitions. `linked` shows that the files have passed [`link`].

@@ -12,6 +12,7 @@ mod descriptor;
 mod from_json;
 mod identity;
 mod imports;
+mod indexes;
 mod link;
 mod options;
 mod print;
@@ -50,21 +51,30 @@ impl Protobuf {
 
     /// The stored text must be within the parser's limits too. It can have more statements and longer names.
     pub(crate) fn validate(&self) -> Result<()> {
+        link::check_scopes(&self.written, &self.imports)?;
         [self.canonical(), self.normalized()].iter().try_for_each(|text| source::parse("", text, &mut 0).map(drop))
     }
 
     pub(crate) fn canonical(&self) -> String {
-        print::print(&self.written, false)
+        print::canonical(&self.written)
+    }
+
+    pub(crate) fn folded(&self) -> Option<String> {
+        indexes::needs_entries(&self.written).then(|| print::folded(&self.written, false))
     }
 
     pub(crate) fn normalized(&self) -> String {
-        print::print(&link::qualified(&self.written, &self.linked), true)
+        print::folded(&link::qualified(&self.written, &self.linked), true)
     }
 
     /// The `FileDescriptorProto` in base64.
-    pub(crate) fn serialized(&self) -> Result<String> {
-        let file =
-            link::with_options(&self.written, &self.imports, &self.linked).unwrap_or_else(|| self.linked.clone());
+    pub(crate) fn serialized(&self, has_entries_last: bool) -> Result<String> {
+        let mut written = self.written.clone();
+        if has_entries_last {
+            indexes::move_implied_entries_last(&mut written.message_type);
+        }
+        let file = link::with_options(&written, &self.imports, &self.linked);
+        let file = file.map_or_else(|| link::link(&written, &self.imports), Ok)?;
         // Linking has flattened the imports. A dynamic message keeps the custom options while they are restored.
         let mut message =
             DynamicMessage::decode(self.written.descriptor(), &*file.encode_to_vec()).map_err(Error::new)?;

@@ -17,8 +17,16 @@ pub(super) fn flag(options: &[UninterpretedOption], wanted: &str) -> Option<bool
 }
 
 pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
-    let generated = message.options.as_ref().is_some_and(|options| options.map_entry());
-    generated || flag(options_of!(message), "map_entry") == Some(true)
+    is_implied_entry(message) || is_spelled_entry(message)
+}
+
+/// Whether the parser made this type for a `map<K, V>`.
+pub(super) fn is_implied_entry(message: &DescriptorProto) -> bool {
+    message.options.as_ref().is_some_and(|options| options.map_entry())
+}
+
+pub(super) fn is_spelled_entry(message: &DescriptorProto) -> bool {
+    flag(options_of!(message), "map_entry") == Some(true)
 }
 
 /// `name = value` for each option. Sorting keeps the order of the values of a repeated option.

@@ -1,7 +1,7 @@
 //! Prints a Protobuf file in the layout of Confluent's registry. The input may be a client's unchecked descriptor.
 //!
-//! Records name their message by its position among the nested types, and the entry type of a map takes a position
-//! where the map is declared. A nested message that precedes a map is therefore printed before it.
+//! Records name their message by its position (`indexes`), so the nested types keep their order. A message that
+//! precedes the entry type of a map is printed before the map.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -11,13 +11,23 @@ use prost_reflect::prost_types::{
     UninterpretedOption,
 };
 
-use super::options::{camel_case, is_map_entry, options_of, quoted, spell, spell_for_field};
+use super::indexes::needs_entries;
+use super::options::{camel_case, is_implied_entry, is_map_entry, options_of, quoted, spell, spell_for_field};
 
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
-/// `sort` orders imports, options, fields, constants and reservations.
-pub(super) fn print(file: &FileDescriptorProto, sort: bool) -> String {
-    let mut printer = Printer { is_proto3: file.syntax() == "proto3", sort, ..Printer::default() };
+/// Keeps the map entries that the file spells out, if indexes depend on them.
+pub(super) fn canonical(file: &FileDescriptorProto) -> String {
+    print(file, Printer { keeps_entries: needs_entries(file), ..Printer::default() })
+}
+
+/// Writes `map<K, V>` wherever it can. `sort` orders imports, options, fields, constants and reservations.
+pub(super) fn folded(file: &FileDescriptorProto, sort: bool) -> String {
+    print(file, Printer { sort, ..Printer::default() })
+}
+
+fn print(file: &FileDescriptorProto, mut printer: Printer) -> String {
+    printer.is_proto3 = file.syntax() == "proto3";
     printer.file(file);
     printer.out
 }
@@ -30,6 +40,7 @@ struct Printer {
     gap: bool,
     is_proto3: bool,
     sort: bool,
+    keeps_entries: bool,
     /// The full name of the current message, with a leading dot.
     scope: String,
 }
@@ -121,7 +132,7 @@ impl Printer {
         self.open(head);
         let reserved = message.reserved_range.iter().map(|range| (range.start(), range.end().saturating_sub(1)));
         self.reserved(&reserved.collect::<Vec<_>>(), FIELD_NUMBER_MAX, &message.reserved_name);
-        if message.options.as_ref().is_some_and(|options| options.map_entry()) {
+        if is_implied_entry(message) {
             self.line("option map_entry = true;");
         }
         self.options(options_of!(message));
@@ -183,7 +194,7 @@ impl Printer {
             && self.scope.ends_with(scope)
             && (key.name(), key.number(), value.name(), value.number()) == ("key", 1, "value", 2)
             && options_of!(entry).len() <= 1
-            && is_map_entry(entry);
+            && if self.keeps_entries { is_implied_entry(entry) } else { is_map_entry(entry) };
         is_map.then(|| format!("map<{}, {}>", type_name(key), type_name(value)))
     }
 

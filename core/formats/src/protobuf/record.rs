@@ -1,55 +1,43 @@
 //! Converts Protobuf records from and to Protobuf's JSON mapping.
-//!
-//! A payload begins with the path of its message in the file: a count, and an index for each level of nesting. A count
-//! of 0 stands for the first message.
 
 use std::io;
 
 use prost::Message as _;
 use prost_reflect::prost_types::Any;
-use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value};
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value};
 
+use super::indexes::unknown_message;
 use super::{Protobuf, cost, from_json};
 use crate::error::{Error, Result, bail, ensure};
 use crate::json::Json;
 use crate::limits::{Budget, OUTPUT_BYTES_MAX, PROTOBUF_RECORD_DEPTH_MAX};
-use crate::wire::{read_zigzag, write_zigzag};
+
+/// The messages that a file declares, nested ones included.
+pub(super) fn messages(file: &FileDescriptor) -> impl Iterator<Item = MessageDescriptor> {
+    file.parent_pool().all_messages().filter(move |message| message.parent_file() == *file && !message.is_map_entry())
+}
+
+pub(super) fn message_named(file: &FileDescriptor, full_name: &str) -> Option<MessageDescriptor> {
+    file.parent_pool().get_message_by_name(full_name).filter(|message| message.parent_file() == *file)
+}
 
 impl Protobuf {
-    /// The messages that the file declares, nested ones included.
-    pub(super) fn messages(&self) -> impl Iterator<Item = MessageDescriptor> {
-        let all = self.linked.parent_pool().all_messages();
-        all.filter(|message| message.parent_file() == self.linked && !message.is_map_entry())
-    }
-
-    pub(super) fn own_message(&self, full_name: &str) -> Option<MessageDescriptor> {
-        self.linked.parent_pool().get_message_by_name(full_name).filter(|message| message.parent_file() == self.linked)
-    }
-
     pub(crate) fn message_names(&self) -> Vec<String> {
-        self.messages().map(|message| message.full_name().to_owned()).collect()
+        messages(&self.file_of_records().1).map(|message| message.full_name().to_owned()).collect()
     }
 
+    /// A client that counts in its own descriptor may use the id of a text with `map<K, V>`. Only the fields show that.
     pub(crate) fn read_message_type(&self, payload: &mut &[u8]) -> Result<MessageDescriptor> {
-        let missing = || Error::new("the record names a message that the schema does not have");
-        let mut next = || usize::try_from(read_zigzag(payload)?).map_err(|_| missing());
-        let count = next()?;
-        let mut message = self.linked.messages().nth(if count == 0 { 0 } else { next()? }).ok_or_else(missing)?;
-        for _ in 1..count {
-            let index = next()?;
-            let declared = |child: &MessageDescriptor| !child.is_map_entry();
-            // No record is a map entry. An index that points to one comes from a client that does not count them.
-            let child = message.child_messages().nth(index).filter(declared);
-            message = child.or_else(|| message.child_messages().filter(declared).nth(index)).ok_or_else(missing)?;
+        let candidates = self.read_indexes(payload)?;
+        let fits = |message: &MessageDescriptor| read(message.clone(), payload).is_ok();
+        match candidates {
+            [Some(usual), Some(other)] if usual != other && !fits(&usual) && fits(&other) => Ok(other),
+            [usual, other] => usual.or(other).ok_or_else(unknown_message),
         }
-        Ok(message)
     }
 
     pub(crate) fn decode(&self, mut payload: &[u8]) -> Result<String> {
-        let descriptor = self.read_message_type(&mut payload)?;
-        let mut budget = Budget::default();
-        let message = cost::decode(descriptor, payload, &mut budget)?;
-        check_fields(&message, &mut budget)?;
+        let message = read(self.read_message_type(&mut payload)?, payload)?;
         let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
         let mut serializer = serde_json::Serializer::with_formatter(BoundedBytes(Vec::new()), BoundedDepth(0));
         message.serialize_with_options(&mut serializer, &options).map_err(Error::new)?;
@@ -58,8 +46,9 @@ impl Protobuf {
 
     /// The message of this name, or the first.
     pub(super) fn chosen_message(&self, name: Option<&str>) -> Result<MessageDescriptor> {
-        let found = name.map_or(self.messages().next(), |name| {
-            self.own_message(name).or_else(|| self.own_message(&format!("{}.{name}", self.linked.package_name())))
+        let (_, file) = self.file_of_records();
+        let found = name.map_or(messages(&file).next(), |name| {
+            message_named(&file, name).or_else(|| message_named(&file, &format!("{}.{name}", file.package_name())))
         });
         let Some(descriptor) = found else {
             bail!("the schema has no such message; it has [{}]", self.message_names().join(", "))
@@ -69,18 +58,20 @@ impl Protobuf {
 
     pub(crate) fn encode(&self, text: &str, json: &Json, name: Option<&str>) -> Result<Vec<u8>> {
         let descriptor = self.chosen_message(name)?;
-        // A descriptor's path alternates between field numbers and indexes.
-        let indexes: Vec<i32> = descriptor.path().iter().skip(1).step_by(2).copied().collect();
-        let indexes = if indexes == [0] { &[][..] } else { &indexes };
         let mut payload = Vec::new();
-        write_zigzag(indexes.len() as i64, &mut payload);
-        indexes.iter().for_each(|index| write_zigzag((*index).into(), &mut payload));
+        self.write_indexes(&descriptor, &mut payload);
         cost::charge_json(descriptor.parent_pool(), text, &mut Budget::default())?;
         let message = from_json::read(&descriptor, text, json).map_err(Error::new)?;
         check_fields(&message, &mut Budget::default())?;
         payload.extend(message.encode_to_vec());
         Ok(payload)
     }
+}
+
+fn read(descriptor: MessageDescriptor, bytes: &[u8]) -> Result<DynamicMessage> {
+    let mut budget = Budget::default();
+    let message = cost::decode(descriptor, bytes, &mut budget)?;
+    check_fields(&message, &mut budget).map(|()| message)
 }
 
 /// The library would drop unknown fields from the JSON, and accept a message without its required fields.

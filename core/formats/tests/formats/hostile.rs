@@ -308,3 +308,37 @@ fn a_schema_and_its_references_share_one_limit_on_values() {
         assert_refused(register(format, &half, &[("half", &half)]), "in the reference 'half'");
     }
 }
+
+#[test]
+fn ignoring_case_is_charged_by_the_size_of_the_classes() {
+    let with = |pattern: &str| parse(Json, &format!("{{'type':'string','pattern':{pattern:?}}}"));
+    for class in [r"[\S]", r"\p{Any}", r"\P{Any}", r"[a\W]", r"[a[^b]]", r"[\x00-\x{10FFFF}]", r"(?=[\S])"] {
+        let schema = with(&format!("(?i){}", class.repeat(100)));
+        assert_refused(schema.sample(None), "large classes");
+        assert_refused(schema.encode("\"a\"", None), "large classes");
+    }
+    with(&format!(r"(?i)^[\p{{L}}\s]{}$", r"[a-f\d]".repeat(200))).sample(None).unwrap();
+}
+
+#[test]
+fn an_avro_identity_does_not_repeat_a_namespace() {
+    let list = |item: fn(usize) -> String| (0..1_000).map(item).collect::<Vec<_>>().join(",");
+    let (aliases, fields) = (list(|at| format!("'a{at}'")), list(|at| format!("{{'name':'f{at}','type':'R'}}")));
+    let text = format!("{{'type':'record','name':'{}.R','aliases':[{aliases}],'fields':[{fields}]}}", "n".repeat(500));
+    let schema = parse(Avro, &text);
+    assert!(schema.identity(schema.equality(false)).len() < 2 * text.len());
+}
+
+#[test]
+fn long_protobuf_scopes_are_refused_only_in_a_new_schema() {
+    let constants: String = (0..13_000).map(|at| format!("A{at} = {at};")).collect();
+    let text = format!("package {}; enum E {{ {constants} }}", "a".repeat(500));
+    assert_refused(Schema::parse(Protobuf, &text, &[]).unwrap().validate_essentials(), "full names");
+}
+
+#[test]
+fn wide_avro_unions_take_no_quadratic_time() {
+    let branches: String = (0..3_000).map(|at| format!(",{{'type':'fixed','name':'F{at}','size':1}}")).collect();
+    let schema = parse(Avro, &format!("['null'{branches}]"));
+    assert!(backward(&schema, &schema).is_empty());
+}

@@ -46,6 +46,7 @@ const AVRO: &[Pair] = &[
     (FIELD, "'long','default':9007199254740993", "'long','default':9007199254740992", Never),
     (FIELD, "['null','R'],'default':null", "['null','R']", Never),
     (ENUM, ",'aliases':['F','n.G']", ",'aliases':['G','F']", Always),
+    (ENUM, ",'aliases':['m.F','m.G']", ",'aliases':['m.F','G']", Never),
     (ENUM, ",'default':'A'", "", Never),
     (ENUM, ",'doc':''", "", IfNormalized),
     (ENUM, ",'doc':'D'", "", Never),

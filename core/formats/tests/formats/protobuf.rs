@@ -118,11 +118,52 @@ fn message_indexes_survive_the_canonical_text() {
     let written = proto3("message A {} message B { message C {} map<bool, A> m = 1; message D {} }");
     let stored = parse(Protobuf, written.canonical());
     assert_eq!(stored.message_names(), ["A", "B", "B.C", "B.D"]);
-    for (name, indexes) in [("A", &[0][..]), ("B", &[2, 2]), ("B.C", &[4, 2, 0]), ("B.D", &[4, 2, 4])] {
+    for (name, indexes) in [("A", &[0][..]), ("B", &[2, 2]), ("B.C", &[4, 2, 0]), ("B.D", &[4, 2, 2])] {
         assert_eq!(written.encode("{}", Some(name)).unwrap(), indexes);
         assert_eq!(stored.encode("{}", Some(name)).unwrap(), indexes);
         assert_eq!(stored.message_name(indexes).unwrap(), name);
     }
+}
+
+const MAP_FIRST: &str = "message O { map<bool, O> m = 1; message A { int32 a = 1; } message B { int32 b = 2; } }";
+
+#[test]
+fn a_descriptor_and_its_text_have_the_same_indexes() {
+    let text = proto3(MAP_FIRST);
+    for (descriptor, index) in [(text.formatted("serialized"), 0), (text.serialized_in_protoc_order(), 2)] {
+        let sent = parse(Protobuf, &descriptor.unwrap());
+        let stored = parse(Protobuf, sent.canonical());
+        assert_eq!(sent.canonical().contains("message MEntry"), index > 0);
+        assert!(!sent.normalized().contains("MEntry"));
+        assert_eq!(parse(Protobuf, &stored.formatted("serialized").unwrap()).canonical(), sent.canonical());
+        assert_eq!(stored.encode("{}", Some("O.A")).unwrap(), [4, 0, index]);
+        assert_eq!(stored.message_name(&[4, 0, index]).unwrap(), "O.A");
+        assert!(backward(&stored, &text).is_empty());
+    }
+}
+
+#[test]
+fn an_implied_map_entry_counts_only_for_a_record_that_fits_no_other_way() {
+    let schema = proto3(MAP_FIRST);
+    for (payload, name) in
+        [(&[4, 0, 0][..], "O.A"), (&[4, 0, 2], "O.B"), (&[4, 0, 2, 8, 1], "O.A"), (&[4, 0, 4], "O.B")]
+    {
+        assert_eq!(schema.message_name(payload).unwrap(), name);
+    }
+}
+
+#[test]
+fn a_lone_public_import_stands_for_its_file() {
+    let imported = format!("syntax = 'proto3'; package p; {MAP_FIRST}");
+    let with = |text| register(Protobuf, text, &[("o", &imported)]).unwrap();
+    let schema = with("package q; import public 'o';");
+    assert_eq!(schema.message_names(), ["p.O", "p.O.A", "p.O.B"]);
+    assert_eq!(schema.encode(&schema.sample(Some("O.B")).unwrap(), Some("O.B")).unwrap(), [4, 0, 2]);
+    assert_eq!(schema.decode(&[4, 0, 2, 16, 7]).unwrap(), quotes("{'b':7}"));
+    for text in ["import 'o';", "import public 'o'; enum E { X = 0; }"] {
+        assert!(with(text).message_names().is_empty());
+    }
+    assert_eq!(proto3("import public 'google/protobuf/duration.proto';").decode(&[0, 8, 1]).unwrap(), quotes("'1s'"));
 }
 
 #[test]

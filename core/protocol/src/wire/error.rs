@@ -67,6 +67,8 @@ pub struct EncodeError {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeErrorKind {
+    #[error("the message is larger than its limit")]
+    OverLimit,
     /// A version of the message that does not exist.
     #[error("version {version} does not exist")]
     UnsupportedVersion { version: i16 },

@@ -11,6 +11,9 @@ const STRING_BYTES_MAX: usize = 0x7fff;
 /// Most tagged fields of one struct, as in Kafka since 4.3.2. Each costs time, whether it is known or not.
 const TAGGED_FIELDS_MAX: u32 = 10_000;
 
+/// Measuring stops here, because it takes time and no request may have more memory.
+const MEASURED_BYTES_MAX: usize = i32::MAX as usize;
+
 /// Walks one frame from front to back.
 ///
 /// `flexible` says in which of its two forms a length is written: fixed-size, or since KIP-482 as a variable-length
@@ -53,12 +56,12 @@ impl Reader {
 
     /// The same reader, which only counts the memory that values would take.
     pub(crate) fn measuring(&self) -> Self {
-        Self { memory_left: usize::MAX, is_measuring: true, ..self.clone() }
+        Self { memory_left: MEASURED_BYTES_MAX, is_measuring: true, ..self.clone() }
     }
 
     /// Bytes that [`measuring`](Self::measuring) has counted.
     pub(crate) fn measured(&self) -> usize {
-        usize::MAX - self.memory_left
+        MEASURED_BYTES_MAX - self.memory_left
     }
 
     /// All bytes, whether read or not.

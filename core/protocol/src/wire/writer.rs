@@ -1,5 +1,6 @@
 //! The writer: small fields into one growing buffer, payloads as slices of their own.
 
+use std::num::NonZeroUsize;
 use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
@@ -51,6 +52,8 @@ pub struct Writer {
     /// Payloads, each with the length of `small` before it; these lengths never decrease.
     spliced: Vec<(usize, Bytes)>,
     spliced_bytes: usize,
+    /// The limit of `small`.
+    bytes_max: Option<NonZeroUsize>,
     field: &'static str,
 }
 
@@ -73,6 +76,12 @@ impl Writer {
         let mut writer = Self::with_capacity(256);
         writer.i32(0);
         writer
+    }
+
+    /// Makes text fail that would take the buffer beyond `bytes`. A message may share one long text among all its
+    /// parts, and is then far larger encoded than in memory.
+    pub fn limit(&mut self, bytes: usize) {
+        self.bytes_max = NonZeroUsize::new(bytes);
     }
 
     /// Bytes written so far, payloads included.
@@ -216,6 +225,9 @@ impl Writer {
         let length = text.len();
         if length > STRING_BYTES_MAX {
             return Err(self.error(EncodeErrorKind::TooLong { length }));
+        }
+        if self.bytes_max.is_some_and(|max| self.small.len() + length > max.get()) {
+            return Err(self.error(EncodeErrorKind::OverLimit));
         }
         if flexible {
             self.compact_length(length)?;

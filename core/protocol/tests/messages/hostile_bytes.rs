@@ -14,7 +14,7 @@ const MEMORY_PER_BYTE_MAX: usize = 40;
 const MEMORY_MAX: usize = 1024;
 
 /// The counting allocator of the broker's tests.
-#[path = "../../../../tests/hostile/src/allocation.rs"]
+#[path = "../../../../tests/fuzz/src/allocation.rs"]
 #[allow(dead_code, unreachable_pub)]
 mod allocation;
 

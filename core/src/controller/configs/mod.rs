@@ -4,8 +4,8 @@
 //! Kafka's order. Only changed settings are validated individually, so one that another broker stored does not block
 //! the others.
 //!
-//! In Kafka the broker that receives the request validates broker settings, and the controller only stores them. Our
-//! brokers forward the request as it is, so the checks that hold for every broker are made here.
+//! In Kafka the broker that receives the request validates broker settings, and the controller only stores them. Ours
+//! validates them too, because a request may come straight to it, or through a broker of an earlier release.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use super::topics::{Decision, repeated, too_many_records};
 use crate::base::NodeId;
 use crate::compact::CompactCollect;
 use crate::config::{
-    BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, InvalidBrokerConfig, InvalidTopicConfig,
-    TOPIC, find, list_elements, validate_broker_config, validate_group_configs, validate_topic_config,
-    validate_topic_configs,
+    BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, InvalidTopicConfig, TOPIC, find,
+    list_elements, validate_group_configs, validate_node_config, validate_topic_config, validate_topic_configs,
 };
 use crate::limits::CONFIG_TEXT_BYTES_MAX;
 use crate::metadata::{
     ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, check_topic_name,
 };
-use crate::protocol::{ApiError, ErrorCode};
+use crate::protocol::records::ConfigRecord;
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 use crate::telemetry::Subscription;
 
 /// Topic settings that only tune tiered storage, which our controller keeps off. No broker acts on them, so a cluster
@@ -77,18 +77,17 @@ pub struct ConfigAlteration<'a> {
 pub fn alter_configs(
     image: &MetadataImage,
     wanted: &[ConfigAlteration<'_>],
-    validate_only: bool,
     broker: &BrokerConfig,
 ) -> Decision<Result<(), ApiError>> {
     let twice = repeated(wanted.iter().map(|alteration| &alteration.resource));
-    let mut records = Vec::new();
+    let (mut records, mut compiled_count) = (Vec::new(), 0);
     let mut answers: Vec<_> = wanted
         .iter()
         .map(|alteration| {
             if twice.contains(&alteration.resource) {
                 return Err(invalid_request("Each resource must appear at most once."));
             }
-            records.extend(alter(image, alteration, broker)?);
+            records.extend(alter(image, alteration, broker, &mut compiled_count)?);
             Ok(())
         })
         .collect();
@@ -96,9 +95,6 @@ pub fn alter_configs(
     if let Some(error) = too_many_records(&records) {
         records.clear();
         answers.iter_mut().filter(|answer| answer.is_ok()).for_each(|answer| *answer = Err(error.clone()));
-    }
-    if validate_only {
-        records.clear();
     }
     Decision { records, answers }
 }
@@ -125,6 +121,7 @@ fn alter(
     image: &MetadataImage,
     alteration: &ConfigAlteration<'_>,
     broker: &BrokerConfig,
+    compiled_count: &mut usize,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
     let ConfigAlteration { resource, operations, incremental } = alteration;
     if let Some(name) = repeated(operations.iter().map(|(name, _)| *name)).first() {
@@ -146,7 +143,7 @@ fn alter(
         let old = present.get(*name).map(String::as_str);
         let value = new_value(resource, name, *operation, old, broker)?;
         if let Some(value) = &value {
-            check(resource, name, value, broker)?;
+            check(image, resource, name, value, broker)?;
         }
         changes.insert(name, value);
     }
@@ -164,7 +161,7 @@ fn alter(
         }
         let checked = match resource.kind {
             ConfigResourceKind::CLIENT_METRICS => {
-                Subscription::parse(&all)?;
+                Subscription::check_change(present, &all, compiled_count)?;
                 Ok(())
             }
             ConfigResourceKind::GROUP => validate_group_configs(broker, &all).map_err(|error| error.to_string()),
@@ -178,7 +175,12 @@ fn alter(
     // renewed certificate.
     let is_renewed = resource.kind == ConfigResourceKind::BROKER;
     let changed = changes.into_iter().filter(|(name, value)| is_renewed || present.get(*name) != value.as_ref());
-    let record = |(name, value): (&str, Option<String>)| MetadataRecord::config(resource, name, value.as_deref());
+    // The records share the name of the resource, which may be long.
+    let resource_name = KafkaString::copied(&resource.name);
+    let record = |(name, value): (&str, Option<String>)| {
+        let (name, value) = (KafkaString::copied(name), value.map(Into::into));
+        ConfigRecord { resource_type: resource.kind.0, resource_name: resource_name.clone(), name, value }.into()
+    };
     Ok(changed.map(record).collect())
 }
 
@@ -193,6 +195,10 @@ fn check_existence(image: &MetadataImage, resource: &ConfigResource, controller:
         }
         (ConfigResourceKind::BROKER, Ok(id)) if !is_registered(id) => {
             Err(ApiError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, format!("No node with id {id} found.")))
+        }
+        // No broker reads such settings. Stored ones can still be removed.
+        (ConfigResourceKind::BROKER, Ok(id)) if *name != id.to_string() && image.config(resource).is_none() => {
+            Err(invalid_request(format!("Write the broker id as {id}, without a sign or leading zeros.")))
         }
         _ => Ok(()),
     }
@@ -293,7 +299,13 @@ fn new_value(
     Ok(Some(result.join(",")))
 }
 
-fn check(resource: &ConfigResource, name: &str, value: &str, broker: &BrokerConfig) -> Result<(), ApiError> {
+fn check(
+    image: &MetadataImage,
+    resource: &ConfigResource,
+    name: &str,
+    value: &str,
+    broker: &BrokerConfig,
+) -> Result<(), ApiError> {
     // Kafka cannot read longer strings from its metadata log.
     if name.len().max(value.len()) > CONFIG_TEXT_BYTES_MAX {
         return Err(invalid_config(format!("a setting is longer than {CONFIG_TEXT_BYTES_MAX} bytes")));
@@ -304,15 +316,8 @@ fn check(resource: &ConfigResource, name: &str, value: &str, broker: &BrokerConf
         }
         // `alter` validates these as a whole.
         ConfigResourceKind::CLIENT_METRICS | ConfigResourceKind::GROUP => Ok(()),
-        _ => match validate_broker_config(broker, name, value, resource.name.is_empty()) {
-            // These depend on this node's software and file. Another node may be able to apply the setting.
-            Err(
-                InvalidBrokerConfig::NeedsRestart(_)
-                | InvalidBrokerConfig::DefaultOnly { .. }
-                | InvalidBrokerConfig::OutOfBounds { .. },
-            ) if !resource.name.is_empty() && concerns_other_nodes(resource, broker) => Ok(()),
-            checked => checked.map_err(|error| invalid_request(error.to_string())),
-        },
+        _ => validate_node_config(image, broker, &resource.name, name, value)
+            .map_err(|error| invalid_request(error.to_string())),
     }
 }
 

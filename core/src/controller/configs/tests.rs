@@ -53,7 +53,7 @@ fn altered(
 ) -> Result<Vec<(String, String)>, ErrorCode> {
     let image = image();
     let wanted = [alteration(resource.clone(), incremental, operations)];
-    let Decision { records, answers } = alter_configs(&image, &wanted, false, &BrokerConfig::default());
+    let Decision { records, answers } = alter_configs(&image, &wanted, &BrokerConfig::default());
     match answers.as_slice() {
         [Ok(())] => {}
         [Err(error)] => {
@@ -172,11 +172,10 @@ fn a_resource_that_is_named_twice_is_refused_both_times_and_others_pass() {
     let set = |name: &str| alteration(topic(name), true, &[("flush.ms", SET("10"))]);
     let broker = alteration(resource(ConfigResourceKind::BROKER, ""), true, &[("log.flush.interval.ms", SET("10"))]);
     let wanted = [set("orders"), broker, set("orders")];
-    let Decision { records, answers } = alter_configs(&image, &wanted, false, &BrokerConfig::default());
+    let Decision { records, answers } = alter_configs(&image, &wanted, &BrokerConfig::default());
     let kinds: Vec<_> = answers.iter().map(|answer| answer.as_ref().err().map(|error| error.code)).collect();
     assert_eq!(kinds, [Some(ErrorCode::INVALID_REQUEST), None, Some(ErrorCode::INVALID_REQUEST)]);
     assert_eq!(records.len(), 1);
-    assert!(alter_configs(&image, &wanted, true, &BrokerConfig::default()).records.is_empty(), "only validated");
 }
 
 #[test]
@@ -208,7 +207,7 @@ fn in_cluster(
         MetadataRecord::feature_level(ELR_VERSION, elr),
     ];
     let wanted = [alteration(resource.clone(), true, &[(name, operation)])];
-    let decision = alter_configs(&applied(&image(), &cluster), &wanted, false, &controller_config(""));
+    let decision = alter_configs(&applied(&image(), &cluster), &wanted, &controller_config(""));
     decision.answers[0].as_ref().map_err(|error| error.code)?;
     Ok(decision.records)
 }

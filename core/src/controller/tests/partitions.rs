@@ -3,12 +3,13 @@
 use super::*;
 use crate::base::LeaderEpoch;
 use crate::controller::ElectionCounts;
-use crate::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS, REPEATS_ANSWERED_MAX};
+use crate::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS};
 use crate::metadata::directory::{LOST, UNASSIGNED};
 use crate::protocol::messages::{
     AssignReplicasToDirsRequest, ListPartitionReassignmentsRequest, assign_replicas_to_dirs_request as assign,
     list_partition_reassignments_request::ListPartitionReassignmentsTopics,
 };
+use crate::protocol::records::PartitionChangeRecord;
 
 /// Plays steps such as "f1": a broker is fenced, is unfenced, or restarts after a clean stop or a kill.
 fn play(world: &mut World, steps: &str) {
@@ -160,7 +161,7 @@ fn a_reassignment_ends_when_the_new_replicas_are_in_sync() {
     assert_eq!([replicas, adding_replicas, removing_replicas], [ids(&[4, 3, 2, 1]), ids(&[4]), ids(&[1])]);
     assert_eq!(directories, [UNASSIGNED, directory(3, 0), directory(2, 0), directory(1, 0)]);
     assert_eq!(listed(&mut world, None), 1);
-    assert_eq!(listed(&mut world, Some(vec![0; REPEATS_ANSWERED_MAX * 2])), REPEATS_ANSWERED_MAX + 1);
+    assert_eq!(listed(&mut world, Some(vec![0; 2])), 2);
 
     assert_eq!(world.change_isr(&[1, 2, 3, 4]), ErrorCode::NEW_LEADER_ELECTED);
     assert_eq!((&*world.state(), &world.partition(0).replicas), ("4 234 - -", &ids(&[4, 3, 2])));
@@ -272,4 +273,22 @@ fn replicas_are_assigned_to_directories() {
         assert_eq!((response.directories[0].topics[0].partitions[0].error_code, &*world.state()), (code, state));
     }
     assert_eq!(world.partition(0).directories, [LOST, directory(2, 1), directory(3, 0)]);
+}
+
+#[test]
+fn a_draft_is_adopted_unless_its_partitions_or_the_brokers_have_changed() {
+    let shrink = |index| {
+        let (partition_id, isr) = (PartitionIndex(index), Some(ids(&[1])));
+        vec![MetadataRecord::from(PartitionChangeRecord { topic_id: TOPIC, partition_id, isr, ..Default::default() })]
+    };
+    let mut world = World::serving(false);
+    world.add_partition(&[1, 2, 3]);
+    let earlier = world.image.clone();
+    let adopts = |world: &mut World, records: &[MetadataRecord]| {
+        world.control.adopt(&Context::new(&world.image, &world.config, world.now), &earlier, records)
+    };
+    world.write(shrink(0));
+    assert!(!adopts(&mut world, &shrink(0)) && adopts(&mut world, &shrink(1)));
+    world.fence(4);
+    assert!(!adopts(&mut world, &shrink(1)) && adopts(&mut world, &[]));
 }

@@ -77,7 +77,6 @@ pub type ValidateConfigs<'a> = &'a dyn Fn(&BTreeMap<&str, &str>) -> Result<(), I
 pub fn create_topics(
     image: &MetadataImage,
     wanted: &[NewTopic<'_>],
-    validate_only: bool,
     defaults: TopicDefaults,
     validate_configs: ValidateConfigs<'_>,
     random: &mut dyn FnMut() -> u128,
@@ -118,9 +117,6 @@ pub fn create_topics(
     if let Some(error) = too_many_records(&records) {
         return refuse_all(&error);
     }
-    if validate_only {
-        records.clear();
-    }
     Decision { records, answers }
 }
 
@@ -135,7 +131,7 @@ pub fn auto_create_topics(
     validate_configs: ValidateConfigs<'_>,
     random: &mut dyn FnMut() -> u128,
 ) -> Decision<TopicAnswer<CreatedTopic>> {
-    let mut decision = create_topics(image, wanted, false, defaults, validate_configs, random);
+    let mut decision = create_topics(image, wanted, defaults, validate_configs, random);
     for (name, outcome) in &mut decision.answers {
         if let Err(error) = outcome
             && check_topic_name(name).is_ok()
@@ -160,7 +156,6 @@ pub struct NewPartitions<'a> {
 pub fn create_partitions(
     image: &MetadataImage,
     wanted: &[NewPartitions<'_>],
-    validate_only: bool,
     random: &mut dyn FnMut() -> u128,
 ) -> Decision<TopicAnswer<()>> {
     let repeated = repeated(wanted.iter().map(|topic| topic.name));
@@ -176,9 +171,6 @@ pub fn create_partitions(
             grow_topic(image, topic, records_left, random).map(|mut more| records.append(&mut more))
         };
         answers.push((topic.name.to_owned(), outcome));
-    }
-    if validate_only {
-        records.clear();
     }
     Decision { records, answers }
 }

@@ -32,7 +32,7 @@ fn validate_configs(configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicCo
 }
 
 fn create(image: &MetadataImage, wanted: &[NewTopic<'_>]) -> Decision<TopicAnswer<CreatedTopic>> {
-    create_topics(image, wanted, false, DEFAULTS, &validate_configs, &mut counter(image))
+    create_topics(image, wanted, DEFAULTS, &validate_configs, &mut counter(image))
 }
 
 fn applied(image: &MetadataImage, records: &[MetadataRecord]) -> MetadataImage {
@@ -124,9 +124,6 @@ fn create_topics_refuses_what_kafka_refuses() {
         if let Err(error) = &decision.answers[0].1 {
             assert!(error.message.len() > 10, "{label}: {}", error.message);
         }
-        let checked = create_topics(&image, &[wanted], true, DEFAULTS, &validate_configs, &mut counter(&image));
-        assert!(checked.records.is_empty());
-        assert_eq!(checked.answers, decision.answers, "{label}");
         applied(&image, &decision.records);
     }
 }
@@ -188,7 +185,7 @@ fn create_partitions_refuses_what_kafka_refuses() {
     let grow = |name, partition_count, assignments: Option<&[&[i32]]>| {
         let assignments = assignments.map(|all| all.iter().map(|nodes| nodes.to_vec()).collect());
         let wanted = NewPartitions { name, partition_count, assignments };
-        let decision = create_partitions(&image, &[wanted], false, &mut counter(&image));
+        let decision = create_partitions(&image, &[wanted], &mut counter(&image));
         let partitions = applied(&image, &decision.records).topic("t").unwrap().partition_count();
         (codes(&decision.answers)[0].1, partitions)
     };
@@ -209,10 +206,8 @@ fn create_partitions_refuses_what_kafka_refuses() {
     assert_eq!(grow("t", i32::MAX, None), (44, 2));
 
     let wanted = |name, partition_count| NewPartitions { name, partition_count, assignments: None };
-    let twice = create_partitions(&image, &[wanted("t", 3), wanted("t", 4)], false, &mut counter(&image));
+    let twice = create_partitions(&image, &[wanted("t", 3), wanted("t", 4)], &mut counter(&image));
     assert_eq!(codes(&twice.answers), [("t", 42)]);
-    let checked = create_partitions(&image, &[wanted("t", 3)], true, &mut counter(&image));
-    assert_eq!((codes(&checked.answers), checked.records), (vec![("t", 0)], vec![]));
 }
 
 /// Codes and what is echoed are from Apache Kafka 4.3.1.

@@ -320,9 +320,14 @@ impl ConsumerGroup {
         self.change_member(&id, |member| member.rebalance_deadline = None);
         let has = owned(&subscription, context.metadata);
         self.update_metadata(context, &id, metadata);
-        self.assign(context);
-        self.reconcile(context, &id, Some(&has));
         self.touch(context, &id);
+        // In a full coordinator, a member that joins again keeps its target.
+        if let Err(full) = self.assign(context)
+            && self.members.get(&id).is_none_or(|member| member.epoch() <= 0)
+        {
+            return Err((None, full.code));
+        }
+        self.reconcile(context, &id, Some(&has));
         Ok(JoinGroupResponse {
             generation_id: self.members.get(&id).map_or(0, Member::epoch),
             protocol_type: Some(KafkaString::from_static(CONSUMER_PROTOCOL_TYPE)),

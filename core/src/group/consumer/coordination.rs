@@ -6,7 +6,7 @@ use super::pattern_search::Match;
 use super::{ConsumerGroup, Part, PatternMatches, PatternSearch, check, refused_heartbeat};
 use crate::coordinator::{Now, RequestId};
 use crate::group::classic::{ClassicGroup, State};
-use crate::group::context::{GroupContext, Step};
+use crate::group::context::{GroupContext, Step, coordinator_full};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::kind::GroupKind;
 use crate::group::message::{Answer, Effect, RequestContext, detached_text};
@@ -40,7 +40,8 @@ impl GroupCoordinator {
             let counts =
                 |found: &&Match| found.basis.viewer.as_ref().is_none_or(|it| group.subscribes(it, &found.text));
             let matches = PatternMatches(matches.0.iter().filter(counts).cloned().collect());
-            group.take_matches(context, &matches);
+            // Without room, the next heartbeat searches again.
+            let _ = group.take_matches(context, &matches);
         });
         self.take_effects()
     }
@@ -72,8 +73,7 @@ impl GroupCoordinator {
         let group_id = &request.group_id;
         let joins = request.member_epoch == 0;
         if joins && self.bytes > self.settings.state_bytes_max {
-            let message = "This coordinator holds as many groups and members as it may.";
-            return Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
+            return Err(coordinator_full());
         }
         let not_found =
             |what: &str| Err(ApiError::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group_id} {what}")));
@@ -94,10 +94,7 @@ impl GroupCoordinator {
             }
             _ if self.groups.contains_key(group_id) => not_found("is not a consumer group."),
             _ if !joins => not_found("not found."),
-            _ if self.groups.len() >= GROUPS_MAX => {
-                let message = "This coordinator has as many groups as it may.";
-                Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
-            }
+            _ if self.groups.len() >= GROUPS_MAX => Err(coordinator_full()),
             _ => {
                 self.insert(ConsumerGroup::new(detached_text(group_id)));
                 Ok(())

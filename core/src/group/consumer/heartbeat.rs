@@ -167,10 +167,13 @@ impl ConsumerGroup {
             self.check_epoch(request, owned.as_ref())?;
             id
         };
-        self.update(context, &id, origin, request);
-        let wait_ms = self.assign(context);
-        let is_changed = self.reconcile(context, &id, owned.as_ref());
+        // The session of a member that is refused below must expire too.
+        let updated = self.update(context, &id, origin, request);
         self.touch(context, &id);
+        let has_resubscribed = updated?;
+        // In a full coordinator, the other members keep their targets. The error would stop them.
+        let wait_ms = self.assign(context).or_else(|full| if has_resubscribed { Err(full) } else { Ok(None) })?;
+        let is_changed = self.reconcile(context, &id, owned.as_ref());
         let is_full_request = request.rebalance_timeout_ms != -1
             && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
             && owned.is_some();
@@ -307,15 +310,15 @@ impl ConsumerGroup {
         Ok(id)
     }
 
-    /// Applies the fields that the heartbeat sets to the member's metadata.
+    /// Applies the fields that the heartbeat sets to the member's metadata. Returns whether it joins or resubscribes.
     fn update(
         &mut self,
         context: &GroupContext<'_>,
         id: &KafkaString,
         origin: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
-    ) {
-        let Some(member) = self.members.get(id) else { return };
+    ) -> Result<bool, ApiError> {
+        let Some(member) = self.members.get(id) else { return Ok(false) };
         let mut updated = member.metadata.clone();
         let detached = |text: &KafkaString| detached_text(text);
         updated.instance_id = request.instance_id.as_ref().map(detached).or(updated.instance_id);
@@ -335,11 +338,18 @@ impl ConsumerGroup {
         updated.client_id = detached_text(beginning(&origin.client_id, CLIENT_NAME_BYTES_MAX));
         updated.client_host = detached_text(beginning(&origin.client_host, CLIENT_NAME_BYTES_MAX));
         updated.classic = None;
+        let has_resubscribed = request.member_epoch == 0
+            || updated.names != member.metadata.names
+            || updated.pattern != member.metadata.pattern;
+        if request.member_epoch > 0 {
+            context.reserve(updated.bytes().saturating_sub(member.metadata.bytes()))?;
+        }
         if let Some(text) = &updated.pattern {
             self.add_pattern(text);
         }
-        self.take_matches(context, &origin.matches);
+        let matched = self.take_matches(context, &origin.matches);
         self.update_metadata(context, id, updated);
+        if has_resubscribed { matched.map(|()| true) } else { Ok(false) }
     }
 
     /// Updates the member. Bumps the group epoch if its subscription or the matching topics changed.
@@ -350,6 +360,9 @@ impl ConsumerGroup {
         if updated != *before || !member.is_known {
             let no_more = before.pattern.clone().filter(|text| updated.pattern.as_ref() != Some(text));
             if let Some(instance_id) = &updated.instance_id {
+                if let Some(previous) = &before.instance_id {
+                    self.static_members.remove(previous);
+                }
                 self.static_members.insert(instance_id.clone(), id.clone());
             }
             self.change_member(id, |member| (member.metadata, member.is_known) = (updated, true));

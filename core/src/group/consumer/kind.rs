@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::reconciliation::MemberState;
-use super::{ConsumerGroup, Member, OWNED_BYTES};
+use super::{ConsumerGroup, Member};
 use crate::base::Monotonic;
 use crate::coordinator::{LogRecord, RequestId};
 use crate::group::classic::Join;
@@ -40,7 +40,7 @@ impl GroupKind for ConsumerGroup {
     }
 
     fn bytes(&self) -> usize {
-        self.bytes + self.owners.len() * OWNED_BYTES
+        self.bytes + self.owners_bytes()
     }
 
     /// Starts the sessions of a loaded group, and drops assignments whose member has no metadata record.
@@ -49,6 +49,7 @@ impl GroupKind for ConsumerGroup {
         partial.iter().for_each(|id| drop(self.take_out(id)));
         self.unwritten.clear();
         self.resume_patterns(context);
+        self.target_partition_count = self.members.values().flat_map(|it| it.target.values()).flatten().count();
         let newest = self.members.values().map(Member::epoch).max().unwrap_or(0);
         if newest > self.target_epoch || self.target_epoch > self.epoch {
             // The log has a later append but lacks an earlier one that failed. No member got a response that relies on

@@ -35,6 +35,14 @@ pub(super) struct MemberMetadata {
     pub(super) classic: Option<ClassicSide>,
 }
 
+impl MemberMetadata {
+    pub(super) fn bytes(&self) -> usize {
+        let optional = [&self.instance_id, &self.rack_id, &self.pattern].into_iter().flatten();
+        let texts = optional.chain([&self.client_id, &self.client_host]).chain(&self.names);
+        texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>() + self.classic.as_ref().map_or(0, ClassicSide::bytes)
+    }
+}
+
 impl Default for MemberMetadata {
     fn default() -> Self {
         Self {
@@ -84,13 +92,10 @@ impl Member {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let MemberMetadata { instance_id, rack_id, client_id, client_host, names, pattern, classic, .. } =
-            &self.metadata;
-        let texts = [&self.id, client_id, client_host];
-        let optional = [instance_id, rack_id, pattern].into_iter().flatten();
         MEMBER_BYTES
-            + texts.into_iter().chain(optional).chain(names).map(|text| TEXT_BYTES + text.len()).sum::<usize>()
-            + classic.as_ref().map_or(0, ClassicSide::bytes)
+            + TEXT_BYTES
+            + self.id.len()
+            + self.metadata.bytes()
             + partitions_bytes(&self.target)
             + partitions_bytes(&self.holding.assigned)
             + partitions_bytes(&self.holding.revoking)

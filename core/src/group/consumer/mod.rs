@@ -45,7 +45,7 @@ use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::compact::CompactCollect;
 use crate::coordinator::Now;
 use crate::metadata::MetadataImage;
-use crate::protocol::{ErrorCode, KafkaString};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 /// Epoch of a member that leaves for good.
 pub(super) const LEAVE_EPOCH: i32 = -1;
@@ -80,6 +80,8 @@ pub(super) struct ConsumerGroup {
     patterns: BTreeMap<KafkaString, Pattern>,
     /// The member that owns each partition, including partitions that are being revoked.
     owners: BTreeMap<(TopicId, PartitionIndex), KafkaString>,
+    /// The partitions of the target assignment. Their entries of `owners` count as memory before they exist.
+    target_partition_count: usize,
 
     /// Records that have changed since the last write.
     unwritten: BTreeSet<RecordKey>,
@@ -104,6 +106,7 @@ impl ConsumerGroup {
             static_members: BTreeMap::new(),
             patterns: BTreeMap::new(),
             owners: BTreeMap::new(),
+            target_partition_count: 0,
             unwritten: BTreeSet::new(),
             is_dead: false,
             wake: None,
@@ -156,6 +159,9 @@ impl ConsumerGroup {
     fn take_member(&mut self, id: &KafkaString) -> Option<Member> {
         let member = self.take_out(id)?;
         self.drop_unused_pattern(member.metadata.pattern.as_ref());
+        if self.members.is_empty() {
+            self.target_partition_count = 0;
+        }
         Some(member)
     }
 
@@ -203,22 +209,25 @@ impl ConsumerGroup {
 
     /// Computes a new target if the group epoch has advanced, at most once per assignment interval. If it is too early,
     /// returns the milliseconds left.
-    fn assign(&mut self, context: &GroupContext<'_>) -> Option<i64> {
+    fn assign(&mut self, context: &GroupContext<'_>) -> Result<Option<i64>, ApiError> {
         if self.epoch <= self.target_epoch {
-            return None;
+            return Ok(None);
         }
         let timing = context.settings.consumer.timing.of_group(context.metadata, &self.id);
         if self.target_epoch > 0
             && let Some(wait_ms) = timing.assignment_wait_ms(self.assigned_at, context.now.wall)
         {
-            return Some(wait_ms);
+            return Ok(Some(wait_ms));
         }
         // Only a classic member can get here before the search. Assigning now would take from the other members the
         // topics that the pattern's record omits.
         if self.target_epoch > 0 && self.awaits_search() {
-            return None;
+            return Ok(None);
         }
         let counts = self.counts(context.metadata);
+        let partition_count: usize = counts.values().map(|count| usize::try_from(*count).unwrap_or(0)).sum();
+        context.reserve((partition_count * OWNED_BYTES).saturating_sub(self.owners_bytes()))?;
+        self.target_partition_count = partition_count;
         let subscriber = |member: &Member| Subscriber {
             instance_id: member.metadata.instance_id.clone(),
             topics: self.topics_of(member, context.metadata).collect_set(),
@@ -241,7 +250,11 @@ impl ConsumerGroup {
         self.target_epoch = self.epoch;
         self.assigned_at = context.now.wall;
         self.unwritten.insert(RecordKey::TargetMetadata);
-        None
+        Ok(None)
+    }
+
+    fn owners_bytes(&self) -> usize {
+        self.owners.len().max(self.target_partition_count) * OWNED_BYTES
     }
 
     /// Returns the assignor that most members prefer, or the configured default if none has a preference.

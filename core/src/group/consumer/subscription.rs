@@ -10,7 +10,7 @@ use crate::base::{Timestamp, TopicId};
 use crate::group::context::GroupContext;
 use crate::group::topic_history::{changed_topics, partition_counts, topic_hash};
 use crate::metadata::MetadataImage;
-use crate::protocol::KafkaString;
+use crate::protocol::{ApiError, KafkaString};
 
 /// Estimated memory of a pattern and of a matching topic, without their strings, in bytes.
 const PATTERN_BYTES: usize = 192;
@@ -83,7 +83,11 @@ impl ConsumerGroup {
     }
 
     /// Applies the results of a search, except those that a newer search has superseded.
-    pub(super) fn take_matches(&mut self, context: &GroupContext<'_>, matches: &PatternMatches) {
+    pub(super) fn take_matches(
+        &mut self,
+        context: &GroupContext<'_>,
+        matches: &PatternMatches,
+    ) -> Result<(), ApiError> {
         for Match { text, basis, scope, topics } in &matches.0 {
             let Some(pattern) = self.patterns.get_mut(text) else { continue };
             let position = pattern.basis.as_ref().map(|basis| basis.position);
@@ -99,6 +103,7 @@ impl ConsumerGroup {
                 (_, Err(_)) => Default::default(),
             };
             if !gone.is_empty() || !came.is_empty() {
+                context.reserve(came.iter().map(|name| NAME_BYTES + name.len()).sum())?;
                 self.bytes -= pattern.bytes(text);
                 pattern.topics.extend(came);
                 gone.iter().for_each(|name| drop(pattern.topics.take(name)));
@@ -108,6 +113,7 @@ impl ConsumerGroup {
             }
             (pattern.version, pattern.at, pattern.basis) = (basis.position.0, context.now.wall, Some(basis.clone()));
         }
+        Ok(())
     }
 
     /// Adds a pattern unless the group has it. A new pattern has no topics until a search result is applied.

@@ -16,6 +16,7 @@ impl GroupCoordinator {
             assert!(group.armed.is_none_or(|armed| self.timers.contains(&(armed, id.clone()))));
         }
         assert_eq!((bytes, count, in_flight), (self.bytes, self.offset_count, self.appends.len()));
+        assert_eq!(self.reserved_bytes, self.appends.changes().map(|pending| pending.growth_bytes).sum::<usize>());
         assert_eq!(self.timers.len(), self.groups.values().filter(|group| group.armed.is_some()).count());
     }
 }

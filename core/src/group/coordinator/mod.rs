@@ -18,7 +18,7 @@ use super::offsets::{Offsets, Stored};
 use super::settings::GroupSettings;
 use super::topic_history::TopicHistory;
 use crate::base::{Monotonic, Offset, ProducerId};
-use crate::coordinator::{Append, AppendId, Appends, Now, RequestId, append_error};
+use crate::coordinator::{Append, AppendId, Appends, LimitWarning, Now, RequestId, append_error};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use crate::protocol::{ErrorCode, KafkaString};
@@ -66,6 +66,7 @@ pub(super) struct Pending {
     producer: Option<ProducerId>,
     changes: Vec<OffsetChange>,
     on_append: OnAppend,
+    growth_bytes: usize,
     /// OffsetFetch requests with `require_stable` that wait for it.
     fetches: Vec<(RequestId, OffsetFetchRequestGroup)>,
     pub(super) waiting: Vec<Waiting>,
@@ -98,6 +99,9 @@ pub struct GroupCoordinator {
     ends: VecDeque<End>,
     /// Estimated memory of all groups.
     pub(super) bytes: usize,
+    /// The memory that the in-flight appends will add.
+    reserved_bytes: usize,
+    pub limit_warning: LimitWarning,
     pub(super) offset_count: usize,
 
     pub(super) appends: Appends<Pending>,
@@ -120,6 +124,8 @@ impl GroupCoordinator {
             transactions: BTreeMap::new(),
             ends: VecDeque::new(),
             bytes: 0,
+            reserved_bytes: 0,
+            limit_warning: LimitWarning::default(),
             offset_count: 0,
             appends: Appends::default(),
             expiry_at,
@@ -346,9 +352,13 @@ impl GroupCoordinator {
         let metadata = Arc::clone(&self.metadata);
         let group = self.groups.get_mut(id)?;
         let mut context = GroupContext::new(now, &self.settings, &metadata, &self.history);
+        context.state_bytes.set(self.bytes + self.reserved_bytes);
         let before = group.kind.bytes();
         let result = handle(&mut group.kind, &mut context);
         self.bytes = self.bytes - before + group.kind.bytes();
+        if context.lacks_room.get() {
+            self.limit_warning.raise();
+        }
         let steps = context.steps;
         self.arm(id);
         for step in steps {
@@ -390,9 +400,18 @@ impl GroupCoordinator {
     }
 
     pub(super) fn begin_append(&mut self, now: Now, group_id: &KafkaString, draft: Draft) {
-        let Draft { records, producer, changes, on_append } = draft;
         let Some(group) = self.groups.get_mut(group_id) else { return };
+        let growth_bytes = draft.growth_bytes(&group.offsets);
+        let has_room = growth_bytes <= self.settings.room_bytes(self.bytes + self.reserved_bytes);
+        self.reserved_bytes += growth_bytes;
+        let Draft { records, producer, changes, on_append } = draft;
         let records = match records {
+            _ if !has_room => {
+                self.limit_warning.raise();
+                // The members of a classic group join again after the first error, and would stop after the second.
+                let is_rebalance = matches!(on_append, OnAppend::Assigned { .. });
+                Err(if is_rebalance { ErrorCode::COORDINATOR_NOT_AVAILABLE } else { ErrorCode::POLICY_VIOLATION })
+            }
             Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
             Ok(records) => {
                 let bytes = records.iter().map(|record| record.size_bytes_max()).sum::<usize>() + HEADER_BYTES;
@@ -405,6 +424,7 @@ impl GroupCoordinator {
             producer: producer.map(|(id, _)| id),
             changes,
             on_append,
+            growth_bytes,
             fetches: Vec::new(),
             waiting: Vec::new(),
         };
@@ -447,7 +467,8 @@ impl GroupCoordinator {
 
     /// Applies the result of an append. All earlier appends have settled.
     fn settle(&mut self, now: Now, pending: Pending, result: Result<Offset, ErrorCode>) {
-        let Pending { group: id, producer, changes, on_append, fetches, waiting } = pending;
+        let Pending { group: id, producer, changes, on_append, growth_bytes, fetches, waiting } = pending;
+        self.reserved_bytes -= growth_bytes;
         if let Some(group) = self.groups.get_mut(&id) {
             group.in_flight -= 1;
         }

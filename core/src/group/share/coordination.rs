@@ -3,7 +3,7 @@
 use super::heartbeat::{JOIN_EPOCH, check};
 use super::{ChangeOffsets, OffsetsChange, Part, ShareGroup, assignor};
 use crate::coordinator::{Now, RequestId, is_too_long};
-use crate::group::context::GroupContext;
+use crate::group::context::{GroupContext, coordinator_full};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::kind::GroupKind;
 use crate::group::message::{Answer, Effect, RequestContext, beginning, detached_text};
@@ -117,8 +117,7 @@ impl GroupCoordinator {
     fn make_room_for_share(&mut self, group_id: &str) -> Result<(), ApiError> {
         let is_new = !self.groups.contains_key(group_id);
         if self.bytes > self.settings.state_bytes_max || is_new && self.groups.len() >= GROUPS_MAX {
-            let message = "This coordinator holds as many groups and members as it may. Delete unused groups.";
-            return Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
+            return Err(coordinator_full());
         }
         if is_new {
             self.insert(ShareGroup::new(detached_text(group_id)));

@@ -47,7 +47,7 @@ pub(super) fn check(settings: &GroupSettings, request: &ShareGroupHeartbeatReque
 }
 
 impl ShareGroup {
-    /// Answers a heartbeat that [`check`] has passed, unless this fails. A refused heartbeat changes nothing.
+    /// Answers a heartbeat that [`check`] has passed, unless this fails.
     pub(super) fn heartbeat(
         &mut self,
         context: &mut GroupContext<'_>,
@@ -59,13 +59,13 @@ impl ShareGroup {
         let member_id = detached_text(&request.member_id);
         let response = if request.member_epoch == LEAVE_EPOCH {
             self.remove_members(context.metadata, |id, _| *id == *member_id);
-            ShareGroupHeartbeatResponse { member_epoch: LEAVE_EPOCH, ..Default::default() }
+            Ok(ShareGroupHeartbeatResponse { member_epoch: LEAVE_EPOCH, ..Default::default() })
         } else {
-            self.beat(context, &member_id, origin, request)?
+            self.beat(context, &member_id, origin, request)
         };
         self.write(context);
         let answer =
-            Answer::ShareGroupHeartbeat(ShareGroupHeartbeatResponse { member_id: Some(member_id), ..response });
+            Answer::ShareGroupHeartbeat(ShareGroupHeartbeatResponse { member_id: Some(member_id), ..response? });
         context.answer_when_written(id, answer, Request::ShareGroupHeartbeat(Default::default()), origin.version);
         Ok(())
     }
@@ -101,13 +101,16 @@ impl ShareGroup {
     ) -> Result<ShareGroupHeartbeatResponse, ApiError> {
         let timing = self.timing(context);
         let has_resubscribed = self.update(context, id, origin, request)?;
-        self.review(context, has_resubscribed);
-        self.initialize_subscribed(context);
-        let waits_ms = [self.assign(context, timing), self.jobs.wait_ms(context.now.monotonic)];
-        let is_changed = self.reconcile(context, id, request.member_epoch);
         let deadline = context.now.monotonic.plus_ms(timing.session_timeout_ms);
         self.change_member(id, |member| member.session_deadline = Some(deadline));
         self.wake = Some(self.wake.map_or(deadline, |wake| wake.min(deadline)));
+        self.review(context, has_resubscribed);
+        self.initialize_subscribed(context);
+        // In a full coordinator, the other members keep their targets. The error would stop them.
+        let wait_ms =
+            self.assign(context, timing).or_else(|full| if has_resubscribed { Err(full) } else { Ok(None) })?;
+        let waits_ms = [wait_ms, self.jobs.wait_ms(context.now.monotonic)];
+        let is_changed = self.reconcile(context, id, request.member_epoch);
         let sends_assignment = is_changed || request.subscribed_topic_names.is_some();
         Ok(ShareGroupHeartbeatResponse {
             member_epoch: self.target_epoch,
@@ -137,9 +140,13 @@ impl ShareGroup {
         let has_resubscribed = before.is_none_or(|before| before.topics != updated.topics);
         if has_resubscribed || self.jobs.lacks_room {
             let topics = updated.topics.iter().filter_map(|name| context.metadata.topic(name));
-            self.check_room(context, topics.map(AsRef::as_ref))?;
+            let growth_bytes = self.check_room(context, topics.map(AsRef::as_ref))?;
+            if has_resubscribed {
+                context.reserve(growth_bytes)?;
+            }
         }
         if before != Some(&updated) {
+            context.reserve(before.map_or(0, |before| updated.bytes().saturating_sub(before.bytes())))?;
             self.change_member(id, |member| member.metadata = Some(updated));
             self.unwritten.insert(RecordKey::Member(id.clone()));
         }

@@ -85,11 +85,12 @@ impl ShareGroup {
         let mut room_bytes = self.topics.room_bytes(context.settings.batch_bytes_max);
         let (mut starts, mut lacks_room) = (BTreeMap::new(), false);
         for topic in names.into_iter().filter_map(|name| context.metadata.topic(name)) {
-            let Some(left_bytes) = room_bytes.checked_sub(self.topics.growth_bytes(topic)) else {
+            let growth_bytes = self.topics.growth_bytes(topic);
+            if growth_bytes > room_bytes || context.reserve(growth_bytes).is_err() {
                 lacks_room = true;
                 continue;
-            };
-            room_bytes = left_bytes;
+            }
+            room_bytes -= growth_bytes;
             // Producers may fill a new partition before the group notices it. Those records must not be skipped.
             let start = if self.topics.initialized().contains_key(&topic.id) { Offset(0) } else { UNCHOSEN_START };
             let missing = partitions_of(topic).filter(|partition| !self.topics.is_initialized(*partition));
@@ -101,15 +102,15 @@ impl ShareGroup {
         }
     }
 
-    /// Checks that record 15 can take these distinct topics.
+    /// Checks that record 15 can take these distinct topics, and returns the bytes that they add.
     pub(super) fn check_room<'a>(
         &self,
         context: &GroupContext<'_>,
         topics: impl Iterator<Item = &'a Topic>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<usize, ApiError> {
         let growth_bytes: usize = topics.map(|topic| self.topics.growth_bytes(topic)).sum();
         if growth_bytes <= self.topics.room_bytes(context.settings.batch_bytes_max) {
-            return Ok(());
+            return Ok(growth_bytes);
         }
         let message = "The share group has more partitions than its log can carry. Delete its offsets of unused \
                        topics, or raise max.message.bytes of __consumer_offsets.";
@@ -138,7 +139,7 @@ impl ShareGroup {
                 let topics: Option<Vec<_>> = ids.into_iter().map(|id| context.metadata.topic_by_id(id)).collect();
                 // The caller has checked the topics, so its metadata differs for a moment.
                 let topics = topics.ok_or_else(|| refusal(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))?;
-                self.check_room(context, topics.into_iter().map(AsRef::as_ref))?;
+                context.reserve(self.check_room(context, topics.into_iter().map(AsRef::as_ref))?)?;
                 self.initialize(context, Purpose::ChangeOffsets(id), starts);
             }
             OffsetsChange::Delete(topics) => self.delete_state(context, Purpose::ChangeOffsets(id), &topics),

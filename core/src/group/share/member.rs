@@ -21,6 +21,13 @@ pub(super) struct MemberMetadata {
     pub(super) topics: BTreeSet<KafkaString>,
 }
 
+impl MemberMetadata {
+    pub(super) fn bytes(&self) -> usize {
+        let identity = self.rack_id.iter().chain([&self.client_id, &self.client_host]);
+        identity.chain(&self.topics).map(|text| TEXT_BYTES + text.len()).sum()
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Member {
     /// `None` during a load, where a member's assignment may come before its metadata.
@@ -43,8 +50,7 @@ impl Member {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let identity = self.metadata.iter().flat_map(|it| it.rack_id.iter().chain([&it.client_id, &it.client_host]));
-        let texts: usize = identity.chain(self.topics()).map(|text| TEXT_BYTES + text.len()).sum();
+        let texts = self.metadata.as_ref().map_or(0, MemberMetadata::bytes);
         MEMBER_BYTES + texts + partitions_bytes(&self.target) + partitions_bytes(&self.assigned)
     }
 

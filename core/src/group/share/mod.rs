@@ -32,14 +32,14 @@ pub(super) use self::records::decode;
 pub use self::settings::ShareGroupSettings;
 use self::state_topics::StateTopics;
 use super::context::GroupContext;
-use super::partitions::Partitions;
+use super::partitions::{Partitions, partitions_bytes};
 use super::record_key::RecordKey;
 use super::timing::Timing;
 use super::topic_history::{partition_counts, topic_hash};
 use crate::base::{Monotonic, Offset, Timestamp};
 use crate::compact::CompactCollect;
 use crate::metadata::MetadataImage;
-use crate::protocol::KafkaString;
+use crate::protocol::{ApiError, KafkaString};
 
 /// The epoch of a group that has had no member. Members use epoch 0 to join.
 const INITIAL_EPOCH: i32 = 1;
@@ -154,20 +154,25 @@ impl ShareGroup {
     }
 
     /// Computes a new target if the group epoch has advanced. If it is too early, returns the milliseconds left.
-    fn assign(&mut self, context: &GroupContext<'_>, timing: Timing) -> Option<i64> {
+    fn assign(&mut self, context: &GroupContext<'_>, timing: Timing) -> Result<Option<i64>, ApiError> {
         if self.epoch <= self.target_epoch {
-            return None;
+            return Ok(None);
         }
         if let Some(wait_ms) = timing.assignment_wait_ms(self.assigned_at, context.now.wall) {
-            return Some(wait_ms);
+            return Ok(Some(wait_ms));
         }
-        for (id, target) in self.changed_targets(context.metadata) {
+        let targets = self.changed_targets(context.metadata);
+        let old = targets.iter().filter_map(|(id, _)| self.members.get(id)).map(|it| partitions_bytes(&it.target));
+        let new_bytes: usize = targets.iter().map(|(_, target)| partitions_bytes(target)).sum();
+        // Each member gets a copy of its target.
+        context.reserve(2 * new_bytes.saturating_sub(old.sum()))?;
+        for (id, target) in targets {
             self.change_member(&id, |member| member.target = target);
             self.unwritten.insert(RecordKey::Target(id));
         }
         (self.target_epoch, self.assigned_at) = (self.epoch, context.now.wall);
         self.unwritten.insert(RecordKey::TargetMetadata);
-        None
+        Ok(None)
     }
 
     /// Forgets deleted topics. The share coordinators remove their state without being asked.

@@ -2,6 +2,7 @@
 //!
 //! All checks come before the first change of a member, so a refused heartbeat leaves the group as it was.
 
+use super::layout::Layout;
 use super::member::Member;
 use super::records::detached_value;
 use super::request::{Heartbeat, invalid, task_lists};
@@ -64,7 +65,7 @@ impl StreamsGroup {
         }
         self.members.change(id, |member| {
             member.session_deadline = Some(now.plus_ms(timing.session_timeout_ms));
-            store_offsets(member, &mut heartbeat, has_room);
+            store_offsets(member, &mut heartbeat, self.layout.as_ref().ok(), has_room);
         });
         let delay = self.assign(context);
         let tasks_changed = self.reconcile(now, &heartbeat);
@@ -254,11 +255,14 @@ impl StreamsGroup {
     }
 }
 
-/// A full coordinator drops a longer report. The offsets are only a hint, and an error would stop the application.
-fn store_offsets(member: &mut Member, heartbeat: &mut Heartbeat<'_>, has_room: bool) {
+/// Drops the offsets of tasks that do not exist, and in a full coordinator a longer report. The offsets are only a
+/// hint, and an error would stop the application. While topics are missing, any task may come to exist.
+fn store_offsets(member: &mut Member, heartbeat: &mut Heartbeat<'_>, layout: Option<&Layout>, has_room: bool) {
     let reports = [heartbeat.offsets.take(), heartbeat.end_offsets.take()];
     for (stored, report) in [&mut member.offsets, &mut member.end_offsets].into_iter().zip(reports) {
-        if let Some(report) = report.filter(|report| has_room || report.len() <= stored.len()) {
+        let Some(mut report) = report else { continue };
+        report.retain(|task, _| layout.is_none_or(|layout| layout.has(task)));
+        if has_room || report.len() <= stored.len() {
             *stored = report;
         }
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::status::{StatusCode, summary};
+use super::task::Task;
 use super::topology::{Topology, copartitioned, inputs, internal_topics, invalid_topology};
 use crate::compact::CompactCollect;
 use crate::coordinator::extend_hash;
@@ -54,6 +55,10 @@ fn invalid(message: impl Into<String>) -> Obstacle {
 }
 
 impl Layout {
+    pub(super) fn has(&self, task: &Task) -> bool {
+        self.subtopologies.get(&task.subtopology).is_some_and(|it| (0..it.task_count).contains(&task.partition))
+    }
+
     pub(super) fn of(topology: &Topology, metadata: &MetadataImage) -> Result<Self, Obstacle> {
         let all = in_kafkas_order(&topology.value.subtopologies);
         let mut counts = Counts { metadata, decided: BTreeMap::new() };

@@ -113,6 +113,16 @@ impl Members {
         self.bytes += member.bytes();
     }
 
+    pub(super) fn retain_offsets(&mut self, exists: impl Fn(&Task) -> bool) {
+        for member in self.by_id.values_mut() {
+            self.bytes -= member.bytes();
+            for offsets in [&mut member.offsets, &mut member.end_offsets] {
+                offsets.retain(|task, _| exists(task));
+            }
+            self.bytes += member.bytes();
+        }
+    }
+
     pub(super) fn put(&mut self, member: Member) {
         self.bytes += member.bytes();
         if let Some(instance_id) = &member.metadata.instance_id {

@@ -38,13 +38,13 @@ pub use self::settings::{StreamsSettings, TaskSettings};
 use self::task::Tasks;
 pub use self::topic_creations::TopicCreations;
 use self::topology::Topology;
-use super::context::GroupContext;
+use super::context::{GroupContext, coordinator_full};
 use super::kind::GroupKind;
 use super::record_key::RecordKey;
 use super::topic_history::{partition_counts, topic_hash};
 use crate::base::{Monotonic, Offset, Timestamp};
 use crate::protocol::records::StreamsGroupMetadataValue;
-use crate::protocol::{ApiError, ErrorCode, KafkaString};
+use crate::protocol::{ApiError, KafkaString};
 
 /// The group epoch and target epoch before the first join. A member's epoch must not be 0, which means "joining".
 const INITIAL_EPOCH: i32 = 1;
@@ -83,11 +83,6 @@ pub(super) struct StreamsGroup {
     is_dead: bool,
     /// No timer of the group is due before this.
     wake: Option<Monotonic>,
-}
-
-fn coordinator_full() -> ApiError {
-    let message = "This coordinator holds as many groups, members and tasks as it may; delete unused groups.";
-    ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
 }
 
 impl StreamsGroup {
@@ -139,6 +134,9 @@ impl StreamsGroup {
             let layout = Layout::of(topology, context.metadata);
             if !has_room && layout.as_ref().is_ok_and(|layout| layout.task_count > self.task_count()) {
                 return Err(coordinator_full());
+            }
+            if let Ok(layout) = &layout {
+                self.members.retain_offsets(|task| layout.has(task));
             }
             (self.layout, self.topic_hash) = (layout, hash);
             if self.members.iter().any(|member| member.metadata.user_endpoint.is_some()) {

@@ -2,6 +2,7 @@
 
 mod consumer;
 mod durable;
+mod growth;
 mod hostile;
 mod members;
 mod migration;

@@ -37,7 +37,7 @@ fn offset_deleted(broker: &mut Broker, id: u64) -> ErrorCode {
     }
 }
 
-fn commit_in_transaction(broker: &mut Broker, producer: i64, topic: &str, offset: i64) -> u64 {
+pub(super) fn commit_in_transaction(broker: &mut Broker, producer: i64, topic: &str, offset: i64) -> u64 {
     let partition = TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
     let topic = TxnOffsetCommitRequestTopic { name: KafkaString::copied(topic), partitions: vec![partition] };
     let request = TxnOffsetCommitRequest {

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use corelane_protocol::records::AbortTransactionRecord;
 
 use self::proposals::Proposals;
-pub use self::proposals::{Proposal, ProposeError};
+pub use self::proposals::{Basis, Prepared, Proposal, ProposeError};
 use super::progress::Followers;
 use super::publication::Effect;
 use super::replica::Role;
@@ -137,13 +137,27 @@ impl Replica {
     /// # Errors
     /// The change was rejected, and nothing was queued.
     pub fn propose(&mut self, records: &[MetadataRecord], how: Proposal) -> Result<Offset, ProposeError> {
-        let (wall, is_failed) = (self.wall, self.is_failed);
+        self.propose_prepared(self.basis().ok_or(ProposeError::NotLeader)?.prepare(records, how, self.wall)?)
+    }
+
+    /// The basis for the next proposal, while this node takes some.
+    #[must_use]
+    pub fn basis(&self) -> Option<Basis> {
+        self.proposals().map(Proposals::basis)
+    }
+
+    /// As [`propose`](Self::propose).
+    ///
+    /// # Errors
+    /// Also if the basis of the records is no longer the latest.
+    pub fn propose_prepared(&mut self, records: Prepared) -> Result<Offset, ProposeError> {
+        let is_failed = self.is_failed;
         let proposals = self.leading_mut().and_then(|leader| leader.proposals.as_mut());
         let proposals = proposals.ok_or(ProposeError::NotLeader)?;
         if is_failed && !records.is_empty() {
             return Err(ProposeError::Failed);
         }
-        proposals.propose(records, how, wall)
+        proposals.propose(records)
     }
 
     /// The next batch to write, if none is being written and something is queued.

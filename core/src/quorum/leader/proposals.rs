@@ -11,7 +11,7 @@ use corelane_protocol::wire::EncodeError;
 
 use super::queue::{Change, Content, Group, Queue, RECORD_FRAME_BYTES_MAX, fits};
 use crate::base::{LeaderEpoch, Offset, Timestamp};
-use crate::limits::METADATA_QUEUE_BYTES_MAX;
+use crate::limits::{METADATA_BATCH_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX, METADATA_QUEUE_BYTES_MAX};
 use crate::metadata::{
     ApplyError, ControlRecord, EncodeBatchError, KRAFT_VERSION_DYNAMIC, MetadataImage, MetadataPosition,
     MetadataRecord, Touched, Voter, apply, encode_record,
@@ -35,7 +35,10 @@ pub enum ProposeError {
     Contradiction(#[source] ApplyError),
     #[error(transparent)]
     Encode(EncodeError),
-    #[error("the change is too large for one batch of the metadata log")]
+    #[error(
+        "the change is too large for one batch of the metadata log, which holds {METADATA_CHANGE_RECORDS_MAX} records \
+         and {METADATA_BATCH_BYTES_MAX} bytes; send it in parts"
+    )]
     TooLarge,
     /// The caller can retry after the next sync.
     #[error("too many changes wait for the disk")]
@@ -45,63 +48,47 @@ pub enum ProposeError {
     Failed,
     #[error("this node does not lead the metadata log")]
     NotLeader,
+    #[error("the proposed image has changed since the records were prepared")]
+    Outdated,
 }
 
-#[derive(Debug)]
-pub(in crate::quorum) struct Proposals {
+/// The proposed image at one moment. Any thread can prepare records on it.
+#[derive(Clone, Debug)]
+pub struct Basis {
+    pub image: Arc<MetadataImage>,
     epoch: LeaderEpoch,
-    /// The image with all queued changes.
-    proposed: Arc<MetadataImage>,
-    /// The image at the end of the synced records.
-    durable: Arc<MetadataImage>,
-    queue: Queue,
+    drops: u64,
 }
 
-impl Proposals {
-    pub(super) fn new(image: Arc<MetadataImage>, epoch: LeaderEpoch) -> Self {
-        Self { epoch, proposed: Arc::clone(&image), durable: image, queue: Queue::default() }
+/// Records that are encoded and applied. Proposing them takes hardly any time.
+#[derive(Debug)]
+pub struct Prepared {
+    before: Arc<MetadataImage>,
+    changes: Vec<Change>,
+    is_atomic: bool,
+}
+
+impl Prepared {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+}
+
+impl Basis {
+    /// Whether it still has all records of an earlier basis.
+    #[must_use]
+    pub fn extends(&self, earlier: &Self) -> bool {
+        (self.epoch, self.drops) == (earlier.epoch, earlier.drops)
     }
 
-    pub(super) fn image(&self) -> &Arc<MetadataImage> {
-        &self.proposed
-    }
-
-    pub(super) fn has_backlog(&self) -> bool {
-        self.queue.is_long()
-    }
-
-    /// Queues records, and returns the offset after them.
-    pub(super) fn propose(
-        &mut self,
-        records: &[MetadataRecord],
-        how: Proposal,
-        now: Timestamp,
-    ) -> Result<Offset, ProposeError> {
-        let changes = self.changes(records, how, now)?;
-        // A divisible proposal may be larger than the queue, as when a broker with very many partitions is fenced.
-        let needed = if how.is_atomic { changes.iter().map(|change| change.bytes).sum() } else { 0 };
-        if !changes.is_empty() && self.queue.bytes() + needed > METADATA_QUEUE_BYTES_MAX {
-            return Err(ProposeError::QueueFull);
-        }
-        changes.into_iter().for_each(|change| self.enqueue(change));
-        Ok(self.proposed.position.end_offset)
-    }
-
-    /// Queues a set of voters, and returns the offset after it. The first set makes the quorum dynamic.
-    pub(in crate::quorum) fn propose_voters(&mut self, voters: Vec<Voter>, now: Timestamp) -> Offset {
-        let mut image = MetadataImage::clone(&self.proposed);
-        let was_static = std::mem::replace(&mut image.kraft_version, KRAFT_VERSION_DYNAMIC) == 0;
-        let version = was_static.then_some(ControlRecord::KraftVersion(KRAFT_VERSION_DYNAMIC));
-        let records: Vec<ControlRecord> = version.into_iter().chain([ControlRecord::Voters(voters)]).collect();
-        let effect = self.effect(&mut image, records.len(), Touched::default(), now);
-        self.enqueue(Change { content: Content::Control(records), bytes: 0, may_use_reserve: true, effect });
-        self.proposed.position.end_offset
-    }
-
-    /// Applies records to a copy of the proposed image, and splits them into changes that each fit into a batch.
-    fn changes(&self, records: &[MetadataRecord], how: Proposal, now: Timestamp) -> Result<Vec<Change>, ProposeError> {
+    /// Applies records to a copy of the image, and splits them into changes that each fit into a batch.
+    ///
+    /// # Errors
+    /// The log cannot take them.
+    pub fn prepare(&self, records: &[MetadataRecord], how: Proposal, now: Timestamp) -> Result<Prepared, ProposeError> {
         let Proposal { is_atomic, may_use_reserve } = how;
-        let mut image = MetadataImage::clone(&self.proposed);
+        let mut image = MetadataImage::clone(&self.image);
         let mut changes = Vec::new();
         let mut rest = records.iter().map(|record| (record, encode_record(record))).peekable();
         while rest.peek().is_some() {
@@ -119,7 +106,7 @@ impl Proposals {
             let effect = self.effect(&mut image, values.len(), touched, now);
             changes.push(Change { content: Content::Data(values), bytes, may_use_reserve, effect });
         }
-        Ok(changes)
+        Ok(Prepared { before: Arc::clone(&self.image), changes, is_atomic })
     }
 
     /// Moves the position of an image past records that were applied to it.
@@ -127,6 +114,64 @@ impl Proposals {
         let end_offset = image.position.end_offset.plus(i64::try_from(records).unwrap_or(i64::MAX));
         image.position = MetadataPosition { end_offset, epoch: self.epoch, appended_at: at };
         Effect { image: Arc::new(image.clone()), touched }
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::quorum) struct Proposals {
+    epoch: LeaderEpoch,
+    /// The image with all queued changes.
+    proposed: Arc<MetadataImage>,
+    /// The image at the end of the synced records.
+    durable: Arc<MetadataImage>,
+    queue: Queue,
+    /// How often the queue was dropped.
+    drops: u64,
+}
+
+impl Proposals {
+    pub(super) fn new(image: Arc<MetadataImage>, epoch: LeaderEpoch) -> Self {
+        Self { epoch, proposed: Arc::clone(&image), durable: image, queue: Queue::default(), drops: 0 }
+    }
+
+    pub(super) fn image(&self) -> &Arc<MetadataImage> {
+        &self.proposed
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        self.queue.is_long()
+    }
+
+    pub(super) fn basis(&self) -> Basis {
+        Basis { image: Arc::clone(&self.proposed), epoch: self.epoch, drops: self.drops }
+    }
+
+    /// Queues records, and returns the offset after them.
+    pub(super) fn propose(
+        &mut self,
+        Prepared { before, changes, is_atomic }: Prepared,
+    ) -> Result<Offset, ProposeError> {
+        if !Arc::ptr_eq(&before, &self.proposed) {
+            return Err(ProposeError::Outdated);
+        }
+        // A divisible proposal may be larger than the queue, as when a broker with very many partitions is fenced.
+        let needed = if is_atomic { changes.iter().map(|change| change.bytes).sum() } else { 0 };
+        if !changes.is_empty() && self.queue.bytes() + needed > METADATA_QUEUE_BYTES_MAX {
+            return Err(ProposeError::QueueFull);
+        }
+        changes.into_iter().for_each(|change| self.enqueue(change));
+        Ok(self.proposed.position.end_offset)
+    }
+
+    /// Queues a set of voters, and returns the offset after it. The first set makes the quorum dynamic.
+    pub(in crate::quorum) fn propose_voters(&mut self, voters: Vec<Voter>, now: Timestamp) -> Offset {
+        let mut image = MetadataImage::clone(&self.proposed);
+        let was_static = std::mem::replace(&mut image.kraft_version, KRAFT_VERSION_DYNAMIC) == 0;
+        let version = was_static.then_some(ControlRecord::KraftVersion(KRAFT_VERSION_DYNAMIC));
+        let records: Vec<ControlRecord> = version.into_iter().chain([ControlRecord::Voters(voters)]).collect();
+        let effect = self.basis().effect(&mut image, records.len(), Touched::default(), now);
+        self.enqueue(Change { content: Content::Control(records), bytes: 0, may_use_reserve: true, effect });
+        self.proposed.position.end_offset
     }
 
     fn enqueue(&mut self, change: Change) {
@@ -149,6 +194,7 @@ impl Proposals {
     }
 
     pub(super) fn drop_queued(&mut self) {
+        self.drops += 1;
         self.queue = Queue::default();
         self.proposed = Arc::clone(&self.durable);
     }

@@ -8,7 +8,6 @@
 //! one (`may_name_too_early`).
 
 use crate::base::{Offset, Timestamp};
-use crate::limits::RECORD_ERRORS_MAX;
 use crate::protocol::ErrorCode;
 use crate::record::batch::{Batch, BatchError};
 use crate::record::batch_writer::BatchWriter;
@@ -81,7 +80,7 @@ pub struct AppendError {
     pub code: ErrorCode,
     /// Text for `error_message`.
     pub message: String,
-    /// Records at fault, at most [`RECORD_ERRORS_MAX`]; empty if the whole batch is.
+    /// The first records at fault; empty if the whole batch is.
     pub record_errors: Vec<RecordFault>,
 }
 
@@ -144,6 +143,7 @@ pub fn validate_produce(
     let batch = single_batch(records)?;
     check_envelope(&batch, rules)?;
     let codec = check_header(batch.header())?;
+    let listed_max = records.record_errors_max();
 
     let target = match rules.compression {
         CompressionRule::Topic(target) if target.codec != codec => Some(target),
@@ -160,7 +160,7 @@ pub fn validate_produce(
             Some(Err(PayloadError::Record(RecordError::TooLarge { .. }))) => stream.next_head(),
             head => head,
         };
-        let max_timestamp = check_records(batch.header(), next, rules, now)?;
+        let max_timestamp = check_records(batch.header(), listed_max, next, rules, now)?;
         match target {
             Some(target) => recompress(&batch, &opened, target, max_timestamp, rules)?,
             None => ValidBatch::keep(batch.clone(), max_timestamp),
@@ -169,14 +169,14 @@ pub fn validate_produce(
         let payload = batch.payload();
         let mut records = batch.records(&payload);
         let next = || records.next().map(|record| record.map(|record| record.head()).map_err(PayloadError::Record));
-        let max_timestamp = check_records(batch.header(), next, rules, now)?;
+        let max_timestamp = check_records(batch.header(), listed_max, next, rules, now)?;
         ValidBatch::keep(batch, max_timestamp)
     } else if are_declared_timestamps_good(batch.header(), records.version(), rules, now) {
         let max_timestamp = batch.header().max_timestamp();
         ValidBatch::keep(batch, max_timestamp)
     } else {
         let mut stream = RecordStream::new(&batch).map_err(reject_codec)?;
-        let max_timestamp = check_records(batch.header(), || stream.next_head(), rules, now)?;
+        let max_timestamp = check_records(batch.header(), listed_max, || stream.next_head(), rules, now)?;
         drop(stream);
         ValidBatch::keep(batch, max_timestamp)
     };
@@ -272,11 +272,12 @@ fn check_header(header: &BatchHeader) -> Result<Codec, AppendError> {
 /// Walks the records that `next` returns, and returns their largest timestamp.
 fn check_records(
     header: &BatchHeader,
+    listed_max: usize,
     next: impl FnMut() -> Option<Result<RecordHead, PayloadError>>,
     rules: &AppendRules,
     now: Timestamp,
 ) -> Result<Timestamp, AppendError> {
-    let mut faults = Faults::default();
+    let mut faults = Faults { listed_max, ..Faults::default() };
     let mut max_timestamp = Timestamp::NONE;
     let window = TimestampWindow::new(header.attributes().timestamp_type(), rules, now);
     for (index, record) in (0..).zip(std::iter::from_fn(next)) {
@@ -305,6 +306,8 @@ pub(super) struct Faults {
     total: usize,
     any_timestamp: bool,
     listed: Vec<RecordFault>,
+    /// The first one is listed in any case.
+    listed_max: usize,
 }
 
 impl Faults {
@@ -315,7 +318,7 @@ impl Faults {
     pub(super) fn add(&mut self, index: i32, code: ErrorCode, message: impl FnOnce() -> String) {
         self.total = self.total.saturating_add(1);
         self.any_timestamp |= code == ErrorCode::INVALID_TIMESTAMP;
-        if self.listed.len() < RECORD_ERRORS_MAX {
+        if self.listed.len() < self.listed_max.max(1) {
             self.listed.push(RecordFault { index, message: message() });
         }
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::limits::{PRODUCE_RECORD_ERRORS_FREE, RECORD_ERROR_BYTES, RECORD_ERRORS_MAX};
 use crate::record::batch::{Batch, BatchError};
 use crate::record::header::{BatchHeader, MAGIC};
 
@@ -12,6 +13,8 @@ pub struct ProducedRecords {
     header: Option<BatchHeader>,
     bytes: Bytes,
     version: i16,
+    /// The batches of its request.
+    batch_count: u16,
 }
 
 /// Records as a client of today sends them.
@@ -25,7 +28,19 @@ impl ProducedRecords {
     /// `version` is that of the Produce request.
     #[must_use]
     pub fn new(bytes: Bytes, version: i16) -> Self {
-        Self { header: BatchHeader::parse(&bytes), bytes, version }
+        Self { header: BatchHeader::parse(&bytes), bytes, version, batch_count: 1 }
+    }
+
+    /// Notes how many batches its request has.
+    #[must_use]
+    pub fn among(self, batch_count: usize) -> Self {
+        Self { batch_count: u16::try_from(batch_count).unwrap_or(u16::MAX), ..self }
+    }
+
+    /// The invalid records that its error may list. A hundred compressed bytes can hold thousands.
+    pub(super) fn record_errors_max(&self) -> usize {
+        let free = PRODUCE_RECORD_ERRORS_FREE.checked_div(self.batch_count.into()).unwrap_or(0);
+        free.saturating_add(self.bytes.len() / RECORD_ERROR_BYTES).min(RECORD_ERRORS_MAX)
     }
 
     /// The version of Produce that the client sent.

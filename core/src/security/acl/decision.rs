@@ -86,13 +86,18 @@ impl Client {
 
     /// The ACLs of a pattern that apply to this client.
     fn acls_in<'a>(&self, of_pattern: &'a OfPattern, has_address_ranges: bool) -> impl Iterator<Item = &'a Acl> {
-        let of_all = of_pattern.get(EVERY_USER).into_iter().flatten();
-        let own = of_pattern.get(self.principal.as_str()).into_iter().flatten();
-        let acls = of_all.chain(own).map(AsRef::as_ref);
-        let is_in_range = |host: &str| AddressRange::parse(host).is_some_and(|range| range.contains(self.address));
-        acls.filter(move |acl: &&Acl| {
-            acl.host == WILDCARD || acl.host == self.host() || (has_address_ranges && is_in_range(&acl.host))
-        })
+        let is_in_range = move |host: &str| AddressRange::parse(host).is_some_and(|range| range.contains(self.address));
+        let principals = of_pattern.get(EVERY_USER).into_iter().chain(of_pattern.get(self.principal.as_str()));
+        let lists = principals.flat_map(move |acls| {
+            let of_address = if acls.addresses.len() > 0 { acls.addresses.get(self.host()) } else { None };
+            // Few principals have ranges, and the iterator of a map is large.
+            let mut of_ranges = Vec::new();
+            if has_address_ranges && acls.ranges.len() > 0 {
+                of_ranges.extend(acls.ranges.into_iter().filter(|(host, _)| is_in_range(host)).map(|(_, acls)| acls));
+            }
+            [&acls.any_host].into_iter().chain(of_address).chain(of_ranges)
+        });
+        lists.flatten().map(AsRef::as_ref)
     }
 }
 

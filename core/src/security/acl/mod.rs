@@ -9,11 +9,13 @@ mod address_range;
 mod codes;
 mod decision;
 mod entry;
+mod search;
 mod store;
 
 pub use codes::{Operation, PatternType, Permission, ResourceType};
 pub use decision::{AclRules, Client, Rule};
 pub use entry::{Acl, AclFilter, CLUSTER_NAME};
+pub use search::AclSearch;
 pub use store::Acls;
 
 /// The principal that matches every user, including anonymous ones.

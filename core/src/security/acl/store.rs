@@ -1,7 +1,7 @@
 //! All ACLs of a cluster, indexed by resource.
 //!
 //! A decision reads only the patterns that match a name, and in each only the ACLs of one user and of `User:*`. So its
-//! cost hardly depends on the number of topics and users. A clone shares all data with the original.
+//! cost hardly depends on the number of topics, users and hosts. A clone shares all data with the original.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -11,10 +11,21 @@ use super::codes::{PatternType, ResourceType};
 use super::entry::Acl;
 use crate::base::Uuid;
 use crate::protocol::KafkaString;
-use crate::shared_map::SharedMap;
+use crate::shared_map::{SharedMap, SmallSharedMap};
 
 /// The ACLs of one pattern, by principal.
-pub(super) type OfPattern = SharedMap<KafkaString, Vec<Arc<Acl>>>;
+pub(super) type OfPattern = SharedMap<KafkaString, OfPrincipal>;
+
+/// ACLs by the text of their host. Those of one list differ only in operation and permission.
+type ByHost = SmallSharedMap<KafkaString, Vec<Arc<Acl>>>;
+
+/// The ACLs of one pattern and one principal.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OfPrincipal {
+    pub(super) any_host: Vec<Arc<Acl>>,
+    pub(super) addresses: ByHost,
+    pub(super) ranges: ByHost,
+}
 
 /// The patterns of one type of resource, by name.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +60,11 @@ impl Acls {
         self.by_id.len() == 0
     }
 
+    #[must_use]
+    pub fn get(&self, id: Uuid) -> Option<&Arc<Acl>> {
+        self.by_id.get(&id)
+    }
+
     /// Whether an ACL has this id.
     #[must_use]
     pub fn has_id(&self, id: Uuid) -> bool {
@@ -60,7 +76,9 @@ impl Acls {
     pub fn contains(&self, acl: &Acl) -> bool {
         let patterns = self.by_type.get(&acl.resource_type).and_then(|patterns| patterns.of_type(acl.pattern_type));
         let of_principal = patterns.and_then(|patterns| patterns.get(&acl.resource_name)?.get(&acl.principal));
-        of_principal.is_some_and(|acls| acls.iter().any(|known| **known == *acl))
+        of_principal
+            .and_then(|acls| acls.of_host(&acl.host))
+            .is_some_and(|acls| acls.iter().any(|known| **known == *acl))
     }
 
     /// Adds an ACL, and replaces one with the same id.
@@ -71,7 +89,7 @@ impl Acls {
         let patterns = self.by_type.get_or_default_cow(acl.resource_type);
         if let Some(patterns) = patterns.of_type_mut(acl.pattern_type) {
             let of_pattern = patterns.get_or_default_cow(acl.resource_name.clone());
-            of_pattern.get_or_default_cow(acl.principal.clone()).push(acl);
+            of_pattern.get_or_default_cow(acl.principal.clone()).change(&acl.host, &|acls| acls.push(Arc::clone(&acl)));
         }
     }
 
@@ -84,7 +102,7 @@ impl Acls {
             && let Some(of_principal) = of_pattern.get_mut_cow(&acl.principal)
         {
             // Only this one: a log may have the same ACL under two ids.
-            of_principal.iter().position(|known| Arc::ptr_eq(known, &acl)).map(|at| of_principal.remove(at));
+            of_principal.change(&acl.host, &|acls| acls.retain(|known| !Arc::ptr_eq(known, &acl)));
             if of_principal.is_empty() {
                 of_pattern.remove_cow(&acl.principal);
             }
@@ -105,6 +123,28 @@ impl Acls {
 impl PartialEq for Acls {
     fn eq(&self, other: &Self) -> bool {
         self.by_id == other.by_id
+    }
+}
+
+impl OfPrincipal {
+    fn is_empty(&self) -> bool {
+        self.any_host.is_empty() && self.addresses.len() + self.ranges.len() == 0
+    }
+
+    fn of_host(&self, host: &str) -> Option<&Vec<Arc<Acl>>> {
+        if host == WILDCARD { Some(&self.any_host) } else { self.addresses.get(host).or_else(|| self.ranges.get(host)) }
+    }
+
+    fn change(&mut self, host: &KafkaString, change: &dyn Fn(&mut Vec<Arc<Acl>>)) {
+        if *host == WILDCARD {
+            return change(&mut self.any_host);
+        }
+        let by_host = if host.contains('/') { &mut self.ranges } else { &mut self.addresses };
+        let acls = by_host.get_or_default_cow(host.clone());
+        change(acls);
+        if acls.is_empty() {
+            by_host.remove_cow(host);
+        }
     }
 }
 

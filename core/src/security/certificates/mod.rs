@@ -3,7 +3,7 @@
 mod public_key;
 mod version_1;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -249,11 +249,21 @@ pub(super) fn chains(certificates: &[Vec<u8>]) -> Vec<Vec<Vec<u8>>> {
     let has_issued = |issuer: &Vec<u8>| certificates.iter().any(|it| it != issuer && names_as_issuer(it, issuer));
     let mut leaves: Vec<&Vec<u8>> = certificates.iter().collect();
     leaves.sort_by_cached_key(|certificate| has_issued(certificate));
-    let chain_of = |leaf| {
-        let (mut chain, mut next): (Vec<Vec<u8>>, Option<&Vec<u8>>) = (Vec::new(), Some(leaf));
+    let mut by_subject = BTreeMap::<&[u8], Vec<&Vec<u8>>>::new();
+    // In reverse, so that `pop` takes the first. A repeated certificate keeps its first place.
+    for certificate in certificates.iter().rev() {
+        let Some(names) = Names::read(certificate) else { continue };
+        let namesakes = by_subject.entry(names.subject).or_default();
+        namesakes.retain(|it| *it != certificate);
+        namesakes.push(certificate);
+    }
+    let chain_of = |leaf: &Vec<u8>| {
+        let mut unused = by_subject.clone();
+        unused.values_mut().for_each(|namesakes| namesakes.retain(|it| *it != leaf));
+        let (mut chain, mut next) = (Vec::new(), Some(leaf));
         while let Some(last) = next {
             chain.push(last.clone());
-            next = certificates.iter().find(|issuer| names_as_issuer(last, issuer) && !chain.contains(issuer));
+            next = Names::read(last).and_then(|names| unused.get_mut(names.issuer)?.pop());
         }
         chain
     };

@@ -214,10 +214,17 @@ impl Login {
 }
 
 /// Derives a client's nonces from one random seed.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Nonces {
     seed: u128,
     drawn: u64,
+}
+
+/// The seed would reveal every nonce.
+impl fmt::Debug for Nonces {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Nonces").field("drawn", &self.drawn).finish_non_exhaustive()
+    }
 }
 
 impl Nonces {

@@ -69,7 +69,9 @@ impl JaasEntry {
             format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r"))
         };
         let options = self.options.iter().map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
-        format!("{} required{};", self.module, options.collect::<String>())
+        let is_bare = matches!(Tokens::new(&self.module, false).next(), Some(Token::Text(word)) if word == self.module);
+        let module = if is_bare { self.module.clone() } else { quote(&self.module) };
+        format!("{module} required{};", options.collect::<String>())
     }
 
     /// Reads an entry from its first token to its semicolon.
@@ -239,6 +241,14 @@ mod tests {
         }
         let entry = JaasEntry::parse("Module OPTIONAL;").unwrap();
         assert_eq!((entry.module.as_str(), entry.options.len()), ("Module", 0));
+    }
+
+    #[test]
+    fn a_module_that_is_no_bare_word_survives_as_text() {
+        for module in ["", "1a", "a*", "a\\", "M required a=b; //"] {
+            let entry = JaasEntry { module: module.to_owned(), options: BTreeMap::new() };
+            assert!(JaasEntry::parse(&entry.to_text()) == Ok(entry), "{module}");
+        }
     }
 
     #[test]

@@ -53,6 +53,15 @@ fn pem_has_the_key_and_the_chain_in_any_order_with_text_around() {
     assert_eq!(read_trust_store(text.as_bytes(), None).map(|trusted| trusted.len()), Ok(3));
 }
 
+/// A search of the chain for each link would take the fourth power of their number.
+#[test]
+fn hundreds_of_certificates_with_one_name_are_chained_once_each() {
+    let distinct = Vec::from_iter((0..500_u16).map(|number| [certificate(1, 1), number.to_be_bytes().into()].concat()));
+    let chains = chains(&[&distinct[..], &distinct[..3]].concat());
+    assert_eq!(chains[0], distinct);
+    assert!(chains.iter().all(|chain| chain.len() == distinct.len()));
+}
+
 #[test]
 fn what_is_wrong_with_a_store_is_said() {
     let (certificate, key) = (pem("CERTIFICATE", &certificate(1, 1)), pem("PRIVATE KEY", &[1]));

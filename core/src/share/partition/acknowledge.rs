@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use super::SharePartition;
-use super::window::{Outcome, State, Storage, length, overlap};
+use super::delivery::{Outcome, State};
+use super::window::{length, overlap};
 use crate::base::{Monotonic, Offset};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::share::dead_letter::Cause;
@@ -93,7 +94,7 @@ impl SharePartition {
         batches: &[AcknowledgementBatch],
         now: Monotonic,
     ) -> Result<Acknowledged, ApiError> {
-        let window = self.window.start()..self.window.end();
+        let window = self.window.offsets();
         let (mut acknowledged, mut parts) = (Acknowledged::default(), Vec::<(Range<Offset>, _)>::new());
         for batch in batches.iter().filter(|batch| batch.last >= window.start) {
             self.check_held(member, batch)?;
@@ -121,7 +122,7 @@ impl SharePartition {
     }
 
     fn check_held(&self, member: &str, batch: &AcknowledgementBatch) -> Result<(), ApiError> {
-        if self.window.runs().is_empty() {
+        if self.window.offsets().is_empty() {
             return Err(invalid_state("Batch record not found. The request batch offsets are not found in the cache."));
         }
         if batch.last >= self.window.end() {
@@ -129,7 +130,7 @@ impl SharePartition {
             let message = format!("Batch record not found. The {which} offset in request is past acquired records.");
             return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
-        self.window.within(batch.first..batch.last.plus(1)).try_for_each(|(_, delivery)| match &delivery.state {
+        self.window.within(batch.first..batch.last.plus(1)).try_for_each(|(_, delivery)| match delivery.state() {
             State::Acquired(lock) if lock.holder.member == member => Ok(()),
             State::Acquired(_) => Err(invalid_state("Member is not the owner of batch record")),
             State::Settling(..) => Err(invalid_state(BEING_STORED)),
@@ -140,19 +141,17 @@ impl SharePartition {
     }
 
     fn settle(&mut self, parts: Vec<(Range<Offset>, AcknowledgeType)>, now: Monotonic) {
+        let mut renewed = None;
         self.window.change(parts, |delivery, kind| {
-            let State::Acquired(lock) = &mut delivery.state else { return };
+            let State::Acquired(_) = delivery.state() else { return };
             let outcome = match kind {
                 AcknowledgeType::Gap => Outcome::Archived,
                 AcknowledgeType::Accept => Outcome::Acknowledged,
                 AcknowledgeType::Release => self.settings.released(delivery.count),
                 AcknowledgeType::Reject => self.settings.given_up(Cause::Rejected),
-                AcknowledgeType::Renew => {
-                    lock.expires_at = now.plus_ms(self.settings.lock_ms);
-                    return;
-                }
+                AcknowledgeType::Renew => return delivery.set_expiry(now.plus_ms(self.settings.lock_ms), &mut renewed),
             };
-            (delivery.state, delivery.storage) = (State::Settling(lock.clone(), outcome), Storage::Due);
+            delivery.settle(outcome);
         });
     }
 }

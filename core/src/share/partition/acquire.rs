@@ -1,11 +1,13 @@
 //! Chooses the offsets of a fetch, and locks them.
 
 use std::ops::Range;
+use std::rc::Rc;
 
-use super::window::{Delivery, Lock, Outcome, State, length};
+use super::delivery::{Delivery, Lock, Outcome, State};
+use super::window::length;
 use super::{Holder, SharePartition};
 use crate::base::{Monotonic, Offset};
-use crate::limits::{SHARE_RANGES_MAX, SHARE_WINDOW_OFFSETS_MAX};
+use crate::limits::{SHARE_CONFINED_OFFSETS, SHARE_RANGES_MAX, SHARE_WINDOW_OFFSETS_MAX};
 
 /// The limits of a ShareFetch.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +70,7 @@ impl Selection {
     fn add(&mut self, offsets: Range<Offset>, delivery: &Delivery, begins_batch: bool) {
         let delivery_count = delivery.count.saturating_add(1);
         self.taken_max = match self.ranges.first().map(|first| first.delivery_count) {
-            None => self.taken_max.min(self.records_max_for(delivery_count, delivery.first_length)),
+            None => self.taken_max.min(self.records_max_for(delivery_count, delivery.first_length.into())),
             // Suspects share a response only with those of the same count.
             Some(first) if first != delivery_count && first.max(delivery_count) > self.unsuspected_deliveries() => {
                 self.taken
@@ -102,22 +104,29 @@ impl SharePartition {
     /// The number of offsets by which the window may grow.
     fn room(&self) -> i64 {
         let room = length(&(self.window.end()..self.base().plus(self.settings.window_offsets)));
-        if self.window.runs().len() < SHARE_RANGES_MAX { room.max(0) } else { 0 }
+        if self.window.run_count() < SHARE_RANGES_MAX { room.max(0) } else { 0 }
+    }
+
+    /// No offset from this one on can be acquired.
+    fn horizon(&self) -> Offset {
+        if self.is_confined { self.window.start().plus(SHARE_CONFINED_OFFSETS) } else { Offset(i64::MAX) }
     }
 
     /// The offsets whose batches a fetch of so many records needs. `None` if the window is full.
     #[must_use]
     pub fn wanted(&self, records: i64) -> Option<Range<Offset>> {
-        let available = self.window.runs().iter().filter(|run| run.delivery.is_available());
         let new = self.window.end()..self.window.end().plus(self.room());
         let (mut wanted, mut left) = (None::<Range<Offset>>, records);
-        for offsets in available.map(|run| &run.offsets).chain([&new]) {
-            let taken = length(offsets).min(left);
+        for offsets in self.window.available().chain([new]) {
+            let taken = length(&(offsets.start..offsets.end.min(self.horizon()))).min(left);
             if taken <= 0 {
                 break;
             }
             wanted = Some(wanted.map_or(offsets.start, |wanted| wanted.start)..offsets.start.plus(taken));
             left -= taken;
+            if left == 0 {
+                break;
+            }
         }
         wanted
     }
@@ -134,9 +143,12 @@ impl SharePartition {
         let delivery_count_max = self.settings.delivery_count_max;
         let mut selection = Selection { limits, delivery_count_max, ranges: Vec::new(), taken: 0, taken_max };
         let mut skipped = Vec::new();
-        for LogBatch { offsets, is_deliverable } in batches {
-            if selection.is_full() {
+        for LogBatch { mut offsets, is_deliverable } in batches {
+            if selection.is_full() || offsets.start >= self.horizon() {
                 break;
+            }
+            if is_deliverable {
+                offsets.end = offsets.end.min(self.horizon());
             }
             if self.room() > 0 {
                 let end_max = if is_deliverable { self.base().plus(SHARE_WINDOW_OFFSETS_MAX) } else { offsets.end };
@@ -151,19 +163,18 @@ impl SharePartition {
                 }
             }
         }
-        if !skipped.is_empty() {
-            self.window.change(skipped, |delivery, ()| delivery.unlock(Outcome::Archived));
-        }
-        self.lock(&selection.ranges, &Lock { holder: holder.clone(), expires_at: now.plus_ms(self.settings.lock_ms) });
+        self.window.change(skipped, |delivery, ()| delivery.unlock(Outcome::Archived));
+        let lock = Lock { holder: holder.clone(), expires_at: now.plus_ms(self.settings.lock_ms) };
+        self.lock(&selection.ranges, &Rc::new(lock));
         selection.ranges
     }
 
-    fn lock(&mut self, ranges: &[AcquiredRange], lock: &Lock) {
+    fn lock(&mut self, ranges: &[AcquiredRange], lock: &Rc<Lock>) {
         self.window.change(ranges.iter().map(|range| (range.offsets.clone(), range)), |delivery, range| {
             if delivery.count == 0 {
-                delivery.first_length = range.length();
+                delivery.first_length = u16::try_from(range.length()).unwrap_or(u16::MAX);
             }
-            (delivery.state, delivery.count) = (State::Acquired(lock.clone()), range.delivery_count);
+            delivery.acquire(lock, range.delivery_count);
         });
     }
 
@@ -171,8 +182,8 @@ impl SharePartition {
     pub fn give_back(&mut self, holder: &Holder, ranges: &[AcquiredRange]) {
         let parts = ranges.iter().map(|range| (range.offsets.clone(), range.delivery_count));
         self.window.change(parts, |delivery, count| {
-            if delivery.count == *count && matches!(&delivery.state, State::Acquired(lock) if lock.holder == *holder) {
-                (delivery.state, delivery.count) = (State::Unlocked(Outcome::Available), count - 1);
+            if delivery.count == *count && matches!(delivery.state(), State::Acquired(lock) if lock.holder == *holder) {
+                delivery.give_back();
             }
         });
     }

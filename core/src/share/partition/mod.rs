@@ -17,15 +17,18 @@
 
 mod acknowledge;
 mod acquire;
+mod delivery;
 mod storing;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod window;
 
 pub use self::acknowledge::{AcknowledgeType, Acknowledged, AcknowledgementBatch, validate};
 pub use self::acquire::{AcquireLimits, AcquiredRange, LogBatch};
+use self::delivery::{Delivery, Outcome, State};
 use self::storing::StoredMarks;
-use self::window::{Delivery, Outcome, State, Storage, Window, length};
+use self::window::Window;
 use super::dead_letter::{Cause, DeadRange};
 use super::session::SessionId;
 use super::settings::DeliverySettings;
@@ -44,6 +47,8 @@ pub struct Holder {
 pub struct SharePartition {
     /// A change counts from the next event on.
     pub settings: DeliverySettings,
+    /// Memory is short, so only the first few offsets of the window can be acquired. That is enough to move its start.
+    pub is_confined: bool,
     window: Window,
     log_start: Offset,
     stored: StoredMarks,
@@ -65,7 +70,7 @@ impl SharePartition {
         self.log_start = log_start;
         if self.window.start() < log_start && self.first_available().unwrap_or(self.window.end()) < log_start {
             self.window.extend(log_start, Delivery::NEW);
-            self.window.change([(self.window.start()..log_start, ())], |delivery, ()| {
+            self.window.change_within(self.window.start()..log_start, |delivery| {
                 if delivery.is_available() {
                     delivery.unlock(Outcome::Archived);
                 }
@@ -74,54 +79,49 @@ impl SharePartition {
     }
 
     fn first_available(&self) -> Option<Offset> {
-        self.window.runs().iter().find(|run| run.delivery.is_available()).map(|run| run.offsets.start)
+        self.window.available().next().map(|offsets| offsets.start)
     }
 
-    /// The time at which the first lock runs out.
+    /// The ranges that it has, with each locked offset as one. No acknowledgement raises it, so none lacks memory.
+    #[must_use]
+    pub fn weight(&self) -> u64 {
+        self.window.summary().weight
+    }
+
+    /// No lock runs out before this time. It is exact after [`expire`](Self::expire), and `None` without locks.
     #[must_use]
     pub fn next_expiry(&self) -> Option<Monotonic> {
-        let expiries = self.window.runs().iter().filter_map(|run| match &run.delivery.state {
-            State::Acquired(lock) => Some(lock.expires_at),
-            State::Unlocked(_) | State::Settling(..) => None,
-        });
-        expiries.min()
+        self.window.summary().expiry
     }
 
     /// Releases the offsets whose locks have run out, and returns their number.
     pub fn expire(&mut self, now: Monotonic) -> u64 {
-        let mut expired = 0;
-        self.window.change_all(|offsets, delivery| {
-            if matches!(&delivery.state, State::Acquired(lock) if lock.expires_at <= now) {
+        let acquired = self.window.summary().acquired;
+        self.window.change_within(self.window.offsets(), |delivery| {
+            if matches!(delivery.state(), State::Acquired(lock) if lock.expires_at <= now) {
                 delivery.unlock(self.settings.released(delivery.count));
-                expired += length(offsets).unsigned_abs();
             }
         });
-        expired
+        acquired - self.window.summary().acquired
     }
 
     /// Releases the records of a member whose session has ended. Those of a later session stay: the member may have
     /// reconnected before this partition learns of the end.
     pub fn release(&mut self, ended: &Holder) {
         let has_ended = |holder: &Holder| holder.session <= ended.session && holder.member == ended.member;
-        self.window.change_all(|_, delivery| match &mut delivery.state {
+        let mut ended_lock = None;
+        self.window.change_within(self.window.offsets(), |delivery| match delivery.state() {
             State::Acquired(lock) if has_ended(&lock.holder) => delivery.unlock(self.settings.released(delivery.count)),
-            State::Settling(lock, _) if has_ended(&lock.holder) => lock.expires_at = Monotonic(0),
+            State::Settling(lock, _) if has_ended(&lock.holder) => delivery.set_expiry(Monotonic(0), &mut ended_lock),
             _ => {}
         });
     }
 
     /// The ranges that are due for the dead-letter topic. Their state is stored, so they are never delivered again.
     pub fn dead_letters(&self) -> impl Iterator<Item = DeadRange> {
-        self.window.runs().iter().filter_map(|run| match run.delivery {
-            Delivery { state: State::Unlocked(Outcome::Archiving(cause)), storage: Storage::Stored, count, .. } => {
-                Some(DeadRange {
-                    first: run.offsets.start,
-                    last: run.offsets.end.plus(-1),
-                    delivery_count: count,
-                    cause,
-                })
-            }
-            _ => None,
+        self.window.within(self.window.summary().dead_letters.offsets()).filter_map(|(offsets, delivery)| {
+            let cause = delivery.dead_letter()?;
+            Some(DeadRange { first: offsets.start, last: offsets.end.plus(-1), delivery_count: delivery.count, cause })
         })
     }
 

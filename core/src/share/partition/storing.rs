@@ -2,8 +2,11 @@
 //!
 //! One write is in flight at a time, and it carries all changes since the one before.
 
+use std::ops::Range;
+
 use super::SharePartition;
-use super::window::{Delivery, Outcome, Run, State, Storage, Window, length};
+use super::delivery::{Delivery, Outcome, Storage};
+use super::window::{Window, length};
 use crate::base::{LeaderEpoch, Offset};
 use crate::share::dead_letter::Cause;
 use crate::share::settings::DeliverySettings;
@@ -26,23 +29,15 @@ pub(super) struct StoredMarks {
     pub(super) is_write_awaited: bool,
 }
 
-/// The state that a new leader should find. An acquisition is not stored, and neither is its count.
-fn to_store(run: &Run) -> (Outcome, i16) {
-    match run.delivery.state {
-        State::Unlocked(outcome) | State::Settling(_, outcome) => (outcome, run.delivery.count),
-        State::Acquired(_) => (Outcome::Available, run.delivery.count - 1),
-    }
-}
-
-fn state_batch(run: &Run) -> StateBatch {
-    let (outcome, delivery_count) = to_store(run);
+fn state_batch((offsets, delivery): (Range<Offset>, &Delivery)) -> StateBatch {
+    let (outcome, delivery_count) = delivery.to_store();
     let state = match outcome {
         Outcome::Available => DeliveryState::AVAILABLE,
         Outcome::Acknowledged => DeliveryState::ACKNOWLEDGED,
         Outcome::Archiving(_) => DeliveryState::ARCHIVING,
         Outcome::Archived => DeliveryState::ARCHIVED,
     };
-    StateBatch { first: run.offsets.start, last: run.offsets.end.plus(-1), state, delivery_count }
+    StateBatch { first: offsets.start, last: offsets.end.plus(-1), state, delivery_count }
 }
 
 impl SharePartition {
@@ -61,14 +56,13 @@ impl SharePartition {
                 DeliveryState::ARCHIVING => Outcome::Archiving(Cause::DeliveryLimit),
                 _ => Outcome::Available,
             };
-            let (state, first_length) = (State::Unlocked(outcome), length(&offsets));
+            let first_length = u16::try_from(length(&offsets)).unwrap_or(u16::MAX);
             window.extend(offsets.start, Delivery::NEW);
-            window.extend(offsets.end, Delivery { state, count, first_length, storage: Storage::Stored });
+            window.extend(offsets.end, Delivery::stored(outcome, count, first_length));
         }
-        window.join_and_advance();
         let epoch = stored.state_epoch;
         let stored = StoredMarks { epoch, start, sent_start: start, writing_start: start, is_write_awaited: false };
-        Self { settings, window, log_start: Offset(0), stored }
+        Self { settings, is_confined: false, window, log_start: Offset(0), stored }
     }
 
     /// Whether a state, read while no write was in flight, is the one that this partition has written. The epoch alone
@@ -79,12 +73,12 @@ impl SharePartition {
             let batch = stored.batches.get(stored.batches.partition_point(|batch| batch.last < offset));
             offset < stored.start || batch.is_some_and(|batch| batch.first <= offset)
         };
-        let is_written = |run: &&Run| run.delivery.storage == Storage::Stored && to_store(run).1 > 0;
+        let is_written = |delivery: &Delivery| delivery.storage == Storage::Stored && delivery.to_store().1 > 0;
         stored.state_epoch == self.stored.epoch
             && stored.start <= self.stored.sent_start
             && (stored.start >= self.stored.start
                 || (stored.start >= Offset(0) && is_known(self.stored.start.plus(-1))))
-            && self.window.runs().iter().filter(is_written).all(|run| is_known(run.offsets.start))
+            && self.window.within(self.window.offsets()).all(|(offsets, it)| !is_written(it) || is_known(offsets.start))
     }
 
     /// Whether there is something to write.
@@ -92,21 +86,24 @@ impl SharePartition {
     pub fn has_changes(&self) -> bool {
         self.stored.is_write_awaited
             || self.stored.start < self.window.start()
-            || self.window.runs().iter().any(|run| run.delivery.storage == Storage::Due)
+            || !self.window.summary().due.offsets().is_empty()
     }
 
     /// Returns the write with all changes so far. [`end_write`](Self::end_write) must come before the next.
     pub fn begin_write(&mut self, leader_epoch: LeaderEpoch) -> Write {
+        let (window, due) = (&self.window, self.window.summary().due.offsets());
+        assert!(window.summary().writing.offsets().is_empty(), "one write is in flight at a time");
         // The start passes the acknowledgements of this very write, so those that come in order need no batch.
-        let open = self.window.runs().iter().skip_while(|run| to_store(run).0.is_final());
-        let start = open.clone().next().map_or(self.window.end(), |run| run.offsets.start);
-        let complete = open.clone().filter(|run| to_store(run).0.is_final()).map(|run| length(&run.offsets));
+        let open = window.within(window.offsets()).find(|(_, delivery)| !delivery.to_store().0.is_final());
+        let start = open.map_or(window.end(), |(offsets, _)| offsets.start);
+        let complete = window.summary().complete - length(&(window.start()..start)).unsigned_abs();
+        let changed = window.within(start.max(due.start)..due.end).filter(|(_, it)| it.storage == Storage::Due);
         let mut write = Write {
             state_epoch: self.stored.epoch,
             leader_epoch,
             start,
-            delivery_complete_count: i32::try_from(complete.sum::<i64>()).unwrap_or(i32::MAX),
-            batches: open.filter(|run| run.delivery.storage == Storage::Due).map(state_batch).collect(),
+            delivery_complete_count: i32::try_from(complete).unwrap_or(i32::MAX),
+            batches: changed.map(state_batch).collect(),
         };
         if start < self.stored.sent_start {
             // A failed write may have moved the start, and cut the batches below it. Kafka's coordinator would move the
@@ -119,8 +116,7 @@ impl SharePartition {
         }
         self.stored.sent_start = self.stored.sent_start.max(start);
         (self.stored.writing_start, self.stored.is_write_awaited) = (start, false);
-        self.window.change_all(|_, delivery| {
-            assert_ne!(delivery.storage, Storage::Writing, "one write is in flight at a time");
+        self.window.change_within(due, |delivery| {
             if delivery.storage == Storage::Due {
                 delivery.storage = Storage::Writing;
             }
@@ -134,13 +130,9 @@ impl SharePartition {
         if is_stored {
             self.stored.start = self.stored.writing_start;
         }
-        self.window.change_all(|_, delivery| {
-            if delivery.storage != Storage::Writing {
-                return;
-            }
-            delivery.storage = if is_stored { Storage::Stored } else { Storage::Due };
-            if let State::Settling(lock, outcome) = &delivery.state {
-                delivery.state = if is_stored { State::Unlocked(*outcome) } else { State::Acquired(lock.clone()) };
+        self.window.change_within(self.window.summary().writing.offsets(), |delivery| {
+            if delivery.storage == Storage::Writing {
+                delivery.end_write(is_stored);
             }
         });
         assert!(self.stored.start <= self.stored.sent_start, "only a start that was sent is stored");

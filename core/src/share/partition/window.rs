@@ -2,81 +2,21 @@
 
 use std::ops::Range;
 
-use super::Holder;
-use crate::base::{Monotonic, Offset};
-use crate::share::dead_letter::Cause;
+use super::delivery::Delivery;
+use super::summary::{Step, Summary};
+use crate::base::Offset;
 
-/// The state of an offset that no member holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
-    Available,
-    Acknowledged,
-    /// It waits for the dead-letter topic.
-    Archiving(Cause),
-    Archived,
+/// The unused capacity that a list of runs keeps in any case, so that ordinary changes allocate nothing.
+const SPARE_RUNS: usize = 8;
+
+/// It begins at the end of the run before it.
+#[derive(Debug)]
+struct Run {
+    end: Offset,
+    delivery: Delivery,
 }
 
-impl Outcome {
-    pub(super) fn is_final(self) -> bool {
-        matches!(self, Self::Acknowledged | Self::Archived)
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lock {
-    pub(super) holder: Holder,
-    pub(super) expires_at: Monotonic,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum State {
-    Unlocked(Outcome),
-    Acquired(Lock),
-    /// An acknowledgement is being stored. The lock holds again if that fails.
-    Settling(Lock, Outcome),
-}
-
-/// How far the last change of an offset is on its way to the coordinator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Storage {
-    Due,
-    Writing,
-    Stored,
-}
-
-/// Everything that is known of one offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Delivery {
-    pub(super) state: State,
-    pub(super) count: i16,
-    /// The length of the range in which it was first delivered. Suspects of poison go out in fractions of that.
-    pub(super) first_length: i64,
-    pub(super) storage: Storage,
-}
-
-impl Delivery {
-    pub(super) const NEW: Self =
-        Self { state: State::Unlocked(Outcome::Available), count: 0, first_length: 0, storage: Storage::Stored };
-
-    pub(super) fn is_available(&self) -> bool {
-        matches!(self.state, State::Unlocked(Outcome::Available))
-    }
-
-    pub(super) fn is_final(&self) -> bool {
-        matches!(self.state, State::Unlocked(outcome) if outcome.is_final())
-    }
-
-    /// Changes the state at once. The next write stores it.
-    pub(super) fn unlock(&mut self, outcome: Outcome) {
-        (self.state, self.storage) = (State::Unlocked(outcome), Storage::Due);
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Run {
-    pub(super) offsets: Range<Offset>,
-    pub(super) delivery: Delivery,
-}
+const _: () = assert!(size_of::<Run>() <= 24, "SHARE_SHARD_RANGES_MAX counts on this");
 
 pub(super) fn length(offsets: &Range<Offset>) -> i64 {
     offsets.end.0.saturating_sub(offsets.start.0)
@@ -86,16 +26,34 @@ pub(super) fn overlap(a: &Range<Offset>, b: &Range<Offset>) -> Range<Offset> {
     a.start.max(b.start)..a.end.min(b.end)
 }
 
-/// Runs without a hole between them. There are about two for each member, so a change passes over all of them.
+/// Extends runs that begin at `start` to `end`, unless they reach that far.
+fn push(runs: &mut Vec<Run>, start: Offset, end: Offset, mut delivery: Delivery) {
+    if end <= runs.last().map_or(start, |last| last.end) {
+        return;
+    }
+    delivery.assert_invariants();
+    if delivery.is_final() {
+        delivery.first_length = 0;
+    }
+    match runs.last_mut() {
+        Some(last) if last.delivery == delivery => last.end = end,
+        _ => runs.push(Run { end, delivery }),
+    }
+}
+
+/// Runs without a hole between them. Neighbours differ, and the first is not final.
 #[derive(Debug)]
 pub(super) struct Window {
     start: Offset,
     runs: Vec<Run>,
+    /// The new runs during a change.
+    rebuilt: Vec<Run>,
+    summary: Summary,
 }
 
 impl Window {
     pub(super) fn new(start: Offset) -> Self {
-        Self { start, runs: Vec::new() }
+        Self { start, runs: Vec::new(), rebuilt: Vec::new(), summary: Summary::default() }
     }
 
     /// All offsets below this one are final.
@@ -105,92 +63,114 @@ impl Window {
 
     /// No offset from this one on was delivered.
     pub(super) fn end(&self) -> Offset {
-        self.runs.last().map_or(self.start, |run| run.offsets.end)
+        self.start_of(self.runs.len())
     }
 
-    pub(super) fn runs(&self) -> &[Run] {
-        &self.runs
+    pub(super) fn offsets(&self) -> Range<Offset> {
+        self.start..self.end()
+    }
+
+    pub(super) fn run_count(&self) -> usize {
+        self.runs.len()
+    }
+
+    pub(super) fn summary(&self) -> &Summary {
+        &self.summary
+    }
+
+    fn start_of(&self, index: usize) -> Offset {
+        index.checked_sub(1).and_then(|before| self.runs.get(before)).map_or(self.start, |before| before.end)
     }
 
     /// The parts of the runs that lie within `offsets`.
     pub(super) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = (Range<Offset>, &Delivery)> {
-        let before = self.runs.partition_point(|run| run.offsets.end <= offsets.start);
-        let parts = self.runs.iter().skip(before).map(move |run| (overlap(&run.offsets, &offsets), &run.delivery));
-        parts.take_while(|(part, _)| !part.is_empty())
+        let first = self.runs.partition_point(|run| run.end <= offsets.start);
+        let mut start = self.start.max(offsets.start);
+        self.runs.iter().skip(first).map_while(move |run| {
+            let part = std::mem::replace(&mut start, run.end)..run.end.min(offsets.end);
+            (!part.is_empty()).then_some((part, &run.delivery))
+        })
+    }
+
+    pub(super) fn available(&self) -> impl Iterator<Item = Range<Offset>> {
+        self.within(self.summary.available.offsets()).filter(|(_, it)| it.is_available()).map(|(offsets, _)| offsets)
     }
 
     /// Adds the offsets up to `end` that the window lacks.
     pub(super) fn extend(&mut self, end: Offset, delivery: Delivery) {
-        let offsets = self.end()..end;
-        match self.runs.last_mut() {
-            _ if offsets.is_empty() => {}
-            Some(last) if last.delivery == delivery => last.offsets.end = end,
-            _ => self.runs.push(Run { offsets, delivery }),
-        }
+        let last = self.runs.len().saturating_sub(1);
+        self.note(Step::Remove, last..self.runs.len());
+        push(&mut self.runs, self.start, end, delivery);
+        self.note(Step::Add, last..self.runs.len());
+        self.advance();
     }
 
-    pub(super) fn change_all(&mut self, mut change: impl FnMut(&Range<Offset>, &mut Delivery)) {
-        self.runs.iter_mut().for_each(|run| change(&run.offsets, &mut run.delivery));
-        self.join_and_advance();
+    pub(super) fn change_within(&mut self, offsets: Range<Offset>, mut change: impl FnMut(&mut Delivery)) {
+        self.change((!offsets.is_empty()).then_some((offsets, ())), |delivery, ()| change(delivery));
     }
 
-    /// Changes the offsets of `parts`, which ascend and do not overlap. Offsets outside the window are ignored.
+    /// Changes the offsets of `parts`, which ascend and do not overlap. Offsets outside the window are ignored. Only
+    /// the runs from the first part to the last are rebuilt, with a neighbour on each side that they may join.
     pub(super) fn change<T>(
         &mut self,
         parts: impl IntoIterator<Item = (Range<Offset>, T)>,
         mut change: impl FnMut(&mut Delivery, &T),
     ) {
         let mut parts = parts.into_iter().peekable();
-        let end = self.end();
-        let rebuilt = Vec::with_capacity(self.runs.len() + 2);
-        for run in std::mem::replace(&mut self.runs, rebuilt) {
-            while let Some((part, argument)) = parts.peek().filter(|(part, _)| part.start < run.offsets.end) {
-                let common = overlap(part, &run.offsets);
+        let Some((part, _)) = parts.peek() else { return };
+        let first = self.runs.partition_point(|run| run.end < part.start);
+        let start = self.start_of(first);
+        let (mut replaced, mut offsets) = (first..first, start..start);
+        for run in self.runs.iter().skip(first) {
+            let is_neighbour = parts.peek().is_none();
+            (replaced.end, offsets) = (replaced.end + 1, offsets.end..run.end);
+            while let Some((part, argument)) = parts.peek().filter(|(part, _)| part.start < run.end) {
+                let common = overlap(part, &offsets);
                 if !common.is_empty() {
-                    self.extend(common.start, run.delivery.clone());
+                    push(&mut self.rebuilt, start, common.start, run.delivery.clone());
                     let mut changed = run.delivery.clone();
                     change(&mut changed, argument);
-                    self.extend(common.end, changed);
+                    push(&mut self.rebuilt, start, common.end, changed);
                 }
-                if part.end > run.offsets.end {
+                if part.end > run.end {
                     break;
                 }
                 parts.next();
             }
-            self.extend(run.offsets.end, run.delivery);
-        }
-        assert_eq!(self.end(), end, "a change neither adds nor drops offsets");
-        self.join_and_advance();
-    }
-
-    /// Joins equal neighbours, and moves the start past final offsets.
-    pub(super) fn join_and_advance(&mut self) {
-        self.runs.iter_mut().filter(|run| run.delivery.is_final()).for_each(|run| run.delivery.first_length = 0);
-        self.runs.dedup_by(|next, run| {
-            let is_same = next.delivery == run.delivery;
-            if is_same {
-                run.offsets.end = next.offsets.end;
+            push(&mut self.rebuilt, start, run.end, run.delivery.clone());
+            if is_neighbour {
+                break;
             }
-            is_same
-        });
-        let done = self.runs.iter().take_while(|run| run.delivery.is_final()).count();
-        if let Some(last) = self.runs.drain(..done).next_back() {
-            assert!(last.offsets.end > self.start, "the start never moves back");
-            self.start = last.offsets.end;
         }
-        self.assert_invariants();
+        self.replace(replaced);
     }
 
-    /// These hold for any input, because [`extend`](Self::extend) alone adds offsets.
-    fn assert_invariants(&self) {
-        let mut next = self.start;
-        for Run { offsets, delivery } in &self.runs {
-            assert!(offsets.start == next && !offsets.is_empty(), "runs have neither holes nor overlaps");
-            next = offsets.end;
-            let is_locked = !matches!(delivery.state, State::Unlocked(_));
-            assert!(delivery.count >= i16::from(is_locked), "a lock counts as a delivery");
-            let is_settling = matches!(delivery.state, State::Settling(..));
-            assert!(!is_settling || delivery.storage != Storage::Stored, "a stored acknowledgement has taken effect");
+    /// Puts the rebuilt runs in the place of these.
+    fn replace(&mut self, old: Range<usize>) {
+        let (new, end) = (old.start..old.start + self.rebuilt.len(), self.start_of(old.end));
+        self.note(Step::Remove, old.clone());
+        self.runs.splice(old, self.rebuilt.drain(..));
+        assert_eq!(self.start_of(new.end), end, "a change neither adds nor drops offsets");
+        self.note(Step::Add, new);
+        self.advance();
+        self.rebuilt.shrink_to(SPARE_RUNS);
+        if self.runs.capacity() > self.runs.len() * 3 / 2 + 2 * SPARE_RUNS {
+            self.runs.shrink_to(self.runs.len() * 5 / 4 + SPARE_RUNS);
+        }
+    }
+
+    /// Moves the start past final offsets.
+    fn advance(&mut self) {
+        let done = self.runs.iter().take_while(|run| run.delivery.is_final()).count();
+        self.note(Step::Remove, 0..done);
+        self.start = self.start_of(done);
+        self.runs.drain(..done);
+    }
+
+    fn note(&mut self, step: Step, indexes: Range<usize>) {
+        let mut start = self.start_of(indexes.start);
+        for run in self.runs.get(indexes).expect("the window has these runs") {
+            self.summary.note(step, &(std::mem::replace(&mut start, run.end)..run.end), &run.delivery);
         }
     }
 }

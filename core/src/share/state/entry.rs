@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::merge::{merge, normalize};
+use super::merge::{apply, normalize};
 use super::message::{StateBatch, StateEpoch, StateKey, state_batches};
 use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::protocol::records::{ShareSnapshotValue, ShareUpdateValue, share_snapshot_value};
@@ -54,7 +54,7 @@ impl Entry {
             fencing_epoch: self.fencing_epoch.max(leader_epoch),
             start,
             delivery_complete_count: update.delivery_complete_count,
-            batches: merge(&self.batches, &normalize(&state_batches!(from update.state_batches), start), start),
+            batches: apply(&self.batches, &normalize(&state_batches!(from update.state_batches), start), start),
             updates: self.updates + 1,
             ..*self
         }

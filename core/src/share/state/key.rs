@@ -5,6 +5,25 @@ use std::fmt::{self, Write};
 use super::message::StatePartition;
 use crate::base::{PartitionIndex, TopicId};
 use crate::coordinator::{extend_hash, partition_of_hash};
+use crate::limits::{SHARE_GROUP_ID_FREE_BYTES, SHARE_REQUEST_KEY_BYTES_MAX};
+use crate::protocol::{ApiError, ErrorCode};
+
+/// A request names its group once, but the log repeats the id in the record of each partition.
+///
+/// # Errors
+/// The id is too long for so many partitions.
+pub fn check_key_bytes(group: &str, partitions: usize) -> Result<(), ApiError> {
+    match SHARE_REQUEST_KEY_BYTES_MAX.checked_div(group.len().saturating_sub(SHARE_GROUP_ID_FREE_BYTES)) {
+        Some(partitions_max) if partitions > partitions_max => {
+            let message = format!(
+                "With a group id of this length, a request may name {partitions_max} partitions. Name fewer, or use \
+                 an id of at most {SHARE_GROUP_ID_FREE_BYTES} bytes."
+            );
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The keys of one group. Its id is hashed once for any number of partitions.
 #[derive(Clone, Copy, Debug)]

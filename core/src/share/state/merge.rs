@@ -14,8 +14,21 @@ pub(super) fn normalize(batches: &[StateBatch], start: Offset) -> Vec<StateBatch
     merge(&normalize(left, start), &normalize(right, start), start)
 }
 
+/// Merges a normalized update into normalized ranges. Those that it does not touch are only copied.
+pub(super) fn apply(stored: &[StateBatch], update: &[StateBatch], start: Offset) -> Vec<StateBatch> {
+    let (first, last) = update.first().zip(update.last()).map_or((start, start), |(a, b)| (a.first, b.last));
+    let (_, rest) = stored.split_at(stored.partition_point(|batch| batch.last < start));
+    let (before, rest) = rest.split_at(rest.partition_point(|batch| batch.last.plus(1) < first));
+    let (touched, after) = rest.split_at(rest.partition_point(|batch| batch.first <= last.plus(1)));
+    let mut merged = [before, &merge(touched, update, start), after].concat();
+    if let Some(lowest) = merged.first_mut() {
+        lowest.first = lowest.first.max(start);
+    }
+    merged
+}
+
 /// Merges two lists of sorted and disjoint ranges, and cuts them at `start`.
-pub(super) fn merge(mut left: &[StateBatch], mut right: &[StateBatch], start: Offset) -> Vec<StateBatch> {
+fn merge(mut left: &[StateBatch], mut right: &[StateBatch], start: Offset) -> Vec<StateBatch> {
     let mut merged: Vec<StateBatch> = Vec::new();
     let mut from = Some(start);
     while let Some(offset) = from {

@@ -27,7 +27,7 @@ mod tests;
 mod wire;
 
 pub use coordinator::ShareCoordinator;
-pub use key::{CoordinatorKeys, canonical_key};
+pub use key::{CoordinatorKeys, canonical_key, check_key_bytes};
 pub use load::{ShareLoadError, ShareLoadReport, ShareLoader};
 pub use log_record::{ShareRecordError, StateRecord, decode_state_record};
 pub use message::{

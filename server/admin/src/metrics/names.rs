@@ -173,6 +173,7 @@ metrics! {
     }
     ["corelane_share_"] {
         SHARE_PARTITIONS: Gauge "partitions", "Share partitions in memory.";
+        SHARE_RANGES: Gauge "shard_ranges_max", "Locked records and other ranges of offsets on the fullest shard.";
         SHARE_LOCK_TIMEOUTS: Counter "lock_timeouts_total", "Records whose acquisition lock ran out.";
         SHARE_STATE_WRITES: Counter "state_writes_total", "Writes of share partitions to their coordinators.";
         SHARE_FAILED_STATE_WRITES: Counter "failed_state_writes_total", "Those of these writes that failed.";

@@ -18,6 +18,7 @@ pub(super) fn write(page: &mut Page, shards: &[ShardReport]) {
     page.single(&n::SHARE_SESSIONS, sum(&|share| share.sessions as u64));
     page.single(&n::SHARE_SESSION_PARTITIONS, sum(&|share| share.session_partitions as u64));
     page.single(&n::SHARE_PARTITIONS, sum(&|share| share.partitions as u64));
+    page.single(&n::SHARE_RANGES, shards.iter().map(|shard| shard.share.ranges).max().unwrap_or(0));
     page.single(&n::SHARE_LOCK_TIMEOUTS, sum(&|share| share.counts.lock_timeouts));
     page.single(&n::SHARE_STATE_WRITES, sum(&|share| share.counts.state_writes));
     page.single(&n::SHARE_FAILED_STATE_WRITES, sum(&|share| share.counts.failed_state_writes));

@@ -44,6 +44,8 @@ pub(crate) const EXPORT_BYTES_MAX: usize = 32 << 20;
 
 /// Requests that read records or schemas at the same time. Further ones wait.
 pub(crate) const READERS_MAX: usize = 4;
+/// Threads that parse schemas, make samples and encode values. Further work waits.
+pub(crate) const WORKERS_MAX: usize = 2;
 /// Bytes of one fetch. From 64 KiB on, a shard sends records from their file and does not copy them.
 pub(crate) const FETCH_BYTES_MAX: i32 = 128 << 10;
 /// Bytes of a decompressed batch.

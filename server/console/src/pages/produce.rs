@@ -75,7 +75,11 @@ impl Field {
         let mut failure = None;
         if !context.input.has("offset") {
             self.format = "subject";
-            match schema.and_then(|schema| schema.sample(None).map_err(Failure::invalid)) {
+            let sample = match schema {
+                Ok(schema) => context.compute(move || schema.sample(None)).await,
+                Err(reason) => Err(reason),
+            };
+            match sample {
                 Ok(sample) => self.text = sample,
                 Err(reason) => failure = Some(reason),
             }
@@ -142,7 +146,7 @@ pub(super) async fn sample(context: Context) -> Result<String> {
     let _permit = context.reader_permit().await?;
     let (id, message) = chosen_schema(&context, part).await?;
     let schema = Decoder::new(&context).schema(SchemaId::Id(id)).await?;
-    schema.sample(message).map_err(|error| Failure::invalid(error).about("There is no sample"))
+    context.compute(move || schema.sample(message.as_deref())).await.map_err(|it| it.about("There is no sample"))
 }
 
 pub(super) async fn send(context: Context) -> Result<Response> {
@@ -179,7 +183,8 @@ async fn encode(context: &Context, part: Part) -> Result<Option<Vec<u8>>> {
             let _permit = context.reader_permit().await?;
             let (id, message) = chosen_schema(context, part).await?;
             let schema = Decoder::new(context).schema(SchemaId::Id(id)).await?;
-            match schema.encode_with_warning(input.trimmed(part.name()), message).map_err(Failure::invalid)? {
+            let json = input.trimmed(part.name()).to_owned();
+            match context.compute(move || schema.encode_with_warning(&json, message.as_deref())).await? {
                 (payload, None) => Ok(Some(frame(id, &payload))),
                 // The user can still correct the form, but not the record.
                 (_, Some(warning)) => Err(Failure::invalid(warning)),
@@ -190,7 +195,7 @@ async fn encode(context: &Context, part: Part) -> Result<Option<Vec<u8>>> {
 }
 
 /// The schema id and the Protobuf message that the form names.
-async fn chosen_schema(context: &Context, part: Part) -> Result<(i32, Option<&str>)> {
+async fn chosen_schema(context: &Context, part: Part) -> Result<(i32, Option<String>)> {
     let input = &context.input;
     let field = |suffix: &str| format!("{}_{suffix}", part.name());
     let id = if input.get(&field("format")) == "id" {
@@ -199,5 +204,5 @@ async fn chosen_schema(context: &Context, part: Part) -> Result<(i32, Option<&st
         let latest = Stored::of_subject(context, &input.required(&field("subject"))?, None).await?;
         i32::try_from(latest.id).map_err(Failure::unavailable)?
     };
-    Ok((id, Some(input.trimmed(&field("message"))).filter(|name| !name.is_empty())))
+    Ok((id, Some(input.trimmed(&field("message")).to_owned()).filter(|name| !name.is_empty())))
 }

@@ -46,6 +46,8 @@ pub(super) struct Candidate {
     pub(super) schema: Result<Schema>,
     /// The text of the request, without a byte order mark.
     pub(super) sent: String,
+    /// The text that earlier releases stored instead, without the map entries that the client counts.
+    pub(super) former_text: Option<String>,
     /// As it would be stored, but without id and version.
     pub(super) value: SchemaValue,
     pub(super) wanted_id: Option<i32>,
@@ -113,7 +115,10 @@ impl Api<'_> {
             body.references.dedup();
         }
         let schema = self.parse(format, &sent, &body.references).map_err(|error| body.explain(error));
+        let former_text = schema.as_ref().ok().filter(|_| !is_normalized).and_then(Schema::former_canonical);
         let value = SchemaValue {
+            map_entries_last: former_text.is_none()
+                && schema.as_ref().is_ok_and(|it| it.has_message_after_map() && !it.is_descriptor()),
             subject: subject.to_owned(),
             schema_type: (format != Format::Avro).then(|| format.name().to_owned()),
             references: body.references,
@@ -133,6 +138,7 @@ impl Api<'_> {
             contract_bytes: value.has_contract().then(|| value.contract_bytes()),
             schema,
             sent,
+            former_text,
             value,
             is_normalized,
         })

@@ -63,6 +63,8 @@ impl Api<'_> {
         if versions.len() == self.state.versions(subject).count() {
             let settings = [Key::config(Some(subject)), Key::mode(Some(subject))];
             keys.extend(settings.into_iter().filter(|key| self.state.settings(key).is_some()));
+            // Compaction would otherwise keep a record for every subject that ever existed.
+            keys.push(Key::DeleteSubject { subject: subject.to_owned() });
         }
         let id_max = Key::Noop {}.with(&json!({"maxId": self.state.id_max}));
         keys.iter().flat_map(|key| self.state.tombstones(key)).chain([id_max]).collect()

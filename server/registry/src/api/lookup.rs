@@ -80,7 +80,21 @@ impl<'a> Api<'a> {
 impl Candidate {
     /// The texts under which the schema may be stored, the closest first.
     pub(super) fn texts(&self) -> impl DoubleEndedIterator<Item = &str> {
-        (!self.is_normalized).then_some(self.sent.as_str()).into_iter().chain([self.value.schema.as_str()])
+        let sent = (!self.is_normalized).then_some(self.sent.as_str());
+        sent.into_iter().chain([self.value.schema.as_str()]).chain(self.former_text.as_deref())
+    }
+
+    /// Whether only the client or only the readers of that version count map entries, so that it needs its own id.
+    pub(super) fn has_other_indexes_than(&self, version: &SchemaValue) -> bool {
+        if version.map_entries_last {
+            return self.former_text.is_some();
+        }
+        let spells_entries = |text: &str| text.contains("option map_entry");
+        self.value.map_entries_last
+            && !version.is_from_confluent()
+            && spells_entries(&version.schema)
+            && !spells_entries(&self.sent)
+            && !spells_entries(&self.value.schema)
     }
 
     pub(super) fn has_references_of(&self, other: &SchemaValue) -> bool {

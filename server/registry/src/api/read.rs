@@ -99,6 +99,9 @@ impl<'a> Api<'a> {
 
     fn formatted(self, value: &SchemaValue) -> Result<Cow<'_, str>> {
         match (value.type_name(), self.request.text("format").to_ascii_lowercase().as_str()) {
+            ("PROTOBUF", "serialized") if !value.map_entries_last && !value.is_from_confluent() => {
+                Ok(Cow::Owned(self.parse_stored(value)?.serialized_in_protoc_order()?))
+            }
             ("AVRO", format @ "resolved") | ("PROTOBUF", format @ ("serialized" | "ignore_extensions")) => {
                 Ok(Cow::Owned(self.parse_stored(value)?.formatted(format)?))
             }

@@ -32,7 +32,8 @@ impl<'a> Api<'a> {
             number => number,
         };
         let is_wanted = |version: &&Version| {
-            candidate.wanted_id.is_none_or(|id| id == version.id) && number.is_none_or(|it| it == version.version)
+            candidate.wanted_id.map_or(!candidate.has_other_indexes_than(version), |id| id == version.id)
+                && number.is_none_or(|it| it == version.version)
         };
         // Producers register at every start. That works in every mode, and without the right to write.
         if let Some(version) = self.find(&candidate, self.newest_first(subject, false).filter(is_wanted))? {
@@ -64,7 +65,10 @@ impl<'a> Api<'a> {
         let is_numbered = candidate.wanted_version.or(candidate.metadata_version).is_some()
             || inherited.is_some_and(|latest| latest.metadata_version().is_some());
         let may_return = |it: &&Version| {
-            !is_numbered && candidate.has_references_of(it) && (it.metadata_version().is_none() || it.has_contract())
+            !is_numbered
+                && candidate.has_references_of(it)
+                && !candidate.has_other_indexes_than(it)
+                && (it.metadata_version().is_none() || it.has_contract())
         };
         if let Some(earlier) = self.find(candidate, self.newest_first(subject, true).filter(may_return))? {
             return Ok(earlier.copy_as(subject, version));
@@ -74,7 +78,7 @@ impl<'a> Api<'a> {
         // Another subject may have our print of the schema, or else the very text from an import.
         for text in candidate.texts().rev() {
             let value = SchemaValue { schema: text.to_owned(), ..value.clone() };
-            let mut others = self.state.with_guid(value.guid());
+            let mut others = self.state.with_guid(value.guid()).filter(|it| !candidate.has_other_indexes_than(it));
             if let Some(same) = others.find(|it| it.has_same_schema(&value) && self.state.fits_id(it)) {
                 return Ok(same.copy_as(subject, version));
             }

@@ -102,8 +102,13 @@ impl Api<'_> {
     }
 
     pub(super) fn set_config(self, subject: Option<&str>) -> Result<Outcome> {
-        let mut changes = Settings::new();
-        for (name, value) in self.request.json::<Settings>()? {
+        let (body, mut changes) = (self.request.json::<Settings>()?, Settings::new());
+        // Beside other members, a null comes from a client that sends all its fields.
+        if body.len() == 1 && body.get("compatibility").is_some_and(Value::is_null) {
+            self.check_writable(subject)?;
+            return reply_after(self.clear_level(&Key::config(subject)), &body);
+        }
+        for (name, value) in body {
             let (name, value) = match name.as_str() {
                 switch @ (NORMALIZE | VALIDATE) if value.is_boolean() => (switch, value),
                 other if is_blank(&value) && (value != false || ALWAYS_OFF.contains(&other)) => continue,
@@ -128,6 +133,15 @@ impl Api<'_> {
             changes.insert("compatibility".to_owned(), level);
         }
         reply_after(vec![record], &changes)
+    }
+
+    fn clear_level(self, key: &Key) -> Vec<Record> {
+        let mut settings = self.state.settings(key).unwrap_or_default();
+        match settings.remove(LEVEL) {
+            None => Vec::new(),
+            Some(_) if settings.keys().all(|name| name == "subject") => self.state.tombstones(key),
+            Some(_) => vec![key.with(&settings)],
+        }
     }
 
     pub(super) fn delete_config(self, subject: Option<&str>) -> Result<Outcome> {
@@ -163,7 +177,7 @@ impl Api<'_> {
     pub(super) fn set_mode(self, subject: Option<&str>) -> Result<Outcome> {
         let body: Settings = self.request.json()?;
         if body.get("mode").is_some_and(Value::is_null) {
-            return reply_after(self.state.tombstones(&Key::mode(subject)), &json!({"mode": null}));
+            return reply_after(self.unset(&Key::mode(subject)).unwrap_or_default(), &json!({"mode": null}));
         }
         let name = json!(body.get("mode").and_then(Value::as_str).map(str::to_ascii_uppercase));
         let mode = Mode::deserialize(&name).map_err(|_| {

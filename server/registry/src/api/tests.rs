@@ -68,6 +68,7 @@ proptest! {
     fn compaction_changes_nothing_and_no_id_gets_a_second_schema(history in prop::collection::vec(calls(), 1..50)) {
         let (mut registry, mut ids) = (Registry::default(), BTreeMap::new());
         registry.call("PUT /config", &json!({"compatibility": "NONE"})).unwrap();
+        let empty_bytes = registry.state.size_bytes;
         for (line, body) in history {
             let response = registry.call(&line, &body);
             if line.starts_with("POST") {
@@ -77,6 +78,9 @@ proptest! {
             let mut restarted = registry.compacted();
             prop_assert_eq!(restarted.contents(), registry.contents());
             prop_assert_eq!(restarted.state.size_bytes, registry.state.size_bytes);
+            if restarted.state.size_bytes == empty_bytes {
+                prop_assert!(restarted.log.len() <= 2, "only the level and the highest id remain");
+            }
             registry = restarted;
         }
     }
@@ -97,6 +101,9 @@ fn a_full_registry_serves_and_deletes_but_does_not_grow() {
     registry.call("POST /subjects/a/versions", &schema(1)).unwrap();
     registry.state.size_bytes += STATE_BYTES_MAX;
     assert_eq!(registry.call("POST /subjects/b/versions", &schema(2)).unwrap_err().code, Code::TooLarge);
+    for (line, body) in [("PUT /config/b", json!({"normalize": true})), ("PUT /mode/b", json!({"mode": "IMPORT"}))] {
+        assert_eq!(registry.call(line, &body).unwrap_err().code, Code::TooLarge);
+    }
     assert_eq!(registry.call("POST /subjects/a/versions", &schema(1)).unwrap()["id"], 1);
     assert_eq!(registry.call("DELETE /subjects/a", &Value::Null).unwrap(), json!([1]));
 }

@@ -8,15 +8,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use corelane_core::limits::CONTROLLER_REQUEST_BYTES_MAX;
 use corelane_core::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_core::security::Principal;
 
 use super::{check_node, refuse};
 use crate::api::{self, HandlerResult, forwarded, served_versions};
+use crate::request::memory_budget::responses::Stop;
 use crate::request::peer::{Origin, Peer};
 use crate::request::response::{Piece, Response};
-use crate::request::{HeaderError, Request};
+use crate::request::{HeaderError, Request, ServeError};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
@@ -28,16 +30,26 @@ pub(in crate::api) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, reque
     };
     let (quorum, changes_voters) = (&services.control().quorum, forwarded::OF_CONTROLLERS.contains(&inner.key));
     let epoch = quorum.active_epoch();
+    let is_oversized = inner.bytes() > CONTROLLER_REQUEST_BYTES_MAX;
+    let wrap = |pieces: &Vec<Piece<S::File>>| {
+        request.respond(&EnvelopeResponse { response_data: Some(without_size(pieces)), ..Default::default() })
+    };
     match api::serve(Rc::clone(services), inner).await {
         // The broker repeats the request at the next leader. A leader that removes itself ends its epoch by success.
         _ if quorum.active_epoch() != epoch && !changes_voters => {
             refuse::<S, EnvelopeRequest>(request, ErrorCode::NOT_CONTROLLER)
         }
-        Response::Frame(pieces, _) => {
-            request.respond(&EnvelopeResponse { response_data: Some(without_size(&pieces)), ..Default::default() })
-        }
+        Response::Frame(pieces, _) => wrap(&pieces),
+        Response::Postponed(inner) if inner.bytes > services.shard.settings.request_bytes_max() => match inner.refuse()
+        {
+            Response::Frame(pieces, _) => wrap(&pieces),
+            _ => refuse::<S, EnvelopeRequest>(request, ErrorCode::INVALID_REQUEST),
+        },
         // The Envelope waits for the memory, and passes it on when it is served again.
         Response::Postponed(inner) => Err(Request::lacks_memory::<EnvelopeRequest>(inner.bytes)),
+        Response::AwaitsTurn(_) => Err(ServeError::Stopped(Stop::PoolFull)),
+        // After UNSUPPORTED_VERSION a Kafka broker disconnects, and its client sends the request again.
+        Response::Close if is_oversized => refuse::<S, EnvelopeRequest>(request, ErrorCode::INVALID_REQUEST),
         // The inner request is malformed. This code distinguishes that from a malformed Envelope.
         Response::Close | Response::Nothing => refuse::<S, EnvelopeRequest>(request, ErrorCode::UNSUPPORTED_VERSION),
     }
@@ -50,10 +62,12 @@ fn open<S: ShardSys>(services: &Services<S>, request: &Request, body: EnvelopeRe
     let address = client_address(&body.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
     let peer = Rc::new(Peer::new(Origin { peer: address, ..request.origin }, Arc::new(principal), None));
     let versions = |key| served_versions(&services.shard, key).filter(|_| is_forwardable(key));
-    let inner = Request::parse(body.request_data, &peer, versions).map_err(|error| match error {
-        HeaderError::UnsupportedApi(_) => ErrorCode::INVALID_REQUEST,
-        _ => ErrorCode::UNSUPPORTED_VERSION,
-    })?;
+    let inner = Request::parse(body.request_data, &peer, &services.shard.response_budget, versions).map_err(
+        |error| match error {
+            HeaderError::UnsupportedApi(_) => ErrorCode::INVALID_REQUEST,
+            _ => ErrorCode::UNSUPPORTED_VERSION,
+        },
+    )?;
     // The broker then keeps the request for the next active controller. Its client would not retry.
     if services.shard.stopping.get() || services.control().active_controller().is_none() {
         return Err(ErrorCode::NOT_CONTROLLER);

@@ -1,5 +1,6 @@
 //! The handlers that only controller listeners have. They run on the control thread.
 
+pub(super) mod admission;
 pub(super) mod k58_envelope;
 pub(super) mod members;
 pub(super) mod quorum;

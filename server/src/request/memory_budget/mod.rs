@@ -11,30 +11,74 @@
 //! | a large frame is part of a login | the frame, until the login ends | `LOGIN_MEMORY_BYTES_MAX` for each shard, and one frame beyond it |
 //! | the same with TLS | also encrypted bytes that have come, and records that the client does not take | `TLS_RECEIVE_BYTES` and `TLS_SEND_BYTES` for each connection |
 //! | the response to a fetch waits for its client | [`ResponseBudget`] | `ANSWER_MEMORY_BYTES_MAX`, divided by the shards; beyond it records are sent from their files |
+//! | any other response is built, or waits for its client | its real size | [`responses`]: `corelane.response.max.bytes` for each, and a small multiple for all |
 
 pub(crate) mod requests;
+pub(crate) mod responses;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::future::Future;
 use std::rc::Rc;
+use std::sync::Arc;
+
+use self::responses::{Account, ResponsePool, Turn};
+use crate::task_sync::Mutex;
 
 /// Bounds the memory of the responses of one shard. Clones share the bound.
 #[derive(Clone)]
 pub(crate) struct ResponseBudget(Rc<State>);
 
 struct State {
+    /// The shard's own part, for fetches. They never wait: with less memory, they copy fewer records.
     bytes_max: usize,
     bytes_held: Cell<usize>,
+    response_bytes_max: usize,
+    pool: RefCell<Arc<ResponsePool>>,
+    /// Requests that wait for the turn, first come, first served.
+    queue: Mutex,
 }
 
 /// Memory of one response; given back on drop.
 pub(crate) struct ResponseMemory {
     state: Rc<State>,
     bytes: usize,
+    pooled: Option<Box<Account>>,
 }
 
 impl ResponseBudget {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        Self(Rc::new(State { bytes_max, bytes_held: Cell::new(0) }))
+    pub(crate) fn new(fetch_bytes_max: usize, response_bytes_max: usize) -> Self {
+        Self(Rc::new(State {
+            bytes_max: fetch_bytes_max,
+            bytes_held: Cell::new(0),
+            response_bytes_max,
+            pool: RefCell::new(ResponsePool::new(response_bytes_max)),
+            queue: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn pool(&self) -> Arc<ResponsePool> {
+        Arc::clone(&self.0.pool.borrow())
+    }
+
+    /// Uses the pool of another shard from now on.
+    pub(crate) fn share(&self, pool: Arc<ResponsePool>) {
+        *self.0.pool.borrow_mut() = pool;
+    }
+
+    pub(super) fn response_bytes_max(&self) -> usize {
+        self.0.response_bytes_max
+    }
+
+    /// Waits for the right to exceed the pool.
+    pub(crate) async fn turn<P: Future<Output = ()>>(&self, pause: impl Fn() -> P) -> Turn {
+        let _first = self.0.queue.lock().await;
+        self.pool().turn(pause).await
+    }
+
+    /// Charges a complete response to the pool, if that has room.
+    pub(super) fn hold(&self, bytes: usize, parts_bytes: usize) -> Option<ResponseMemory> {
+        let pooled = Some(Box::new(Account::of_frame(self.pool(), bytes, parts_bytes)?));
+        Some(ResponseMemory { state: Rc::clone(&self.0), bytes: 0, pooled })
     }
 
     /// Reserves `bytes`, or as many of them as are left, without waiting.
@@ -42,11 +86,16 @@ impl ResponseBudget {
         let left = self.0.bytes_max.saturating_sub(self.0.bytes_held.get());
         let bytes = bytes.min(left);
         self.0.bytes_held.set(self.0.bytes_held.get() + bytes);
-        ResponseMemory { state: Rc::clone(&self.0), bytes }
+        ResponseMemory { state: Rc::clone(&self.0), bytes, pooled: None }
     }
 }
 
 impl ResponseMemory {
+    /// The size of the response, if it is charged to the pool.
+    pub(crate) fn pooled_bytes(&self) -> Option<usize> {
+        self.pooled.as_ref().map(|account| account.bytes())
+    }
+
     /// The number of bytes that are reserved.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
@@ -71,7 +120,7 @@ mod tests {
 
     #[test]
     fn responses_get_the_rest_of_the_budget_and_give_it_back() {
-        let budget = ResponseBudget::new(100);
+        let budget = ResponseBudget::new(100, 0);
         let mut first = budget.reserve_up_to(60);
         assert_eq!((first.bytes(), budget.reserve_up_to(60).bytes()), (60, 40));
         first.settle(10);

@@ -46,6 +46,10 @@ impl WriteGroup {
 impl<S: Sys> PartitionLog<S> {
     /// Handles everything in the queue. The caller has noted there that the task starts.
     pub(in crate::storage) async fn drain(self: Rc<Self>) {
+        // A small batch may still fit into the segment's last block, and would keep its deleted records on a full disk.
+        if self.state.get() == State::Serving && self.wholly_deleted().is_some() && self.disk_is_full().await {
+            self.queue.request_roll();
+        }
         loop {
             let mut group = WriteGroup::default();
             let is_roll_requested = self.queue.take_roll_request();

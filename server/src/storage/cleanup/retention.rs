@@ -115,7 +115,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// All segments, if the log's start has passed the last record of the active one.
-    fn wholly_deleted(&self) -> Option<Expired> {
+    pub(in crate::storage) fn wholly_deleted(&self) -> Option<Expired> {
         let machine = self.machine.borrow();
         let all = Expired { segments: machine.segments().len(), includes_active: true, log_start: machine.log_start() };
         (machine.written_bytes() > 0 && machine.log_start() >= machine.log_end()).then_some(all)

@@ -15,6 +15,7 @@ use std::rc::Rc;
 
 use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset, Timestamp};
 use corelane_core::fetch_session::Wanted;
+use corelane_core::limits::PLANNED_ABORTED_MAX;
 use corelane_core::log::aborted::AbortedTransaction;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
@@ -50,6 +51,8 @@ pub struct Range<File> {
     pub bytes: u64,
     /// Bytes of the whole batches that fit the reader's limit for this partition, at least one batch.
     pub whole_bytes: u64,
+    /// Bytes of the first batch.
+    pub first_bytes: u64,
 }
 
 /// The result of a read.
@@ -70,8 +73,9 @@ pub struct ReadResult<File> {
     pub range: Option<Range<File>>,
     /// A later segment has more for this reader.
     pub goes_on: bool,
-    /// For a reader of committed data, the aborted transactions that have records in the range.
-    pub aborted: Vec<AbortedTransaction>,
+    /// For a reader of committed data, the aborted transactions that have records in the range's whole batches.
+    /// `None` if there are too many for a plan. The range must not be sent then.
+    pub aborted: Option<Vec<AbortedTransaction>>,
 }
 
 impl<File> ReadResult<File> {
@@ -87,14 +91,14 @@ impl<File> ReadResult<File> {
             preferred: None,
             range: None,
             goes_on: false,
-            aborted: Vec::new(),
+            aborted: Some(Vec::new()),
         }
     }
 
     /// The same result. The records and their aborted transactions move there.
     pub(crate) fn take_records(&mut self) -> Self {
         let (range, goes_on) = (self.range.take(), std::mem::take(&mut self.goes_on));
-        Self { range, goes_on, aborted: std::mem::take(&mut self.aborted), ..*self }
+        Self { range, goes_on, aborted: self.aborted.replace(Vec::new()), ..*self }
     }
 }
 
@@ -218,7 +222,16 @@ fn open<S: Sys>(log: Rc<PartitionLog<S>>) -> LogOrError<S> {
 }
 
 /// Finds the records that a reader wants. The caller reads them from their file.
-pub(crate) async fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> ReadResult<S::File> {
+pub(crate) fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> impl Future<Output = ReadResult<S::File>> {
+    find_listing(log, item, PLANNED_ABORTED_MAX)
+}
+
+/// As [`find`], with a list of up to `aborted_max` aborted transactions.
+pub(crate) async fn find_listing<S: Sys>(
+    log: LogOrError<S>,
+    item: &ReadItem,
+    aborted_max: usize,
+) -> ReadResult<S::File> {
     let leader = log.as_ref().ok().map(|log| (log.node, log.machine.borrow().leader_epoch()));
     let log = match if item.from_any_replica { log.and_then(open) } else { readable(log) } {
         Ok(log) => log,
@@ -241,7 +254,7 @@ pub(crate) async fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> ReadRes
             preferred: None,
             range: None,
             goes_on: false,
-            aborted: Vec::new(),
+            aborted: Some(Vec::new()),
         };
         let located = if item.follower.is_some() { machine.locate_for_replica(offset) } else { machine.locate(offset) };
         (result, located)
@@ -258,7 +271,8 @@ pub(crate) async fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> ReadRes
             let awaits_replicas = item.follower.is_none() && log.machine.borrow().awaits_replicas();
             let end = if item.committed_only { result.last_stable_offset } else { result.high_watermark };
             let is_all = end == result.high_watermark && !awaits_replicas;
-            let stable = StableEnd { offset: end, is_high_watermark: is_all, lists_aborted: item.committed_only };
+            let aborted_max = item.committed_only.then_some(aborted_max);
+            let stable = StableEnd { offset: end, is_high_watermark: is_all, aborted_max };
             match log.find_range(extent, &item.wanted, (item.committed_only || awaits_replicas).then_some(stable)).await
             {
                 Ok(Some(found)) => {

@@ -23,8 +23,8 @@ pub(super) struct StableEnd {
     pub(super) offset: Offset,
     /// The last stable offset is the high watermark, so every visible record is stable.
     pub(super) is_high_watermark: bool,
-    /// The reader wants to know the aborted transactions.
-    pub(super) lists_aborted: bool,
+    /// The longest list of aborted transactions that the reader takes, if it wants one.
+    pub(super) aborted_max: Option<usize>,
 }
 
 /// Records that were found in one segment.
@@ -32,7 +32,7 @@ pub(super) struct FoundRange<S: Sys> {
     pub(super) range: Range<S::File>,
     /// A later segment has more.
     pub(super) goes_on: bool,
-    pub(super) aborted: Vec<AbortedTransaction>,
+    pub(super) aborted: Option<Vec<AbortedTransaction>>,
 }
 
 impl<S: Sys> PartitionLog<S> {
@@ -75,13 +75,17 @@ impl<S: Sys> PartitionLog<S> {
                 } else {
                     self.whole_batches(&file, extent, batch, end, position.plus(limit)).await?
                 };
-                let aborted = match stable.filter(|stable| stable.lists_aborted) {
-                    None => Vec::new(),
-                    Some(stable) => self.aborted(segment, offset, behind.unwrap_or(stable.offset)).await?,
+                let later = self.machine.borrow().next_extent(segment).map(|later| later.segment);
+                let aborted = match stable {
+                    Some(StableEnd { offset: stable, aborted_max: Some(count_max), .. }) => {
+                        let end = behind.or(later).map_or(stable, |end| end.min(stable));
+                        self.aborted_up_to(segment, offset, end, count_max).await?
+                    }
+                    _ => Some(Vec::new()),
                 };
-                let next = self.machine.borrow().next_extent(segment);
-                let goes_on = next.is_some_and(|next| stable.is_none_or(|stable| next.segment < stable.offset));
-                return Ok(Some(FoundRange { range: Range { file, position, bytes, whole_bytes }, goes_on, aborted }));
+                let goes_on = later.is_some_and(|later| stable.is_none_or(|stable| later < stable.offset));
+                let range = Range { file, position, bytes, whole_bytes, first_bytes: batch.end.0 - position.0 };
+                return Ok(Some(FoundRange { range, goes_on, aborted }));
             }
             next = self.machine.borrow().next_extent(segment);
             is_first = false;
@@ -107,7 +111,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Finds the whole batches from `first` on that end at or before `bound`, but at least `first`. Returns their size,
-    /// and the offset of the batch that crosses `bound`, unless that is `first`.
+    /// and the offset behind them, unless all batches fit.
     async fn whole_batches(
         &self,
         file: &S::File,
@@ -121,7 +125,7 @@ impl<S: Sys> PartitionLog<S> {
         let from = indexed.filter(|position| *position > start).unwrap_or(start);
         let beyond = self.scan_headers(file, from, end, |batch, _| batch.end > bound).await?;
         let whole_end = beyond.map_or(end, |batch| batch.position).max(first.end);
-        let behind = beyond.filter(|batch| batch.position == whole_end).map(|batch| batch.base_offset);
+        let behind = beyond.map(|batch| batch.base_offset.max(first.last_offset.plus(1)));
         Ok((whole_end.0 - start.0, behind))
     }
 

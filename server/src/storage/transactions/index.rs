@@ -16,7 +16,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
-use corelane_core::limits::INDEX_WINDOW_BYTES;
+use corelane_core::limits::{INDEX_WINDOW_BYTES, TASK_BUDGET_US};
 use corelane_core::log::aborted::{ABORTED_BYTES, AbortedTransaction, good_bytes, parse, to_bytes};
 use corelane_core::log::names::SegmentFileKind;
 
@@ -74,7 +74,8 @@ impl TransactionIndexes {
         Ok(end.is_none())
     }
 
-    /// The aborted transactions with records from `from` to before `end`, for a read in `segment`.
+    /// The aborted transactions with records from `from` to before `end`, for a read in `segment`. `None` if there
+    /// are more than `count_max`.
     async fn find<S: Sys>(
         &self,
         sys: &S,
@@ -82,7 +83,8 @@ impl TransactionIndexes {
         segment: Offset,
         from: Offset,
         end: Offset,
-    ) -> io::Result<Vec<AbortedTransaction>> {
+        count_max: usize,
+    ) -> io::Result<Option<Vec<AbortedTransaction>>> {
         let mut found = Vec::new();
         // The marker of a transaction lies behind its records, perhaps in a later segment.
         let segments: Vec<(Offset, u64)> =
@@ -104,20 +106,29 @@ impl TransactionIndexes {
                     high = middle;
                 }
             }
+            let mut yielded_at = sys.now();
             while low < count {
                 let chunk = (count - low).min(INDEX_WINDOW_BYTES / ABORTED_BYTES as u64);
                 for aborted in parse(&read(low, chunk).await?) {
                     if aborted.concerns(from, end) {
+                        if found.len() == count_max {
+                            return Ok(None);
+                        }
                         found.push(aborted);
                     }
                     if aborted.last_stable_offset >= end {
-                        return Ok(found);
+                        return Ok(Some(found));
                     }
                 }
                 low += chunk;
+                // The search passes all that were aborted while one long transaction was open.
+                if sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
+                    sys.yield_now().await;
+                    yielded_at = sys.now();
+                }
             }
         }
-        Ok(found)
+        Ok(Some(found))
     }
 }
 
@@ -144,7 +155,19 @@ impl<S: Sys> PartitionLog<S> {
         from: Offset,
         end: Offset,
     ) -> io::Result<Vec<AbortedTransaction>> {
-        self.retry_opening(|| self.transaction_indexes.find(&self.sys, &self.directory, segment, from, end)).await
+        Ok(self.aborted_up_to(segment, from, end, usize::MAX).await?.expect("no list is that long"))
+    }
+
+    /// As [`aborted`](Self::aborted), but `None` if there are more than `count_max`.
+    pub(in crate::storage) async fn aborted_up_to(
+        &self,
+        segment: Offset,
+        from: Offset,
+        end: Offset,
+        count_max: usize,
+    ) -> io::Result<Option<Vec<AbortedTransaction>>> {
+        let find = || self.transaction_indexes.find(&self.sys, &self.directory, segment, from, end, count_max);
+        self.retry_opening(find).await
     }
 }
 

@@ -14,7 +14,7 @@ use crate::commands::reassignment::throttle::{self, Move};
 use crate::commands::reassignment::{ReassignmentError, StoredReplica, moving, racks, reassign, stored};
 use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
-use crate::support::output::{line, note, print_json, table};
+use crate::support::output::{counted, line, note, print_json, table};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two progress lines.
@@ -227,7 +227,8 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
         let refused = reassign(admin, partitions.iter().map(|at| (at, None)))?;
         accepted(&refused)?;
         lift_throttles(admin)?;
-        return line(format!("{} partitions stay where they were.", partitions.len()));
+        let stay = if partitions.len() == 1 { "stays where it was" } else { "stay where they were" };
+        return line(format!("{} {stay}.", counted(partitions.len(), "partition")));
     }
     if json {
         return print_json(moving);
@@ -281,7 +282,8 @@ pub(super) struct Progress {
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (copied, all) = (in_mib(self.copied_bytes), in_mib(self.bytes));
-        write!(f, "{} partitions are being moved, {copied} of {all} copied", self.partitions)
+        let verb = if self.partitions == 1 { "is" } else { "are" };
+        write!(f, "{} {verb} being moved, {copied} of {all} copied", counted(self.partitions, "partition"))
     }
 }
 

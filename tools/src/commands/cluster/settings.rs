@@ -41,7 +41,7 @@ impl Settings {
         self.0.iter().find(|setting| setting.name == name)
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|setting| setting.name.as_str())
     }
 

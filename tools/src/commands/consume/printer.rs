@@ -119,7 +119,7 @@ impl<'a> Printer<'a> {
             }
             return Ok(None);
         };
-        let why = match schemas.get(id) {
+        let why = match schemas.get(id, part.subject(topic)) {
             Ok(parsed) => match parsed.schema.decode(&framed.payload) {
                 Ok(json) => {
                     return Ok(Some(Decoded { json, id, message: parsed.schema.message_name(&framed.payload) }));

@@ -70,6 +70,7 @@ struct Target {
 
 pub(super) struct Encoder<'a> {
     encoding: &'a Encoding,
+    topic: String,
     schemas: Option<SchemaCache>,
     /// The schemas that the options or the topic's subjects select.
     key: Option<Target>,
@@ -79,13 +80,19 @@ pub(super) struct Encoder<'a> {
 impl<'a> Encoder<'a> {
     pub(super) fn open(produce: &'a super::Produce, cluster: &ClusterArguments, topic: &str) -> Result<Self, Failure> {
         let encoding = &produce.encoding;
-        let mut encoder = Self { encoding, schemas: encoding.schemas.open(cluster)?, key: None, value: None };
+        let mut encoder = Self {
+            encoding,
+            topic: topic.to_owned(),
+            schemas: encoding.schemas.open(cluster)?,
+            key: None,
+            value: None,
+        };
         if produce.json || produce.syntax.key_separator.is_some() {
-            encoder.key = encoder.choose(Part::Key, topic)?;
+            encoder.key = encoder.choose(Part::Key)?;
         } else if !matches!(encoding.of(Part::Key), (None, None)) {
             return Err(Failure::of_usage("the lines have no keys to encode").remedy("Add --key-separator or --json."));
         }
-        encoder.value = encoder.choose(Part::Value, topic)?;
+        encoder.value = encoder.choose(Part::Value)?;
         if encoding.schema_in_header && encoder.key.is_none() && encoder.value.is_none() {
             return Err(Failure::of_usage("--schema-in-header needs a schema").remedy("Name one with --value-schema."));
         }
@@ -103,7 +110,7 @@ impl<'a> Encoder<'a> {
         self.value.is_some()
     }
 
-    fn choose(&mut self, part: Part, topic: &str) -> Result<Option<Target>, Failure> {
+    fn choose(&mut self, part: Part) -> Result<Option<Target>, Failure> {
         let (name, (selector, message)) = (part.name(), self.encoding.of(part));
         let is_required = selector.is_some() || message.is_some();
         let schemas = match (&mut self.schemas, self.encoding.schemas.is_raw(part)) {
@@ -112,10 +119,11 @@ impl<'a> Encoder<'a> {
             (_, true) => return Err(Failure::of_usage(format!("--raw excludes --{name}-schema and --{name}-message"))),
             (None, false) => return Err(registry::missing()),
         };
+        let usual_subject = part.subject(&self.topic);
         let stored = match selector {
-            Some(Selector::Id(id)) => schemas.registry.by_id(*id),
+            Some(Selector::Id(id)) => schemas.registry.by_id(*id, Some(&usual_subject)),
             Some(Selector::Subject(subject, version)) => schemas.registry.by_version(subject, *version, false),
-            None => schemas.registry.by_version(&format!("{topic}-{name}"), Version::Latest, false),
+            None => schemas.registry.by_version(&usual_subject, Version::Latest, false),
         };
         let stored = match stored {
             Err(RegistryError::Refused { code: SUBJECT_NOT_FOUND, .. }) if !is_required => return Ok(None),
@@ -179,7 +187,7 @@ impl<'a> Encoder<'a> {
             Content::String(text) if unframe(text.as_bytes(), header).is_some() => Ok(None),
             Content::Decoded(Decoded { id, .. }) if self.encoding.of(part).0.is_none() => {
                 let missing = || registry::missing().during(&format!("{}_schema", part.name()));
-                let parsed = self.schemas.as_mut().ok_or_else(missing)?.get(*id)?;
+                let parsed = self.schemas.as_mut().ok_or_else(missing)?.get(*id, part.subject(&self.topic))?;
                 let is_in_header = self.encoding.schema_in_header || unframe(&[], header).is_some();
                 Ok(Some(Target { parsed, id: *id, is_in_header }))
             }

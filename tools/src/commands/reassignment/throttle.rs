@@ -12,6 +12,7 @@ use corelane_core::protocol::messages::describe_configs_response::DescribeConfig
 use corelane_core::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use corelane_core::protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
+use crate::commands::topics::check_settings;
 use crate::support::admin::{Admin, TopicPartition};
 use crate::support::failure::Failure;
 
@@ -65,11 +66,13 @@ pub(crate) fn throttled_topics(admin: &mut Admin) -> Result<BTreeSet<String>, Fa
         configuration_keys: Some(REPLICAS.map(KafkaString::from_static).to_vec()),
     });
     let request = DescribeConfigsRequest { resources: resources.collect(), ..DescribeConfigsRequest::default() };
-    let results = admin.call(Destination::Any, request)?.results.into_iter();
+    let results = admin.call(Destination::Any, request)?.results;
+    check_settings(&results)?;
     let is_throttled = |configs: &[DescribeConfigsResourceResult]| {
         configs.iter().any(|config| config.value.as_ref().is_some_and(|value| !value.is_empty()))
     };
     Ok(results
+        .into_iter()
         .filter(|result| is_throttled(&result.configs))
         .map(|result| result.resource_name.to_string())
         .collect_set())

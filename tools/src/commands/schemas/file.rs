@@ -14,7 +14,9 @@ use ureq::http::Method;
 
 use super::print_versions;
 use super::subjects::version_number;
-use crate::registry::{Link, Registry, RegistryError, SUBJECT_NOT_FOUND, Stored, Version, parse_subject, segment};
+use crate::registry::{
+    Link, Registry, RegistryError, SUBJECT_NOT_FOUND, Stored, Version, parse_subject, qualified, segment,
+};
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, note, print_json};
 use crate::support::value_error::ValueError;
@@ -70,7 +72,8 @@ impl SchemaFile {
         })?;
         let mut references = Vec::new();
         for (name, subject, version) in self.reference.iter().cloned() {
-            references.push(Link { version: version_number(registry, &subject, version)?, name, subject });
+            let version = version_number(registry, &qualified(&subject, &self.subject), version)?;
+            references.push(Link { name, subject, version });
         }
         Ok(json!({"schema": text, "schemaType": format.name(), "references": references}))
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use ureq::http::Method;
 
 use super::print_versions;
-use crate::registry::{Registry, RegistryError, Version, parse_id, parse_subject, segment};
+use crate::registry::{Registry, RegistryError, Version, context_of, parse_id, parse_subject, segment, subject_query};
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, data_line, escaped, line, print_json};
 
@@ -37,7 +37,7 @@ impl List {
 }
 
 fn subjects(registry: &mut Registry, deleted: bool) -> Result<Vec<String>, RegistryError> {
-    let mut names: Vec<String> = registry.get(&format!("/subjects?deleted={deleted}"))?;
+    let mut names: Vec<String> = registry.list(&format!("/subjects?deleted={deleted}"))?;
     names.compact_sort();
     Ok(names)
 }
@@ -58,9 +58,7 @@ impl Versions {
         let names = if self.subjects.is_empty() { subjects(registry, deleted)? } else { self.subjects.clone() };
         let mut versions = Vec::new();
         for name in &names {
-            for number in
-                registry.get::<Vec<i32>>(&format!("/subjects/{}/versions?deleted={deleted}", segment(name)))?
-            {
+            for number in registry.list::<i32>(&format!("/subjects/{}/versions?deleted={deleted}", segment(name)))? {
                 versions.push(registry.by_version(name, Version::Number(number), deleted)?);
             }
         }
@@ -87,7 +85,7 @@ pub(super) struct Get {
 impl Get {
     pub(super) fn run(&self, registry: &mut Registry, output: OutputArguments) -> Result<(), Failure> {
         let stored = match self.id {
-            Some(id) => registry.by_id(id)?,
+            Some(id) => registry.by_id(id, None)?,
             None => registry.by_version(self.subject.as_deref().unwrap_or_default(), self.version, self.deleted)?,
         };
         match output.json {
@@ -116,9 +114,10 @@ struct SubjectVersion {
 impl References {
     pub(super) fn run(&self, registry: &mut Registry, output: OutputArguments) -> Result<(), Failure> {
         let path = format!("/subjects/{}/versions/{}/referencedby", segment(&self.subject), self.version);
+        let query = subject_query(context_of(&self.subject));
         let mut versions = Vec::new();
-        for id in registry.get::<Vec<i32>>(&path)? {
-            for SubjectVersion { subject, version } in registry.get::<Vec<_>>(&format!("/schemas/ids/{id}/versions"))? {
+        for id in registry.list::<i32>(&path)? {
+            for SubjectVersion { subject, version } in registry.list(&format!("/schemas/ids/{id}/versions{query}"))? {
                 versions.push(registry.by_version(&subject, Version::Number(version), false)?);
             }
         }

@@ -17,9 +17,11 @@ use self::container::output::{kafka_ready_lines, to_properties};
 use self::cores::Cores;
 use self::dev::{Dev, DevFiles, ReadyFile};
 use self::forming::{FirstJoin, Forming, Joining, Startup};
+use self::protection::Protection;
 use self::recovery::Recovery;
 use crate::support::broker_settings::BrokerSettings;
 use crate::support::failure::Failure;
+use crate::support::output::{counted, note};
 
 mod container;
 mod cores;
@@ -29,6 +31,7 @@ pub(crate) mod hang_up;
 mod host_name;
 mod http;
 mod parent;
+mod protection;
 mod recovery;
 mod service;
 
@@ -73,14 +76,15 @@ impl Start {
             parent::stop_with_parent()?;
         }
         let container = if self.from_environment { Some(Container::from_environment()?) } else { None };
-        let (Startup { mut config, mut notices, first_join, invitation }, dev_files) = match &container {
-            Some(container) => (container.read(&self.settings)?.into(), DevFiles::default()),
+        let (Startup { mut config, mut notices, given, first_join, invitation }, dev_files) = match &container {
+            Some(container) => (container.read(&self.settings)?, DevFiles::default()),
             None if self.dev.is_on => self.dev.read(&self.settings, self.forming.port)?,
             None => (self.forming.read(&self.settings)?, DevFiles::default()),
         };
         if let Some(container) = container.as_ref().filter(|_| self.print_settings) {
             return Ok(write!(std::io::stdout().lock(), "{}", to_properties(&container.settings(&self.settings)?))?);
         }
+        let protection = Protection::check(&config, &given, self.settings.names_file())?;
         let recovery = Recovery::prepare(&mut config, self.recover_quorum)?;
         if let Some(container) = &container {
             container.prepare(&config)?;
@@ -89,9 +93,12 @@ impl Start {
             name_machine(&mut config, &mut notices)?;
         }
         print_introduction(&config, invitation, notices)?;
+        if let Some(notice) = &protection.notice {
+            note(format!("corelane: {notice}"));
+        }
         let joining = first_join.map(FirstJoin::spawn).transpose()?;
         let ready_file = dev_files.ready_file.as_ref();
-        self.serve(config, log, joining.clone(), recovery, ready_file)?;
+        self.serve(config, log, joining.clone(), recovery, protection, ready_file)?;
         ready_file.map_or(Ok(()), ReadyFile::check)?;
         joining.map_or(Ok(()), |joining| joining.restart_if_id_is_lost())
     }
@@ -118,6 +125,7 @@ impl Start {
         log: Logging,
         joining: Option<Joining>,
         recovery: Option<Recovery>,
+        protection: Protection,
         ready_file: Option<&ReadyFile>,
     ) -> Result<(), Failure> {
         let allowed =
@@ -134,6 +142,7 @@ impl Start {
         let kafka_lines = self.from_environment.then(|| kafka_ready_lines(&config));
         // This runs on the thread of shard 0.
         let announce = move |ready: Ready| {
+            protection.record();
             if let Some(recovery) = recovery {
                 recovery.finish();
             }
@@ -204,8 +213,7 @@ fn print_ready(ready: &Ready, started: Instant, is_broker: bool) {
     let listening: Vec<String> = listening.collect();
     let (partitions, ms) = (ready.partitions, started.elapsed().as_millis());
     let role = if ready.is_active_controller { "active controller" } else { "standby controller" };
-    let noun = if partitions == 1 { "partition" } else { "partitions" };
-    let serves = if is_broker { format!("{partitions} {noun}") } else { role.to_owned() };
+    let serves = if is_broker { counted(partitions, "partition") } else { role.to_owned() };
     // A closed output must not stop the broker.
     let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {serves}", listening.join(", "));
 }

@@ -15,7 +15,7 @@ use corelane_core::protocol::messages::describe_topic_partitions_response::{
 use corelane_core::protocol::messages::{DescribeConfigsRequest, DescribeTopicPartitionsRequest};
 use serde::Serialize;
 
-use super::outcome;
+use super::{check_settings, outcome};
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{line, print_json};
@@ -139,6 +139,7 @@ fn settings(admin: &mut Admin, names: &[KafkaString]) -> Result<Vec<Settings>, F
         Err(RequestError::Unsupported(_)) => return Ok(vec![Settings::default(); names.len()]),
         Err(error) => return Err(error.into()),
     };
+    check_settings(&response.results)?;
     let of_topic = |name: &KafkaString| {
         let result = response.results.iter().find(|result| result.resource_name == *name);
         let rows = || result.into_iter().flat_map(|result| &result.configs);

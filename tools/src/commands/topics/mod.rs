@@ -8,6 +8,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::delete_topics_request::DeleteTopicState;
+use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResult;
 use corelane_core::protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use serde::Serialize;
 
@@ -232,6 +233,14 @@ fn outcome(
         return Ok(());
     }
     Err(Failure::of_topic(name, code, message.map_or("", |text| text.as_str())))
+}
+
+/// Fails if the broker has refused to describe the settings of topics. A listed topic may have been deleted since, and
+/// a user may see a topic without its settings.
+pub(crate) fn check_settings(results: &[DescribeConfigsResult]) -> Result<(), Failure> {
+    let tolerated = [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::TOPIC_AUTHORIZATION_FAILED];
+    let mut others = results.iter().filter(|it| !tolerated.contains(&it.error_code));
+    others.try_for_each(|it| outcome(&it.resource_name, it.error_code, it.error_message.as_ref(), None))
 }
 
 /// Creates topics from `template`. With `if_not_exists`, an existing topic counts as a success.

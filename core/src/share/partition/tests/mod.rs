@@ -13,6 +13,7 @@ use self::naive::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Coordinator, OFF
 use super::*;
 use crate::base::LeaderEpoch;
 use crate::config::OffsetReset;
+use crate::limits::SHARE_CONFINED_OFFSETS;
 use crate::share::state::Write;
 use crate::test_support::{Random, seeds};
 
@@ -86,11 +87,16 @@ impl History {
         self.start().max(self.log_start) + self.machine.settings.window_offsets as usize
     }
 
+    fn horizon(&self) -> usize {
+        if self.machine.is_confined { self.start() + SHARE_CONFINED_OFFSETS as usize } else { usize::MAX }
+    }
+
     fn any_holder(&mut self) -> Holder {
         Holder { session: SessionId(self.random.below(2) as u64), member: (*self.random.pick(&["a", "b", "c"])).into() }
     }
 
     fn step(&mut self) {
+        self.machine.is_confined ^= self.random.once_in(30);
         match self.random.below(50) {
             0..12 => self.fetch(),
             12..26 => self.acknowledge_any(),
@@ -142,16 +148,20 @@ impl History {
         let (count_max, records_max) = (self.machine.settings.delivery_count_max, limits.records_max as usize);
         let threshold = ((count_max + 1) / 2).max(2);
         let is_suspect = |count: i16| count > threshold;
-        let limit = self.window_limit();
+        let (limit, horizon) = (self.window_limit(), self.horizon());
         let mut taken: Vec<(usize, i16)> = Vec::new();
         for batch in listed {
             if taken.len() >= records_max {
                 break;
             }
-            if self.end < limit {
-                self.end = self.end.max(indexes(&batch.offsets).end);
+            let mut offsets = indexes(&batch.offsets);
+            if batch.is_deliverable {
+                offsets.end = offsets.end.min(horizon);
             }
-            for offset in indexes(&batch.offsets).take_while(|offset| *offset < self.end) {
+            if self.end < limit {
+                self.end = self.end.max(offsets.end);
+            }
+            for offset in offsets.take_while(|offset| *offset < self.end) {
                 let count = self.records[offset].count.saturating_add(1);
                 if !self.records[offset].is_available() {
                     continue;
@@ -195,7 +205,9 @@ impl History {
         });
         let batch =
             AcknowledgementBatch { first: Offset(offsets.start as i64), last: Offset(offsets.end as i64 - 1), types };
+        let weight = self.machine.weight();
         let result = self.machine.acknowledge(member, &[batch], self.now);
+        assert!(self.machine.weight() <= weight, "seed {}: an acknowledgement needs memory", self.seed);
         assert_eq!(result.is_ok(), is_valid, "seed {}: {result:?}", self.seed);
         let Ok(acknowledged) = result else { return };
         let mut promised: Vec<_> = offsets.filter(|offset| *offset < start).collect();
@@ -240,8 +252,12 @@ impl History {
             record.release(&self.machine.settings);
             expired += 1;
         }
-        assert_eq!(self.machine.next_expiry().is_some_and(|at| at <= self.now), expired > 0, "seed {}", self.seed);
         assert_eq!(self.machine.expire(self.now), expired, "seed {}", self.seed);
+        assert_eq!(self.machine.next_expiry(), self.next_expiry(), "seed {}", self.seed);
+    }
+
+    fn next_expiry(&self) -> Option<Monotonic> {
+        self.records.iter().filter(|it| it.pending.is_none()).filter_map(|it| Some(it.lock.as_ref()?.1)).min()
     }
 
     fn end_session(&mut self) {
@@ -282,11 +298,18 @@ impl History {
         self.end = self.end.max(self.log_start);
         let (seed, start, window) = (self.seed, self.start(), &self.machine.window);
         assert_eq!(indexes(&(window.start()..window.end())), start..self.end, "seed {seed}");
-        for run in window.runs() {
-            let real = as_record(&run.delivery);
-            indexes(&run.offsets).for_each(|at| assert_eq!(real, self.records[at], "seed {seed}, offset {at}"));
+        let (mut weight, mut complete, mut previous) = (0, 0, None);
+        for (offsets, delivery) in window.within(window.offsets()) {
+            let (real, count) = (as_record(delivery), indexes(&offsets).len() as u64);
+            indexes(&offsets).for_each(|at| assert_eq!(real, self.records[at], "seed {seed}, offset {at}"));
+            assert_ne!(previous.replace(delivery), Some(delivery), "seed {seed}: equal neighbours");
+            weight += if real.lock.is_some() { count } else { 1 };
+            complete += if delivery.to_store().0.is_final() { count } else { 0 };
         }
-        let limit = self.end.max(self.window_limit());
+        assert_eq!((self.machine.weight(), window.summary().complete), (weight, complete), "seed {seed}");
+        let (real, naive) = (self.machine.next_expiry(), self.next_expiry());
+        assert!(real.is_some() == naive.is_some() && real <= naive, "seed {seed}: a late timer");
+        let limit = self.end.max(self.window_limit()).min(self.horizon());
         let next = (start..limit).find(|offset| self.records.get(*offset).is_none_or(Record::is_available));
         assert_eq!(self.machine.wanted(1).map(|wanted| indexes(&wanted).start), next, "seed {seed}");
         self.check_stored();
@@ -330,13 +353,13 @@ impl History {
 }
 
 fn as_record(delivery: &Delivery) -> Record {
-    let number = |outcome: &Outcome| match outcome {
+    let number = |outcome: Outcome| match outcome {
         Outcome::Available => AVAILABLE,
         Outcome::Acknowledged => ACKNOWLEDGED,
         Outcome::Archiving(_) => ARCHIVING,
         Outcome::Archived => ARCHIVED,
     };
-    let (state, lock, pending) = match &delivery.state {
+    let (state, lock, pending) = match delivery.state() {
         State::Unlocked(outcome) => (number(outcome), None, None),
         State::Acquired(lock) => (AVAILABLE, Some(lock), None),
         State::Settling(lock, outcome) => (AVAILABLE, Some(lock), Some(number(outcome))),
@@ -364,7 +387,7 @@ fn acknowledgements_that_come_during_a_write_share_the_next_and_only_move_the_st
         limits,
         Monotonic(0),
     );
-    assert_eq!(machine.window.runs().len(), 1);
+    assert_eq!(machine.window.run_count(), 1);
     for first in (0..5_000).step_by(500).map(Offset) {
         let batch = AcknowledgementBatch { first, last: first.plus(499), types: vec![AcknowledgeType::Accept as i8] };
         machine.acknowledge(&holder.member, &[batch], Monotonic(0)).unwrap();

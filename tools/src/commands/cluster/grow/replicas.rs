@@ -14,6 +14,7 @@ use crate::commands::cluster::settings::{self, Settings};
 use crate::commands::reassignment::reassign;
 use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
+use crate::support::output::counted;
 
 /// The partitions that are copied at the same time.
 const BATCH_PARTITIONS_MAX: usize = 500;
@@ -107,9 +108,9 @@ impl Topics {
             let message = if error.message.is_empty() { error.code.message() } else { &error.message };
             return Err(Failure::new(error.prefixed(message)).refused(error.code, message));
         }
-        let (count, later) = (batch.len(), lacking - batch.len());
+        let (count, later) = (counted(batch.len(), "partition"), lacking - batch.len());
         let rest = if later == 0 { String::new() } else { format!("; {later} more after these") };
-        let text = format!("Adding replicas to {count} partitions of {}{rest}.", some_of(names));
+        let text = format!("Adding replicas to {count} of {}{rest}.", some_of(names));
         Ok(Some(Step::Changed(text)))
     }
 }

@@ -14,12 +14,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use corelane_core::compact::CompactCollect;
-use corelane_core::config::{BrokerConfig, Environment, MOUNTED_CONFIG, Notice, Setting};
+use corelane_core::config::{BrokerConfig, Environment, MOUNTED_CONFIG, Setting};
 use rustix::fs::{Access, access};
 
 use self::quorum::INITIAL_CONTROLLERS;
 use self::secrets::Secrets;
 use self::settings_file::SettingsFile;
+use super::forming::Startup;
 use crate::commands::format::{Directories, identity, random_id, usable};
 use crate::support::broker_settings::{BrokerSettings, configure_with, read_small_text, refused};
 use crate::support::failure::Failure;
@@ -101,8 +102,9 @@ impl Container {
     }
 
     /// Checks the [settings](Self::settings).
-    pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
-        let mut settings = self.settings(arguments)?;
+    pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<Startup, Failure> {
+        let given = self.settings(arguments)?;
+        let mut settings = given.clone();
         self.secrets.check_plaintext(&settings)?;
         let mut hints = stores::add(&self.secrets, &mut settings)?;
         let has_bitnami_defaults = self.environment.is_bitnami && self.settings_file.is_none();
@@ -115,7 +117,7 @@ impl Container {
             (config, notices) = check(&settings)?;
         }
         notices.extend(quorum::notice(&config, initial));
-        Ok((config, [self.environment.notices.clone(), notices].concat()))
+        Ok(Startup::new(config, [self.environment.notices.clone(), notices].concat(), given))
     }
 
     /// Formats new data directories if a cluster id or SCRAM users are given, or the node belongs to a cluster.

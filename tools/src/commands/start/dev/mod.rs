@@ -53,6 +53,7 @@ impl Dev {
             directory: self.temporary.then(TemporaryDirectory::create).transpose()?,
         };
         let temporary = files.directory.as_ref().map(TemporaryDirectory::log_dir);
+        let given = [file.clone(), overrides.clone()].concat();
         let (config, notices) = settings::read(file, overrides, port, temporary)?;
         if config.takes_members() {
             return Err(Failure::new("--dev runs a single node, and these settings are for a node of a cluster")
@@ -66,7 +67,7 @@ impl Dev {
         if temporary.is_some_and(|directory| config.log_dirs == [directory] && config.metadata_log_dir() == directory) {
             skip_syncs();
         }
-        Ok(((config, notices).into(), files))
+        Ok((Startup::new(config, notices, given), files))
     }
 
     /// Adds the remedy of `--dev` if a port is in use. The server reports the system's error only as text.

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use corelane_core::base::NodeId;
-use corelane_core::config::{BrokerConfig, Listener, list_elements};
+use corelane_core::config::{BrokerConfig, Listener, ListenerSecurity, list_elements};
 use corelane_core::protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::controller_listener;
 use super::peers::{Members, Peers};
-use super::settings::{AUTHORIZER, LISTENERS, PROTOCOLS};
+use super::settings::{AUTHORIZER, CIPHER_SUITES, CLIENT_AUTH, LISTENERS, PROTOCOLS, client_auth, of_listener};
 use crate::commands::cluster::settings::Settings;
 use crate::support::failure::Failure;
 use crate::support::output::note;
@@ -16,6 +16,16 @@ use crate::support::output::note;
 /// Longer than an election and a broker's session together, with Kafka's timers.
 const FENCING_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const WITHOUT_ACL: &str = "allow.everyone.if.no.acl.found";
+/// Further settings that decide who can use a listener, and as whom.
+const OF_TLS: &[&str] = &[CIPHER_SUITES, "ssl.enabled.protocols", "ssl.principal.mapping.rules"];
+const OF_SASL: &[&str] = &[
+    "connections.max.reauth.ms",
+    "sasl.enabled.mechanisms",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+];
 
 /// A node without the authorizer would let everybody in. One without a listener would be hidden from its clients.
 pub(super) fn check_access(of_member: &Settings, config: &BrokerConfig) -> Result<(), Failure> {
@@ -27,16 +37,67 @@ pub(super) fn check_access(of_member: &Settings, config: &BrokerConfig) -> Resul
     if wanted.iter().any(|(listener, _)| !listener.is_local()) {
         wanted.retain(|(listener, _)| !listener.is_local());
     }
-    wanted.retain(|(listener, protocol)| !present.iter().any(|own| own.0.name == listener.name && own.1 == *protocol));
-    let lacking = if let Some((Listener { name, .. }, protocol)) = wanted.first() {
+    let is_lacking = |it: &&(Listener, String)| !present.iter().any(|own| own.0.name == it.0.name && own.1 == it.1);
+    let lacking = if let Some((Listener { name, .. }, protocol)) = wanted.iter().find(is_lacking) {
         format!("a listener {name} with the protocol {protocol}")
     } else if config.authorizer.is_none() && !theirs(AUTHORIZER).trim().is_empty() {
         AUTHORIZER.to_owned()
     } else {
-        return Ok(());
+        return compare_rules(of_member, config);
     };
     Err(Failure::new(format!("the cluster's nodes have {lacking}, and this node does not"))
         .remedy("Give it their settings for listeners, logins and ACLs with --config, at every start."))
+}
+
+/// Compares the rules of the listeners and of the authorizer that both nodes have.
+fn compare_rules(of_member: &Settings, config: &BrokerConfig) -> Result<(), Failure> {
+    let theirs = listeners(of_member.text(LISTENERS).unwrap_or_default(), "");
+    for (Listener { name, .. }, security) in config.listeners.iter().zip(&config.security) {
+        if theirs.iter().any(|(listener, _)| listener.name == *name) {
+            compare_listener(of_member, name, security)?;
+        }
+    }
+    let Some(rules) = &config.authorizer else { return Ok(()) };
+    // As in Kafka, DescribeConfigs hides the value of this setting.
+    let difference = match (rules.allows_without_acl, of_member.names().any(|name| name == WITHOUT_ACL)) {
+        (true, false) => "is true on this node, and false on the cluster's nodes",
+        (true, true) => "is true on this node; check that it is on the cluster's nodes too",
+        (false, true) if config.set(WITHOUT_ACL).is_none() => "is set on the cluster's nodes, and not on this one",
+        (false, _) => return Ok(()),
+    };
+    note(format!("corelane: {WITHOUT_ACL} {difference}"));
+    Ok(())
+}
+
+/// Refuses a listener that would need no client certificate by omission. Any other difference gets a notice.
+fn compare_listener(of_member: &Settings, listener: &str, security: &ListenerSecurity) -> Result<(), Failure> {
+    let theirs = |name: &str| {
+        let has_general = name != CLIENT_AUTH || !security.protocol.has_sasl();
+        of_member.text(&of_listener(listener, name)).or(of_member.text(name).filter(|_| has_general))
+    };
+    let compare = |name: &str, own: Option<&str>, default: &str| {
+        let (own, theirs) = (own.unwrap_or(default), theirs(name).unwrap_or(default));
+        if own != theirs {
+            note(format!(
+                "corelane: {name} of {listener} is `{own}` on this node, and `{theirs}` on the cluster's nodes"
+            ));
+        }
+    };
+    if security.protocol.has_tls() {
+        if theirs(CLIENT_AUTH) == Some("required") && security.client_auth().is_none() {
+            let what = format!("the cluster's nodes require client certificates on {listener}, and this node does not");
+            return Err(Failure::new(what).remedy(format!(
+                "Add {}=required to its settings. To admit clients without one, set it to none.",
+                client_auth(listener)
+            )));
+        }
+        compare(CLIENT_AUTH, security.client_auth(), "none");
+        OF_TLS.iter().for_each(|name| compare(name, security.value(name), ""));
+    }
+    if security.protocol.has_sasl() {
+        OF_SASL.iter().for_each(|name| compare(name, security.value(name), ""));
+    }
+    Ok(())
 }
 
 /// Each listener with its security protocol.

@@ -11,7 +11,7 @@ mod join_file;
 mod new_member;
 mod own_address;
 mod peers;
-mod settings;
+pub(super) mod settings;
 pub(crate) mod stored;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
@@ -72,15 +72,11 @@ pub(super) struct Forming {
 pub(super) struct Startup {
     pub(super) config: BrokerConfig,
     pub(super) notices: Vec<Notice>,
+    /// The settings from the user, without the stored ones.
+    pub(super) given: Vec<Setting>,
     pub(super) first_join: Option<FirstJoin>,
     /// Tells the user how to add nodes.
     pub(super) invitation: Option<String>,
-}
-
-impl From<(BrokerConfig, Vec<Notice>)> for Startup {
-    fn from((config, notices): (BrokerConfig, Vec<Notice>)) -> Self {
-        Self { config, notices, first_join: None, invitation: None }
-    }
 }
 
 fn parse_own_host(text: &str) -> Result<String, ValueError> {
@@ -105,7 +101,7 @@ impl Forming {
         }
         let has_flag = self.cluster.is_some() || self.join.is_some();
         let given = if has_flag { arguments.all()? } else { first_start::prepare(arguments)? };
-        let as_given = || configure(&given).map(Startup::from);
+        let as_given = || configure(&given).map(|(config, notices)| Startup::new(config, notices, given.clone()));
         let mut user = given.clone();
         // That default is for single nodes.
         user.retain(|setting| setting.name != "listeners" || setting.location != SettingSource::BuiltIn);
@@ -123,7 +119,7 @@ impl Forming {
             own_address::check(&directory, &config, self.named_host().is_some())?;
         }
         let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file));
-        let mut startup = Startup { config, notices, first_join: None, invitation };
+        let mut startup = Startup { config, notices, given, first_join: None, invitation };
         if let Some(stage) = directory.stage()? {
             startup.resume_join(directory, stored, &user, stage)?;
         }
@@ -194,6 +190,10 @@ impl Forming {
 }
 
 impl Startup {
+    pub(super) fn new(config: BrokerConfig, notices: Vec<Notice>, given: Vec<Setting>) -> Self {
+        Self { config, notices, given, first_join: None, invitation: None }
+    }
+
     /// Goes on with the first join. A node that has never served takes another id if its own was taken meanwhile.
     fn resume_join(
         &mut self,

@@ -17,6 +17,7 @@ use super::settings::{self, KEY_STORE, Place, TRUST_STORE};
 use super::{admission, inherited};
 use crate::commands::certificates::{ClusterAuthority, NodeStores};
 use crate::commands::format::{Directories, random_id};
+use crate::commands::start::protection::Protection;
 use crate::support::failure::Failure;
 use crate::support::output::note;
 
@@ -137,6 +138,7 @@ impl NewMember<'_> {
         let node_id = settings::chosen_id(self.user).unwrap_or(FIRST_ID);
         let config = self.read(&settings::of_member(&self.place, node_id, "", controllers))?;
         check_order(&config)?;
+        Protection::check(&config, self.user, false)?;
         for doubt in settings::check(&config, &self.place, self.user)? {
             note(format!("corelane: {doubt}"));
         }

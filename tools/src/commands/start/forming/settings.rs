@@ -23,13 +23,15 @@ pub(super) const NODE_ID: &str = "node.id";
 
 const CONTROLLER: &str = "CONTROLLER";
 const INTERNAL: &str = "INTERNAL";
-pub(super) const LISTENERS: &str = "listeners";
+pub(crate) const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
-pub(super) const PROTOCOLS: &str = "listener.security.protocol.map";
+pub(crate) const PROTOCOLS: &str = "listener.security.protocol.map";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 const SUPER_USERS: &str = "super.users";
-pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+pub(crate) const AUTHORIZER: &str = "authorizer.class.name";
+pub(crate) const CLIENT_AUTH: &str = "ssl.client.auth";
+pub(super) const CIPHER_SUITES: &str = "ssl.cipher.suites";
 const CONTROLLERS: &str = "controller.quorum.bootstrap.servers";
 const REPLICATION_FACTOR: &str = "default.replication.factor";
 
@@ -104,6 +106,8 @@ pub(super) fn of_member(place: &Place, node_id: NodeId, cluster_id: &str, contro
             ("truststore.location", TRUST_STORE),
             ("truststore.password", NodeStores::PASSWORD),
             ("principal.mapping.rules", "DEFAULT"),
+            ("cipher.suites", ""),
+            ("enabled.protocols", "TLSv1.2,TLSv1.3"),
         ];
         settings.extend(tls.map(|(name, it)| Setting::built_in(&format!("listener.name.{listener}.ssl.{name}"), it)));
     }
@@ -153,6 +157,14 @@ pub(super) fn read(
     for setting in settings.iter_mut().filter(|setting| setting.name.starts_with("listener.name.")) {
         if [KEY_STORE, TRUST_STORE].contains(&setting.value.as_str()) && stored.contains(setting) {
             setting.value = directory.join(&setting.value).to_string_lossy().into_owned();
+        }
+    }
+    // Earlier releases stored no suites for the internal listeners, and the node's key cannot serve those for RSA.
+    if last_value(user, CIPHER_SUITES).is_some_and(|suites| suites.contains("_RSA_") && !suites.contains("_ECDSA_")) {
+        for listener in [CONTROLLER, INTERNAL] {
+            if last_value(stored, &of_listener(listener, "ssl.keystore.location")) == Some(KEY_STORE) {
+                settings.insert(0, Setting::built_in(&of_listener(listener, CIPHER_SUITES), ""));
+            }
         }
     }
     configure(&settings)
@@ -296,14 +308,19 @@ fn check_logins(config: &BrokerConfig, user: &[Setting], needs_login: impl Fn(&s
     if needs_login(INTERNAL) { check_login(config, inter_broker, user, causes) } else { Ok(()) }
 }
 
-fn client_auth(listener: &str) -> String {
-    format!("listener.name.{}.ssl.client.auth", listener.to_ascii_lowercase())
+/// The name of a setting for one listener.
+pub(super) fn of_listener(listener: &str, setting: &str) -> String {
+    format!("listener.name.{}.{setting}", listener.to_ascii_lowercase())
+}
+
+pub(crate) fn client_auth(listener: &str) -> String {
+    of_listener(listener, CLIENT_AUTH)
 }
 
 /// Kafka's sample file has a plaintext controller listener, which a single node never opened. Such a line is no choice.
 fn check_login(config: &BrokerConfig, index: usize, user: &[Setting], causes: &[&str]) -> Result<(), Failure> {
     let (security, name) = (&config.security[index], &config.listeners[index].name);
-    let has_mutual_tls = security.protocol.has_tls() && security.value("ssl.client.auth") == Some("required");
+    let has_mutual_tls = security.client_auth() == Some("required");
     let is_chosen = |setting: &Setting| {
         setting.location == SettingSource::Override
             && (causes.contains(&setting.name.as_str()) || setting.name == client_auth(name))

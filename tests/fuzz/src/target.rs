@@ -6,15 +6,16 @@ use std::fmt::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use corelane_core::test_support::Random;
+use corelane_protocol::wire::stand_in;
 
 use crate::allocation::Mark;
 
 /// Multiplies the number of cases, for long manual runs.
-pub const FACTOR_VARIABLE: &str = "CORELANE_FUZZ_FACTOR";
+const FACTOR_VARIABLE: &str = "CORELANE_FUZZ_FACTOR";
 
-pub type Call = Box<dyn Fn(&[u8])>;
+type Call = Box<dyn Fn(&[u8])>;
 /// Generates an input.
-pub type Sample = Box<dyn Fn(&mut Random) -> Vec<u8>>;
+type Sample = Box<dyn Fn(&mut Random) -> Vec<u8>>;
 
 /// A function that must cope with any bytes.
 pub struct Target {
@@ -50,6 +51,8 @@ impl Target {
     /// # Errors
     /// Describes the failure and shows the bytes.
     pub fn check(&self, input: &[u8]) -> Result<(), String> {
+        // The writer reserves address space for stand-ins once in a process. That is not the cost of an input.
+        let _ = stand_in(1);
         let mark = Mark::here();
         let outcome = catch_unwind(AssertUnwindSafe(|| (self.call)(input)));
         let peak_bytes = mark.peak_bytes();

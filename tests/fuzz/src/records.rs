@@ -1,126 +1,31 @@
-//! The fuzz targets: everything that reads bytes from a socket, from a disk after a crash, or from a user's file.
+//! Records, as they come from a producer, or from a disk after a crash.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
-use corelane_core::config::{BrokerConfig, parse_override, parse_properties, validate_topic_config};
 use corelane_core::controller::{NewTopic, TopicDefaults, create_topics};
 use corelane_core::log::fuzz::fuzz_recovery;
 use corelane_core::metadata::{
     BrokerRegistration, Endpoint, MetadataRecord, RecoveredMetadata, Replay, bootstrap_checkpoint, bootstrap_records,
     decode_record, encode_record, encode_snapshot,
 };
-use corelane_core::protocol::ApiKey;
-use corelane_core::protocol::Message;
-use corelane_core::protocol::messages::RequestHeader;
-use corelane_core::protocol::wire::{Frame, KafkaString, Reader, Writer, next_frame};
 use corelane_core::quorum::{NodeIdentity, Proposal, QuorumState, Replica};
 use corelane_core::record::fuzz::{fuzz_batch_validation, fuzz_down_conversion, fuzz_legacy_produce};
 use corelane_core::record::{BatchHeader, header::HEADER_BYTES};
 use corelane_core::test_support::{random_batch, random_message_set, random_options, with_producer};
 use corelane_core::test_support::{single_node, sync_appends};
 
-use crate::fuzz::Target;
-use crate::requests;
+use crate::Target;
 
-/// Framing of a stream that arrives in pieces. The first byte gives their size.
+/// The LZ4 decoder reserves up to 16 MiB for the block size that a frame declares. The rest is for decompressed data.
+const CODEC_BYTES_MAX: usize = 22 * 1024 * 1024;
+
 #[must_use]
-pub fn framing() -> Target {
-    Target {
-        name: "framing".into(),
-        call: Box::new(split_frames),
-        sample: Box::new(|random| {
-            let mut stream = vec![random.next_u64().to_le_bytes()[0]];
-            for _ in 0..random.below(6) {
-                let frame = random.bytes(300);
-                stream.extend_from_slice(&u32::try_from(frame.len()).expect("is short").to_be_bytes());
-                stream.extend_from_slice(&frame);
-            }
-            stream
-        }),
-        cases: 20_000,
-        // The stream itself, and the buffer that grows by doubling.
-        memory_per_byte_max: 4,
-        memory_bytes_max: 512,
-    }
-}
-
-/// Largest frame of [`framing`].
-const FRAME_BYTES_MAX: usize = 1_000;
-
-fn split_frames(data: &[u8]) {
-    let Some((&piece, stream)) = data.split_first() else { return };
-    let mut buffer = BytesMut::new();
-    let mut taken = 0;
-    for piece in stream.chunks(usize::from(piece).max(1)) {
-        buffer.extend_from_slice(piece);
-        loop {
-            match next_frame(&mut buffer, FRAME_BYTES_MAX) {
-                Ok(Frame::Complete(frame)) => {
-                    assert!(frame.len() <= FRAME_BYTES_MAX);
-                    let body = &stream[taken + 4..taken + 4 + frame.len()];
-                    assert_eq!(frame, body, "a frame is the bytes behind its length");
-                    taken += 4 + frame.len();
-                }
-                Ok(Frame::Incomplete { missing_bytes }) => {
-                    assert!((1..=FRAME_BYTES_MAX).contains(&missing_bytes));
-                    break;
-                }
-                Err(_) => return,
-            }
-        }
-    }
-}
-
-/// The header of any request: the version of the header follows from the first four bytes.
-#[must_use]
-pub fn request_header() -> Target {
-    Target {
-        name: "request header".into(),
-        call: Box::new(|data| {
-            let frame = Bytes::copy_from_slice(data);
-            let mut peek = Reader::new(frame.clone());
-            let (Ok(number), Ok(version)) = (peek.field("key").i16(), peek.field("version").i16()) else { return };
-            let Some(key) = ApiKey::from_i16(number) else { return };
-            let _ = RequestHeader::decode(&mut Reader::new(frame), key.request_header_version(version));
-        }),
-        sample: Box::new(|random| {
-            let key = *random.pick(ApiKey::ALL);
-            let version = i16::try_from(random.below(14)).expect("is small");
-            let client_id: Option<KafkaString> =
-                random.nullable_bytes(40).map(|id| String::from_utf8(id).expect("letters").into());
-            let header = RequestHeader {
-                request_api_key: key as i16,
-                request_api_version: version,
-                correlation_id: 7,
-                client_id,
-            };
-            let mut writer = Writer::new();
-            header.encode(&mut writer, key.request_header_version(version)).expect("is one");
-            writer.into_bytes().to_vec()
-        }),
-        cases: 20_000,
-        memory_per_byte_max: 40,
-        memory_bytes_max: 1024,
-    }
-}
-
-/// The body of one request in one version.
-#[must_use]
-pub fn request(key: ApiKey, version: i16) -> Target {
-    Target {
-        name: format!("{} request, version {version}", key.name()),
-        call: Box::new(move |data| drop(requests::decode(key, version, Bytes::copy_from_slice(data)))),
-        sample: Box::new(move |random| requests::sample(key, version, random).to_vec()),
-        cases: 400,
-        // An empty compact string is one byte on the wire and four words in memory.
-        memory_per_byte_max: 40,
-        memory_bytes_max: 1024,
-    }
+pub fn all() -> Vec<Target> {
+    vec![batch_validation(), legacy_produce(), down_conversion(), segment_recovery(), metadata_replay()]
 }
 
 /// The records that a producer sends to one partition.
-#[must_use]
-pub fn batch_validation() -> Target {
+fn batch_validation() -> Target {
     Target {
         name: "batch validation".into(),
         call: Box::new(fuzz_batch_validation),
@@ -134,14 +39,12 @@ pub fn batch_validation() -> Target {
         }),
         cases: 4_000,
         memory_per_byte_max: 64,
-        // Decompressed data may reach the target's limit, and codecs have tables of a fixed size.
-        memory_bytes_max: 6 * 1024 * 1024,
+        memory_bytes_max: CODEC_BYTES_MAX,
     }
 }
 
 /// The message set that a producer from before Kafka 0.11 sends to one partition.
-#[must_use]
-pub fn legacy_produce() -> Target {
+fn legacy_produce() -> Target {
     Target {
         name: "legacy produce".into(),
         call: Box::new(fuzz_legacy_produce),
@@ -153,19 +56,20 @@ pub fn legacy_produce() -> Target {
         }),
         cases: 4_000,
         memory_per_byte_max: 64,
-        // As for batches.
-        memory_bytes_max: 6 * 1024 * 1024,
+        memory_bytes_max: CODEC_BYTES_MAX,
     }
 }
 
 /// A piece of a segment on its way to a consumer from before Kafka 0.11.
-#[must_use]
-pub fn down_conversion() -> Target {
+fn down_conversion() -> Target {
     Target {
         name: "down-conversion".into(),
         call: Box::new(fuzz_down_conversion),
         sample: Box::new(|random| {
             let mut data = vec![random.next_u64().to_le_bytes()[0]];
+            if random.once_in(4) {
+                data.extend_from_slice(&random_message_set(random));
+            }
             for _ in 0..=random.below(3) {
                 let mut options = random_options(random, Offset(0));
                 options.control = random.once_in(8);
@@ -175,13 +79,12 @@ pub fn down_conversion() -> Target {
         }),
         cases: 4_000,
         memory_per_byte_max: 64,
-        memory_bytes_max: 6 * 1024 * 1024,
+        memory_bytes_max: CODEC_BYTES_MAX,
     }
 }
 
 /// A segment and its index files after a crash.
-#[must_use]
-pub fn segment_recovery() -> Target {
+fn segment_recovery() -> Target {
     Target {
         name: "segment recovery".into(),
         call: Box::new(fuzz_recovery),
@@ -196,6 +99,9 @@ pub fn segment_recovery() -> Target {
                 next = batch.header().last_offset().plus(1);
                 data.extend_from_slice(batch.bytes());
             }
+            if next == Offset(0) {
+                data.extend_from_slice(&random_message_set(random));
+            }
             data
         }),
         cases: 4_000,
@@ -209,8 +115,7 @@ const SNAPSHOT: &str = "00000000000000000005-0000000001.checkpoint";
 
 /// The metadata log or its snapshot after a crash. The first byte selects one, and whether the checksums are corrected
 /// first, so that the code behind those checks is reached.
-#[must_use]
-pub fn metadata_replay() -> Target {
+fn metadata_replay() -> Target {
     let snapshot = metadata().1;
     Target {
         name: "metadata replay".into(),
@@ -292,63 +197,8 @@ fn metadata() -> (Vec<u8>, Vec<u8>) {
         ..Default::default()
     };
     let defaults = TopicDefaults { partition_count: 1, replication_factor: 1 };
-    let created = create_topics(log.proposed(), &[topic], false, defaults, &|_| Ok(()), &mut || 5);
+    let created = create_topics(log.proposed(), &[topic], defaults, &|_| Ok(()), &mut || 5);
     write(&mut log, &created.records);
     let snapshot = encode_snapshot(log.committed(), log.voters(), Timestamp(4)).expect("can be built");
     (bytes, snapshot.concat())
-}
-
-/// A `server.properties` file and the configuration that it describes.
-#[must_use]
-pub fn properties() -> Target {
-    Target {
-        name: "properties".into(),
-        call: Box::new(|data| {
-            let text = String::from_utf8_lossy(data);
-            if let Ok(settings) = parse_properties("server.properties", &text) {
-                let _ = BrokerConfig::from_settings(&settings).map(drop);
-                for setting in &settings {
-                    let _ = validate_topic_config(&setting.name, &setting.value);
-                }
-            }
-            let _ = parse_override(&text);
-        }),
-        sample: Box::new(|random| {
-            let mut text = String::new();
-            for _ in 0..random.below(5) {
-                let line: &str = PROPERTIES[random.below(PROPERTIES.len())];
-                text.push_str(line);
-            }
-            text.into_bytes()
-        }),
-        cases: 500,
-        // A one-letter name yields a setting with its location, and an error text if the name is unknown.
-        memory_per_byte_max: 500,
-        memory_bytes_max: 64 * 1024,
-    }
-}
-
-const PROPERTIES: &[&str] = &[
-    "# a comment\n",
-    "listeners=PLAINTEXT://localhost:9092\n",
-    "listeners = A://[::1]:0,\\\n  B://:9093\nlistener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT\n",
-    "advertised.listeners=PLAINTEXT://broker.example:9092\n",
-    "node.id : 7\n",
-    "log.dirs /data\n",
-    "log.segment.bytes=1048576\n",
-    "log.retention.hours=168\n",
-    "num.partitions=\\u0033\n",
-    "unclean.leader.election.enable=false\n",
-    "flush.messages=1\n",
-    "compression.type=zstd\n",
-    "!another = comment\r\n",
-    "name\\=with\\ escapes = \\t value \\\n   goes on\n",
-];
-
-#[must_use]
-pub fn all() -> Vec<Target> {
-    let mut targets = vec![framing(), request_header(), batch_validation(), legacy_produce(), down_conversion()];
-    targets.extend([segment_recovery(), metadata_replay(), properties()]);
-    targets.extend(requests::parsed().map(|(key, version)| request(key, version)));
-    targets
 }

@@ -1,0 +1,84 @@
+//! Bounds the memory of all windows of a shard.
+//!
+//! An acknowledgement can split a range into single offsets, and must not be refused. So each offset is charged when it
+//! is locked. While the budget is full, a share partition is *confined* to the first offsets of its window. One
+//! acquisition may exceed the budget, and so may stored state that is loaded.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use corelane_core::base::Monotonic;
+use corelane_core::limits::{SHARE_CONFINED_OFFSETS, SHARE_CONFINED_WARNING_MS, SHARE_SHARD_RANGES_MAX};
+use corelane_core::share::partition::SharePartition;
+
+use super::state::EntryKey;
+
+#[derive(Default)]
+pub(super) struct WindowBudget {
+    ranges: Cell<u64>,
+    /// They must be looked at again when there is room.
+    confined: RefCell<BTreeSet<EntryKey>>,
+    warn_at: Cell<Monotonic>,
+}
+
+/// The part of the budget that one share partition holds; given back on drop.
+pub(super) struct Charge {
+    budget: Rc<WindowBudget>,
+    ranges: Cell<u64>,
+}
+
+impl WindowBudget {
+    pub(super) fn ranges(&self) -> u64 {
+        self.ranges.get()
+    }
+
+    fn is_full(&self) -> bool {
+        self.ranges.get() >= SHARE_SHARD_RANGES_MAX
+    }
+
+    /// Takes the confined share partitions, if there is room again.
+    pub(super) fn take_freed(&self) -> BTreeSet<EntryKey> {
+        if self.is_full() { BTreeSet::new() } else { self.confined.take() }
+    }
+
+    pub(super) fn forget(&self, key: EntryKey) {
+        self.confined.borrow_mut().remove(&key);
+    }
+
+    pub(super) fn warn_if_confining(&self, now: Monotonic) {
+        if !self.confined.borrow().is_empty() && self.warn_at.get() <= now {
+            self.warn_at.set(now.plus_ms(SHARE_CONFINED_WARNING_MS));
+            tracing::warn!(
+                "the share partitions of a shard have reached the limit of {SHARE_SHARD_RANGES_MAX} locked records and \
+                 ranges, so each delivers only its first {SHARE_CONFINED_OFFSETS} offsets at a time; acknowledge \
+                 sooner, lower share.partition.max.record.locks, or add cores or brokers"
+            );
+        }
+    }
+}
+
+impl Charge {
+    pub(super) fn new(budget: &Rc<WindowBudget>) -> Self {
+        Self { budget: Rc::clone(budget), ranges: Cell::new(0) }
+    }
+
+    /// Charges the present weight of a share partition, and confines or frees it.
+    pub(super) fn update(&self, key: EntryKey, machine: &mut SharePartition) {
+        self.set(machine.weight());
+        machine.is_confined = self.budget.is_full();
+        if machine.is_confined {
+            self.budget.confined.borrow_mut().insert(key);
+        }
+    }
+
+    fn set(&self, ranges: u64) {
+        self.budget.ranges.update(|total| total - self.ranges.replace(ranges) + ranges);
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}

@@ -1,0 +1,3 @@
+#![no_main]
+
+corelane_fuzz::fuzzer!(protocol);
