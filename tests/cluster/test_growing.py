@@ -241,7 +241,7 @@ def test_inherited_minimums_return_and_unused_internal_topics_grow_too(tmp_path)
         output = corelane(first, "cluster", "grow")
         assert re.search(rf"Lowered {MIN_ISR} of inherits,.*Restored {MIN_ISR} of inherits", output, re.DOTALL), output
         assert f"Adding replicas to 9 partitions of {OFFSETS}, __share_group_state, {TRANSACTIONS}" in output
-        assert re.search(r"Adding replicas to \d+ partitions of inherits\.", output), output
+        assert re.search(r"Adding replicas to \d+ partitions? of inherits\.", output), output
         assert f"Raised {MIN_ISR} of __share_group_state" in output
         assert "does not exist yet" not in output
         assert "New topics still get fewer than 3 replicas" in output

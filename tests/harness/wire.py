@@ -13,6 +13,10 @@ NO_UUID = uuid.UUID(int=0)
 INTEGERS = {"i8": ">b", "i16": ">h", "u16": ">H", "i32": ">i", "u32": ">I", "i64": ">q", "f64": ">d"}
 
 
+class Encoded(bytes):
+    """A value of any type that is written as it is."""
+
+
 class Writer:
     def __init__(self):
         self.parts: list[bytes] = []
@@ -158,6 +162,9 @@ def write_fields(writer: Writer, fields: list[Field], values: object, version: i
 
 
 def _write(writer: Writer, kind: str, fields: list[Field], value: object, version: int, flexible: bool) -> None:
+    if isinstance(value, Encoded):
+        writer.raw(value)
+        return
     nullable = kind.startswith("?")
     kind = kind.removeprefix("?")
     assert nullable or value is not None, f"null for a {kind}"

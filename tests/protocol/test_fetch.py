@@ -51,6 +51,17 @@ def test_every_version_by_id(session, broker, topic, version):
     assert fetch(uuid.uuid4()).partitions[0].error == UNKNOWN_TOPIC_ID
 
 
+@pytest.mark.parametrize("epoch", [-1, 0])
+def test_a_repeated_partition_has_its_first_place_and_its_last_offset(session, broker, topic, epoch):
+    create_topic(broker, topic, 2)
+    for value in (b"a", b"b"):
+        session.produce(topic, small(value), partition=1)
+    named = [{"index": 1, "fetch_offset": 0}, {"index": 0}, {"index": 1, "fetch_offset": 1}]
+    answer = session.call("Fetch", 12, session_epoch=epoch, topics=[{"name": topic, "partitions": named}] * 2)
+    found = [(part.index, decode_all(part.records)) for each in answer.topics for part in each.partitions]
+    assert [(index, [batch.values for batch in batches]) for index, batches in found] == [(1, [[b"b"]]), (0, [])]
+
+
 def test_read_committed_says_that_nothing_was_aborted(session, made):
     session.produce(made, small(b"a"))
     answer = session.fetch(made, 0, isolation_level=1)

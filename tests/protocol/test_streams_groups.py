@@ -221,6 +221,20 @@ def test_settings(broker, group):
     assert a.beat(version=0).status == []
 
 
+def test_offsets_of_tasks_that_do_not_exist_are_dropped(broker, group):
+    if broker.is_reference:
+        pytest.skip("the bound is Corelane's own")
+    tasks = [("0", 1), ("0", 4), ("0", -1), ("other", 0)]
+    offsets = [{"subtopology_id": name, "partition": partition, "offset": 7} for name, partition in tasks]
+    group.topology["subtopologies"][0]["source_topics"] = [group.name]
+    a = group.join("a", task_offsets=offsets)
+    create_topic(broker, group.name, partitions=4)
+    group.settle(a)
+    a.beat(task_end_offsets=offsets)
+    [member] = group.describe().members
+    assert [vars(it) for it in member.task_offsets + member.task_end_offsets] == [offsets[0]] * 2
+
+
 def test_describe(group):
     offset, tag = {"subtopology_id": "0", "partition": 1, "offset": 7}, {"key": "k", "value": "v"}
     a = group.join("a", rack_id="r", client_tags=[tag])

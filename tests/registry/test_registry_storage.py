@@ -58,6 +58,7 @@ def test_records_have_confluents_format(behind, topic):
         ('{"keytype":"MODE","subject":"t","magic":0}', {"subject": "t", "mode": "READONLY"}),
         ('{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}', {"subject": "s", "version": 1}),
         (key % "s", None),
+        ('{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}', None),
         ('{"keytype":"NOOP","magic":0}', {"maxId": 3}),
     ]
 

@@ -135,6 +135,8 @@ REFUSED: dict[str, tuple[Callable, str]] = {
     "an old version": (lambda one, ca: stored(one.pem, enabled_protocols="TLSv1.1"), "TLSv1.1 is not supported"),
     "unknown cipher suites": (
         lambda one, ca: stored(one.pem, cipher_suites="TLS_RSA_WITH_AES_128_CBC_SHA"), "none of them is supported"),
+    "cipher suites for another kind of key": (
+        lambda one, ca: stored(one.pem, cipher_suites="TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"), "listener's ECDSA key"),
     "a rule that is none": (lambda one, ca: stored(one.pem, principal_mapping_rules="RULE:x"), "is incomplete"),
 }
 

@@ -281,6 +281,23 @@ def test_deleting_records_gives_a_full_disk_room(disk, broker_on, kind):
 
 
 @CORELANE
+def test_a_small_record_behind_a_deletion_does_not_keep_the_disk_full(disk, broker_on, kind):
+    broker = broker_on(kind).start()
+    create_topic(broker, "t", retention_ms=-1)
+    with Session(broker.address) as session:
+        for _ in range(100):
+            assert session.produce("t", Batch([(b"key", bytes(RECORD_BYTES))])).error == 0
+        disk.fill()
+        asked = [{"name": "t", "partitions": [{"index": 0, "offset": -1}]}]
+        assert session.call("DeleteRecords", 2, topics=asked).topics[0].partitions[0].low_watermark == 100
+        # It fits into the last block of the segment.
+        until("a record is taken", lambda: session.produce("t", Batch([(b"key", b"small")])).error == 0)
+        until("the disk has room", lambda: disk.room() > 1 << 20)
+        assert decode_all(session.fetch("t", 100).records)[0].values == [b"small"]
+    broker.stop()
+
+
+@CORELANE
 def test_deleting_a_topic_gives_a_full_disk_room(disk, broker_on, kind):
     broker = broker_on(kind).start()
     for name in ("large", "small"):
