@@ -1,0 +1,81 @@
+"""The shapes of requests, and their batches."""
+
+import random
+import struct
+from dataclasses import dataclass, replace
+from functools import cache
+
+import lz4.frame
+import zstandard
+
+from harness.batch import HEADER, Batch
+
+LZ4 = 3
+ZSTD = 4
+
+
+@dataclass(frozen=True)
+class Shape:
+    """A step sends one batch to each partition."""
+
+    partitions: int
+    batch_records: int
+    record_bytes: int = 1024
+    codec: int = 0
+    readers: int = 1
+    nodes: int = 1
+    # In place of the subject's number.
+    shards: int | None = None
+    has_request_per_batch: bool = False
+    has_sessions: bool = False
+    has_tls: bool = False
+    is_strict: bool = False
+
+
+KEYS = Shape(partitions=100, batch_records=1)
+MEDIUM = Shape(partitions=8, batch_records=15)
+LARGE = Shape(partitions=1, batch_records=950)
+# Neighbours with the same nodes and shards share their brokers. A strict shape follows its plain one, so that the host
+# has little time to change between them.
+SHAPES = {
+    "keys": KEYS,
+    "keys-strict": replace(KEYS, is_strict=True),
+    "keys-100B": replace(KEYS, record_bytes=100),
+    "keys-5-readers": replace(KEYS, readers=5),
+    "keys-session": replace(KEYS, has_sessions=True),
+    "keys-separate": replace(KEYS, has_request_per_batch=True),
+    "keys-lz4": replace(KEYS, batch_records=2, codec=LZ4),
+    "keys-zstd": replace(KEYS, batch_records=2, codec=ZSTD),
+    "keys-tls": replace(KEYS, has_tls=True),
+    "16KiB": MEDIUM,
+    "16KiB-lz4": replace(MEDIUM, batch_records=40, codec=LZ4),
+    "16KiB-tls": replace(MEDIUM, has_tls=True),
+    "1MB": LARGE,
+    "1MB-tls": replace(LARGE, has_tls=True),
+    "keys-separate-16-shards": replace(KEYS, has_request_per_batch=True, shards=16),
+    "keys-3-replicas": replace(KEYS, nodes=3),
+    "keys-3-replicas-strict": replace(KEYS, nodes=3, is_strict=True),
+}
+
+
+@cache
+def template(shape: Shape, partition: int) -> bytes:
+    """A batch that still needs its producer, sequence and CRC. Each partition has other records."""
+    source = random.Random(partition)
+    records = [(source.randbytes(8), text(source, shape.record_bytes)) for _ in range(shape.batch_records)]
+    plain = Batch(records, attributes=shape.codec).encode()
+    body = plain[HEADER.size :]
+    if shape.codec == LZ4:
+        # Kafka refuses linked blocks.
+        body = lz4.frame.compress(body, block_linked=False, store_size=False)
+    elif shape.codec == ZSTD:
+        body = zstandard.compress(body)
+    after_length = plain[12 : HEADER.size] + body
+    return struct.pack(">qi", 0, len(after_length)) + after_length
+
+
+def text(source: random.Random, length: int) -> bytes:
+    events = b""
+    while len(events) < length:
+        events += b'{"order":%d,"state":"paid","cents":%d}\n' % (source.getrandbits(28), source.getrandbits(16))
+    return events[:length]
