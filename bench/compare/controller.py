@@ -3,8 +3,6 @@
 Three stand-ins for brokers register and send heartbeats. They hold no data and fetch no metadata, so only the
 controller works. Each round starts a new controller with Kafka's default settings, and does the work once without
 measuring it, so that the JVM has compiled it. The metadata log then shows whether the work was done.
-
-Needs a release build, the Python of tests/.work/venv, and the machine for itself. CORELANE names another program.
 """
 
 import argparse
@@ -18,8 +16,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
-
-import brokers  # noqa: F401 (it makes the harness importable)
 
 from harness.broker import Broker, Corelane
 from harness.connection import decode_answer
@@ -272,10 +268,10 @@ def figure_names(size: Size) -> list[str]:
     return [*costs, f"resident memory with {size.partitions:,} partitions, MiB"]
 
 
-def main() -> None:
+def main(argv: list[str]) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="one round of a tenth of the size, to try the script")
-    size = QUICK if parser.parse_args().quick else FULL
+    size = QUICK if parser.parse_args(argv).quick else FULL
     rounds: dict[str, list[list[float]]] = {kind: [] for kind in KINDS}
     # The kinds take turns, so that a change of the machine's speed hits both.
     for _ in range(size.rounds):
@@ -286,7 +282,3 @@ def main() -> None:
         kafka, corelane = ([figures[index] for figures in rounds[kind]] for kind in KINDS)
         cells = [f"{statistics.median(each):.1f} ({min(each):.1f} to {max(each):.1f})" for each in (kafka, corelane)]
         print(f"| {name} | {' | '.join(cells)} | {statistics.median(corelane) / statistics.median(kafka):.2f} |")
-
-
-if __name__ == "__main__":
-    main()

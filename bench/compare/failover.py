@@ -1,7 +1,7 @@
 """The longest wait of a record when one of three combined nodes is killed, falls silent or restarts.
 
 Nodes and clients have default settings. Each fault gets a series of trials on a new cluster, which must have every
-acknowledged record in the end. Needs the Python of tests/.work/venv, network namespaces, and the machine for itself.
+acknowledged record in the end. It needs network namespaces.
 """
 
 import argparse
@@ -14,7 +14,6 @@ from contextlib import ExitStack
 from datetime import datetime
 from pathlib import Path
 
-from brokers import REPOSITORY
 from outage import cases, clients, table
 from outage.trials import Trials
 
@@ -24,12 +23,11 @@ from harness.paths import WORK
 SUBJECTS = ("kafka", "corelane")
 
 
-def parse_options() -> argparse.Namespace:
+def parse_options(argv: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, epilog="If any count is given, only those faults run.")
     add = parser.add_argument
-    results = REPOSITORY / "tests" / ".work" / "reports" / f"{datetime.now():%F-%H%M%S}-failover.jsonl"
+    results = WORK / "reports" / f"{datetime.now():%F-%H%M%S}-failover.jsonl"
     add("--subject", choices=SUBJECTS, help="both by default")
-    add("--binary", type=Path, default=Corelane.binary, help="Corelane's program; the release build by default")
     for name, fault in cases.FAULTS.items():
         counts = f"{fault.trials['corelane']}, and {fault.trials['kafka']} for Kafka"
         add(fault.flag, dest=name, type=int, metavar="N", help=f"trials of {fault.label} ({counts})")
@@ -41,12 +39,11 @@ def parse_options() -> argparse.Namespace:
     add("--override", action="append", default=[], metavar="NAME=VALUE", help="a setting for all nodes")
     add("--results", type=Path, default=results, help="trials are appended to this file; logs go beside it")
     add("--report", type=Path, nargs="+", metavar="RESULTS", help="only print the tables of these files")
-    options = parser.parse_args()
-    if not options.report and options.subject != "kafka" and not options.binary.is_file():
-        parser.error(f"{options.binary} does not exist")
+    options = parser.parse_args(argv)
     if options.tick_ms is not None and not 1 <= options.tick_ms <= 1_000:
         parser.error("--tick-ms must be from 1 to 1000")
-    options.binary, options.results = options.binary.resolve(), options.results.resolve()
+    options.binary = Corelane.binary
+    options.results = options.results.resolve()
     return options
 
 
@@ -61,7 +58,7 @@ def run_series(subject: str, fault: str, count: int, options: argparse.Namespace
     directory = options.results.with_suffix(".logs") / series
     directory.mkdir(parents=True)
     setup = {
-        "series": series, "subject": subject, "build": build_of(subject, options.binary), "fault": fault,
+        "series": series, "subject": subject, "build": build_of(subject, Corelane.binary), "fault": fault,
         "partitions": options.partitions, "rate": options.rate, "overrides": options.override,
     }
     with open(options.results, "a", buffering=1) as results, ExitStack() as stack:
@@ -81,8 +78,8 @@ def run_series(subject: str, fault: str, count: int, options: argparse.Namespace
         trials.remove_records()
 
 
-def main() -> None:
-    options = parse_options()
+def main(argv: list[str]) -> None:
+    options = parse_options(argv)
     if options.report:
         print(table.report(options.report))
         return
@@ -100,7 +97,3 @@ def main() -> None:
         if options.results.exists():
             print(table.report([options.results]))
             print(f"The trials are in {options.results}.", file=sys.stderr)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,21 +1,16 @@
-#!/usr/bin/env python3
 """Measures the time from the exec of `corelane start --dev` to the first record in a consumer group.
-
-    CORELANE=target/release/corelane tests/.work/venv/bin/python bench/compare/first_record.py
 
 Each round starts a broker on a new directory in TMPDIR, and waits for its ready file. A new producer then writes one
 record to a topic that does not exist yet, and a new consumer joins a group and reads it. Both are confluent-kafka's,
 with their default timers. The exit status is 1 if a median is above the goal.
 """
 
+import argparse
 import statistics
-import sys
 import tempfile
 import time
 from contextlib import closing
 from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests"))
 
 from confluent_kafka import Consumer, Producer
 
@@ -48,7 +43,8 @@ def measure(flags: list[str], protocol: str) -> list[float]:
     return [1000 * (moment - start) for moment in (ready, written, read)]
 
 
-def main() -> int:
+def main(argv: list[str]) -> int:
+    argparse.ArgumentParser(description=__doc__).parse_args(argv)
     print(f"Milliseconds since the exec, median of {ROUNDS} rounds. The goal for the first record is {GOAL_MS}.\n")
     print("| flags | group protocol | ready | written | first record | its range |")
     print("| --- | --- | --- | --- | --- | --- |")
@@ -60,7 +56,3 @@ def main() -> int:
             print(f"| `{' '.join(['--dev', *flags])}` | {protocol} | {medians} | {min(read):.0f} to {max(read):.0f} |")
             slowest = max(slowest, statistics.median(read))
     return int(slowest > GOAL_MS)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,210 +1,179 @@
-"""The clients: librdkafka through `load`, and our own through `corelane perf`. Both fail rather than give a figure for work
-that was not done; what a broker says it holds is compared as well."""
+"""Runs a workload with `corelane perf run`, Kafka's Java client or librdkafka.
+
+The other clients are the programs in `drivers`. Each reads a job as a line of `name=value` with tabs between them, and
+answers with the Unix time at which record 0 was due and the count of duplicates. The file `output` then has a table of
+32-bit latencies in microseconds: a row for the acknowledgements and one for each group, with a column for each record.
+A missing record has -1.
+"""
 
 import json
-import re
+import math
+import os
+import secrets
+import struct
 import subprocess
-import threading
-import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
+from array import array
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
-from brokers import CLIENTS, Corelane, Life, Told
-from profiles import Profiles
+import machine
+from brokers import KAFKA_JARS, STEADY_COMPILERS, Cluster
 
-GIB = 1 << 30
-TIMEOUT_SECONDS = 1200
-SAMPLE_RECORDS = 20_000
-# For one request: 16 KiB pass through a buffer that all connections share, and so does what is less than 32 KiB behind them.
-COPIED_BYTES_MAX = 48 * 1024
-LATENCIES = ("p50", "p90", "p99", "p999", "p9999", "max")
+from harness.batch import HEADER
+from harness.connection import Connection
+from harness.paths import KAFKA
+from harness.topics import opened
+from harness.waiting import until
 
-Figures = dict[str, float]
-
-
-@dataclass
-class Sizes:
-    """How much is done. `quick` is enough to see that everything works, and no measurement."""
-
-    gib: float = 1
-    seconds: int = 10
-    warm_seconds: float = 60
-    warm_ours_seconds: float = 5
-    kill_gib: float = 2
-    cold_gib: float = 5
-    # Records a second that are read from the device, at most.
-    cold_rate: int = 300_000
-    partitions: tuple[int, ...] = (1000, 5000)
-    connections: int = 1000
-    many_producers: int = 100
-    tls_connections: int = 10_000
-    scraped_partitions: tuple[int, ...] = (1000, 10_000)
-
-    @staticmethod
-    def quick() -> "Sizes":
-        return Sizes(
-            gib=0.03, seconds=1, warm_seconds=2, warm_ours_seconds=0.5, kill_gib=0.05, cold_gib=0.1, partitions=(20, 50), connections=50,
-            many_producers=10, tls_connections=100, scraped_partitions=(20, 50),
-        )  # fmt: skip
+Json = dict[str, Any]
+BINARY = os.environ.get("CORELANE_LOAD", "corelane")
+PERCENTILES = {"p50_ms": 50, "p95_ms": 95, "p99_ms": 99, "p999_ms": 99.9, "p9999_ms": 99.99, "max_ms": 100}
+KEPT_UP_SHARE = 0.98
+LATE_US = 1_000_000
+# Java's defaults, where those of librdkafka differ.
+LIBRDKAFKA_DEFAULTS = {
+    "producer.enable.idempotence": "true", "producer.batch.size": 16384, "producer.partitioner": "murmur2_random",
+    "producer.socket.nagle.disable": "true", "consumer.socket.nagle.disable": "true", "consumer.check.crcs": "true",
+}
+LIBRDKAFKA_NAMES = {"fetch.max.wait.ms": "fetch.wait.max.ms", "max.request.size": "message.max.bytes"}
 
 
-class Loads:
-    """Runs the clients against one life and accounts for what its process used meanwhile."""
+def perf(*arguments: object, may_fail: bool = False) -> Json:
+    """The result of `corelane perf`. With `may_fail`, a result counts whatever the exit status is."""
+    command = [BINARY, "perf", *map(str, arguments), "--json"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.stdout and (may_fail or done.returncode == 0), f"{' '.join(command)}: {done.stderr.strip()[-1000:]}"
+    result: Json = json.loads(done.stdout.splitlines()[-1])
+    return result
 
-    def __init__(
-        self, life: Life, load_binary: Path, stalls_binary: Path, sizes: Sizes, wanted: str = "", counts_writes: bool = False,
-        profiles: Profiles | None = None, rounds: int = 1,
-    ):  # fmt: skip
-        self.life = life
-        self.load_binary = load_binary
-        self.stalls_binary = stalls_binary
-        self.sizes = sizes
-        self.wanted = re.compile(wanted)
-        self.counts_writes = counts_writes
-        self.profiles = profiles
-        self.rounds = rounds
-        self.topics = 0
 
-    def wants(self, row: str) -> bool:
-        """Whether a row is to be measured."""
-        return self.wanted.search(row) is not None
+def java_tls(cluster: Cluster) -> Json:
+    return {"security.protocol": "SSL", "ssl.truststore.type": "PEM", "ssl.truststore.location": cluster.authority}
 
-    def load(self, mode: str, topic: str, first: int, second: int, record_bytes: int, *settings: str) -> dict:
-        """One run of the load program; what the numbers are, its main.c says."""
-        address, authority = self.life.tls or (self.life.address, None)
-        if authority:
-            settings = (*settings, "security.protocol=ssl", f"ssl.ca.location={authority}")
-        return run_json(self.load_binary, mode, address, topic, first, second, record_bytes, *settings)
 
-    def own(self, kind: str, topic: str, *arguments: object, goes_first: bool = False) -> dict:
-        """One run of `corelane perf`; one that goes first is kept waiting by no other client, whatever they share."""
-        client = [*(["chrt", "--rr", 1] if goes_first else []), CLIENTS.get(self.life.kind, Corelane.binary)]
-        address, authority = self.life.tls or (self.life.address, None)
-        if authority:
-            settings = authority.with_name("client.properties")
-            settings.write_text(f"security.protocol=SSL\nssl.truststore.location={authority}\n")
-            arguments = ("--command-config", settings, *arguments)
-        return run_json(*client, "perf", kind, "--bootstrap-server", address, "--topic", topic, "--json", *arguments)
-
-    def fresh_topic(self, partitions: int, **configs: object) -> str:
-        self.topics += 1
-        name = f"row-{self.topics}"
-        self.life.create_topic(name, partitions, **configs)
-        return name
-
-    def measured(self, run: Callable[[], dict]) -> Figures:
-        """Figures of a run, and the broker's CPU time per GiB."""
-        told_before = self.life.told()
-        with self.profiles.taking(self.life.broker.process.pid) if self.profiles else nullcontext():
-            before = self.life.cpu_seconds()
-            done = run()
-            cpu_seconds = self.life.cpu_seconds() - before
-        moved = done.get("delivered_bytes", done["bytes"])
-        figures = {
-            "throughput": done["bytes"] / done["seconds"] / 1e6,
-            "records": done["records"] / done["seconds"],
-            "cpu": cpu_seconds / (moved / GIB),
-        }
-        if self.profiles and self.profiles.taken:
-            self.profiles.taken.cpu_seconds = figures["cpu"]
-        # With TLS every byte is copied once.
-        if not self.life.tls and (told := self.life.told()):
-            figures["copied"] = copied_bytes(told_before, told) / moved
-            if self.counts_writes:
-                figures["writes"] = (told.writes - told_before.writes) / (done["bytes"] / GIB)
-        return figures | {name: done[f"{name}_ms"] for name in LATENCIES if f"{name}_ms" in done}
-
-    @contextmanager
-    def stalls_counted(self, figures: Figures) -> Iterator[None]:
-        """Adds to the figures for how much of the time the machine itself stood still: see `stalls.c`."""
-        watcher = subprocess.Popen([str(self.stalls_binary)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        try:
-            yield
-        finally:
-            told, _ = watcher.communicate()
-        if watcher.returncode != 0:
-            raise SystemExit(f"stalls ended with status {watcher.returncode}")
-        figures["stalled"] = float(told)
-
-    def produce(self, topic: str, partitions: int, gib: float, record_bytes: int, *settings: str) -> Figures:
-        """Fills a topic through librdkafka; a sample of it is read back where that is possible."""
-        records = max(int(gib * GIB / record_bytes), 1000)
-        figures = self.measured(lambda: self.load("produce", topic, partitions, records, record_bytes, *settings))
-        self.check_count(topic, partitions, records)
-        if not self.life.is_bare:
-            text = [setting for setting in settings if setting.startswith("load.text")]
-            self.load("consume", topic, partitions, min(records, SAMPLE_RECORDS), record_bytes, "load.sample=1", *text)
-        return figures
-
-    def produce_own(self, topic: str, partitions: int, gib: float, record_bytes: int, *arguments: object) -> Figures:
-        """The same through our own client."""
-        records = max(int(gib * GIB / record_bytes), 1000)
-        shape = ("--num-records", records, "--record-size", record_bytes, "--throughput", -1)
-        figures = self.measured(lambda: self.own("producer", topic, *shape, *arguments))
-        self.check_count(topic, partitions, records)
-        if not self.life.is_bare:
-            self.own("consumer", topic, "--num-records", min(records, SAMPLE_RECORDS), "--check-values", 0)
-        return figures
-
-    def check_count(self, topic: str, partitions: int, records: int) -> None:
-        held = self.life.records_in(topic, partitions)
-        if held != records:
-            raise SystemExit(f"{self.life.kind} acknowledged {records} records and holds {held}")
-
-    def warm(self) -> None:
-        """A bit of everything until code is compiled: Kafka for as long as it takes, the others briefly."""
-        sizes = self.sizes
-        end = time.monotonic() + (sizes.warm_seconds if self.life.kind == "kafka" else sizes.warm_ours_seconds)
-        while time.monotonic() < end:
-            topic = self.fresh_topic(8)
-            records = 65_536 if sizes.gib >= 1 else 4_096
-            self.load("produce", topic, 8, records, 1024, "linger.ms=5")
-            if self.life.is_bare:
-                self.life.delete_topic(topic)
-                continue
-            self.load("consume", topic, 8, records, 1024)
-            self.load("end-to-end", self.fresh_topic(1), 2000, 1, 1024, "linger.ms=0")
-            self.load("one-by-one", self.fresh_topic(4), 4, 1, 1024, "linger.ms=0", "load.producers=4")
-            for made in range(self.topics - 2, self.topics + 1):
-                self.life.delete_topic(f"row-{made}")
+def own(cluster: Cluster, arguments: Sequence[object], tls: bool = False, may_fail: bool = False) -> Json:
+    target = ["-b", cluster.address]
+    if tls:
+        file = cluster.directory / "client.properties"
+        file.write_text("".join(f"{name}={value}\n" for name, value in java_tls(cluster).items()))
+        target = ["-b", cluster.tls_address, "--command-config", file]
+    return perf("run", *arguments, *target, "--threads", 1, may_fail=may_fail)
 
 
 @contextmanager
-def repeated(action: Callable[[], object], period_seconds: float) -> Iterator[None]:
-    """Calls `action` at a steady pace on another thread while the block runs. Its exception is raised at the end."""
-    ends = threading.Event()
+def topic(cluster: Cluster, partitions: int, settings: Json | None = None) -> Iterator[str]:
+    """A new topic with a replica on each node."""
+    name = f"compare-{secrets.token_hex(4)}"
+    configs = [{"name": key, "value": value} for key, value in (settings or {}).items()]
+    wanted = {"name": name, "num_partitions": partitions, "replication_factor": len(cluster.nodes), "configs": configs}
 
-    def run() -> None:
-        due = time.monotonic()
-        while not ends.wait(due - time.monotonic()):
-            action()
-            due += period_seconds
+    def call(api: str, version: int, **values: object) -> Any:
+        with Connection(cluster.address, timeout_seconds=120) as connection:
+            return connection.call(api, version, **values).topics[0]
 
-    with ThreadPoolExecutor(1) as pool:
-        running = pool.submit(run)
-        try:
-            yield
-        finally:
-            ends.set()
-        running.result()
+    def is_open() -> bool:
+        listed = call("Metadata", 12, topics=[{"name": name}], allow_auto_topic_creation=False).partitions
+        return sum(each.leader_id >= 0 for each in listed) == partitions and opened(cluster.nodes[0], name)
 
-
-def copied_bytes(before: Told, after: Told) -> int:
-    """How much the broker copied within its memory. Records are written and sent from where they lie; copied are small frames, of
-    large ones what comes before it is known how large they are, and less than 1 KiB of records in an answer."""
-    requests, copied = after.requests - before.requests, after.copied_bytes - before.copied_bytes
-    if copied > requests * COPIED_BYTES_MAX:
-        raise SystemExit(f"{copied:,} bytes were copied for {requests:,} requests: more than {COPIED_BYTES_MAX:,} for each")
-    return copied
+    created = call("CreateTopics", 7, topics=[wanted], timeout_ms=60_000)
+    assert created.error == 0, created
+    until("the topic has its leaders", is_open)
+    yield name
+    deleted = call("DeleteTopics", 6, topics=[{"name": name}], timeout_ms=60_000)
+    assert deleted.error == 0, deleted
 
 
-def run_json(*command: object) -> dict:
-    words = list(map(str, command))
-    done = subprocess.run(words, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
-    if done.returncode != 0:
-        raise SystemExit(f"{' '.join(words)}: {done.stderr.strip()}")
-    # The result is the last line: a load may tell its progress before.
-    return json.loads(done.stdout.strip().splitlines()[-1])
+def stored_batches(directory: Path, name: str) -> Iterator[tuple[float, int]]:
+    """The Unix time and the records of each batch in a topic's segments."""
+    for path in directory.glob(f"{name}-*/*.log"):
+        with path.open("rb") as file:
+            # A strict topic's segment may end in zeros.
+            while any(header := file.read(HEADER.size)):
+                _, length, _, _, _, _, _, first_ms, *_, records = HEADER.unpack(header)
+                yield first_ms / 1000, records
+                file.seek(struct.calcsize(">qi") + length - HEADER.size, os.SEEK_CUR)
+
+
+def percentiles(latencies_us: Sequence[int]) -> dict[str, float]:
+    """By nearest rank."""
+    ordered = sorted(latencies_us)
+    return {name: ordered[math.ceil(round(len(ordered) * p / 100, 6)) - 1] / 1000 for name, p in PERCENTILES.items()}
+
+
+def summary(table: Sequence[int], records: int, skipped: int, rate: float) -> Json:
+    """The figures of a driver's table, without the first `skipped` records."""
+    assert min(table) >= 0, f"{table.count(-1)} acknowledgements or deliveries are missing"
+    publish, *groups = (table[start + skipped : start + records] for start in range(0, len(table), records))
+    in_time = sum(skipped <= number + table[number] / 1e6 * rate < records for number in range(records))
+    return {
+        "publish": percentiles(publish),
+        "end_to_end": percentiles([latency for group in groups for latency in group]) if groups else None,
+        "published_rate": rate * in_time / len(publish),
+        "kept_up": in_time >= KEPT_UP_SHARE * len(publish) and all(row[-1] < LATE_US for row in (publish, *groups)),
+    }
+
+
+class Driver:
+    """One process serves all rounds of a row, so that Java stays warm."""
+
+    def __init__(self, client: str):
+        self.is_java = client == "java"
+        if self.is_java:
+            command = [
+                "java", "-Xms2G", "-Xmx2G", "-XX:+UseSerialGC", "-XX:+AlwaysPreTouch", STEADY_COMPILERS,
+                "-XX:-UsePerfData", f"-Dlog4j2.configurationFile={KAFKA}/log4j2.properties", "-Dkafka.log.level=ERROR",
+                "-cp", KAFKA_JARS, machine.HERE / "drivers" / "Workload.java",
+            ]
+        else:
+            command = [machine.compiled("drivers/workload", "-lrdkafka")]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.version = self._answer()
+
+    def close(self) -> None:
+        with self.process:
+            self.process.kill()
+
+    def run(self, cluster: Cluster, workload: Json, tls: bool) -> Json:
+        """Returns a trial in the form of `corelane perf run --json`."""
+        assert workload["topics"] == 1 and not workload["backlog_bytes"], "drivers take one topic and no backlog"
+        assert workload["record_bytes"] >= 4 and workload["rate"], "drivers need a rate and records of 4 bytes or more"
+        rate = workload["rate"]
+        skipped = round(rate * workload["warm_up_seconds"])
+        records = skipped + round(rate * workload["duration_seconds"])
+        output = cluster.directory / "latencies"
+        shape = ("producers", "groups", "consumers", "keys", "record_bytes", "rate")
+        with topic(cluster, workload["partitions"], workload["topic_config"]) as name:
+            job = {key: workload[key] for key in shape} | {"topic": name, "records": records, "output": output}
+            job |= self._settings(cluster, workload, tls)
+            print(*(f"{key}={value}" for key, value in job.items()), sep="\t", file=self.process.stdin, flush=True)
+            start, duplicated = map(float, self._answer().split())
+            batches = list(stored_batches(cluster.nodes[0].directory, name))
+        trial = summary(array("i", output.read_bytes()), records, skipped, rate)
+        stored = sum(count for _, count in batches)
+        assert stored == records, f"{records} records were sent, and {stored} are stored"
+        start += skipped / rate
+        counts = [count for time, count in batches if time >= start]
+        return trial | {
+            "rate": rate, "started_unix_ms": start * 1000, "seconds": workload["duration_seconds"], "lost": 0,
+            "duplicated": duplicated, "batch_records": sum(counts) / len(counts), "client": self.version,
+        }
+
+    def _answer(self) -> str:
+        assert self.process.stdout
+        line: str = self.process.stdout.readline()
+        assert line, f"the client ended with status {self.process.wait()}"
+        return line.strip()
+
+    def _settings(self, cluster: Cluster, workload: Json, tls: bool) -> Json:
+        shared = {"bootstrap.servers": cluster.tls_address if tls else cluster.address}
+        if tls and self.is_java:
+            shared |= java_tls(cluster)
+        elif tls:
+            shared |= {"security.protocol": "SSL", "ssl.ca.location": cluster.authority}
+        settings = {} if self.is_java else dict(LIBRDKAFKA_DEFAULTS)
+        for role in ("producer", "consumer"):
+            for name, value in (shared | workload[f"{role}_config"]).items():
+                settings[f"{role}.{name if self.is_java else LIBRDKAFKA_NAMES.get(name, name)}"] = value
+        return settings | {"consumer.auto.offset.reset": "earliest"}

@@ -1,8 +1,9 @@
 """The costs that many shards add: idle timers, wake-ups of owners, connections between brokers, and checkpoints.
 
-Prints the median of five rounds for each. Needs what cluster.py needs, and the machine for itself.
+Prints the median of five rounds for each.
 """
 
+import argparse
 import json
 import os
 import statistics
@@ -14,9 +15,9 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from brokers import one_record
-from published import process
+import process
 
+from harness.batch import small
 from harness.broker import Corelane, free_port
 from harness.cluster import Cluster
 from harness.links import NoLinks
@@ -119,7 +120,7 @@ def create_topic(cluster: Cluster, name: str, replicas: list[list[int]]) -> None
 
 def checkpoint_ms(session: Session) -> float:
     """DeleteRecords is answered when the checkpoints of all partitions are on the device."""
-    offset = session.produce("one", one_record()).base_offset + 1
+    offset = session.produce("one", small(b"x")).base_offset + 1
     begun = time.monotonic()
     deleted = session.call("DeleteRecords", 2, topics=[{"name": "one", "partitions": [{"index": 0, "offset": offset}]}])
     assert deleted.topics[0].partitions[0].low_watermark == offset, deleted
@@ -164,12 +165,9 @@ def in_a_cluster(cluster: Cluster) -> None:
         report("  the same: idle, cores", partial(idle_cores, pid))
 
 
-def main() -> None:
+def main(argv: list[str]) -> None:
+    argparse.ArgumentParser(description=__doc__).parse_args(argv)
     with tempfile.TemporaryDirectory(dir=WORK) as directory:
         single_broker(Path(directory))
         with three_brokers(Path(directory) / "cluster") as cluster:
             in_a_cluster(cluster)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """Measures the console with 10,000 partitions and 1,000 groups: the CPU of its history, and the time of its pages.
-
-    CORELANE=target/release/corelane tests/.work/venv/bin/python bench/compare/pages.py
 
 Two nodes hold the same data, and only one has a console. The history's cost is the difference of their CPU times while
 nobody is logged in. Before each round every partition gets records, and every group moves but stays behind.
@@ -10,17 +7,13 @@ The exit status is 1 if a median misses its goal.
 """
 
 import argparse
-import os
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests"))
 
 from console.browser import Tab, chromium
 from console.site import PASSWORD
@@ -177,19 +170,13 @@ def measure(topics: int, shards: int, seconds: int, is_cluster: bool) -> bool:
     return all(verdicts)
 
 
-def main() -> None:
+def main(argv: list[str]) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--topics", type=int, default=1_000, choices=[2, 100, 1_000, 10_000], help="default: 1000")
     parser.add_argument("--shards", type=int, default=4, help="default: 4")
     parser.add_argument("--cluster", action="store_true", help="make each node a cluster, which samples by requests")
     # A round must be longer than the pause between two samples of lag.
     parser.add_argument("--seconds", type=int, default=120, help="length of a round of the history (default: 120)")
-    options = parser.parse_args()
-    if "CORELANE" not in os.environ:
-        parser.error("set CORELANE to the program to measure, such as target/release/corelane")
+    options = parser.parse_args(argv)
     if not measure(options.topics, options.shards, options.seconds, options.cluster):
         raise SystemExit("a goal is missed")
-
-
-if __name__ == "__main__":
-    main()

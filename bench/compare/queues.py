@@ -1,7 +1,6 @@
 """Ten share consumers on one partition, on Corelane and on Apache Kafka 4.4.0: records a second, and CPU for each.
 
-Needs the Python of tests/.work/venv, and the machine for itself. CORELANE names another program than the release
-build. docs/benchmarks/README.md describes the method.
+docs/benchmarks/README.md describes the method.
 """
 
 import argparse
@@ -19,10 +18,9 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from brokers import REPOSITORY
-from compare import commit, machine
-from published.process import await_quiet, serving_cpu_seconds
-from published.session import STEADY_COMPILERS
+from brokers import STEADY_COMPILERS
+from machine import commit, machine
+from process import await_quiet, serving_cpu_seconds
 
 from harness.batch import Batch
 from harness.broker import Broker, Corelane, NewestKafka
@@ -201,16 +199,16 @@ def table(title: str, rounds: dict[str, list[Figures]]) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
-def parse_options() -> argparse.Namespace:
+def parse_options(argv: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     add = parser.add_argument
-    results = REPOSITORY / "tests" / ".work" / "reports" / f"{datetime.now():%F-%H%M%S}-queues.json"
+    results = WORK / "reports" / f"{datetime.now():%F-%H%M%S}-queues.json"
     add("--rounds", type=int, default=5, help="medians are taken over them")
     add("--seconds", type=float, default=1.5, help="of one measurement")
     add("--warm-up", type=float, default=45, help="seconds that Kafka serves each load before its rounds")
     add("--shards", type=int, nargs="*", default=[1, 4, 16], help="one Corelane runs for each number")
     add("--results", type=Path, default=results, help="the file for the figures of every round")
-    options = parser.parse_args()
+    options = parser.parse_args(argv)
     if min(options.rounds, options.seconds, *options.shards) <= 0:
         parser.error("--rounds, --seconds and --shards must be above 0")
     if options.shards and not Corelane.binary.exists():
@@ -218,8 +216,8 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
-def main() -> None:
-    options = parse_options()
+def main(argv: list[str]) -> None:
+    options = parse_options(argv)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.environ["KAFKA_JAVA_OPTIONS"] = STEADY_COMPILERS
     with ExitStack() as stack:
@@ -235,7 +233,3 @@ def main() -> None:
     options.results.write_text(json.dumps({"commit": commit(), "machine": machine(), "rounds": results}, indent=1))
     print(f"\nCommit {commit()}. {machine()}. Medians of {options.rounds} rounds; all are in {options.results}.\n")
     print("\n".join(table(name, rounds) for name, rounds in results.items()))
-
-
-if __name__ == "__main__":
-    main()

@@ -1,44 +1,55 @@
-"""What was measured: every figure of every round, and medians over rounds."""
+"""The rounds of a run: their order, their file, and their table of medians."""
 
+import argparse
+import hashlib
+import itertools
 import json
 import statistics
+import sys
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any, Self, TypeVar
 
-# Name, unit, whether less is better, in the order in which they are shown.
-METRICS = {
-    "throughput": ("MB/s", False),
-    "records": ("records/s", False),
-    "cpu": ("broker CPU s/GiB", True),
-    "copied": ("bytes copied in memory for each moved", True),
-    "writes": ("writes into logs, 1/GiB", True),
-    "flushes": ("flushes of the device for each record", True),
-    "p50": ("p50, ms", True),
-    "p90": ("p90, ms", True),
-    "p99": ("p99, ms", True),
-    "p999": ("p99.9, ms", True),
-    "p9999": ("p99.99, ms", True),
-    "max": ("max, ms", True),
-    "old": ("old records read, MB/s", False),
-    "stalled": ("of the time the machine itself stood still, %", True),
-    "stolen": ("of the time the host took, %", True),
-    "tries": ("tries of a round", True),
-    "memory": ("VmHWM, MB", True),
-    "idle_cpu": ("broker CPU ms/s", True),
-    "open": ("connections still open at the end", False),
-    "scrape": ("one scrape, ms", True),
-    "page": ("one scrape, MB", True),
-    "start": ("ms", True),
-}
+import brokers
+import machine
+
+from harness.paths import WORK
+
+T = TypeVar("T")
+Figures = dict[str, float]
+ROUNDS = 5
 
 
-@dataclass
-class Measurement:
-    suite: str
-    row: str
-    kind: str
-    round: int
-    figures: dict[str, float]
+def new_parser(
+    name: str, description: str | None, has_rounds: bool = True, subjects: tuple[str, ...] = ("corelane", "kafka")
+) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    brokers.add_subject_option(parser, subjects)
+    parser.add_argument("--results", type=Path, default=WORK / "reports" / f"{datetime.now():%F-%H%M%S}-{name}",
+                        help="the folder for the report and the raw figures (default: below tests/.work/reports)")
+    if has_rounds:
+        parser.add_argument("--rounds", type=brokers.positive, default=ROUNDS, help="default: %(default)s")
+    return parser
+
+
+def turns(subjects: Sequence[T], rounds: int) -> Iterator[T]:
+    """Each round begins with another subject, because the first one finds a rested device."""
+    for first in range(rounds):
+        yield from (subjects[(first + index) % len(subjects)] for index in range(len(subjects)))
+
+
+def number(value: float) -> str:
+    """Three significant digits."""
+    return f"{float(f'{value:.3g}'):,.10g}"
+
+
+def markdown(rows: Sequence[Sequence[str]]) -> str:
+    head, *body = rows
+    ruler = ["---", *["---:"] * (len(head) - 1)]
+    return "\n".join(f"| {' | '.join([*row, *[''] * (len(head) - len(row))])} |" for row in (head, ruler, *body))
 
 
 @dataclass
@@ -46,55 +57,68 @@ class Results:
     date: str
     commit: str
     machine: str
-    settings: dict[str, object]
-    # Builds or settings of ours that are compared with each other; the first is what the others are held against.
-    variants: list[str] = field(default_factory=list)
-    configurations: dict[str, str] = field(default_factory=dict)
-    limits: list[dict[str, float]] = field(default_factory=list)
-    measurements: list[Measurement] = field(default_factory=list)
+    method: dict[str, Any]
+    subjects: dict[str, dict[str, Any]]
+    # By row, figure and subject.
+    rounds: dict[str, dict[str, dict[str, list[float]]]] = field(default_factory=dict)
+    # By row, with an entry for each round concerned.
+    notes: dict[str, list[str]] = field(default_factory=dict)
+    failures: list[str] = field(default_factory=list)
 
-    def save(self, path: Path) -> None:
-        path.write_text(json.dumps(asdict(self), indent=1) + "\n")
+    @classmethod
+    def begin(cls, options: argparse.Namespace) -> Self:
+        subjects = {}
+        for each in brokers.subjects(options):
+            program = hashlib.sha256(each.binary.read_bytes()).hexdigest() if each.binary else "kafka"
+            subjects[each.name] = {"program": program, "shards": each.shards, "settings": each.settings}
+        method = {name: value for name, value in vars(options).items() if isinstance(value, int | float | str)}
+        options.results.mkdir(parents=True, exist_ok=True)
+        return cls(f"{datetime.now(UTC):%F}", machine.commit(), machine.machine(), method, subjects)
 
-    @staticmethod
-    def load(paths: list[Path]) -> "Results":
-        """One or more files as one: a matrix may be measured in parts, which then share no round but have medians of their
-        own. Commit, machine and settings have to be the same in all."""
-        parts = [json.loads(path.read_text()) for path in paths]
-        whole = parts[0]
-        for path, part in zip(paths[1:], parts[1:]):
-            for same in ("commit", "machine", "settings", "variants"):
-                if part[same] != whole[same]:
-                    raise SystemExit(f"{path}: {same} is {part[same]}, not {whole[same]}")
-            whole["limits"] += part["limits"]
-            whole["measurements"] += part["measurements"]
-            whole["configurations"] |= part["configurations"]
-        whole["measurements"] = [Measurement(**each) for each in whole["measurements"]]
-        return Results(**whole)
+    @classmethod
+    def read(cls, folder: Path) -> Self:
+        return cls(**json.loads((folder / "results.json").read_text()))
 
-    def values(self, suite: str, row: str, kind: str, metric: str) -> list[float]:
-        found = [each for each in self.measurements if (each.suite, each.row, each.kind) == (suite, row, kind)]
-        return [each.figures[metric] for each in found if metric in each.figures]
+    def add(self, row: str, subject: str, figures: Figures, notes: Sequence[str] = ()) -> None:
+        for name, value in figures.items():
+            self.rounds.setdefault(row, {}).setdefault(name, {}).setdefault(subject, []).append(float(f"{value:.5g}"))
+        self.notes.setdefault(row, []).extend(f"{subject}: {note}" for note in notes)
+        shown = [f"{name} {number(value)}" for name, value in figures.items()]
+        print(f"{row}, {subject}: {'; '.join([*shown, *notes])}", file=sys.stderr)
 
-    def median(self, suite: str, row: str, kind: str, metric: str) -> float | None:
-        values = self.values(suite, row, kind, metric)
-        return statistics.median(values) if values else None
+    def median(self, row: str, figure: str, subject: str) -> float:
+        return statistics.median(self.rounds[row][figure][subject])
 
-    def rows(self, suite: str) -> list[str]:
-        return list(dict.fromkeys(each.row for each in self.measurements if each.suite == suite))
+    def table(self, figures: Sequence[str] | None = None) -> str:
+        """Medians with their ranges, and the ratio of each subject to every later one."""
+        pairs = list(itertools.combinations(self.subjects, 2))
+        lines = [["figure", *self.subjects, *(f"{first} / {second}" for first, second in pairs)]]
+        for row, measured in self.rounds.items():
+            lines.append([f"**{row}**"])
+            for figure, values in measured.items():
+                if figures is None or figure in figures:
+                    medians = {name: statistics.median(each) for name, each in values.items()}
+                    ratios = [number(medians[a] / medians[b]) if a in medians and medians.get(b) else ""
+                              for a, b in pairs]
+                    lines.append([figure, *(spread(values.get(name, [])) for name in self.subjects), *ratios])
+        notes = [f"- `{row}`, {note} ({count} of {self.method['rounds']} rounds)."
+                 for row, each in self.notes.items() for note, count in sorted(Counter(each).items())]
+        notes += [f"- **Failed:** {failure}" for failure in self.failures]
+        origin = f"Measured on {self.date} at commit {self.commit}, on {self.machine}."
+        return "\n\n".join((origin, markdown(lines), "\n".join(notes))).strip()
 
-    def suites(self) -> list[str]:
-        return list(dict.fromkeys(each.suite for each in self.measurements))
+    def save(self, folder: Path) -> None:
+        (folder / "results.json").write_text(json.dumps(asdict(self), indent=1, ensure_ascii=False) + "\n")
 
-    def kinds(self) -> list[str]:
-        return list(dict.fromkeys(each.kind for each in self.measurements))
+    def finish(self, folder: Path) -> int:
+        """Writes and prints the report, and returns the exit status."""
+        self.save(folder)
+        (folder / "report.md").write_text(self.table() + "\n")
+        print(f"{self.table()}\n\nThe results are in {folder}.")
+        return int(bool(self.failures))
 
-    def our_kinds(self) -> list[str]:
-        return [kind for kind in self.kinds() if kind.startswith("corelane")]
 
-    def rounds(self) -> int:
-        return max((each.round for each in self.measurements), default=0)
-
-    def median_limits(self) -> dict[str, float]:
-        names = self.limits[0] if self.limits else {}
-        return {name: statistics.median(each[name] for each in self.limits) for name in names}
+def spread(values: list[float]) -> str:
+    if len(values) < 2:
+        return "".join(map(number, values))
+    return f"{number(statistics.median(values))} ({number(min(values))} to {number(max(values))})"

@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """Measures the p99 of one shard, alone and while somebody searches a large topic in the console.
-
-    CORELANE=target/release/corelane bench/compare/search.py
 
 The figure is the time from producer to consumer at 2,000 records a second. The search sends the requests of the
 console's page, newest first, for a text that no record has. It goes on from round to round, and reads from the device.
@@ -15,7 +12,6 @@ import os
 import secrets
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -25,9 +21,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests"))
-
-from memory import forget
+from machine import forget
 
 from harness.broker import Corelane, free_port
 from harness.paths import WORK
@@ -114,16 +108,14 @@ def compare(broker: Corelane, search: Search, seconds: int) -> bool:
     return statistics.median(beside) <= max(alone)
 
 
-def main() -> None:
+def main(argv: list[str]) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--gib", type=float, default=10, help="size of the searched topic (default: 10)")
     parser.add_argument("--seconds", type=int, default=6, help="length of each measurement (default: 6)")
     parser.add_argument("--batch-bytes", type=int, default=16_384, help="the topic's batch.size (default: 16384)")
     parser.add_argument("--search-mib", type=int, help="MiB that the console may read per second (default: its own)")
     parser.add_argument("--directory", type=Path, default=WORK, help="place for the data, on a real device")
-    options = parser.parse_args()
-    if "CORELANE" not in os.environ:
-        parser.error("set CORELANE to the program to measure, such as target/release/corelane")
+    options = parser.parse_args(argv)
     address, password = f"127.0.0.1:{free_port()}", secrets.token_hex(12)
     settings: dict[str, object] = {"corelane.console.address": address, "corelane.console.password": password}
     if options.search_mib is not None:
@@ -147,7 +139,3 @@ def main() -> None:
             broker.end()
     if not is_within:
         raise SystemExit("the search raises the p99 above the spread of the rounds alone")
-
-
-if __name__ == "__main__":
-    main()

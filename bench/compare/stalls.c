@@ -1,9 +1,10 @@
-// Tells how long the machine itself stood still while something was measured: a virtual machine's host had taken its cores.
+// Tells when the machine itself stood still while something was measured: a virtual machine's host had taken its cores.
 //
 // One thread on each core, which goes before everything else there, wakes every 2 ms and looks at the clock. The kernel keeps
 // it waiting for a millisecond or two at times; what is 5 ms late or more was kept by nobody inside.
 //
-// Runs until its standard input ends, and prints the share of the time, in percent. Needs root or an `rtprio`.
+// Runs until its standard input ends, and prints the core, start and end of each stall, in Unix time.
+// Needs root or an `rtprio`.
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -20,7 +21,7 @@ enum { PERIOD_NS = 2000000, STALL_NS = 5000000, SECOND_NS = 1000000000 };
 
 struct core {
     pthread_t thread;
-    long long watched_ns, stalled_ns;
+    int number;
 };
 
 static atomic_int is_over;
@@ -30,25 +31,27 @@ static void fail(const char *what, int error) {
     exit(1);
 }
 
-static long long now_ns(void) {
+static long long now_ns(clockid_t clock) {
     struct timespec time;
-    clock_gettime(CLOCK_MONOTONIC, &time);
+    clock_gettime(clock, &time);
     return (long long)time.tv_sec * SECOND_NS + time.tv_nsec;
 }
 
 static void *watch(void *argument) {
     struct core *core = argument;
-    long long begun = now_ns(), due = begun;
+    long long due = now_ns(CLOCK_MONOTONIC);
     while (!is_over) {
         due += PERIOD_NS;
         struct timespec at = {.tv_sec = due / SECOND_NS, .tv_nsec = due % SECOND_NS};
         int error = clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL);
         if (error) fail("clock_nanosleep", error);
-        long long now = now_ns(), late = now - due;
-        if (late >= STALL_NS) core->stalled_ns += late;
+        long long now = now_ns(CLOCK_MONOTONIC), late = now - due;
+        if (late >= STALL_NS) {
+            long long end = now_ns(CLOCK_REALTIME);
+            printf("%d %.6f %.6f\n", core->number, (end - late) / 1e9, end / 1e9);
+        }
         if (late >= PERIOD_NS) due = now;
     }
-    core->watched_ns = now_ns() - begun;
     return NULL;
 }
 
@@ -60,6 +63,7 @@ int main(void) {
     for (int number = 0; number < CPU_SETSIZE; number++) {
         if (!CPU_ISSET(number, &allowed)) continue;
         struct core *core = &cores[count++];
+        core->number = number;
         pthread_attr_t attributes;
         cpu_set_t only;
         CPU_ZERO(&only);
@@ -74,12 +78,6 @@ int main(void) {
     }
     for (char byte; read(0, &byte, 1) > 0;) {}
     is_over = 1;
-    long long watched_ns = 0, stalled_ns = 0;
-    for (struct core *core = cores; core < cores + count; core++) {
-        pthread_join(core->thread, NULL);
-        watched_ns += core->watched_ns;
-        stalled_ns += core->stalled_ns;
-    }
-    printf("%.3f\n", 100.0 * (double)stalled_ns / (double)watched_ns);
+    for (struct core *core = cores; core < cores + count; core++) pthread_join(core->thread, NULL);
     return 0;
 }

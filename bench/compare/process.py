@@ -32,18 +32,18 @@ def threads_named(pid: int, *prefixes: str) -> list[Path]:
     return threads
 
 
+def compilers(pid: int) -> list[Path]:
+    return threads_named(pid, "C1 Compiler", "C2 Compiler")
+
+
+def thread_seconds(threads: list[Path]) -> float:
+    return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
+
+
 def serving_cpu_seconds(pid: int) -> float:
     """CPU time without that of Java's compilers. A broker that has run for hours would not spend theirs."""
-    seconds = cpu_seconds(pid)
-    if Path(f"/proc/{pid}/comm").read_text() != "java\n":
-        return seconds
-    compilers = threads_named(pid, "C1 Compiler", "C2 Compiler")
-    return seconds - sum(int((thread / "schedstat").read_text().split()[0]) for thread in compilers) / 1e9
-
-
-def wake_ups(threads: list[Path]) -> int:
-    """A thread wakes once for each time that it went to sleep, whether a timer or a message wakes it."""
-    return sum(status(thread / "status", "voluntary_ctxt_switches") for thread in threads)
+    compiling = thread_seconds(compilers(pid))
+    return cpu_seconds(pid) - compiling
 
 
 def await_quiet(pids: list[int], seconds_max: float) -> None:

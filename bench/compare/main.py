@@ -1,0 +1,74 @@
+"""Compares Corelane with Apache Kafka, or with other builds and settings of itself. It needs a quiet machine."""
+
+import argparse
+import importlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from harness.paths import REPOSITORY
+
+# Each is a module with a function `main(argv)`.
+COMMANDS = {
+    "workloads": "CPU, memory, latency and capacity on the workloads of `corelane perf run` (the default)",
+    "cost": "the CPU for identical requests",
+    "soak": "30 minutes of `keys`, while segments roll and retention deletes",
+    "publish": "writes the results of `workloads` into the README and docs/benchmarks",
+    "start": "the time of a start, and of a recovery after kill -9",
+    "cold": "latency beside a reader of old records",
+    "scrapes": "the cost of scraping the metrics",
+    "groups": "rebalances of many consumer groups",
+    "queues": "share groups",
+    "failover": "the wait of clients when a node is lost",
+    "controller": "creating topics and failing over partitions",
+    "overheads": "the costs of many shards",
+    "first-record": "the time from `corelane start --dev` to the first record",
+    "pages": "the console's pages and history",
+    "search": "latency during a search in the console",
+}
+
+
+def program(text: str) -> Path:
+    path = Path(text).absolute()
+    if not shutil.which(path):
+        raise argparse.ArgumentTypeError(f"there is no program {text}")
+    return path
+
+
+def main(argv: list[str]) -> int:
+    parser = argparse.ArgumentParser(
+        usage="bench/compare/run [COMMAND] [OPTION]...", description=__doc__, add_help=False, allow_abbrev=False,
+        epilog="commands, each with its own --help:\n" + "\n".join(f"  {n:14}{text}" for n, text in COMMANDS.items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("--binary", type=program, help="Corelane's program (default: that of --load-binary)")
+    parser.add_argument("--load-binary", type=program,
+                        help="the program for `corelane perf` (default: that of --binary); with neither, one is built")
+    options, rest = parser.parse_known_args(argv)
+    if rest in (["-h"], ["--help"]):
+        parser.print_help()
+        return 0
+    command = rest.pop(0) if rest and rest[0] in COMMANDS else "workloads"
+    binary = options.binary or options.load_binary
+    if not binary:
+        binary = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / "corelane"
+        if command != "publish" and not {"-h", "--help", "--list", "--report"}.intersection(rest):
+            # Profilers name inlined functions only where there are line tables.
+            os.environ["CARGO_PROFILE_RELEASE_DEBUG"] = "line-tables-only"
+            subprocess.run(["cargo", "build", "--release", "--package", "corelane"], cwd=REPOSITORY, check=True)
+    # Modules read these when they are imported.
+    os.environ["CORELANE"] = str(binary)
+    os.environ["CORELANE_LOAD"] = str(options.load_binary or binary)
+    sys.argv[0] = f"run {command}"
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        return importlib.import_module(command.replace("-", "_")).main(rest) or 0
+    except KeyboardInterrupt:
+        return 130
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,95 @@
+"""Writes the results of a whole run of `workloads` into the README and docs/benchmarks."""
+
+import argparse
+import math
+import re
+from pathlib import Path
+
+from results import Results, markdown, number
+from workloads import CAPACITY, CPU, CURVE, DRAIN, HEADLINES, LOWER_BOUND, MEMORY, METHOD, P50, P99, ROWS
+
+from harness.paths import REPOSITORY
+
+FOLDER = "docs/benchmarks"
+SUBJECTS = {"corelane": ("Corelane", "#2c6fb0"), "kafka": ("Apache Kafka", "#b0552c")}
+
+
+def objections(results: Results) -> list[str]:
+    found = [*results.failures, *(f"{row} is not measured" for row in ROWS if row not in results.rounds)]
+    found += [f"{name} is not {value}" for name, value in METHOD.items() if results.method.get(name) != value]
+    if list(results.subjects) != list(SUBJECTS):
+        found.append("the subjects are not corelane and kafka")
+    if not re.fullmatch("[0-9a-f]+", results.commit):
+        found.append(f"{results.commit} is no commit; --commit names that of the binary")
+    return found
+
+
+def headlines(results: Results) -> str:
+    def capacity(row: str, subject: str) -> str:
+        is_bound = f"{subject}: {LOWER_BOUND}" in results.notes[row]
+        return f"{'at least ' if is_bound else ''}{number(results.median(row, CAPACITY, subject))}"
+
+    rows = [[f"records/s on one core, with `{results.method['slo']}`", *(name for name, _ in SUBJECTS.values())]]
+    rows += [[row.replace(",", ", "), *(capacity(f"{row},capacity", each) for each in SUBJECTS)] for row in HEADLINES]
+    return f"{markdown(rows)}\n\n![Latency from producer to consumer, against the rate]({FOLDER}/latency.svg)"
+
+
+def chart(results: Results) -> str:
+    """Latency on a logarithmic scale, against the rate."""
+    powers = {each: [math.log10(results.median(row, P99, each)) for row in CURVE.values()] for each in SUBJECTS}
+    lowest = math.floor(min(map(min, powers.values())))
+    highest = math.floor(max(map(max, powers.values()))) + 1
+    columns = [70 + 530 * rate // max(CURVE) for rate in CURVE]
+
+    def y(power: float) -> int:
+        return round(328 - (power - lowest) / (highest - lowest) * 268)
+
+    parts = [
+        '<svg xmlns="http://www.w3.org/2000/svg" width="640" height="360" font-family="sans-serif" font-size="12">',
+        '<rect width="640" height="360" fill="#ffffff"/>',
+        '<text x="10" y="20" font-size="15">Records with keys on one core: p99 from producer to consumer</text>',
+    ]
+    for power in range(lowest, highest + 1):
+        parts.append(f'<path d="M70 {y(power)}H620" stroke="#dddddd"/>')
+        parts.append(f'<text x="64" y="{y(power) + 4}" text-anchor="end">{number(10**power)} ms</text>')
+    for x, rate in zip(columns, CURVE, strict=True):
+        parts.append(f'<text x="{x}" y="350" text-anchor="middle">{rate:,}/s</text>')
+    for index, (subject, (name, colour)) in enumerate(SUBJECTS.items()):
+        points = " ".join(f"{x},{y(power)}" for x, power in zip(columns, powers[subject], strict=True))
+        parts.append(f'<polyline points="{points}" fill="none" stroke="{colour}" stroke-width="2"/>')
+        parts.append(f'<text x="{10 + 80 * index}" y="42" fill="{colour}">{name}</text>')
+    return "\n".join([*parts, "</svg>\n"])
+
+
+def filled(page: Path, name: str, part: str) -> str:
+    before, mark, rest = page.read_text().partition(f"<!-- generated: {name} -->\n")
+    _, end, after = rest.partition("<!-- end -->")
+    if not end:
+        raise SystemExit(f"{page} has no generated part '{name}'")
+    return f"{before}{mark}{part}\n{end}{after}"
+
+
+def publish(results: Results, repository: Path) -> None:
+    if found := objections(results):
+        raise SystemExit("\n".join(["these results cannot be published:", *found]))
+    folder = repository / FOLDER
+    table = results.table((CAPACITY, "records/s", CPU, MEMORY, P50, P99, DRAIN))
+    texts = {
+        repository / "README.md": filled(repository / "README.md", "headlines", headlines(results)),
+        folder / "README.md": filled(folder / "README.md", "figures", table),
+        folder / "latency.svg": chart(results),
+    }
+    for path, text in texts.items():
+        path.write_text(text)
+    results.save(folder)
+
+
+def main(argv: list[str]) -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path, help="the results of the run")
+    parser.add_argument("--commit", help="of the measured binary (default: that of the checkout during the run)")
+    options = parser.parse_args(argv)
+    results = Results.read(options.folder)
+    results.commit = options.commit or results.commit
+    publish(results, REPOSITORY)
+    print("Check that the text around the tables describes this run.")
