@@ -31,6 +31,8 @@ pub(crate) struct OutgoingBatch {
     /// Its share of the producer's buffer memory.
     pub(crate) reserved_bytes: usize,
     created: Monotonic,
+    /// It has reached the batch size, so it does not linger.
+    is_full: bool,
     /// The end of the retry backoff.
     not_before: Monotonic,
     /// The batch was sent, and no response has ruled out that the broker stored it.
@@ -55,6 +57,7 @@ impl OutgoingBatch {
             records: Vec::new(),
             reserved_bytes: 0,
             created: now,
+            is_full: false,
             not_before: now,
             may_be_stored: false,
         }
@@ -119,12 +122,17 @@ impl BatchQueue {
                 builder.append(record.timestamp, record.key, record.value, record.headers);
             }
             batch.records.push(id);
+            batch.is_full = batch.size_bytes() >= batch_bytes_max;
             batch.reserved_bytes += size_bytes_max(record);
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.in_flight.is_empty() && self.failed.is_empty()
+    }
+
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     pub(crate) fn in_flight(&self) -> usize {
@@ -140,7 +148,7 @@ impl BatchQueue {
     /// if the queue is empty or failed batches must go first.
     pub(crate) fn ready_at(&self, linger_ms: u64) -> Option<Monotonic> {
         let first = self.waiting.front().filter(|_| self.failed.is_empty())?;
-        let is_complete = self.waiting.len() > 1 || matches!(first.content, Content::Sealed(_));
+        let is_complete = self.waiting.len() > 1 || first.is_full || matches!(first.content, Content::Sealed(_));
         Some(if is_complete { first.not_before } else { first.not_before.max(first.created.plus_ms(linger_ms)) })
     }
 

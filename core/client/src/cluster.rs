@@ -76,6 +76,7 @@ enum LinkState {
 #[derive(Debug)]
 struct Link {
     address: Address,
+    is_for_coordinator: bool,
     state: LinkState,
     connection: Connection,
 }
@@ -185,7 +186,7 @@ impl Client {
 
     fn route(&mut self, now: Monotonic, outgoing: Outgoing) {
         let address = match outgoing.target {
-            Target::Node(node) => match self.cluster.brokers.get(&node) {
+            Target::Node(node) | Target::Coordinator(node) => match self.cluster.brokers.get(&node) {
                 Some(address) => address.clone(),
                 None => return self.answers.push_back((outgoing.id, Err(RequestError::UnknownNode(node)))),
             },
@@ -196,9 +197,11 @@ impl Client {
             Target::Any => self.any_address(),
         };
         let handshake_ms = self.handshake_timeout_ms(now, &outgoing);
-        let link = match self.links.iter_mut().find(|(_, link)| link.address == address) {
-            Some((_, link)) => link,
-            None => self.plan_link(now, address, handshake_ms),
+        let is_for_coordinator = matches!(outgoing.target, Target::Coordinator(_));
+        let fits = |link: &&mut Link| link.address == address && link.is_for_coordinator == is_for_coordinator;
+        let link = match self.links.values_mut().find(fits) {
+            Some(link) => link,
+            None => self.plan_link(now, address, is_for_coordinator, handshake_ms),
         };
         link.connection.send(now, outgoing);
         self.collect();
@@ -227,7 +230,13 @@ impl Client {
         }
     }
 
-    fn plan_link(&mut self, now: Monotonic, address: Address, handshake_ms: u64) -> &mut Link {
+    fn plan_link(
+        &mut self,
+        now: Monotonic,
+        address: Address,
+        is_for_coordinator: bool,
+        handshake_ms: u64,
+    ) -> &mut Link {
         let at = match self.failed_at.get(&address) {
             Some(failed) => failed.plus_ms(self.config.retry_backoff_ms).max(now),
             None => now,
@@ -239,7 +248,7 @@ impl Client {
         let credentials = self.config.credentials.clone();
         let identity = credentials.map(|credentials| Identity { credentials, nonces: Nonces::new(self.nonces.draw()) });
         let connection = Connection::new(client_id, self.config.software_version, identity, deadline);
-        self.links.entry(id).or_insert(Link { address, state: LinkState::Planned(at), connection })
+        self.links.entry(id).or_insert(Link { address, is_for_coordinator, state: LinkState::Planned(at), connection })
     }
 
     /// Moves the events of all connections into the queue of responses.

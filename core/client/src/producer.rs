@@ -16,6 +16,7 @@ use super::request::{RequestError, RequestId, Target};
 use super::shared_name::SharedName;
 use super::transactions::{Learned, TransactionOptions, Transactions};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex, Uuid};
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelane_core::protocol::messages::produce_response::PartitionProduceResponse;
 use corelane_core::protocol::messages::{InitProducerIdRequest, ProduceRequest};
@@ -76,6 +77,8 @@ impl Sending {
 #[derive(Debug)]
 struct Destination {
     sticky: StickyPartition,
+    /// Bytes that the sticky partition has got since it was chosen.
+    sticky_bytes: usize,
     /// The partition of the latest record. Reusing this key avoids a clone of the name for each record: the atomic
     /// reference count would stall the CPU until the previous record is written to memory.
     latest: PartitionKey,
@@ -188,10 +191,14 @@ impl Producer {
             None => {
                 let name = SharedName::from(topic);
                 let latest = (name.clone(), PartitionIndex(0));
-                self.topics.entry(name).or_insert(Destination { sticky: StickyPartition::default(), latest })
+                self.topics.entry(name).or_insert(Destination {
+                    sticky: StickyPartition::default(),
+                    sticky_bytes: 0,
+                    latest,
+                })
             }
         };
-        let Destination { sticky, latest } = destination;
+        let Destination { sticky, sticky_bytes, latest } = destination;
         latest.1 = match (partition, record.key) {
             (Some(partition), _) if metadata.partition(partition).is_none() => {
                 return Err(AppendError::NoSuchPartition { count });
@@ -200,10 +207,16 @@ impl Producer {
             (None, Some(key)) => partition_of_key(key, count),
             (None, None) => sticky.choose(count, random),
         };
-        let is_full = |queue: &BatchQueue| !queue.has_capacity(self.options.batch_bytes_max, record);
-        if partition.is_none() && record.key.is_none() && self.queues.get(latest).is_some_and(is_full) {
-            sticky.batch_is_full();
-            latest.1 = sticky.choose(count, random);
+        if partition.is_none() && record.key.is_none() {
+            // A slow producer fills no batch, and must still reach all partitions (KIP-794).
+            let has_had_share = *sticky_bytes >= self.options.batch_bytes_max;
+            let open = self.queues.get(latest).filter(|queue| queue.has_waiting());
+            if open.map_or(has_had_share, |queue| !queue.has_capacity(self.options.batch_bytes_max, record)) {
+                sticky.batch_is_full();
+                *sticky_bytes = 0;
+                latest.1 = sticky.choose(count, random);
+            }
+            *sticky_bytes += size_bytes;
         }
         let queue = match self.queues.get_mut(latest) {
             Some(queue) => queue,
@@ -361,26 +374,24 @@ impl Producer {
         }
     }
 
-    /// Sends the first batches of all partitions that `node` leads, as far as they fit one request.
+    /// Sends the first batches of all partitions that `node` leads, as far as they fit one request. As in the Java
+    /// client, batches that still linger go along with the one that is due.
     fn send_to(&mut self, now: Monotonic, client: &mut Client, node: NodeId, sending: Sending) {
         let (linger_ms, in_flight_max) = (self.linger_ms(), self.partition_in_flight_max());
         let mut topics: Vec<TopicProduceData> = Vec::new();
         let mut partitions: Vec<PartitionKey> = Vec::new();
         let mut unfit: Vec<(PartitionKey, OutgoingBatch)> = Vec::new();
-        let mut left_bytes = self.options.request_bytes_max;
         let mut has_ids = true;
-        for (key, queue) in &mut self.queues {
-            let is_ready = queue.ready_at(linger_ms).is_some_and(|at| at <= now) && queue.in_flight() < in_flight_max;
-            let may_send = self.transactions.as_ref().is_none_or(|transactions| transactions.may_send(key));
-            if !is_ready || !may_send || !sending.admits(queue) || client.cluster().leader(&key.0, key.1) != Some(node)
-            {
-                continue;
-            }
-            if !queue.may_go_to(node) || (!partitions.is_empty() && queue.first_size_bytes() > left_bytes) {
-                continue;
-            }
+        let sendable = self.queues.iter_mut().filter(|(key, queue)| {
+            queue.ready_at(0).is_some_and(|at| at <= now)
+                && queue.in_flight() < in_flight_max
+                && self.transactions.as_ref().is_none_or(|transactions| transactions.may_send(key))
+                && sending.admits(queue)
+                && queue.may_go_to(node)
+                && client.cluster().leader(&key.0, key.1) == Some(node)
+        });
+        for (key, queue) in oldest_that_fit(sendable.collect(), self.options.request_bytes_max, linger_ms) {
             queue.sent_to = Some(node);
-            left_bytes = left_bytes.saturating_sub(queue.first_size_bytes());
             let batch = match queue.take(sending.identity(), self.transactions.is_some()) {
                 Some(Ok(batch)) => batch,
                 Some(Err((batch, _))) => {
@@ -655,4 +666,22 @@ impl Producer {
         let topic = topic.into_text();
         self.deliveries.push_back(Delivery { topic, partition, records: batch.records, result });
     }
+}
+
+type Queues<'a> = Vec<(&'a PartitionKey, &'a mut BatchQueue)>;
+
+/// Selects the queues for one request, and keeps their order. The oldest batches win, so that no partition starves.
+fn oldest_that_fit(mut queues: Queues<'_>, bytes_max: usize, linger_ms: u64) -> Queues<'_> {
+    if queues.iter().map(|(_, queue)| queue.first_size_bytes()).sum::<usize>() > bytes_max {
+        queues.compact_sort_by(|a, b| a.1.ready_at(linger_ms).cmp(&b.1.ready_at(linger_ms)));
+        let mut bytes = 0;
+        let fitting = queues.iter().take_while(|(_, queue)| {
+            bytes += queue.first_size_bytes();
+            bytes <= bytes_max
+        });
+        let count = fitting.count().max(1);
+        queues.truncate(count);
+        queues.compact_sort_by(|a, b| a.0.cmp(b.0));
+    }
+    queues
 }

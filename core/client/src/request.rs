@@ -18,6 +18,9 @@ pub enum Target {
     /// The controller, if it is known. Any broker forwards such requests.
     Controller,
     Node(NodeId),
+    /// That broker, on a second connection. A broker answers in order, so a fetch that waits for records would hold up
+    /// commits and heartbeats, and a commit the next fetch.
+    Coordinator(NodeId),
 }
 
 /// Why a request failed.

@@ -35,7 +35,7 @@ impl GroupMember {
         request: R,
         options: SendOptions,
     ) {
-        let id = client.send_with(now, Target::Node(to.0), request, options);
+        let id = client.send_with(now, Target::Coordinator(to.0), request, options);
         self.sent.insert(id, to.1);
     }
 
