@@ -22,6 +22,7 @@ use corelane_tls::TlsConnector;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
 
+use crate::poller::{Event, Registration};
 use crate::secure::{Channel, Taken, random_bits};
 
 /// Time that an address has to accept a connection.
@@ -106,6 +107,15 @@ struct Socket {
     is_full: bool,
 }
 
+impl Socket {
+    fn set_full(&mut self, is_full: bool, link: LinkId, registration: Option<&Registration>) {
+        if let Some(registration) = registration.filter(|_| is_full != self.is_full) {
+            registration.watch_output(&self.stream, link, is_full);
+        }
+        self.is_full = is_full;
+    }
+}
+
 /// The result of a connection attempt, with the host name.
 type Connected = (LinkId, String, io::Result<TcpStream>);
 
@@ -116,6 +126,7 @@ pub struct Driver {
     connector: Sender<Connected>,
     connected: Receiver<Connected>,
     waker: Waker,
+    registration: Option<Registration>,
     buffers: SocketBuffers,
     tls: Option<TlsConnector>,
     buffer: Vec<u8>,
@@ -137,6 +148,7 @@ impl Driver {
             connector,
             connected,
             waker: Waker(Arc::new(wakes)),
+            registration: None,
             buffers: SocketBuffers::default(),
             tls: None,
             buffer: vec![0; READ_BYTES],
@@ -204,25 +216,41 @@ impl Driver {
         let mut came = Vec::with_capacity(ready.len());
         for (index, is_woken, sockets) in ready {
             if let Some(driver) = drivers.get_mut(index) {
-                driver.take_in(is_woken, sockets);
+                driver.take_in(is_woken, &sockets);
                 came.push(index);
             }
         }
         came
     }
 
-    fn take_in(&mut self, is_woken: bool, ready: Vec<(LinkId, PollFlags)>) {
+    /// Lets a poller do the waiting. The driver must have no socket yet.
+    pub(crate) fn register(&mut self, registration: Registration) -> io::Result<()> {
+        self.registration.insert(registration).add(&*self.waker.0, None)
+    }
+
+    pub(crate) fn handle_event(&mut self, event: Event) {
+        match event {
+            Event::Woken => self.take_in(true, &[]),
+            Event::Ready(link, flags) => self.take_in(false, &[(link, flags)]),
+        }
+    }
+
+    pub(crate) fn has_unsent_bytes(&self) -> bool {
+        self.sockets.values().any(|socket| socket.is_full)
+    }
+
+    fn take_in(&mut self, is_woken: bool, ready: &[(LinkId, PollFlags)]) {
         if is_woken {
             let _ = rustix::io::read(&self.waker.0, &mut [0; 8]);
         }
         while let Ok((link, host, result)) = self.connected.try_recv() {
             self.take_connected(link, host, result);
         }
-        for (link, flags) in ready {
+        for &(link, flags) in ready {
             if flags.contains(PollFlags::OUT)
                 && let Some(socket) = self.sockets.get_mut(&link)
             {
-                socket.is_full = false;
+                socket.set_full(false, link, self.registration.as_ref());
             }
             if flags.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR) {
                 self.receive(link);
@@ -231,7 +259,9 @@ impl Driver {
     }
 
     fn take_connected(&mut self, link: LinkId, host: String, result: io::Result<TcpStream>) {
-        let stream = match result {
+        let register =
+            |stream| self.registration.iter().try_for_each(|it| it.add(&stream, Some(link))).map(|()| stream);
+        let stream = match result.and_then(register) {
             Ok(stream) => stream,
             Err(error) => return self.client.handle_closed(self.now(), link, error.to_string()),
         };
@@ -335,7 +365,7 @@ impl Driver {
             }
             match socket.channel.flush(&mut socket.stream) {
                 Ok(written) => {
-                    socket.is_full = written.is_full;
+                    socket.set_full(written.is_full, *link, self.registration.as_ref());
                     self.traffic.calls += written.calls;
                     self.traffic.bytes_out += written.bytes as u64;
                 }

@@ -36,18 +36,12 @@ pub type Named<'a> = (&'a str, &'a Run);
 
 #[must_use]
 pub fn page(title: &str, runs: &[Named<'_>]) -> String {
-    let mut page = String::new();
-    let title = escaped(title);
-    // Writing to memory does not fail.
-    let _ = write!(
-        page,
-        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
-         <title>{title}</title><style>{STYLE}</style><h1>{title}</h1>"
-    );
+    let mut page = head(title);
     page.push_str(&figures(runs));
     objectives(&mut page, runs);
     if runs.iter().any(|(_, run)| !run.counted().latency_us.is_empty()) {
-        section(&mut page, "Latency by percentile", plot(|root| by_percentile(root, runs)));
+        let reports: Vec<_> = runs.iter().map(|(_, run)| run.counted()).collect();
+        section(&mut page, "Latency by percentile", plot(|root| by_percentile(root, &reports)));
     }
     if runs.iter().any(|(_, run)| run.windows.len() > 1) {
         let throughput = |window: &Window| window.bytes as f64 / 1_048_576.0 / window.seconds.max(f64::MIN_POSITIVE);
@@ -81,11 +75,25 @@ pub fn page(title: &str, runs: &[Named<'_>]) -> String {
     page
 }
 
-fn section(page: &mut String, title: &str, content: String) {
+pub(crate) fn head(title: &str) -> String {
+    let title = escaped(title);
+    format!(
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
+         <title>{title}</title><style>{STYLE}</style><h1>{title}</h1>"
+    )
+}
+
+/// A square in the colour of a run.
+pub(crate) fn swatch(index: usize) -> String {
+    let RGBColor(red, green, blue) = colour(index);
+    format!("<i style=\"background:rgb({red},{green},{blue})\"></i>")
+}
+
+pub(crate) fn section(page: &mut String, title: &str, content: String) {
     let _ = write!(page, "<h2>{title}</h2>{content}");
 }
 
-fn settings(page: &mut String, settings: &Settings, title: &str) {
+pub(crate) fn settings(page: &mut String, settings: &Settings, title: &str) {
     if settings.is_empty() {
         return;
     }
@@ -122,10 +130,10 @@ fn figures(runs: &[Named<'_>]) -> String {
     }
     for (index, (name, run)) in runs.iter().enumerate() {
         let report = run.counted();
-        let RGBColor(red, green, blue) = colour(index);
         let _ = write!(
             table,
-            "<tr><td><i style=\"background:rgb({red},{green},{blue})\"></i>{}<td>{}<td>{:.0}<td>{:.2}",
+            "<tr><td>{}{}<td>{}<td>{:.0}<td>{:.2}",
+            swatch(index),
             escaped(name),
             report.records,
             report.records_rate(),
@@ -143,7 +151,7 @@ fn figures(runs: &[Named<'_>]) -> String {
     table
 }
 
-fn colour(index: usize) -> RGBColor {
+pub(crate) fn colour(index: usize) -> RGBColor {
     COLOURS.get(index % COLOURS.len()).copied().unwrap_or(BLACK)
 }
 
@@ -151,7 +159,7 @@ type Drawing<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 type DrawingError = Box<dyn std::error::Error>;
 
 /// Renders an SVG image, or an error message if drawing fails.
-fn plot(draw: impl FnOnce(&Drawing<'_>) -> Result<(), DrawingError>) -> String {
+pub(crate) fn plot(draw: impl FnOnce(&Drawing<'_>) -> Result<(), DrawingError>) -> String {
     let mut image = String::new();
     let result = {
         let root = SVGBackend::with_string(&mut image, SIZE).into_drawing_area();
@@ -169,8 +177,8 @@ fn nines(quantile: f64) -> f64 {
     -(1.0 - quantile).max(10_f64.powf(-NINES_MAX)).log10()
 }
 
-fn by_percentile(root: &Drawing<'_>, runs: &[Named<'_>]) -> Result<(), DrawingError> {
-    let reports = || runs.iter().map(|(_, run)| run.counted()).filter(|report| !report.latency_us.is_empty());
+pub(crate) fn by_percentile(root: &Drawing<'_>, runs: &[&Report]) -> Result<(), DrawingError> {
+    let reports = || runs.iter().filter(|report| !report.latency_us.is_empty());
     let low_us = reports().map(|report| report.latency_us.min()).min().unwrap_or(1).max(1);
     let high_us = reports().map(|report| report.latency_us.max()).max().unwrap_or(1).max(low_us + 1);
     let (low, high) = (low_us as f64 / 1e3, high_us as f64 / 1e3 * 1.2);
@@ -189,8 +197,7 @@ fn by_percentile(root: &Drawing<'_>, runs: &[Named<'_>]) -> Result<(), DrawingEr
         .x_desc("percentile")
         .y_desc("ms")
         .draw()?;
-    for (index, (_, run)) in runs.iter().enumerate() {
-        let report = run.counted();
+    for (index, report) in runs.iter().enumerate() {
         let points = curve(report);
         chart.draw_series(LineSeries::new(points, colour(index).stroke_width(2)))?;
     }
@@ -218,7 +225,7 @@ fn percentile_text(nines: f64) -> String {
     format!("{percentile:.digits$}")
 }
 
-fn number_text(number: f64) -> String {
+pub(crate) fn number_text(number: f64) -> String {
     let digits = if number >= 10.0 { 0 } else { (1.0 - number.max(1e-6).log10().floor()) as usize };
     let text = format!("{number:.digits$}");
     match text.contains('.') {
@@ -257,7 +264,7 @@ fn over_time(root: &Drawing<'_>, runs: &[Named<'_>], unit: &str, lines: &[OfWind
     Ok(())
 }
 
-fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
         match letter {

@@ -1,8 +1,8 @@
 //! Load generators for any Kafka-compatible broker, and reports of their throughput and latency.
 //!
 //! [`driver`] runs the client of `corelane_client` over sockets. The `corelane` command also uses it and [`reader`].
-//! [`producer`], [`consumer`], [`end_to_end`] and [`groups`] are the loads of `corelane perf`. [`bare`] is a minimal
-//! stand-in for a broker, which shows how much of a result is due to the load itself.
+//! [`workload`], [`producer`], [`consumer`], [`end_to_end`] and [`groups`] are the loads of `corelane perf`. [`bare`]
+//! is a minimal stand-in for a broker, which shows how much of a result is due to the load itself.
 
 pub mod bare;
 pub mod comparison;
@@ -15,6 +15,7 @@ pub mod host;
 pub mod html;
 mod outgoing;
 pub mod payload;
+mod poller;
 pub mod producer;
 pub mod reader;
 pub mod report;
@@ -22,3 +23,4 @@ pub mod run_file;
 mod secure;
 pub mod slo;
 pub mod workers;
+pub mod workload;

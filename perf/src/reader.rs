@@ -51,6 +51,11 @@ impl GroupReader {
     /// Sends the requests that are due, dispatches responses, and applies changes of the assignment.
     pub fn step(&mut self, driver: &mut Driver) {
         self.advance(driver);
+        self.receive(driver);
+        self.advance(driver);
+    }
+
+    pub(crate) fn receive(&mut self, driver: &mut Driver) {
         while let Some((id, result)) = driver.poll_answer() {
             let now = driver.now();
             if let Err(result) = self.member.handle_answer(now, &mut driver.client, id, result) {
@@ -61,19 +66,21 @@ impl GroupReader {
         while let Some(event) = self.member.poll_event() {
             self.take(event, driver.now());
         }
-        self.advance(driver);
     }
 
     /// Waits for input or a timeout, at most until `until`.
     pub fn wait(&mut self, driver: &mut Driver, until: Option<Monotonic>) {
         // A full `step` could handle responses, whose results would then sit unseen during the wait.
         self.advance(driver);
-        let now = driver.now();
-        let due = [self.consumer.poll_timeout(now), self.member.poll_timeout(now), until];
+        let due = [self.poll_timeout(driver.now()), until];
         driver.poll_io(due.into_iter().flatten().min());
     }
 
-    fn advance(&mut self, driver: &mut Driver) {
+    pub(crate) fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
+        [self.consumer.poll_timeout(now), self.member.poll_timeout(now)].into_iter().flatten().min()
+    }
+
+    pub(crate) fn advance(&mut self, driver: &mut Driver) {
         let now = driver.now();
         self.member.advance(now, &mut driver.client);
         self.consumer.advance(now, &mut driver.client);
@@ -144,14 +151,22 @@ impl GroupReader {
         self.rebalancing_ns
     }
 
+    pub(crate) fn begin_leaving(&mut self) {
+        self.member.leave();
+        // Stops fetching.
+        self.consumer = Consumer::new(self.options);
+    }
+
+    pub(crate) fn has_left(&self) -> bool {
+        self.member.is_ended()
+    }
+
     /// Commits the consumed offsets and leaves the group. Waits at most until `deadline`.
     ///
     /// # Errors
     /// The member had failed, or the coordinator does not answer.
     pub fn leave(&mut self, driver: &mut Driver, deadline: Monotonic) -> Result<(), ReadError> {
-        self.member.leave();
-        // Stops fetching.
-        self.consumer = Consumer::new(self.options);
+        self.begin_leaving();
         while !self.member.is_ended() && driver.now() < deadline {
             self.step(driver);
             if !self.member.is_ended() {

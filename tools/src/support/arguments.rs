@@ -72,6 +72,21 @@ impl ClusterArguments {
         }
     }
 
+    /// The same flags for another cluster. The environment's login is for the first one, so it does not apply.
+    pub(crate) fn another(&self, servers: Vec<Address>, profile: Option<String>, file: Option<PathBuf>) -> Self {
+        let uses_defaults = profile.is_some() || file.is_some();
+        Self { bootstrap_server: servers, profile, command_config: file, uses_defaults, ..self.clone() }
+    }
+
+    /// Whether a flag says which cluster to use.
+    pub(crate) fn names_cluster(&self) -> bool {
+        self.has_servers() || self.profile.is_some() || self.command_config.is_some()
+    }
+
+    pub(crate) fn profile(&self) -> Option<&str> {
+        self.profile.as_deref()
+    }
+
     /// Replaces the bootstrap brokers.
     pub(crate) fn servers_of(self, bootstrap_server: Vec<Address>) -> Self {
         Self { bootstrap_server, ..self }

@@ -138,6 +138,6 @@ impl FromIterator<Setting> for ClientSettings {
 }
 
 /// Parses addresses that are separated by commas. A comma may follow the last one.
-pub(super) fn parse_servers(text: &str) -> Result<Vec<Address>, AddressError> {
+pub(crate) fn parse_servers(text: &str) -> Result<Vec<Address>, AddressError> {
     text.trim().trim_end_matches(',').split(',').map(Address::parse).collect()
 }

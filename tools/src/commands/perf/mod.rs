@@ -1,4 +1,4 @@
-//! `corelane perf`: load generators with the options and output of Kafka's perf tools.
+//! `corelane perf`: whole workloads, and load generators with the options and output of Kafka's perf tools.
 
 mod compare;
 mod consumer;
@@ -8,6 +8,7 @@ mod groups;
 mod length;
 mod outcome;
 mod producer;
+mod run;
 mod sending;
 mod sink;
 
@@ -18,6 +19,7 @@ pub(crate) use self::consumer::ConsumerArguments;
 pub(crate) use self::end_to_end::EndToEndArguments;
 use self::groups::GroupsArguments;
 pub(crate) use self::producer::ProducerArguments;
+use self::run::RunArguments;
 use self::sink::SinkArguments;
 use crate::support::failure::Failure;
 
@@ -30,6 +32,8 @@ pub(crate) struct Perf {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Run a workload, find the highest rate within an SLO, or compare two clusters.
+    Run(Box<RunArguments>),
     /// Send records and report throughput and latency, as kafka-producer-perf-test does.
     Producer(ProducerArguments),
     /// Read records and report throughput, as kafka-consumer-perf-test does.
@@ -48,6 +52,7 @@ enum Command {
 impl Perf {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.command {
+            Command::Run(arguments) => arguments.run(),
             Command::Producer(arguments) => arguments.run(),
             Command::Consumer(arguments) => arguments.run(),
             Command::EndToEnd(arguments) => arguments.run(),

@@ -186,8 +186,8 @@ fn list(admin: &mut Admin, exclude_internal: bool, json: bool) -> Result<(), Fai
 
 /// The results of a change to several topics.
 pub(crate) struct Changed {
-    names: Vec<String>,
-    failures: Vec<Failure>,
+    pub(crate) names: Vec<String>,
+    pub(crate) failures: Vec<Failure>,
 }
 
 impl Changed {
@@ -206,6 +206,11 @@ impl Changed {
     pub(crate) fn all(self) -> Result<Vec<String>, Failure> {
         first_of(self.failures)?;
         Ok(self.names)
+    }
+
+    /// Like [`Self::all`], for many topics that fail for one reason.
+    pub(crate) fn first_failure(self) -> Result<(), Failure> {
+        self.failures.into_iter().next().map_or(Ok(()), Err)
     }
 
     /// Prints the topics that were created, changed or deleted, and reports the failures.

@@ -1,0 +1,142 @@
+//! Creates the topics of one trial, checks what they hold, and removes them with their groups.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use corelane_client::ErrorCode;
+use corelane_core::base::Offset;
+use corelane_core::compact::CompactCollect;
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use corelane_perf::driver::Cluster;
+use corelane_perf::workload::ledger::{Audit, Ledger};
+use corelane_perf::workload::{Names, Workload};
+
+use super::settings::RunSettings;
+use crate::commands::groups::delete_groups;
+use crate::commands::topics;
+use crate::support::admin::{Admin, LATEST, TopicPartition};
+use crate::support::failure::Failure;
+use crate::support::output::note;
+
+/// Partitions that one request creates. Controllers refuse requests of about 10,000.
+const REQUEST_PARTITIONS_MAX: usize = 2_000;
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+pub(super) struct Resources<'a> {
+    cluster: &'a Cluster,
+    pub(super) names: Names,
+    partitions: usize,
+    /// The topics that were created, or may have been.
+    made: Vec<String>,
+    pub(super) has_groups: bool,
+}
+
+impl<'a> Resources<'a> {
+    pub(super) fn new(cluster: &'a Cluster, prefix: &str, workload: &Workload) -> Self {
+        let names = Names::new(prefix, workload);
+        Self { cluster, names, partitions: workload.partitions, made: Vec::new(), has_groups: false }
+    }
+
+    /// Brokers close idle connections during a long trial, so each task gets a new client.
+    fn admin(&self) -> Admin {
+        Admin::new(self.cluster.driver())
+    }
+
+    pub(super) fn create(&mut self, settings: &RunSettings) -> Result<(), Failure> {
+        let config = |(name, value): (&String, &String)| CreatableTopicConfig {
+            name: KafkaString::copied(name),
+            value: Some(KafkaString::copied(value)),
+        };
+        let template = CreatableTopic {
+            num_partitions: self.partitions.min(REQUEST_PARTITIONS_MAX) as i32,
+            replication_factor: settings.replication_factor.unwrap_or(-1),
+            configs: settings.topic.iter().map(config).collect(),
+            ..CreatableTopic::default()
+        };
+        let admin = &mut self.admin();
+        for names in self.names.topics.chunks((REQUEST_PARTITIONS_MAX / self.partitions).max(1)) {
+            let created = topics::create(admin, names, &template, false);
+            let is_refusal = |failure: &Failure| failure.code().is_some_and(|code| !code.is_retriable());
+            let certain = created.as_ref().ok().filter(|created| created.failures.iter().all(is_refusal));
+            self.made.extend_from_slice(certain.map_or(names, |created| &created.names));
+            created?.first_failure()?;
+            for count in (REQUEST_PARTITIONS_MAX..self.partitions).step_by(REQUEST_PARTITIONS_MAX) {
+                let count = self.partitions.min(count + REQUEST_PARTITIONS_MAX) as i32;
+                topics::alter(admin, names, count, None)?.first_failure()?;
+            }
+        }
+        admin.await_topics(&self.names.topics);
+        // Every leader has opened its log when it answers.
+        self.retry(0, &mut |admin| self.ends(admin).map(drop))
+    }
+
+    /// The end offset of every partition, in order.
+    fn ends(&self, admin: &mut Admin) -> Result<Vec<Offset>, Failure> {
+        let topics = self.names.topics.iter();
+        let all = topics.flat_map(|topic| (0..self.partitions).map(|index| TopicPartition::new(topic, index as i32)));
+        let found = admin.list_offsets(&all.clone().map(|at| (at, LATEST)).collect_map())?;
+        let end = |at: TopicPartition| match found.get(&at).copied().unwrap_or(Err(ErrorCode::LEADER_NOT_AVAILABLE)) {
+            Ok(found) => Ok(found.offset.unwrap_or(Offset(0))),
+            Err(code) => Err(Failure::new(format!("partition {at}: {code}")).refused(code, "")),
+        };
+        all.map(end).collect()
+    }
+
+    pub(super) fn audit(&self, ledger: &Ledger) -> Result<Audit, Failure> {
+        let mut latest = None;
+        // Without acks=all, or after an election, the high watermark can lag behind the acknowledgements.
+        let result = self.retry(0, &mut |admin| match latest.insert(ledger.audit(&self.ends(admin)?)).lost {
+            0 => Ok(()),
+            _ => Err(Failure::new("records are missing")),
+        });
+        match (latest, result) {
+            (None, Err(failure)) => Err(failure.during("the check for lost records failed")),
+            (audit, _) => Ok(audit.unwrap_or_default()),
+        }
+    }
+
+    /// A consumer that could not leave keeps its group until its session ends.
+    pub(super) fn remove(&self, session_timeout_ms: u64) -> Result<(), Failure> {
+        let groups = if self.has_groups { &self.names.groups[..] } else { &[] };
+        let of_topics = self
+            .made
+            .chunks((REQUEST_PARTITIONS_MAX / self.partitions).max(1))
+            .try_for_each(|names| self.retry(0, &mut |admin| topics::delete(admin, names, true)?.first_failure()));
+        let is_unreachable = of_topics.as_ref().is_err_and(|failure| failure.code().is_none());
+        let mut has_told = false;
+        let mut remove_groups = |admin: &mut Admin| {
+            let is_left = |(_, code): &(String, ErrorCode)| !code.is_none() && *code != ErrorCode::GROUP_ID_NOT_FOUND;
+            let Some((group, code)) = delete_groups(admin, groups)?.into_iter().find(is_left) else { return Ok(()) };
+            if code == ErrorCode::NON_EMPTY_GROUP && !std::mem::replace(&mut has_told, true) {
+                note(format!(
+                    "Waiting up to {} s for the sessions of group {group} to end.",
+                    session_timeout_ms / 1_000
+                ));
+            }
+            Err(Failure::new(format!("group {group}: {code}")).refused(code, ""))
+        };
+        let of_groups = if is_unreachable { Ok(()) } else { self.retry(session_timeout_ms, &mut remove_groups) };
+        of_topics.and(of_groups).map_err(|failure| {
+            failure.during("the clean-up failed").remedy(format!(
+                "Remove the topics and groups that begin with {}: `corelane topics delete`, `corelane groups delete`.",
+                self.names.topics[0].trim_end_matches('0')
+            ))
+        })
+    }
+
+    /// Repeats a task for the request timeout and `extra_ms`, unless the cluster refuses it for good.
+    fn retry(&self, extra_ms: u64, task: &mut dyn FnMut(&mut Admin) -> Result<(), Failure>) -> Result<(), Failure> {
+        let begun = Instant::now();
+        let timeout = Duration::from_millis(self.cluster.client.request_timeout_ms.saturating_add(extra_ms));
+        let may_pass = |code: ErrorCode| code.is_retriable() || code == ErrorCode::NON_EMPTY_GROUP;
+        loop {
+            match task(&mut self.admin()) {
+                Err(failure) if failure.code().is_none_or(may_pass) && begun.elapsed() < timeout => {
+                    thread::sleep(RETRY_BACKOFF)
+                }
+                result => return result,
+            }
+        }
+    }
+}
