@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use plotters::coord::Shift;
+use plotters::coord::combinators::WithKeyPoints;
 use plotters::prelude::*;
 
 use crate::comparison::QUANTILES;
@@ -172,6 +173,14 @@ pub(crate) fn plot(draw: impl FnOnce(&Drawing<'_>) -> Result<(), DrawingError>) 
     }
 }
 
+/// A logarithmic axis with labels at 1, 2 and 5 times each power of ten, or closer ones on a short axis.
+pub(crate) fn log_axis(low: f64, high: f64) -> WithKeyPoints<LogCoord<f64>> {
+    let factors: &[f64] =
+        if high < 5.0 * low { &[1.0, 1.2, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.0] } else { &[1.0, 2.0, 5.0] };
+    let labels = (-3..10).flat_map(|power| factors.iter().map(move |factor| factor * 10_f64.powi(power)));
+    (low..high).log_scale().with_key_points(labels.filter(|label| (low..high).contains(label)).collect())
+}
+
 /// Maps a quantile to its number of nines, so that 90, 99 and 99.9 are evenly spaced.
 fn nines(quantile: f64) -> f64 {
     -(1.0 - quantile).max(10_f64.powf(-NINES_MAX)).log10()
@@ -187,7 +196,7 @@ pub(crate) fn by_percentile(root: &Drawing<'_>, runs: &[&Report]) -> Result<(), 
         .margin(10)
         .x_label_area_size(32)
         .y_label_area_size(64)
-        .build_cartesian_2d(0.0..nines_shown.min(NINES_MAX), (low..high).log_scale())?;
+        .build_cartesian_2d(0.0..nines_shown.min(NINES_MAX), log_axis(low, high))?;
     chart
         .configure_mesh()
         .light_line_style(WHITE)

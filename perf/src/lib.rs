@@ -24,3 +24,6 @@ mod secure;
 pub mod slo;
 pub mod workers;
 pub mod workload;
+
+/// False in a debug build, and in the profile `quick`, which optimises only the broker.
+pub const IS_OPTIMISED: bool = !matches!(env!("OPT_LEVEL").as_bytes(), b"0");

@@ -40,8 +40,6 @@ const DRIVER_FIELDS: &[&str] = &[
     "consumerConfig",
     "reset",
 ];
-/// Redpanda's driver reads the same fields, and uses the same client.
-const DRIVER_CLASSES: [&str; 2] = [".KafkaBenchmarkDriver", ".RedpandaBenchmarkDriver"];
 
 /// The text names the file, and the line if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -96,7 +94,7 @@ pub fn workload(path: &str, text: &str, notices: &mut Vec<String>) -> Result<Wor
 /// The text is malformed or for another system, or a field is unknown or wrong.
 pub fn driver(path: &str, text: &str, notices: &mut Vec<String>) -> Result<DriverSettings, FileError> {
     let mut fields = Fields::parse(path, text)?;
-    let for_kafka = |class: &str| DRIVER_CLASSES.iter().find(|known| class.ends_with(*known));
+    let for_kafka = |class: &str| class.ends_with(".KafkaBenchmarkDriver").then_some(());
     fields.take("driverClass", "Kafka's driver; use a file of the folder driver-kafka", for_kafka)?;
     fields.refuse_unknown(DRIVER_FIELDS)?;
     let replicas = |text: &str| text.parse().ok().filter(|count| *count > 0);

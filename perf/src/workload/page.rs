@@ -5,7 +5,7 @@ use plotters::prelude::*;
 
 use super::outcome::{Outcome, figures, grouped};
 use super::result::{Latency, Slo, Trial};
-use crate::html::{by_percentile, colour, escaped, head, number_text, plot, section, settings, swatch};
+use crate::html::{by_percentile, colour, escaped, head, log_axis, number_text, plot, section, settings, swatch};
 use crate::report::{Report, Window};
 use crate::run_file::Settings;
 use crate::slo::Metric;
@@ -138,9 +138,9 @@ fn chart(x_unit: &str, y_unit: &str, lines: &[Line]) -> String {
     plot(|root| {
         let mut builder = ChartBuilder::on(root);
         builder.margin(10).margin_right(30).x_label_area_size(40).y_label_area_size(72);
-        let mut chart = builder.build_cartesian_2d(0.0..end, (low..high).log_scale())?;
+        let mut chart = builder.build_cartesian_2d(0.0..end, log_axis(low, high))?;
         let mut mesh = chart.configure_mesh();
-        mesh.light_line_style(WHITE).y_labels(16).x_label_formatter(&label).y_label_formatter(&label);
+        mesh.light_line_style(WHITE).x_label_formatter(&label).y_label_formatter(&label);
         mesh.x_desc(x_unit).y_desc(y_unit).draw()?;
         for Line { style, points } in lines {
             let series = LineSeries::new(points.iter().map(|(x, y)| (*x, y.max(low))), *style);

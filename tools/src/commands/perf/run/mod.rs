@@ -104,6 +104,9 @@ impl RunArguments {
         targets::raise_file_limit(&targets, &workload, plan.threads)?;
         settings.fit_replication(&targets)?;
         note(workload::summary(&workload, &settings, plan.threads));
+        if !corelane_perf::IS_OPTIMISED {
+            note("This build's load generator is not optimised. Use a package or `cargo build --release` for figures.");
+        }
 
         let is_interrupted = &*catch_signals()?;
         let outcomes = targets.iter().map(targets::Target::outcome).collect();

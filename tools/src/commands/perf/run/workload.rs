@@ -34,7 +34,7 @@ pub(super) struct WorkloadArguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds, alias = "warmup")]
     warm_up: Option<Duration>,
     /// The size of the backlog, such as 500MB, or 0 for none.
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_size)]
     backlog: Option<u64>,
     /// Topics.
     #[arg(long, value_name = "COUNT")]
