@@ -34,7 +34,7 @@ JAVA_OPTIONS = (
 )
 KAFKA_JARS = f"{WORK}/kafka/libs/*"
 SETTINGS: dict[str, object] = {
-    # The files of a deleted topic would else go a minute later, in another turn.
+    # The files of a deleted topic would else go a minute later, in another turn. With 0, Kafka polls for them.
     "log.segment.delete.delay.ms": 1000,
     "group.initial.rebalance.delay.ms": 0,
     "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",

@@ -34,19 +34,19 @@ KEPT_UP_SHARE = 0.98
 LATE_US = 1_000_000
 # Java's defaults, where those of librdkafka differ.
 LIBRDKAFKA_DEFAULTS = {
-    "producer.enable.idempotence": "true", "producer.batch.size": 16384, "producer.partitioner": "murmur2_random",
-    "producer.socket.nagle.disable": "true", "consumer.socket.nagle.disable": "true", "consumer.check.crcs": "true",
+    "producer.partitioner": "murmur2_random", "consumer.check.crcs": "true",
+    "producer.socket.nagle.disable": "true", "consumer.socket.nagle.disable": "true",
 }
 LIBRDKAFKA_NAMES = {"fetch.max.wait.ms": "fetch.wait.max.ms", "max.request.size": "message.max.bytes"}
 
 
 def perf(*arguments: object, may_fail: bool = False) -> Json:
-    """The result of `corelane perf`. With `may_fail`, a result counts whatever the exit status is."""
+    """The result of `corelane perf`. With `may_fail`, a failed run's result counts too, and has an "error"."""
     command = [BINARY, "perf", *map(str, arguments), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.stdout and (may_fail or done.returncode == 0), f"{' '.join(command)}: {done.stderr.strip()[-1000:]}"
     result: Json = json.loads(done.stdout.splitlines()[-1])
-    return result
+    return result | ({"error": done.stderr.strip()[-500:]} if done.returncode else {})
 
 
 def java_tls(cluster: Cluster) -> Json:
@@ -176,4 +176,6 @@ class Driver:
         for role in ("producer", "consumer"):
             for name, value in (shared | workload[f"{role}_config"]).items():
                 settings[f"{role}.{name if self.is_java else LIBRDKAFKA_NAMES.get(name, name)}"] = value
+        if not self.is_java:
+            settings["producer.queue.buffering.max.kbytes"] = int(settings.pop("producer.buffer.memory")) // 1024
         return settings | {"consumer.auto.offset.reset": "earliest"}

@@ -83,10 +83,13 @@ def measure(subject: brokers.Subject, options: argparse.Namespace, log: Path) ->
                 watch.repeated(watch.Probe(cluster.pids, []), 0.5) as samples,
                 watch.repeated(Files(cluster.nodes[0].directory, cluster.pids[0]), FILES_SECONDS) as files,
             ):
-                trial = loads.own(cluster, arguments, may_fail=True)["measured"][0]
+                result = loads.own(cluster, arguments, may_fail=True)
         finally:
             shutil.copy(cluster.nodes[0].log_path, log)
-    return {"subject": subject.name, "trial": trial, "samples": samples, "files": files, "stalls": stalls}
+    # A trial that fails its audit is among the steps.
+    trial = (result["measured"] or result["steps"] or [None])[0]
+    series = {"samples": samples, "files": files, "stalls": stalls}
+    return {"subject": subject.name, "trial": trial, "error": result.get("error"), **series}
 
 
 def stalled_ms(stalls: list[watch.Stall], second: float, latency_ms: float) -> float:
@@ -134,6 +137,8 @@ def drift(samples: list[watch.Sample], name: str, start: float, seconds: float) 
 def report(run: Json) -> tuple[str, bool]:
     """The text, and whether the run passed its checks."""
     trial = run["trial"]
+    if not trial:
+        return f"**Failed:** {run['error']}\n", False
     start = trial["started_unix_ms"] / 1000
     length = trial["seconds"]
     seconds = [{"time": start + each["second"], **each["end_to_end"]}
@@ -146,7 +151,7 @@ def report(run: Json) -> tuple[str, bool]:
         "p50 of a second, ms": (seconds, "p50_ms"), "p99 of a second, ms": (seconds, "p99_ms"),
     }
     problems = {
-        "records were lost": trial["lost"], "the load fell behind": not trial["kept_up"],
+        run["error"]: run["error"], "the load fell behind": not trial["kept_up"],
         "a partition did not roll": files["rolled_min"] < 1, "a partition lost no segment": files["deleted_min"] < 1,
     }
     parts = [

@@ -130,7 +130,7 @@ class Turn:
                     break
 
     def measure(self) -> tuple[Figures, list[str]]:
-        search = ["--find-rate", f"--slo={self.options.slo}", "--slo-on=end-to-end",
+        search = ["--find-rate", f"--slo={self.options.slo}", "--slo-on=end-to-end", "--rounds=1",
                   f"--step-duration={max(self.options.seconds // 2, 1)}s"]
         with machine.warm_pages(self.options.warm_mib):
             result, samples = self._load(search if self.row.is_capacity else [])
@@ -154,7 +154,8 @@ class Turn:
                 result = {"measured": [self.driver.run(self.cluster, workload, self.row.tls)], "steps": []}
             else:
                 result = loads.own(self.cluster, given + search, self.row.tls, may_fail=bool(search))
-        assert not any(trial["lost"] for trial in result["measured"] + result["steps"]), "records were lost"
+                # A search that finds no rate has a limit, and one that breaks off has none.
+                assert result["limit"] or not search, result["error"]
         self.cluster.await_deletions()
         self.cluster.settle()
         return result, samples
