@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::fake_broker::{FakeBroker, Fault, TOPIC};
+use super::fake_broker::{FakeBroker, Fault, NODE, TOPIC};
 use super::fake_group::FakeGroup;
 use super::world::World;
 use crate::*;
-use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex};
+use corelane_core::base::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use corelane_core::protocol::ApiKey;
+use corelane_core::protocol::messages::FetchRequest;
 
 fn member() -> GroupMember {
     GroupMember::new(MemberOptions::new("g", BTreeSet::from([TOPIC.to_owned()])))
@@ -73,6 +74,22 @@ fn a_member_joins_commits_and_leaves() {
 
     let mut next = self::member();
     assert_eq!(play(&mut world, &mut next, 1_000), [both(Some(9))]);
+}
+
+#[test]
+fn commits_do_not_wait_behind_a_fetch() {
+    let mut world = World::new(FakeBroker::new(2).fault(ApiKey::Fetch, Fault::Hang));
+    let mut member = member();
+    play(&mut world, &mut member, 1_000);
+    // A response that overtook the fetch on its connection would fail the fetch, and with it `play`.
+    world.client.send(world.now, Target::Node(NodeId(NODE)), FetchRequest::default());
+    for offset in [5, 9] {
+        member.consumed(TOPIC, PartitionIndex(0), Offset(offset), LeaderEpoch(0));
+        assert_eq!(play(&mut world, &mut member, 6_000), []);
+    }
+    assert!(world.broker.faults.is_empty(), "the broker holds the fetch");
+    assert_eq!(world.broker.group.commits, [(1, 5), (1, 9)]);
+    assert_eq!(world.links.len(), 2);
 }
 
 #[test]

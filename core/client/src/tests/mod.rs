@@ -1,6 +1,7 @@
 //! The client joined to a small broker in memory, under a virtual clock and with faults.
 
 mod administration;
+mod batching;
 mod connections;
 mod consuming;
 mod fake_broker;
