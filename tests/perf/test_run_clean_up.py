@@ -1,0 +1,114 @@
+"""A run notices lost records. However it ends, it removes its own topics and groups, and no others."""
+
+import signal
+
+import pytest
+from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
+
+from harness.perf_run import QUICK_GROUPS, Observer, paused
+from harness.topics import create_topic
+from harness.waiting import CHANGE_SECONDS_MAX, until, until_equal
+
+pytestmark = pytest.mark.in_turn
+BROKER_SETTINGS = QUICK_GROUPS
+# The text that announces each phase, and the flags that keep a run in it.
+PHASES = {
+    "creating": ("at 100 records/s", ["--topics=10"]),
+    "warm-up": ("  warming up", ["--warm-up=10m"]),
+    "backlog": ("  building backlog", ["--backlog=1GB"]),
+    "search": ("  running", ["--find-rate", "--step-duration=10m"]),
+    "finishing": ("  finishing", ["--duration=1s", "--producer-property=linger.ms=600000"]),
+}
+
+
+@pytest.mark.parametrize("phase", PHASES)
+def test_ctrl_c_leaves_nothing_behind(broker, perf, observer, phase):
+    text, flags = PHASES[phase]
+    perf.start(perf.workload(), "-b", broker.address, *flags).await_text(text).interrupt()
+    observer.await_clean()
+
+
+@pytest.mark.full_only
+def test_ctrl_c_while_a_group_forms_leaves_nothing_behind(brokers, broker_kind, perf):
+    broker = brokers.create(broker_kind, **QUICK_GROUPS | {"group.initial.rebalance.delay.ms": 3_000}).start()
+    observer = Observer(broker.address, perf.prefix)
+    run = perf.start(perf.workload(consumerPerSubscription=2), "-b", broker.address).await_text("  joining")
+    until("the members wait", lambda: [len(observer.assignments(group)) for group in observer.groups()] == [2])
+    run.interrupt()
+    observer.await_clean()
+
+
+def test_sigterm_leaves_nothing_behind(broker, perf, observer):
+    perf.start(perf.workload(), "-b", broker.address).await_text("  running").interrupt(signal.SIGTERM)
+    observer.await_clean()
+
+
+@pytest.mark.full_only
+def test_ctrl_c_during_a_stall_of_the_broker_leaves_nothing_behind(broker, perf, observer):
+    run = perf.start(perf.workload(), "-b", broker.address).await_text("  running")
+    with paused(broker):
+        run.process.send_signal(signal.SIGINT)
+        run.await_text("Removing the run's topics")
+    run.finish(1)
+    observer.await_clean()
+
+
+def test_similar_topics_and_groups_survive(broker, perf, observer):
+    """The benchmark's `reset` deletes topics by their prefix."""
+    neighbour = perf.start(perf.workload(), "-b", broker.address).await_text("  running")
+    [topic], [group] = observer.topics(), observer.groups()
+    names = {perf.prefix, f"{topic}0", f"{topic[:-1]}1", f"{group[:-1]}1"}
+    for name in names:
+        create_topic(broker, name)
+        offsets = ConsumerGroupTopicPartitions(name, [TopicPartition(name, 0, 7)])
+        observer.admin.alter_consumer_group_offsets([offsets])[name].result()
+
+    def existing():
+        return set(observer.topics()), set(observer.groups())
+
+    driver = perf.driver(reset="true", consumerConfig={"group.id": perf.prefix})
+    perf.start(perf.workload(), "-b", broker.address, "--driver", driver, "--duration=1s").finish()
+    until_equal(existing, (names | {topic}, names | {group}))
+    neighbour.interrupt()
+    until_equal(existing, (names, names))
+    assert {observer.committed(name) for name in names} == {7}
+
+
+@pytest.mark.parametrize(("flag", "message"), [
+    ("--topic-config=max.message.bytes=100", "a record was not delivered"),
+    ("--record-size=2000000", "max.request.size"),
+    ("--topic-config=no.such.setting=1", "no.such.setting"),
+    ("--replication-factor=3", "--replication-factor 1"),
+    ("--html=absent/report.html", "--html"),
+])
+def test_an_error_leaves_nothing_behind(broker, perf, observer, flag, message):
+    assert message in perf.start(perf.workload(), "-b", broker.address, flag).finish(1).errors
+    observer.await_clean()
+
+
+def test_a_record_of_another_producer_ends_the_run(broker, perf, observer):
+    run = perf.start(perf.workload(), "-b", broker.address).await_text("  running")
+    [topic] = observer.topics()
+    producer = Producer({"bootstrap.servers": broker.address, "allow.auto.create.topics": False})
+    producer.produce(topic, b"foreign")
+    producer.flush(CHANGE_SECONDS_MAX)
+    assert "that this run did not make" in run.finish(1).errors
+    observer.await_clean()
+
+
+def test_records_deleted_from_a_backlog_are_reported_as_lost(broker, perf, observer, tmp_path):
+    # The run waits one request timeout for missing records.
+    flags = ["--backlog=50KB", "--duration=1s", "--request-timeout-ms=5000", "--html=report.html", "--json"]
+    run = perf.start(perf.workload(partitionsPerTopic=1), "-b", broker.address, *flags).await_text("  building backlog")
+    [topic] = observer.topics()
+    until("a part of the backlog is there", lambda: observer.ends(topic) >= [150])
+    with paused(run):
+        [deleted] = observer.admin.delete_records([TopicPartition(topic, 0, 150)]).values()
+        deleted.result()
+    [result] = run.results(1)
+    [lost] = [trial["lost"] for trial in result["steps"] + result["measured"]]
+    # The consumer has fetched the first records before its pause.
+    assert 0 < lost <= 150
+    assert f"{lost} acknowledged records were lost" in run.errors
+    assert f"{lost} lost" in (tmp_path / "report.html").read_text()
+    observer.await_clean()
