@@ -122,13 +122,20 @@ impl BatchQueue {
                 builder.append(record.timestamp, record.key, record.value, record.headers);
             }
             batch.records.push(id);
-            batch.is_full = batch.size_bytes() >= batch_bytes_max;
+            batch.is_full |= batch.size_bytes() >= batch_bytes_max;
             batch.reserved_bytes += size_bytes_max(record);
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.in_flight.is_empty() && self.failed.is_empty()
+    }
+
+    /// Ends the linger time of the last batch, because a record did not fit and went to another partition.
+    pub(crate) fn mark_full(&mut self) {
+        if let Some(batch) = self.waiting.back_mut() {
+            batch.is_full = true;
+        }
     }
 
     pub(crate) fn has_waiting(&self) -> bool {

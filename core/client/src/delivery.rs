@@ -37,6 +37,8 @@ pub struct ProducerOptions {
     pub acks: Acks,
     /// Lets the broker detect duplicate batches. Requires [`Acks::All`].
     pub is_idempotent: bool,
+    /// Without idempotence, a partition still has several batches in flight, as in Java. A retry changes their order.
+    pub may_reorder: bool,
     pub compression: Compression,
     /// Milliseconds that a batch waits for more records (`linger.ms`).
     pub linger_ms: u64,
@@ -55,11 +57,12 @@ pub struct ProducerOptions {
 }
 
 impl Default for ProducerOptions {
-    /// The defaults of Kafka's Java producer.
+    /// The defaults of Kafka's Java producer, except that order always holds.
     fn default() -> Self {
         Self {
             acks: Acks::All,
             is_idempotent: true,
+            may_reorder: false,
             compression: Compression { codec: Codec::None, level: None },
             linger_ms: 5,
             batch_bytes_max: 16_384,

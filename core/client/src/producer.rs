@@ -11,6 +11,7 @@ use super::cluster::{Client, SendOptions};
 use super::connection::Answer;
 use super::delivery::{Acks, AppendError, Delivery, DeliveryError, ProducerOptions, RecordId, RecordToSend};
 use super::error::{check, is_stale_metadata};
+use super::metadata::TopicMetadata;
 use super::partitioner::{StickyPartition, partition_of_key};
 use super::request::{RequestError, RequestId, Target};
 use super::shared_name::SharedName;
@@ -21,6 +22,7 @@ use corelane_core::protocol::messages::produce_request::{PartitionProduceData, T
 use corelane_core::protocol::messages::produce_response::PartitionProduceResponse;
 use corelane_core::protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::record::Codec;
 
 /// The last version of Produce that identifies topics by name.
 const PRODUCE_BY_NAME_VERSION_MAX: i16 = 12;
@@ -106,11 +108,17 @@ pub struct Producer {
     deliveries: VecDeque<Delivery>,
     last_error: Option<String>,
     is_flushing: bool,
+    /// The last record found the buffer full, so lingering would add none.
+    is_exhausted: bool,
 }
 
 impl Producer {
     #[must_use]
-    pub fn new(options: ProducerOptions) -> Self {
+    pub fn new(mut options: ProducerOptions) -> Self {
+        if options.compression.codec != Codec::None {
+            // Random bytes grow in a codec. The Java client leaves the same 5 %.
+            options.batch_bytes_max -= options.batch_bytes_max / 21;
+        }
         let is_idempotent = options.is_idempotent && options.acks == Acks::All;
         Self {
             options,
@@ -126,6 +134,7 @@ impl Producer {
             deliveries: VecDeque::new(),
             last_error: None,
             is_flushing: false,
+            is_exhausted: false,
         }
     }
 
@@ -177,7 +186,8 @@ impl Producer {
         if size_bytes > size_bytes_limit {
             return Err(AppendError::TooLarge { size_bytes, size_bytes_max: size_bytes_limit });
         }
-        if self.buffered_bytes > 0 && self.buffered_bytes + size_bytes > self.options.buffer_bytes_max {
+        self.is_exhausted = self.buffered_bytes > 0 && self.buffered_bytes + size_bytes > self.options.buffer_bytes_max;
+        if self.is_exhausted {
             return Err(AppendError::BufferFull);
         }
         let metadata = match client.cluster().topic(topic) {
@@ -212,9 +222,10 @@ impl Producer {
             let has_had_share = *sticky_bytes >= self.options.batch_bytes_max;
             let open = self.queues.get(latest).filter(|queue| queue.has_waiting());
             if open.map_or(has_had_share, |queue| !queue.has_capacity(self.options.batch_bytes_max, record)) {
+                self.queues.get_mut(latest).into_iter().for_each(BatchQueue::mark_full);
                 sticky.batch_is_full();
                 *sticky_bytes = 0;
-                latest.1 = sticky.choose(count, random);
+                latest.1 = sticky.choose(count, next_with_leader(metadata, random));
             }
             *sticky_bytes += size_bytes;
         }
@@ -245,9 +256,15 @@ impl Producer {
         self.deliveries.pop_front()
     }
 
+    /// The error that caused the latest retry.
+    #[must_use]
+    pub fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
+    }
+
     fn linger_ms(&self) -> u64 {
         let is_ending = self.transactions.as_ref().is_some_and(Transactions::is_ending);
-        if self.is_flushing || is_ending { 0 } else { self.options.linger_ms }
+        if self.is_flushing || self.is_exhausted || is_ending { 0 } else { self.options.linger_ms }
     }
 
     /// The time of the next [`advance`](Self::advance), unless a response arrives earlier.
@@ -369,7 +386,7 @@ impl Producer {
     /// Without sequences, order holds only with one batch in flight.
     fn partition_in_flight_max(&self) -> usize {
         match self.identity {
-            Identity::Unneeded if self.options.acks != Acks::None => 1,
+            Identity::Unneeded if self.options.acks != Acks::None && !self.options.may_reorder => 1,
             _ => self.options.in_flight_max,
         }
     }
@@ -666,6 +683,14 @@ impl Producer {
         let topic = topic.into_text();
         self.deliveries.push_back(Delivery { topic, partition, records: batch.records, result });
     }
+}
+
+/// The first partition from a random one on that has a leader, if any has.
+fn next_with_leader(topic: &TopicMetadata, random: u32) -> u32 {
+    let count = topic.partition_count().unsigned_abs();
+    let has_leader =
+        |index: &u32| topic.partition(PartitionIndex(index.cast_signed())).is_some_and(|it| it.leader.is_some());
+    (0..count).map(|step| (random % count + step) % count).find(has_leader).unwrap_or(random)
 }
 
 type Queues<'a> = Vec<(&'a PartitionKey, &'a mut BatchQueue)>;
