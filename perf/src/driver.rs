@@ -384,14 +384,16 @@ impl Driver {
     /// # Errors
     /// A broker does not answer.
     pub fn wait_until_taken(&mut self, topics: &[String]) -> Result<(), RequestError> {
-        let known = topics.iter().filter_map(|topic| self.client.cluster().topic(topic)?.as_ref().ok());
-        let leaders: BTreeSet<NodeId> =
-            known.flat_map(|topic| topic.partitions.iter().filter_map(|partition| partition.leader)).collect();
-        for node in leaders {
+        for node in self.leaders(topics) {
             let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
             self.call(Target::Node(node), request)?;
         }
         Ok(())
+    }
+
+    pub(crate) fn leaders(&self, topics: &[String]) -> BTreeSet<NodeId> {
+        let known = topics.iter().filter_map(|topic| self.client.cluster().topic(topic)?.as_ref().ok());
+        known.flat_map(|topic| topic.partitions.iter().filter_map(|partition| partition.leader)).collect()
     }
 
     /// Sends a request and waits for its answer. Answers to other requests are dropped.

@@ -29,7 +29,8 @@ const NINES_MAX: f64 = 6.0;
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:960px;margin:2em auto;padding:0 1em;color:#222}\
     h1{font-size:1.5em}h2{font-size:1.15em;margin-top:2em}table{border-collapse:collapse;font-variant-numeric:tabular-nums}\
     th,td{padding:.2em .8em;border-bottom:1px solid #ddd;text-align:right}th:first-child,td:first-child{text-align:left}\
-    td.text{text-align:left;font-family:ui-monospace,monospace;font-size:.9em}svg{max-width:100%;height:auto}\
+    td.text{text-align:left;font-family:ui-monospace,monospace;font-size:.9em;overflow-wrap:anywhere}\
+    svg{max-width:100%;height:auto}\
     strong{color:#b42832}i{display:inline-block;width:.8em;height:.8em;margin-right:.5em;border-radius:2px}";
 
 /// A run with its label.

@@ -15,7 +15,7 @@ const SAMPLE: Duration = Duration::from_millis(500);
 const TIMER_SLACK_NS: NonZeroU64 = NonZeroU64::MIN;
 
 /// The size of a CPU set.
-const CPUS_MAX: usize = 1_024;
+pub const CPUS_MAX: usize = 1_024;
 
 /// The processors to which load threads are pinned, round-robin. If it is empty, threads are not pinned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -57,12 +57,15 @@ impl TimedConsumer {
     fn read(&self, now: Monotonic, batch: &FetchedBatch, context: &mut Context<'_>) -> Option<()> {
         let Load { workload, records, ledger, .. } = context.load;
         let mut reading = ledger.reading(self.topic, batch.partition, self.group)?;
+        let skipped = reading.skipped;
         for (offset, _, record) in batch.records() {
             let number = records.number_of(record.value?).filter(|number| context.schedule.due(*number) <= now)?;
             if reading.read(offset, number as usize / workload.topics % workload.producers, number) {
                 context.consumed.count(now, number, &context.schedule);
             }
         }
+        // Nobody must wait for records that are gone.
+        context.consumed.total += reading.skipped - skipped;
         Some(())
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Reading {
     /// For each producer of the topic, the lowest number that is new.
     next_numbers: Vec<u64>,
     duplicated: u64,
+    /// Offsets that the log did not have any more.
+    pub(super) skipped: u64,
 }
 
 impl Reading {
@@ -47,6 +49,7 @@ impl Reading {
             // An old offset is only read again, after a rebalance.
             self.duplicated += 1;
         }
+        self.skipped += u64::try_from(offset.0.saturating_sub(self.next_offset)).unwrap_or(0);
         self.next_offset = self.next_offset.max(offset.0.saturating_add(1));
         is_new
     }
@@ -61,6 +64,17 @@ pub struct Audit {
     pub duplicated: u64,
     /// They may be in the log, but a group stopped before them.
     pub unread: u64,
+    /// Retention or compaction removed them before a group read them.
+    pub expired: u64,
+}
+
+/// The effects that the run's own settings allow.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Allowed {
+    /// The topics have a retention limit, or are compacted.
+    pub expiry: bool,
+    /// Without idempotence, a retried record can follow a later one. It then looks like a duplicate.
+    pub reordering: bool,
 }
 
 impl Audit {
@@ -69,6 +83,7 @@ impl Audit {
         self.lost += other.lost;
         self.duplicated += other.duplicated;
         self.unread += other.unread;
+        self.expired += other.expired;
     }
 }
 
@@ -107,7 +122,7 @@ impl Ledger {
 
     /// Compares the acknowledged records with those read, and with the end offsets of all partitions in their order.
     #[must_use]
-    pub fn audit(&self, ends: &[Offset]) -> Audit {
+    pub fn audit(&self, ends: &[Offset], allowed: Allowed) -> Audit {
         assert_eq!(ends.len(), self.acknowledged.len());
         let mut sum = Audit::default();
         for (index, end) in ends.iter().enumerate() {
@@ -118,10 +133,14 @@ impl Ledger {
                 acknowledged: sent.count,
                 lost: sent.count.saturating_sub(stored),
                 duplicated: stored.saturating_sub(sent.count),
-                unread: 0,
+                ..Audit::default()
             };
             for reading in self.readings[index * self.groups..][..self.groups].iter().map(lock) {
                 let missing = sent.count.saturating_sub(reading.records.count).max(u64::from(sent != reading.records));
+                let missing = missing.saturating_sub(if allowed.reordering { reading.duplicated } else { 0 });
+                let expired = missing.min(if allowed.expiry { reading.skipped } else { 0 });
+                let missing = missing - expired;
+                worst.expired = worst.expired.max(expired);
                 let unread = missing.min(stored.saturating_sub(reading.next_offset.unsigned_abs()));
                 worst.lost = worst.lost.max(missing - unread);
                 worst.unread = worst.unread.max(unread);
@@ -143,6 +162,10 @@ mod tests {
 
     /// Records 10, 20 and 30 were acknowledged. Returns the lost, duplicated and unread ones.
     fn audit(offsets_and_numbers: &[(i64, u64)], end: i64) -> (u64, u64, u64) {
+        audit_with(Allowed::default(), offsets_and_numbers, end)
+    }
+
+    fn audit_with(allowed: Allowed, offsets_and_numbers: &[(i64, u64)], end: i64) -> (u64, u64, u64) {
         let ledger = Ledger::new(&Workload { partitions: 1, ..Workload::built_in("keys").unwrap().0 });
         for number in [10, 20, 30] {
             ledger.acknowledged(0, PartitionIndex(0)).unwrap().insert(number);
@@ -150,8 +173,18 @@ mod tests {
         for (offset, number) in offsets_and_numbers {
             ledger.reading(0, PartitionIndex(0), 0).unwrap().read(Offset(*offset), 2, *number);
         }
-        let audit = ledger.audit(&[Offset(end)]);
+        let audit = ledger.audit(&[Offset(end)], allowed);
         (audit.lost, audit.duplicated, audit.unread)
+    }
+
+    #[test]
+    fn an_allowed_effect_excuses_nothing_else() {
+        let expiry = Allowed { expiry: true, reordering: false };
+        assert_eq!(audit_with(expiry, &[(2, 30)], 3), (0, 0, 0));
+        assert_eq!(audit_with(expiry, &[(1, 30)], 2), (1, 0, 0));
+        let reordering = Allowed { expiry: false, reordering: true };
+        assert_eq!(audit_with(reordering, &[(0, 10), (1, 30), (2, 20)], 3), (0, 1, 0));
+        assert_eq!(audit_with(reordering, &[(1, 30), (2, 20)], 3), (1, 1, 0));
     }
 
     #[test]

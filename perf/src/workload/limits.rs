@@ -52,7 +52,13 @@ pub fn check(workload: &Workload) -> Result<(), OutOfRange> {
         ("bytes of payloads", pool_bytes, 1, PAYLOAD_POOL_BYTES_MAX, "randomizedPayloadPoolSize or --record-size"),
         ("records a second", workload.rate, 0, RATE_MAX, "--rate"),
         ("seconds of warm-up", workload.warm_up.as_secs(), 0, SECONDS_MAX, "--warm-up"),
-        ("seconds", workload.duration.as_secs(), u64::from(workload.backlog_bytes == 0), SECONDS_MAX, "--duration"),
+        (
+            "seconds",
+            workload.duration.as_secs(),
+            u64::from(workload.backlog_bytes == 0),
+            SECONDS_MAX,
+            "--duration or testDurationMinutes",
+        ),
     ];
     for (what, found, min, max, remedy) in ranges {
         if !(min..=max).contains(&found) {

@@ -75,7 +75,7 @@ impl Workload {
             consumers: 4,
             keys: KeyOrder::Random,
             record_bytes: 1_024,
-            payload: Payload::Random { ratio: 1.0, count: 1_000 },
+            payload: Payload::incompressible(1_024),
             rate: 10_000,
             backlog_bytes: 0,
             drain_ratio: 1.0,

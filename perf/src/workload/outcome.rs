@@ -39,7 +39,8 @@ impl Outcome {
         let mut lines: Vec<String> = self.limit().map(|limit| self.describe_capacity(limit, slo)).into_iter().collect();
         let verdict = |trial: &Trial| format!("{name} at {} records/s: {}.", grouped(trial.rate), trial.verdict(slo));
         lines.extend(self.measured.iter().map(verdict));
-        let Audit { acknowledged, lost, duplicated, unread } = self.audit;
+        let Audit { acknowledged, lost, duplicated, unread, expired } = self.audit;
+        let unread = unread + expired;
         let unread = if unread > 0 { format!(", {} not read", grouped(unread)) } else { String::new() };
         let [acknowledged, lost, duplicated] = [acknowledged, lost, duplicated].map(grouped);
         lines.push(format!("{name}: {acknowledged} records checked, {lost} lost, {duplicated} duplicated{unread}."));
@@ -68,6 +69,24 @@ impl Outcome {
             ),
         }
     }
+}
+
+/// Compares two clusters at the same rate, in one sentence.
+#[must_use]
+pub fn comparison(outcomes: &[Outcome], slo: &Slo) -> Option<String> {
+    let [first, second] = outcomes else { return None };
+    let rate = first.measured.last()?.rate;
+    let p99 = |outcome: &Outcome| {
+        let latency = outcome.measured.last().filter(|trial| trial.rate == rate)?.latency(slo.latency)?;
+        Some(format!("{:.2} ms on {}", latency.latency_ms(0.99), outcome.name))
+    };
+    Some(format!(
+        "At {} records/s, the {} p99 is {} and {}.",
+        grouped(rate),
+        slo.latency.name(),
+        p99(first)?,
+        p99(second)?
+    ))
 }
 
 /// A table with a column for each measured trial. The first row has the names of the clusters.

@@ -3,7 +3,7 @@
 use corelane_core::compact::CompactSort;
 use plotters::prelude::*;
 
-use super::outcome::{Outcome, figures, grouped};
+use super::outcome::{Outcome, comparison, figures, grouped};
 use super::result::{Latency, Slo, Trial};
 use crate::html::{by_percentile, colour, escaped, head, log_axis, number_text, plot, section, settings, swatch};
 use crate::report::{Report, Window};
@@ -29,7 +29,8 @@ pub fn render(title: &str, remarks: &[String], outcomes: &[Outcome], slo: &Slo, 
         let lines: Vec<String> = outcome.conclusions(slo).iter().map(|line| escaped(line)).collect();
         page += &format!("<p>{}{}", swatch(index), lines.join("<br>"));
     }
-    page += "<p>Each latency counts from when its record was due.";
+    let comparison = escaped(&comparison(outcomes, slo).unwrap_or_default());
+    page += &format!("<p>{comparison} Each latency counts from when its record was due.");
     if outcomes.iter().any(|outcome| !outcome.steps.is_empty()) {
         section(&mut page, "Latency against rate", against_rate(outcomes, slo));
     }
@@ -63,13 +64,17 @@ fn against_rate(outcomes: &[Outcome], slo: &Slo) -> String {
             // A rate far beyond the capacity would squeeze the others into a corner.
             let trials = outcome.steps.iter().chain(&outcome.measured);
             let reached = trials.clone().map(Trial::completed_rate).fold(0.0, f64::max);
-            let mut points: Vec<_> = trials.filter_map(point).collect();
+            let mut points: Vec<_> = trials.rev().filter_map(point).collect();
             points.compact_sort_by(|a, b| a.0.total_cmp(&b.0));
+            // The last trial at a rate has decided.
+            points.dedup_by_key(|point| point.0);
             points.truncate(points.partition_point(|point| point.0 <= 3.0 * reached).max(4));
             lines.push(Line { style: colour(index).stroke_width(width), points });
         }
     }
-    let mut caption = format!("<p>The {} latency: the median is thin, and ", slo.latency.name());
+    let legend: String =
+        outcomes.iter().enumerate().map(|(index, it)| swatch(index) + &escaped(&it.name) + " ").collect();
+    let mut caption = format!("<p>{legend}<br>The {} latency: the median is thin, and ", slo.latency.name());
     if let Some(objective) = objective {
         let end = lines.iter().flat_map(|line| &line.points).map(|point| point.0).fold(0.0, f64::max);
         let bound_ms = objective.bound / 1e3;

@@ -1,7 +1,8 @@
 //! One producer of a workload. Producer `i` of `n` sends the records `i`, `i + n` and so on, each when it is due.
 
-use corelane_client::{Acks, AppendError, Producer, RecordId, RecordToSend};
+use corelane_client::{Acks, AppendError, Producer, RecordId, RecordToSend, Target};
 use corelane_core::base::Monotonic;
+use corelane_core::protocol::messages::MetadataRequest;
 use rand::RngExt;
 
 use super::schedule::NEVER;
@@ -32,6 +33,9 @@ pub(super) struct PacedProducer {
     is_blocked: bool,
     unblocked_at: Monotonic,
     has_sent_all: bool,
+    /// See [`confirm_receipt`]. `None` until the last batch has left.
+    unconfirmed: Option<usize>,
+    last_error: Option<String>,
     pub(super) state: State,
 }
 
@@ -56,6 +60,8 @@ impl PacedProducer {
             is_blocked: false,
             unblocked_at: Monotonic::default(),
             has_sent_all: false,
+            unconfirmed: None,
+            last_error: None,
             state: State::Starting,
         }
     }
@@ -81,8 +87,13 @@ impl PacedProducer {
         }
         let now = driver.now();
         while let Some((id, result)) = driver.poll_answer() {
-            // Nobody else sends through this client.
-            let _ = self.producer.handle_answer(now, &mut driver.client, id, result);
+            if self.producer.handle_answer(now, &mut driver.client, id, result).is_err() {
+                self.unconfirmed = self.unconfirmed.map(|count| count.saturating_sub(1));
+            }
+        }
+        if self.last_error.as_deref() != self.producer.last_error() {
+            self.last_error = self.producer.last_error().map(str::to_owned);
+            context.retrying.clone_from(&self.last_error);
         }
         let topic = &context.load.names.topics[self.topic];
         match self.state {
@@ -90,8 +101,9 @@ impl PacedProducer {
             State::Starting if matches!(driver.client.cluster().topic(topic), Some(Ok(_))) => self.state = State::Ready,
             State::Starting | State::Ready => {}
         }
+        let is_unanswered = context.load.clients.producer.acks == Acks::None;
         // With acks=0, nothing but a full socket slows a producer down.
-        let is_held = context.load.clients.producer.acks == Acks::None && driver.has_unsent_bytes();
+        let is_held = is_unanswered && driver.has_unsent_bytes();
         if !self.has_sent_all {
             self.append_due(now, driver, context)?;
         }
@@ -99,7 +111,10 @@ impl PacedProducer {
             self.producer.advance(now, &mut driver.client);
         }
         self.count_deliveries(now, context)?;
-        if self.has_sent_all && self.producer.is_idle() {
+        if self.has_sent_all
+            && self.producer.is_idle()
+            && (!is_unanswered || *self.unconfirmed.get_or_insert_with(|| confirm_receipt(driver, topic)) == 0)
+        {
             self.state = State::Done;
         }
         let next = match (self.has_sent_all, self.is_blocked) {
@@ -143,6 +158,7 @@ impl PacedProducer {
             if self.is_blocked {
                 break;
             }
+            context.appended += 1;
             if due >= schedule.measured_from {
                 context.totals.late.latency_us.saturating_record(at.since_ns(due.max(self.unblocked_at)) / 1_000);
             }
@@ -170,4 +186,15 @@ impl PacedProducer {
         }
         Ok(())
     }
+}
+
+/// Sends a request to each leader, and returns their number. With acks=0, only its response shows that the batches
+/// before it were read.
+fn confirm_receipt(driver: &mut Driver, topic: &String) -> usize {
+    let leaders = driver.leaders(std::slice::from_ref(topic));
+    for node in &leaders {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        driver.client.send(driver.now(), Target::Node(*node), request);
+    }
+    leaders.len()
 }

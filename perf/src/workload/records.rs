@@ -39,6 +39,14 @@ pub enum Payload {
     Random { ratio: f64, count: usize },
 }
 
+impl Payload {
+    /// Random values, and so many that a codec finds few repetitions in a batch.
+    #[must_use]
+    pub fn incompressible(value_bytes: usize) -> Self {
+        Self::Random { ratio: 1.0, count: ((8 << 20) / value_bytes.max(1)).max(2) }
+    }
+}
+
 /// The keys and values from which producers choose.
 pub struct Records {
     keys: Vec<[u8; KEY_BYTES]>,

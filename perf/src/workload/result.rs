@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use super::ledger::Audit;
-use super::trial::Load;
+use super::records::KeyOrder;
+use super::trial::{ClientOptions, Load};
 use crate::report::{Report, Window};
 use crate::slo::{Measured, Metric, Missed, Objectives};
 
-/// Clients keep up if they complete this share of the records that are due in the measured time.
-const KEPT_UP_SHARE: f64 = 0.98;
+/// Clients keep up if they lose at most this share of the measured time.
+const LAG_SHARE_MAX: f64 = 0.02;
+/// A short trial may lose this much, since some records are always in flight at its end.
+const LAG_SECONDS_MIN: f64 = 0.25;
 /// A load thread that is runnable for this share of the time has no reserve.
 const SATURATED_SHARE: f64 = 0.9;
 /// The generator is the limit if its own delay takes this share of a missed objective's latency.
@@ -86,8 +89,9 @@ pub struct Trial {
     pub audit: Audit,
     groups: usize,
     record_bytes: usize,
-    /// Records that may be on their way at the end, however fast the cluster is.
+    /// Records that may wait at the end for `linger.ms`, and for `fetch.min.bytes`, however fast the cluster is.
     lingering: f64,
+    unfetched: f64,
 }
 
 /// Objectives, and the latency that they bound.
@@ -108,8 +112,12 @@ pub enum Limit {
 
 impl Trial {
     pub(super) fn new(load: &Load<'_>) -> Self {
-        let consumer = load.clients.consumer;
-        let fetch_wait_ms = if consumer.bytes_min > 1 { f64::from(consumer.wait_ms_max) } else { 0.0 };
+        let ClientOptions { producer, consumer, .. } = load.clients;
+        let workload = load.workload;
+        let waiting = |ms: f64, bytes: f64| (load.rate as f64 * ms / 1e3).min(bytes / workload.record_bytes as f64);
+        let open_batches =
+            workload.producer_count() * if workload.keys == KeyOrder::None { 1 } else { workload.partitions };
+        let fetches_max = workload.topics * workload.partitions;
         Self {
             rate: load.rate,
             started_unix_ms: 0,
@@ -122,7 +130,8 @@ impl Trial {
             audit: Audit::default(),
             groups: load.workload.groups,
             record_bytes: load.workload.record_bytes,
-            lingering: 1.0 + load.rate as f64 * (load.clients.producer.linger_ms as f64 + fetch_wait_ms) / 1e3,
+            lingering: 1.0 + waiting(producer.linger_ms as f64, producer.batch_bytes_max as f64 * open_batches as f64),
+            unfetched: waiting(consumer.wait_ms_max.into(), f64::from(consumer.bytes_min) * fetches_max as f64),
         }
     }
 
@@ -152,6 +161,7 @@ impl Trial {
     pub fn append(&mut self, later: &Self) {
         self.seconds += later.seconds;
         self.lingering += later.lingering;
+        self.unfetched += later.unfetched;
         self.totals.add(&later.totals);
         self.audit.add(&later.audit);
         self.latencies.iter_mut().zip(&later.latencies).for_each(|(sum, round)| sum.merge(round));
@@ -198,11 +208,15 @@ impl Trial {
     /// Says who fell behind, if anybody did.
     #[must_use]
     pub fn fell_behind(&self) -> Option<&'static str> {
-        let needed = KEPT_UP_SHARE * self.rate as f64 - self.lingering / self.seconds;
+        let lag_share = LAG_SHARE_MAX.max(LAG_SECONDS_MIN / self.seconds);
+        let needed = (1.0 - lag_share) * self.rate as f64 - self.lingering / self.seconds;
         match self.backlog {
             _ if self.totals.unsent > 0 || self.published_rate() < needed => Some("the producers fell behind"),
+            _ if self.audit.expired > 0 => Some("records expired before they were read"),
             Some(backlog) => backlog.drain.is_none().then_some("the backlog did not drain"),
-            None => (self.completed_rate() < needed).then_some("the consumers fell behind"),
+            None => {
+                (self.completed_rate() < needed - self.unfetched / self.seconds).then_some("the consumers fell behind")
+            }
         }
     }
 

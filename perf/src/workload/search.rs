@@ -45,7 +45,8 @@ impl Search {
             (Next::Done(_), _) => {}
             (Next::Confirm(rate), None) => self.next = Next::Done(Some(rate)),
             (Next::Confirm(rate), Some(limit)) => {
-                let lower = |factor| Next::Confirm(rounded(completed_rate.min(rate as f64) * factor));
+                let lower =
+                    |factor| Next::Confirm(rounded(completed_rate.clamp(rate as f64 / 2.0, rate as f64) * factor));
                 self.next = RETREATS.get(self.retreats).map_or(Next::Done(None), lower);
                 self.retreats += 1;
                 self.limit = limit;

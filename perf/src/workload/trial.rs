@@ -88,13 +88,16 @@ pub enum Phase {
     Finishing,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Progress {
     pub phase: Phase,
     /// Records so far. `consumed` and `lag` are sums over the groups.
     pub published: u64,
     pub consumed: u64,
     pub lag: u64,
+    pub unacknowledged: u64,
+    /// A new reason for a producer's retries.
+    pub retrying: Option<String>,
     /// The publish and end-to-end latencies of the latest measured second.
     pub latest: Option<[Window; 2]>,
 }
@@ -235,18 +238,29 @@ impl Control<'_> {
         if self.load.is_interrupted.load(Ordering::Relaxed) {
             return Err(TrialError::Interrupted);
         }
-        self.receive()?;
+        let retrying = self.receive()?;
+        let unacknowledged = self.statuses.iter().map(|status| status.appended - status.published).sum();
         let latest = self.trial.timeline.last().copied();
-        let progress =
-            Progress { phase, published: self.published(), consumed: self.consumed(), lag: self.lag(), latest };
+        let progress = Progress {
+            phase,
+            published: self.published(),
+            consumed: self.consumed(),
+            lag: self.lag(),
+            unacknowledged,
+            retrying,
+            latest,
+        };
         (self.progress)(&progress);
         Ok(())
     }
 
-    fn receive(&mut self) -> Result<(), TrialError> {
+    /// Returns the latest reason for retries among the messages.
+    fn receive(&mut self) -> Result<Option<String>, TrialError> {
+        let mut retrying = None;
         for message in self.messages.try_iter() {
             match message {
                 Message::Failed(error) => return Err(error),
+                Message::Retrying(reason) => retrying = Some(reason),
                 Message::Status { thread, status } => self.statuses[thread] = status,
                 Message::Second { second, latencies } => {
                     let (threads, sums) =
@@ -260,7 +274,7 @@ impl Control<'_> {
                 }
             }
         }
-        Ok(())
+        Ok(retrying)
     }
 
     fn clients(&self, state: State) -> usize {

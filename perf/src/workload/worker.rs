@@ -35,6 +35,7 @@ pub(super) enum State {
 pub(super) struct Status {
     /// Clients in each [`State`].
     pub(super) clients: [usize; 3],
+    pub(super) appended: u64,
     pub(super) published: u64,
     pub(super) consumed: u64,
 }
@@ -49,12 +50,13 @@ pub(super) enum Message {
         second: u64,
         latencies: Box<[Report; 2]>,
     },
+    Retrying(String),
     Failed(TrialError),
 }
 
 /// Counts acknowledged or consumed records.
 pub(super) struct Meter {
-    total: u64,
+    pub(super) total: u64,
     /// Those that completed in the measured time. They give the rate.
     measured: u64,
     /// Those that were due in the measured time, however late they complete. They give the latency.
@@ -80,6 +82,9 @@ impl Meter {
 pub(super) struct Context<'a> {
     pub(super) load: &'a Load<'a>,
     pub(super) schedule: Schedule,
+    pub(super) appended: u64,
+    /// A new reason for a producer's retries.
+    pub(super) retrying: Option<String>,
     pub(super) published: Meter,
     pub(super) consumed: Meter,
     pub(super) totals: Totals,
@@ -140,6 +145,8 @@ impl<'a> Worker<'a> {
         let context = Context {
             load,
             schedule: Schedule::new(load.rate),
+            appended: 0,
+            retrying: None,
             published: Meter::new(),
             consumed: Meter::new(),
             totals: Totals::new(),
@@ -208,14 +215,18 @@ impl<'a> Worker<'a> {
     }
 
     fn tick(&mut self, now: Monotonic) {
-        let Context { schedule, published, consumed, totals, .. } = &mut self.context;
+        let Context { schedule, appended, published, consumed, totals, .. } = &mut self.context;
         if schedule.is_measured(now) {
             self.usage = self.usage.or_else(|| Some((now, runnable_ns()?)));
         } else if let Some((since, before_ns)) = self.usage.take() {
             totals.busy = runnable_ns().map(|ns| ns.saturating_sub(before_ns) as f64 / now.since_ns(since) as f64);
         }
-        let status = Status { clients: self.states, published: published.total, consumed: consumed.total };
+        let status =
+            Status { clients: self.states, appended: *appended, published: published.total, consumed: consumed.total };
         self.send(Message::Status { thread: self.thread, status });
+        if let Some(reason) = self.context.retrying.take() {
+            self.send(Message::Retrying(reason));
+        }
     }
 
     fn end_second(&mut self) {

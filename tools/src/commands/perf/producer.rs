@@ -161,7 +161,7 @@ impl ProducerArguments {
     }
 
     fn threads(&self) -> usize {
-        let processors = match self.placement.cpus.len() {
+        let processors = match self.placement.placement().0.len() {
             0 => std::thread::available_parallelism().map_or(1, NonZeroUsize::get),
             pinned_to => pinned_to,
         };

@@ -1,5 +1,6 @@
 //! Arguments that loads share: producer settings, record contents, rates and CPU pinning.
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
@@ -7,7 +8,7 @@ use corelane_client::{Acks, ProducerOptions};
 use corelane_core::text_file::decode_text;
 use corelane_perf::payload::{Keys, RecordHeaders, RecordSpec, Sizes, Values};
 use corelane_perf::run_file::Settings;
-use corelane_perf::workers::Placement;
+use corelane_perf::workers::{CPUS_MAX, Placement};
 use regex::Regex;
 
 use crate::commands::produce::{CodecName, parse_acks};
@@ -191,14 +192,22 @@ fn read_values(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {
 /// Where threads run.
 #[derive(Args, Debug)]
 pub(super) struct PlacementArguments {
-    /// Processors to pin the load's threads to, round-robin, such as 0,1. By default, threads are not pinned.
-    #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
-    pub(super) cpus: Vec<usize>,
+    /// Processors to pin the load's threads to, round-robin, such as 0,1 or 4-7. By default, threads are not pinned.
+    #[arg(long, value_name = "NUMBERS", value_delimiter = ',', value_parser = parse_cpus)]
+    cpus: Vec<RangeInclusive<usize>>,
 }
 
 impl PlacementArguments {
     pub(super) fn placement(&self) -> Placement {
-        Placement(self.cpus.clone())
+        Placement(self.cpus.iter().cloned().flatten().collect())
+    }
+}
+
+fn parse_cpus(text: &str) -> Result<RangeInclusive<usize>, ValueError> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first), Ok(last)) if first <= last && last - first < CPUS_MAX => Ok(first..=last),
+        _ => Err(ValueError::Expected("a processor's number, or a range such as 4-7")),
     }
 }
 

@@ -60,6 +60,7 @@ fn trial(trial: &Trial, slo: &Slo) -> Value {
         "lost": trial.audit.lost,
         "duplicated": trial.audit.duplicated,
         "unread": trial.audit.unread,
+        "expired": trial.audit.expired,
         "unsent": trial.totals.unsent,
         "batch_records": trial.batch_records(),
         "kept_up": trial.fell_behind().is_none(),

@@ -4,25 +4,23 @@ mod json;
 mod progress;
 mod resources;
 mod settings;
+mod signals;
 mod targets;
 mod turns;
 mod workload;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 use corelane_perf::host::Host;
 use corelane_perf::run_file::Settings;
-use corelane_perf::slo::Objectives;
+use corelane_perf::slo::{Metric, Objective, Objectives};
 use corelane_perf::workload::limits::RATE_MAX;
-use corelane_perf::workload::outcome::{Outcome, figures};
+use corelane_perf::workload::outcome::{Outcome, comparison, figures};
 use corelane_perf::workload::result::{Latency, Limit, Slo};
 use corelane_perf::workload::{Workload, page};
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use self::settings::{RunSettings, SettingArguments};
 use self::targets::TargetArguments;
@@ -104,11 +102,13 @@ impl RunArguments {
         targets::raise_file_limit(&targets, &workload, plan.threads)?;
         settings.fit_replication(&targets)?;
         note(workload::summary(&workload, &settings, plan.threads));
+        let mut remarks: Vec<String> = targets::caveat(&targets).into_iter().collect();
         if !corelane_perf::IS_OPTIMISED {
-            note("This build's load generator is not optimised. Use a package or `cargo build --release` for figures.");
+            remarks.push("This load generator is not optimised. Use a package or a release build for figures.".into());
         }
+        remarks.iter().for_each(note);
 
-        let is_interrupted = &*catch_signals()?;
+        let is_interrupted = &*signals::catch(&self.prefix)?;
         let outcomes = targets.iter().map(targets::Target::outcome).collect();
         let mut turns = Turns {
             workload: &workload,
@@ -125,9 +125,8 @@ impl RunArguments {
             return Err(failure.unwrap_or_else(|| Failure::new("no record was sent")));
         }
 
-        let mut remarks: Vec<String> = generator_advice(&outcomes, &workload, &plan).into_iter().collect();
         let printed = self.print(&workload, &outcomes, &plan.slo);
-        remarks.iter().for_each(note);
+        remarks.extend(generator_advice(&outcomes, &workload, &plan).inspect(|advice| note(advice)));
         remarks.extend(failure.iter().map(|failure| format!("The run is incomplete: {failure}")));
         let mut failures = failure.map_or_else(|| shortfalls(&outcomes, &plan.slo), |failure| vec![failure]);
         if let Some(path) = html {
@@ -153,7 +152,12 @@ impl RunArguments {
         let seconds = workload.duration.as_secs().max(1);
         let rounds = self.rounds.unwrap_or(if self.targets.has_two() && !has_backlog { seconds.min(2) } else { 1 });
         let step = self.step_duration.unwrap_or(Duration::from_secs(seconds.min(10)));
+        let is_reversed = |it: &Objective| it.is_upper == matches!(it.metric, Metric::Bytes | Metric::Records);
         let conflicts = [
+            (
+                self.slo.iter().flat_map(|slo| &slo.0).any(is_reversed),
+                "--slo takes < for latency, and > for throughput",
+            ),
             (searches && has_backlog, "a backlog needs a fixed rate: give --rate without --find-rate, or --backlog 0"),
             (rounds > 1 && has_backlog, "a backlog is measured in one round: leave --rounds out"),
             (rounds > seconds, "a round needs a second or more: lower --rounds, or raise --duration"),
@@ -193,7 +197,7 @@ impl RunArguments {
             print_table(&header.iter().map(String::as_str).collect::<Vec<_>>(), &[], rows)?;
         }
         line("")?;
-        outcomes.iter().flat_map(|outcome| outcome.conclusions(slo)).try_for_each(line)
+        outcomes.iter().flat_map(|outcome| outcome.conclusions(slo)).chain(comparison(outcomes, slo)).try_for_each(line)
     }
 }
 
@@ -205,18 +209,6 @@ fn check_writable(path: &Path) -> Result<(), Failure> {
     checked.map_err(|error| {
         Failure::from(error).during(&path.display().to_string()).remedy("Name another file with --html.")
     })
-}
-
-/// From here on, a signal lets the run remove its topics before it ends.
-fn catch_signals() -> Result<Arc<AtomicBool>, Failure> {
-    let is_interrupted = Arc::default();
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    let is_under_nohup = ignored.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) != 0);
-    for signal in [SIGINT, SIGTERM].into_iter().chain((!is_under_nohup).then_some(SIGHUP)) {
-        signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
-    }
-    Ok(is_interrupted)
 }
 
 fn generator_advice(outcomes: &[Outcome], workload: &Workload, plan: &Plan) -> Option<String> {
@@ -233,7 +225,7 @@ fn generator_advice(outcomes: &[Outcome], workload: &Workload, plan: &Plan) -> O
 fn shortfalls(outcomes: &[Outcome], slo: &Slo) -> Vec<Failure> {
     let shortfall = |outcome: &Outcome| {
         let Some(trial) = outcome.measured.first() else { return Some("no rate held".to_owned()) };
-        let behind = trial.fell_behind().filter(|_| !slo.objectives.0.is_empty());
+        let behind = trial.fell_behind().filter(|_| !slo.objectives.0.is_empty() || trial.audit.expired > 0);
         trial.missed(slo).first().map(ToString::to_string).or(behind.map(str::to_owned))
     };
     outcomes.iter().filter_map(|outcome| Some(Failure::new(shortfall(outcome)?).during(&outcome.name))).collect()
@@ -243,6 +235,10 @@ fn shortfalls(outcomes: &[Outcome], slo: &Slo) -> Vec<Failure> {
 fn about(workload: &Workload, settings: &RunSettings, plan: &Plan) -> Settings {
     let host = Host::here();
     let mut about = workload::describe(workload);
+    if !plan.slo.objectives.0.is_empty() {
+        about.push(setting("objectives", format!("{} ({})", plan.slo.objectives, plan.slo.latency.name())));
+    }
+    about.extend(plan.search_to.map(|rate| setting("search up to", rate)));
     about.push(setting("rounds", plan.rounds));
     about.extend(settings.driver_name.iter().map(|name| setting("driver", name)));
     about.extend(settings.replication_factor.map(|count| setting("replication factor", count)));

@@ -3,17 +3,17 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use corelane_client::ErrorCode;
+use corelane_client::{Destination, ErrorCode, RequestError};
 use corelane_core::base::Offset;
 use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use corelane_core::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use corelane_perf::driver::Cluster;
-use corelane_perf::workload::ledger::{Audit, Ledger};
+use corelane_perf::workload::ledger::{Allowed, Audit, Ledger};
 use corelane_perf::workload::{Names, Workload};
 
 use super::settings::RunSettings;
-use crate::commands::groups::delete_groups;
 use crate::commands::topics;
 use crate::support::admin::{Admin, LATEST, TopicPartition};
 use crate::support::failure::Failure;
@@ -22,6 +22,8 @@ use crate::support::output::note;
 /// Partitions that one request creates. Controllers refuse requests of about 10,000.
 const REQUEST_PARTITIONS_MAX: usize = 2_000;
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// Longer retries are explained to the user.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(super) struct Resources<'a> {
     cluster: &'a Cluster,
@@ -83,10 +85,10 @@ impl<'a> Resources<'a> {
         all.map(end).collect()
     }
 
-    pub(super) fn audit(&self, ledger: &Ledger) -> Result<Audit, Failure> {
+    pub(super) fn audit(&self, ledger: &Ledger, allowed: Allowed) -> Result<Audit, Failure> {
         let mut latest = None;
         // Without acks=all, or after an election, the high watermark can lag behind the acknowledgements.
-        let result = self.retry(0, &mut |admin| match latest.insert(ledger.audit(&self.ends(admin)?)).lost {
+        let result = self.retry(0, &mut |admin| match latest.insert(ledger.audit(&self.ends(admin)?, allowed)).lost {
             0 => Ok(()),
             _ => Err(Failure::new("records are missing")),
         });
@@ -96,33 +98,43 @@ impl<'a> Resources<'a> {
         }
     }
 
-    /// A consumer that could not leave keeps its group until its session ends.
+    /// Topics that stay would fill the disks, so they end the run. Empty groups expire, so they only get a warning.
     pub(super) fn remove(&self, session_timeout_ms: u64) -> Result<(), Failure> {
-        let groups = if self.has_groups { &self.names.groups[..] } else { &[] };
-        let of_topics = self
-            .made
-            .chunks((REQUEST_PARTITIONS_MAX / self.partitions).max(1))
+        let mut chunks = self.made.chunks((REQUEST_PARTITIONS_MAX / self.partitions).max(1));
+        let of_topics = chunks
             .try_for_each(|names| self.retry(0, &mut |admin| topics::delete(admin, names, true)?.first_failure()));
-        let is_unreachable = of_topics.as_ref().is_err_and(|failure| failure.code().is_none());
-        let mut has_told = false;
-        let mut remove_groups = |admin: &mut Admin| {
-            let is_left = |(_, code): &(String, ErrorCode)| !code.is_none() && *code != ErrorCode::GROUP_ID_NOT_FOUND;
-            let Some((group, code)) = delete_groups(admin, groups)?.into_iter().find(is_left) else { return Ok(()) };
-            if code == ErrorCode::NON_EMPTY_GROUP && !std::mem::replace(&mut has_told, true) {
-                note(format!(
-                    "Waiting up to {} s for the sessions of group {group} to end.",
-                    session_timeout_ms / 1_000
-                ));
-            }
-            Err(Failure::new(format!("group {group}: {code}")).refused(code, ""))
-        };
-        let of_groups = if is_unreachable { Ok(()) } else { self.retry(session_timeout_ms, &mut remove_groups) };
-        of_topics.and(of_groups).map_err(|failure| {
+        let start = self.names.topics[0].trim_end_matches('0');
+        let is_reachable = of_topics.as_ref().err().is_none_or(|failure| failure.code().is_some());
+        // A consumer that could not leave keeps its group until its session ends.
+        if self.has_groups
+            && is_reachable
+            && let Err(failure) = self.retry(session_timeout_ms, &mut |admin| self.remove_groups(admin))
+        {
+            note(format!("corelane: groups that begin with {start} may be left: {failure}"));
+        }
+        of_topics.map_err(|failure| {
             failure.during("the clean-up failed").remedy(format!(
-                "Remove the topics and groups that begin with {}: `corelane topics delete`, `corelane groups delete`.",
-                self.names.topics[0].trim_end_matches('0')
+                "Remove the topics and groups that begin with {start}: `corelane topics delete`, `corelane groups delete`."
             ))
         })
+    }
+
+    fn remove_groups(&self, admin: &mut Admin) -> Result<(), Failure> {
+        let verdict =
+            |response: &DeleteGroupsResponse| response.results.first().map_or(ErrorCode::NONE, |it| it.error_code);
+        for group in &self.names.groups {
+            let request = DeleteGroupsRequest { groups_names: vec![KafkaString::copied(group)] };
+            let code = match admin.call_until(Destination::Group(group.clone()), request, i16::MAX, verdict) {
+                Ok(response) => verdict(&response),
+                Err(RequestError::Refused { code, .. }) => code,
+                Err(RequestError::Unsupported(_)) => ErrorCode::UNSUPPORTED_VERSION,
+                Err(error) => return Err(error.into()),
+            };
+            if !code.is_none() && code != ErrorCode::GROUP_ID_NOT_FOUND {
+                return Err(Failure::new(format!("group {group}: {code}")).refused(code, ""));
+            }
+        }
+        Ok(())
     }
 
     /// Repeats a task for the request timeout and `extra_ms`, unless the cluster refuses it for good.
@@ -130,10 +142,19 @@ impl<'a> Resources<'a> {
         let begun = Instant::now();
         let timeout = Duration::from_millis(self.cluster.client.request_timeout_ms.saturating_add(extra_ms));
         let may_pass = |code: ErrorCode| code.is_retriable() || code == ErrorCode::NON_EMPTY_GROUP;
+        let mut has_told = false;
         loop {
             match task(&mut self.admin()) {
                 Err(failure) if failure.code().is_none_or(may_pass) && begun.elapsed() < timeout => {
-                    thread::sleep(RETRY_BACKOFF)
+                    if begun.elapsed() >= SILENCE_MAX && !std::mem::replace(&mut has_told, true) {
+                        let reason = failure.to_string();
+                        note(format!(
+                            "  trying for up to {} s: {}",
+                            timeout.as_secs(),
+                            reason.lines().next().unwrap_or_default()
+                        ));
+                    }
+                    thread::sleep(RETRY_BACKOFF);
                 }
                 result => return result,
             }

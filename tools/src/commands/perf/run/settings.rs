@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
-use corelane_client::{ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset};
+use corelane_client::{Acks, ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::Setting;
 use corelane_perf::run_file::Settings;
 use corelane_perf::slo::Metric;
+use corelane_perf::workload::ledger::Allowed;
 use corelane_perf::workload::limits::BUFFERED_BYTES_MAX;
 use corelane_perf::workload::result::Slo;
 use corelane_perf::workload::trial::ClientOptions;
@@ -61,6 +62,12 @@ pub(super) struct RunSettings {
 impl SettingArguments {
     pub(super) fn read(&self, built_in: DriverSettings, workload: &Workload) -> Result<RunSettings, Failure> {
         let driver = self.driver.as_deref().map(|path| read_yaml(path, file::driver)).transpose()?.unwrap_or_default();
+        for Setting { name, value, location } in driver.producer.iter().chain(&driver.common).chain(&driver.topic) {
+            let mut own = built_in.producer.iter().chain(&built_in.topic);
+            if let Some(own) = own.find(|own| own.name == *name && own.value != *value) {
+                note(format!("{location}: {name} has no effect: {} sets it to {}", workload.name, own.value));
+            }
+        }
         let (access, common): (Vec<_>, Vec<_>) = driver.common.into_iter().partition(is_of_access);
         let layered = |layers: [&[Setting]; 3], pairs, flag| {
             let files: ClientSettings = layers.concat().into_iter().collect();
@@ -79,6 +86,9 @@ impl SettingArguments {
         // The benchmark's consumer commits after every poll, unless its driver file asks for automatic commits.
         if !clients.member.commits || (self.driver.is_some() && consumer.get(AUTO_COMMIT).is_none()) {
             clients.member = MemberOptions { commits: true, commit_interval_ms: 0, ..clients.member };
+            if self.driver.is_none() || consumer.get("auto.commit.interval.ms").is_some() {
+                note(format!("Without {AUTO_COMMIT}=true, consumers commit after every fetch, and at no interval."));
+            }
         }
         let share_bytes = BUFFERED_BYTES_MAX / workload.producer_count();
         if clients.producer.buffer_bytes_max > share_bytes {
@@ -110,12 +120,18 @@ fn client_options(
     common: &[Setting],
 ) -> Result<ClientOptions, Failure> {
     let mut options = ClientOptions {
-        producer: ProducerOptions::default(),
+        producer: ProducerOptions { may_reorder: true, ..ProducerOptions::default() },
         consumer: ConsumerOptions { reset: Some(StartOffset::Earliest), ..ConsumerOptions::default() },
         member: MemberOptions::new("", BTreeSet::new()),
     };
     let mut of_producer = Properties::of(producer.clone())?;
     of_producer.producer(&mut options.producer)?;
+    let is_asked_for = producer.get("enable.idempotence").is_some();
+    options.producer.is_idempotent &= is_asked_for || options.producer.acks == Acks::All;
+    if options.producer.is_idempotent && (options.producer.acks != Acks::All || options.producer.in_flight_max > 5) {
+        return Err(Failure::new("idempotence needs acks=all, and max.in.flight.requests.per.connection of at most 5")
+            .remedy("Add --producer-property enable.idempotence=false."));
+    }
     of_producer.number("request.timeout.ms", 1, &mut options.producer.request_timeout_ms)?;
     if producer.get("delivery.timeout.ms").is_none() {
         // The Java client raises its default in the same way.
@@ -167,6 +183,14 @@ impl RunSettings {
             *in_sync = replicas.to_string();
         }
         Ok(())
+    }
+
+    pub(super) fn allowed(&self) -> Allowed {
+        let expires = |(name, value): (&String, &String)| match name.as_str() {
+            "retention.ms" | "retention.bytes" => value != "-1",
+            name => name == "cleanup.policy" && value.contains("compact"),
+        };
+        Allowed { expiry: self.topic.iter().any(expires), reordering: !self.clients.producer.is_idempotent }
     }
 
     /// Warns of an objective that the producer's own wait can break at any rate.

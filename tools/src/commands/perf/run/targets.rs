@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use corelane_client::Address;
 use corelane_perf::driver::Cluster;
 use corelane_perf::run_file::Settings;
 use corelane_perf::workload::Workload;
@@ -60,13 +61,10 @@ impl TargetArguments {
         let mut targets = Vec::new();
         for (index, cluster) in clusters.iter().enumerate() {
             let name = self.names.get(index).map(String::as_str).or(cluster.profile());
-            targets.push(Target::connect(name, &cluster.with_properties()?, settings)?);
-        }
-        if let [first, second] = &targets[..]
-            && first.id.is_some()
-            && first.id == second.id
-        {
-            note(format!("{} and {} have the same cluster id.", first.name, second.name));
+            let target = cluster.with_properties().and_then(|reached| Target::connect(name, &reached, settings));
+            let advice =
+                "--beside takes HOST:PORT or a profile. For TLS or a login at an address, add --beside-config.";
+            targets.push(target.map_err(|failure| if index == 0 { failure } else { failure.remedy(advice) })?);
         }
         Ok(targets)
     }
@@ -112,16 +110,29 @@ impl TargetArguments {
 
 impl Target {
     fn connect(name: Option<&str>, reached: &ClusterArguments, settings: &RunSettings) -> Result<Self, Failure> {
-        let administering = reached.cluster(false)?;
+        let mut administering = reached.cluster(false)?;
         let address = administering.client.bootstrap.first().map(ToString::to_string).unwrap_or_default();
         let name = escaped(name.unwrap_or(&address));
+        let mut admin = Admin::new(administering.driver());
+        let metadata = admin.metadata(Some(&[]))?;
+        // The run must be able to check and remove its topics after the loss of the first broker.
+        let bootstrap = &mut administering.client.bootstrap;
+        for broker in &metadata.brokers {
+            let address = Address { host: broker.host.to_string(), port: broker.port.try_into().unwrap_or_default() };
+            if !bootstrap.contains(&address) {
+                bootstrap.push(address);
+            }
+        }
+        let reached = reached.clone().servers_of(bootstrap.clone());
         let with = |settings: &ClientSettings| {
-            let mut arguments = Properties::of(settings.clone())?.reach(reached.clone())?;
+            let mut properties = Properties::of(settings.clone())?;
+            if properties.get("request.timeout.ms").is_some() {
+                properties.text("default.api.timeout.ms");
+            }
+            let mut arguments = properties.reach(reached.clone())?;
             arguments.connection.access = reached.connection.access.clone();
             arguments.cluster(false)
         };
-        let mut admin = Admin::new(administering.driver());
-        let metadata = admin.metadata(Some(&[]))?;
         let brokers = metadata.brokers.len().max(1);
         let mut about = vec![
             setting("address", address),
@@ -140,6 +151,20 @@ impl Target {
     /// An outcome without trials.
     pub(super) fn outcome(&self) -> Outcome {
         Outcome { name: self.name.clone(), settings: self.about.clone(), ..Outcome::default() }
+    }
+}
+
+/// A difference between the two clusters that makes the comparison unfair or pointless.
+pub(super) fn caveat(targets: &[Target]) -> Option<String> {
+    let [first, second] = targets else { return None };
+    let names = format!("{} and {}", first.name, second.name);
+    if first.id.is_some() && first.id == second.id {
+        Some(format!("{names} have the same cluster id."))
+    } else if first.brokers != second.brokers {
+        Some(format!("{names} differ in size: they have {} and {} brokers.", first.brokers, second.brokers))
+    } else {
+        (first.producing.tls.is_some() != second.producing.tls.is_some())
+            .then(|| format!("Only one of {names} uses TLS."))
     }
 }
 

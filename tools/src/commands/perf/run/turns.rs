@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use corelane_client::{Acks, AppendError};
+use corelane_client::{Acks, AppendError, DeliveryError, ErrorCode};
 use corelane_perf::workers::Placement;
 use corelane_perf::workload::Workload;
 use corelane_perf::workload::ledger::{Audit, Ledger};
@@ -124,7 +124,9 @@ impl Turns<'_> {
             let duration = Duration::from_secs((self.workload.duration.as_secs() + round) / rounds);
             let workload = Workload { backlog_bytes: self.workload.backlog_bytes, ..self.short(duration) };
             for &(cluster, rate) in &rates {
-                let trial = self.trial(cluster, &format!(", {purpose} {} of {rounds}", round + 1), &workload, rate)?;
+                let trial = self.trial(cluster, &format!(", {purpose} {} of {rounds}", round + 1), &workload, rate);
+                let trial =
+                    trial.inspect_err(|_| sums.drain(..).for_each(|(of, sum)| self.keep_unfinished(of, sum)))?;
                 match sums.iter_mut().find(|(of, _)| *of == cluster) {
                     Some((_, sum)) => sum.append(&trial),
                     None => sums.push((cluster, trial)),
@@ -133,6 +135,12 @@ impl Turns<'_> {
             rates.reverse();
         }
         Ok(sums)
+    }
+
+    /// Keeps the figures of a run that breaks off. They must not pass for a confirmed capacity.
+    fn keep_unfinished(&mut self, cluster: usize, trial: Trial) {
+        let outcome = &mut self.outcomes[cluster];
+        if self.plan.search_to.is_none() { &mut outcome.measured } else { &mut outcome.steps }.push(trial);
     }
 
     /// The workload without its backlog, for a cluster that is warm.
@@ -145,19 +153,18 @@ impl Turns<'_> {
             return Err(failure_of(&TrialError::Interrupted));
         }
         let target = &self.targets[cluster];
-        let mut progress = ProgressLine::new(&target.name, rate, purpose, self.plan.slo.latency);
+        let backlog = if workload.backlog_bytes > 0 { " and the backlog" } else { "" };
+        let purpose = format!("{purpose} ({} s{backlog})", (workload.warm_up + workload.duration).as_secs());
+        let mut progress = ProgressLine::new(&target.name, rate, &purpose, self.plan.slo.latency);
         let mut resources = Resources::new(&target.administering, &self.plan.prefix, workload);
         let result = self.load(target, &mut resources, workload, rate, &mut progress);
-        progress.finish(result.as_ref().ok(), &self.plan.slo);
-        if self.is_interrupted.load(Ordering::Relaxed) {
-            note(format!("Removing the run's topics and groups from {}.", target.name));
-        }
+        progress.finish(&result, &self.plan.slo);
         let removed = resources.remove(self.settings.clients.member.session_timeout_ms.into());
         let checked = result.as_ref().map_or(Ok(()), |trial| self.check(&trial.audit));
         if let Ok(trial) = &result {
             self.outcomes[cluster].audit.add(&trial.audit);
             if checked.is_err() || removed.is_err() {
-                self.outcomes[cluster].steps.push(trial.clone());
+                self.keep_unfinished(cluster, trial.clone());
             }
         }
         let result = checked.and(result);
@@ -192,19 +199,24 @@ impl Turns<'_> {
             is_interrupted: self.is_interrupted,
         };
         let mut trial = trial::run(&load, &mut |progress| line.show(progress)).map_err(|error| failure_of(&error))?;
-        trial.audit = resources.audit(load.ledger)?;
+        line.clear();
+        trial.audit = resources.audit(load.ledger, self.settings.allowed())?;
         Ok(trial)
     }
 
     fn check(&self, audit: &Audit) -> Result<(), Failure> {
         let producer = &self.settings.clients.producer;
         match *audit {
+            Audit { lost: lost @ 1.., .. } if producer.acks != Acks::All => {
+                Err(Failure::new(format!("{lost} records were lost"))
+                    .remedy("With acks=0 or acks=1, that can happen whenever a leader changes."))
+            }
             Audit { lost: lost @ 1.., .. } => Err(Failure::new(format!("{lost} acknowledged records were lost"))
-                .remedy("Records that retention or compaction removes before a group reads them count too.")),
+                .remedy("Check that the brokers' own retention did not remove them before they were read.")),
             Audit { unread: unread @ 1.., .. } => {
                 Err(Failure::new(format!("the consumers stopped with {unread} acknowledged records unread")))
             }
-            Audit { duplicated: count @ 1.., .. } if producer.is_idempotent && producer.acks == Acks::All => {
+            Audit { duplicated: count @ 1.., .. } if producer.is_idempotent => {
                 Err(Failure::new(format!("{count} records of idempotent producers were stored twice")))
             }
             _ => Ok(()),
@@ -219,7 +231,10 @@ fn failure_of(error: &TrialError) -> Failure {
             "Check that this machine reaches every advertised listener, and that there are enough brokers for \
              offsets.topic.replication.factor.",
         ),
-        TrialError::Append(AppendError::TooLarge { .. }) => {
+        TrialError::Delivery(DeliveryError::Refused { code: ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, .. }) => failure
+            .remedy("The leader lacks records that were acknowledged before, so the cluster has probably lost them."),
+        TrialError::Append(AppendError::TooLarge { .. })
+        | TrialError::Delivery(DeliveryError::Refused { code: ErrorCode::MESSAGE_TOO_LARGE, .. }) => {
             failure.remedy("Raise --producer-property max.request.size and --topic-config max.message.bytes.")
         }
         _ => failure,

@@ -68,7 +68,7 @@ impl WorkloadArguments {
             None => (read_yaml(&self.workload, file::workload)?, DriverSettings::default()),
         };
         let payload = match (given.payload, self.record_size) {
-            (Payload::File(_), Some(_)) => Payload::Random { ratio: 1.0, count: 1_000 },
+            (Payload::File(_) | Payload::Random { ratio: 1.0, .. }, Some(bytes)) => Payload::incompressible(bytes),
             (payload, _) => payload,
         };
         let workload = Workload {
