@@ -1,7 +1,6 @@
 """Latencies, objectives and the search for a rate.
 
-A rate holds if at most one record is late at the end. So the rates here are a few records a second, which leaves a busy
-machine time.
+One record may always be late at the end. So searches use a few records a second, which leaves a busy machine time.
 """
 
 import time
@@ -50,6 +49,14 @@ def test_a_drain_ratio_of_zero_does_not_wait_for_slow_consumers(broker, perf):
     trial = perf.start(workload, "-b", broker.address, *flags, "--duration=1s", "--json").trial()
     assert trial["backlog"]["drain_seconds"] < 1
     assert trial["consumed_rate"] < trial["published_rate"]
+
+
+def test_a_long_fetch_wait_does_not_excuse_slow_producers(broker, perf):
+    set_quota(broker, perf.prefix, "producer_byte_rate=100000")
+    driver = perf.driver(consumerConfig={"fetch.min.bytes": 2, "fetch.max.wait.ms": 3_000})
+    flags = ["--client-id", perf.prefix, "--driver", driver, "--duration=1s", "--json"]
+    run = perf.start(perf.workload(messageSize=10_000, producerRate=40), "-b", broker.address, *flags)
+    assert not run.trial()["kept_up"]
 
 
 def test_no_rate_holds_if_batches_linger_longer_than_the_objective(broker, perf):

@@ -45,12 +45,26 @@ def test_sigterm_leaves_nothing_behind(broker, perf, observer):
 
 @pytest.mark.full_only
 def test_ctrl_c_during_a_stall_of_the_broker_leaves_nothing_behind(broker, perf, observer):
-    run = perf.start(perf.workload(), "-b", broker.address).await_text("  running")
+    short_session = "--consumer-property=session.timeout.ms=15000"
+    run = perf.start(perf.workload(), "-b", broker.address, short_session).await_text("  running")
     with paused(broker):
         run.process.send_signal(signal.SIGINT)
-        run.await_text("Removing the run's topics")
+        run.await_text("cleaning up")
     run.finish(1)
     observer.await_clean()
+
+
+def test_repeated_ctrl_c_does_not_wait_for_a_frozen_broker(broker, perf):
+    run = perf.start(perf.workload(), "-b", broker.address, "--request-timeout-ms=600000").await_text("  running")
+
+    def has_ended():
+        run.process.send_signal(signal.SIGINT)
+        return run.process.poll() is not None
+
+    with paused(broker):
+        until("the run ends", has_ended)
+    assert run.process.returncode != 0
+    run.await_text(perf.prefix)
 
 
 def test_similar_topics_and_groups_survive(broker, perf, observer):
