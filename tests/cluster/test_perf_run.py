@@ -39,3 +39,11 @@ def test_a_killed_broker_costs_latency_and_no_record(cluster, perf):
     assert trial["acknowledged"] + trial["unsent"] == 800
     assert trial["publish"]["max_ms"] > max(trial["publish"]["p50_ms"], 100)
     Observer(cluster.running()[0].address, perf.prefix).await_clean()
+
+
+def test_a_run_outlives_its_only_bootstrap_broker(cluster, perf):
+    first = cluster.running()[0]
+    run = perf.start(perf.workload(), "-b", first.address, "--duration=4s", "--json").await_text("  running")
+    cluster.kill(first.node_id)
+    run.trial()
+    Observer(cluster.running()[0].address, perf.prefix).await_clean()

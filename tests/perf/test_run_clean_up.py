@@ -4,6 +4,7 @@ import signal
 
 import pytest
 from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka.admin import AclBinding
 
 from harness.perf_run import QUICK_GROUPS, Observer, paused
 from harness.topics import create_topic
@@ -126,3 +127,35 @@ def test_records_deleted_from_a_backlog_are_reported_as_lost(broker, perf, obser
     assert f"{lost} acknowledged records were lost" in run.errors
     assert f"{lost} lost" in (tmp_path / "report.html").read_text()
     observer.await_clean()
+
+
+def test_records_that_the_runs_own_retention_deletes_are_expired_and_not_lost(brokers, broker_kind, perf):
+    eager = {"log.retention.check.interval.ms": 100, "log.initial.task.delay.ms": 0}
+    broker = brokers.create(broker_kind, **QUICK_GROUPS | eager).start()
+    flags = ["--backlog=50KB", "--duration=1s", "--topic-config=retention.ms=2000", "--topic-config=segment.ms=200"]
+    run = perf.start(perf.workload(partitionsPerTopic=1), "-b", broker.address, *flags, "--json")
+    [trial] = run.results(1)[0]["measured"]
+    assert (trial["expired"] > 0, trial["lost"], trial["kept_up"]) == (True, 0, False)
+
+
+def test_without_acknowledgements_a_slow_broker_loses_nothing(broker, perf):
+    flags = ["--producer-property=acks=0", "--groups=0", "--record-size=100000", "--rate=20", "--duration=3s", "--json"]
+    run = perf.start(perf.workload(), "-b", broker.address, *flags).await_text("  running")
+    with paused(broker):
+        run.await_text(" unacknowledged", 2)
+    run.trial()
+
+
+def test_a_group_that_may_not_be_deleted_does_not_end_a_search(brokers, broker_kind, perf):
+    authorizer = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+    }
+    broker = brokers.create(broker_kind, **QUICK_GROUPS | authorizer).start()
+    observer = Observer(broker.address, perf.prefix)
+    only_reading = AclBinding("GROUP", perf.prefix, "PREFIXED", "User:ANONYMOUS", "*", "READ", "ALLOW")
+    observer.admin.create_acls([only_reading])[only_reading].result()
+    run = perf.start(perf.workload(), "-b", broker.address, "--find-rate", "--max-rate=2", "--duration=2s", "--json")
+    assert run.results()[0]["capacity"]
+    assert "GROUP_AUTHORIZATION_FAILED" in run.errors
+    until_equal(observer.topics, {})

@@ -80,3 +80,25 @@ fn a_slow_producer_without_keys_reaches_all_partitions() {
     partitions.dedup();
     assert!(partitions.len() < 150, "a partition gets a batch's worth of records in a row");
 }
+
+#[test]
+fn a_batch_does_not_linger_once_records_go_to_another_partition() {
+    let mut world = connected(2);
+    let mut producer = Producer::new(ProducerOptions { linger_ms: 50, batch_bytes_max: 500, ..options() });
+    let record = RecordToSend { timestamp: Timestamp(5), key: None, value: Some(FILLING), headers: &[] };
+    for (random, expected) in [(0, [0, 0]), (1, [1, 1])] {
+        producer.append(world.now, &world.client, TOPIC, None, &record, random).unwrap();
+        while world.drive(&mut producer) {}
+        assert_eq!(ends(&world), expected);
+    }
+}
+
+#[test]
+fn a_full_buffer_ends_the_linger_time() {
+    let mut world = connected(1);
+    let mut producer = Producer::new(ProducerOptions { linger_ms: 50, buffer_bytes_max: 50, ..options() });
+    world.append(&mut producer, Some(0), b"a").unwrap();
+    assert_eq!(world.append(&mut producer, Some(0), b"b"), Err(AppendError::BufferFull));
+    while world.drive(&mut producer) {}
+    assert_eq!(ends(&world), [1]);
+}
