@@ -1,4 +1,4 @@
-//! The bounds of the parts of Produce and Fetch responses that are not records.
+//! The bounds of the parts of Produce and Fetch responses that are not records, and the pace of slow writeback.
 
 /// Aborted transactions that the plan of a read holds. A longer list is made only for records that are sent.
 pub const PLANNED_ABORTED_MAX: usize = 8;
@@ -15,3 +15,8 @@ pub const PRODUCE_RECORD_ERRORS_FREE: usize = 2_000;
 
 /// A batch may list one more invalid record for so many of its bytes.
 pub const RECORD_ERROR_BYTES: usize = 256;
+
+/// A slow partition starts its writeback this long after the last one, once it has [`WRITEBACK_BYTES_MIN`].
+pub const WRITEBACK_INTERVAL_MS: u64 = 1_000;
+/// Smaller steps would cost more calls, and scatter the file.
+pub const WRITEBACK_BYTES_MIN: u64 = 256 * 1024;

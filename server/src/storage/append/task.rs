@@ -198,7 +198,7 @@ impl<S: Sys> PartitionLog<S> {
             self.request_sync();
         }
         if !is_durable {
-            self.start_writeback(position.plus(bytes as u64));
+            self.start_writeback(position.plus(bytes as u64), written);
         }
         if (is_much_unsynced || self.index_is_due())
             && let Err(error) = self.flush_index().await
