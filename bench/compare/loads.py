@@ -172,7 +172,7 @@ class Driver:
             shared |= java_tls(cluster)
         elif tls:
             shared |= {"security.protocol": "SSL", "ssl.ca.location": cluster.authority}
-        settings = {} if self.is_java else dict(LIBRDKAFKA_DEFAULTS)
+        settings: Json = {} if self.is_java else dict(LIBRDKAFKA_DEFAULTS)
         for role in ("producer", "consumer"):
             for name, value in (shared | workload[f"{role}_config"]).items():
                 settings[f"{role}.{name if self.is_java else LIBRDKAFKA_NAMES.get(name, name)}"] = value

@@ -5,8 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use corelane_core::config::{Setting, parse_properties};
-use yaml_rust2::parser::{Event, Parser};
-use yaml_rust2::scanner::TScalarStyle;
+use saphyr_parser::{Event, Parser, ScalarStyle};
 
 use super::records::{KeyOrder, Payload};
 use super::{DriverSettings, Workload};
@@ -126,7 +125,7 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Reads the parser's events, because its tree has no line numbers and expands aliases without a bound.
+    /// Reads the parser's events, because a tree of values would expand aliases without a bound.
     fn parse(path: &'a str, text: &str) -> Result<Self, FileError> {
         let mut fields = Self { path, values: BTreeMap::new() };
         // The parser takes a NUL for the end of the text.
@@ -134,8 +133,8 @@ impl<'a> Fields<'a> {
             return Err(FileError(format!("{path} is not a text file")));
         }
         let mut parser = Parser::new_from_str(text);
-        let mut next = || match parser.next_token() {
-            Ok((event, marker)) => Ok((event, marker.line())),
+        let mut next = || match parser.next_event().transpose() {
+            Ok(found) => Ok(found.map_or((Event::StreamEnd, 0), |(event, span)| (event, span.start.line()))),
             Err(error) => Err(FileError(format!("{path}:{}: invalid YAML: {}", error.marker().line(), error.info()))),
         };
         let mut is_in_mapping = false;
@@ -143,15 +142,16 @@ impl<'a> Fields<'a> {
             match next()? {
                 (Event::StreamEnd, _) if fields.values.is_empty() => return Err(FileError(format!("{path} is empty"))),
                 (Event::StreamEnd, _) => return Ok(fields),
-                (Event::StreamStart | Event::DocumentStart | Event::DocumentEnd, _) => {}
+                (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
                 (Event::MappingStart(..), _) if !is_in_mapping && fields.values.is_empty() => is_in_mapping = true,
                 (Event::MappingEnd, _) => is_in_mapping = false,
                 (Event::Scalar(name, ..), line) if is_in_mapping => {
                     let (Event::Scalar(value, style, ..), _) = next()? else {
                         return Err(fields.at(line, &format!("{name} takes one value, and no list, mapping or alias")));
                     };
-                    let is_null = style == TScalarStyle::Plain && matches!(value.as_str(), "" | "~" | "null");
-                    if let Some((first, _)) = fields.values.insert(name.clone(), (line, (!is_null).then_some(value))) {
+                    let is_null = style == ScalarStyle::Plain && matches!(&*value, "" | "~" | "null");
+                    let value = (!is_null).then(|| value.into_owned());
+                    if let Some((first, _)) = fields.values.insert(name.to_string(), (line, value)) {
                         return Err(fields.at(line, &format!("{name} is already set in line {first}")));
                     }
                 }
