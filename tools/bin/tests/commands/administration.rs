@@ -169,6 +169,8 @@ fn members_share_partitions_and_one_that_is_killed_is_replaced() {
         "group.min.session.timeout.ms=1000",
     ]);
     filled(&broker, "t");
+    // Without committed offsets, a member looks up the end after its assignment shows, and could miss the new records.
+    broker.ok("consume", &["-t", "t", "-g", "g", "--from-beginning", "--exit"], b"");
     let member = || broker.spawn("consume", &["-t", "t", "-g", "g", "--session-timeout-ms", "2000", "-f", "%p "]);
     let (mut first, mut second) = (member(), member());
     let counts = || -> Vec<String> {
