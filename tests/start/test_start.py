@@ -239,10 +239,11 @@ def test_records_are_not_copied_on_their_way(corelane, clients):
 
     received, copied = counted(1)
     assert received > 60 * 900_000 and copied < 0.05 * received, (received, copied)
-    # Frames of many megabytes: beyond the first of them nothing moves.
+    # Frames of many megabytes: beyond the first of them nothing moves. With keys, eight batches fill together.
     create_topic(broker, "u", partitions=8)
     load = [Corelane.binary, "perf", "producer", "-b", broker.address, "-t", "u", "--num-records", "100000",
-            "--record-size", "1000", "--command-property", "batch.size=1000000", "max.request.size=20000000", "linger.ms=50"]
+            "--record-size", "1000", "--keys", "sequential:1000",
+            "--command-property", "batch.size=1000000", "max.request.size=20000000", "linger.ms=5000"]
     subprocess.run(load, check=True, capture_output=True, timeout=ENDS_SECONDS_MAX * 3)
     received, copied = (after - before for after, before in zip(counted(2), (received, copied)))
     assert received > 100_000 * 1_000 and copied < 0.4 * received, (received, copied)
