@@ -18,6 +18,10 @@ READ, WRITE = 3, 4
 ALLOW = 3
 ENVELOPE = 58
 
+# A second of silence fences a node. A follower of the test build is silent for over 100 ms of CPU time while it applies
+# 10,000 ACLs, and other tests can stretch that to a second.
+pytestmark = pytest.mark.alone
+
 
 @pytest.fixture(scope="module")
 def shared_voters(tmp_path_factory, cluster_toolbox):
@@ -36,12 +40,14 @@ def voters(shared_voters):
 
 @contextmanager
 def undisturbed(cluster: QuorumCluster) -> Iterator[None]:
-    def state() -> tuple[int, int]:
-        return cluster.quorum().leader_epoch, sum(it.said().count("and is fenced") for it in cluster.voters.values())
-
-    before = state()
+    epoch = cluster.quorum().leader_epoch
+    begins = {node: len(node.said()) for node in cluster.voters.values()}
     yield
-    assert state() == before, "an election or a fencing"
+    elections = cluster.quorum().leader_epoch - epoch
+    lines = [f"node {it.node_id}: {line}" for it, begin in begins.items() for line in it.said()[begin:].splitlines()]
+    fencings = [line for line in lines if "and is fenced" in line]
+    # The summary of a run shows only the start of the message.
+    assert not (elections or fencings), "\n".join([f"{elections} elections, fencings: {fencings}", *lines[-60:]])
 
 
 @pytest.fixture
