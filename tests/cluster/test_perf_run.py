@@ -31,6 +31,7 @@ def test_a_killed_broker_costs_latency_and_no_record(cluster, perf):
     observer = Observer(cluster.address, perf.prefix)
     run = perf.start(perf.workload(partitionsPerTopic=3), "-b", cluster.address, "--duration=8s", "--json")
     run.await_text("  running")
+    cluster.settle()
     [topic], [group] = observer.topics(), observer.groups()
     assert observer.settings(topic)["min.insync.replicas"] == "2"
     until("all partitions have records", lambda: all(observer.ends(topic)))
