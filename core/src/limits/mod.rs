@@ -4,6 +4,7 @@
 //! defect. Names end in their unit and `_MAX`.
 
 mod cleanup;
+mod codecs;
 mod data_path;
 mod decisions;
 mod directories;
@@ -19,6 +20,7 @@ mod streams;
 mod totals;
 
 pub use cleanup::*;
+pub use codecs::*;
 pub use data_path::*;
 pub use decisions::*;
 pub use directories::*;

@@ -7,6 +7,7 @@ mod allocations;
 mod clients;
 mod controller_listener;
 mod cost_of_a_record;
+mod cost_of_validation;
 mod crowded_requests;
 mod fuzz;
 mod logins;

@@ -2,10 +2,19 @@
 //!
 //! The sizes that a stream declares are untrusted, and serve only to reject it early. Output grows as it is produced,
 //! and stops at the caller's limit.
+//!
+//! Each thread keeps some state of the codecs between payloads. No result depends on it.
 
 use std::io::{self, Read, Write};
 
+mod small;
 mod snappy;
+mod xxhash;
+mod zstd_encoder;
+
+pub(super) use small::decompress_small;
+pub(super) use xxhash::xxh32;
+use zstd_encoder::ZstdEncoder;
 
 /// Codec of a batch's payload, bits 0–2 of its attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,7 +109,11 @@ pub fn decompress(codec: Codec, compressed: &[u8], limit_bytes: usize) -> Result
         Codec::None if compressed.len() > limit_bytes => Err(CodecError::TooLarge { limit_bytes }),
         Codec::None => Ok(compressed.to_vec()),
         Codec::Snappy => snappy::decompress(compressed, limit_bytes),
-        Codec::Gzip | Codec::Lz4 | Codec::Zstd => read_bounded(reader(codec, compressed)?, limit_bytes),
+        Codec::Gzip | Codec::Lz4 | Codec::Zstd => match decompress_small(codec, compressed) {
+            Some(plain) if plain.len() > limit_bytes => Err(CodecError::TooLarge { limit_bytes }),
+            Some(plain) => Ok(plain),
+            None => read_bounded(reader(codec, compressed)?, limit_bytes),
+        },
     }
 }
 
@@ -140,6 +153,12 @@ pub fn compress(compression: Compression, plain: &[u8]) -> Result<Vec<u8>, Codec
     compressor.finish()
 }
 
+/// Frees the state that this thread keeps between payloads. For threads that only help out with codecs.
+pub fn release_thread_state() {
+    small::release();
+    zstd_encoder::release();
+}
+
 /// A streaming compressor.
 pub(crate) struct Compressor(Encoder);
 
@@ -148,7 +167,7 @@ enum Encoder {
     Gzip(flate2::write::GzEncoder<Output>),
     Snappy(Box<snappy::Writer<Output>>),
     Lz4(lz4::Encoder<Output>),
-    Zstd(zstd::stream::write::Encoder<'static, Output>),
+    Zstd(zstd::stream::zio::Writer<Output, ZstdEncoder>),
 }
 
 impl Compressor {
@@ -179,8 +198,8 @@ impl Compressor {
                     .map_err(corrupt)?,
             ),
             Codec::Zstd => {
-                let encoder = zstd::stream::write::Encoder::new(output, compression.level.unwrap_or(0));
-                Encoder::Zstd(encoder.map_err(corrupt)?)
+                let encoder = ZstdEncoder::new(compression.level.unwrap_or(0)).map_err(corrupt)?;
+                Encoder::Zstd(zstd::stream::zio::Writer::new(output, encoder))
             }
         }))
     }
@@ -198,7 +217,11 @@ impl Compressor {
                 let (output, finished) = encoder.finish();
                 finished.map(|()| output)
             }
-            Encoder::Zstd(encoder) => encoder.finish(),
+            Encoder::Zstd(mut writer) => writer.finish().map(|()| {
+                let (output, encoder) = writer.into_inner();
+                encoder.keep();
+                output
+            }),
         };
         output.map(|output| output.bytes).map_err(|error| CodecError::of_stream(&error))
     }

@@ -1,7 +1,7 @@
 //! Snappy as Java clients frame it: 16 bytes of head, then blocks with their length in front. A payload without the
 //! head is one raw block, which librdkafka and franz-go send.
 
-use crate::limits::SNAPPY_BLOCK_BYTES_MAX;
+use crate::limits::{SMALL_PAYLOAD_BYTES_MAX, SNAPPY_BLOCK_BYTES_MAX};
 use std::io::{self, Read, Write};
 
 use super::CodecError;
@@ -12,6 +12,7 @@ const MAGIC_BYTES: usize = 8;
 const BLOCK_BYTES: usize = 32 * 1024;
 /// No element of the format makes more than 64 bytes out of two, so a larger claim is a lie.
 const EXPANSION_MAX: usize = 32;
+
 pub(super) fn decompress(compressed: &[u8], limit_bytes: usize) -> Result<Vec<u8>, CodecError> {
     let mut plain = Vec::new();
     let mut blocks = Blocks::new(compressed);
@@ -19,6 +20,13 @@ pub(super) fn decompress(compressed: &[u8], limit_bytes: usize) -> Result<Vec<u8
         append_block(&mut plain, block, limit_bytes)?;
     }
     Ok(plain)
+}
+
+/// Whether the blocks declare at most [`SMALL_PAYLOAD_BYTES_MAX`], as far as they can be read.
+pub(super) fn is_small(compressed: &[u8]) -> bool {
+    let mut blocks = Blocks::new(compressed);
+    let sizes = std::iter::from_fn(|| snap::raw::decompress_len(blocks.next().ok()??).ok());
+    sizes.fold(0, usize::saturating_add) <= SMALL_PAYLOAD_BYTES_MAX
 }
 
 /// The compressed blocks of a payload.

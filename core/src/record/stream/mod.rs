@@ -61,7 +61,14 @@ impl<'a> RecordStream<'a> {
         let count = batch.header().record_count();
         match batch.header().attributes().codec().ok_or(CodecError::UnknownCodec)? {
             Codec::None => Ok(Self::plain(batch.payload_slice(), count)),
-            codec => Ok(Self::compressed(codec::reader(codec, batch.payload_slice())?, count)),
+            codec => Ok(match codec::decompress_small(codec, batch.payload_slice()) {
+                Some(plain) if plain.len() < OPENED_PIECE_BYTES => {
+                    Self { window: plain.into(), ..Self::plain(&[], count) }
+                }
+                // The error for an overlong record depends on whether the last piece was read.
+                Some(plain) => Self::compressed(Box::new(io::Cursor::new(plain)), count),
+                None => Self::compressed(codec::reader(codec, batch.payload_slice())?, count),
+            }),
         }
     }
 

@@ -166,8 +166,7 @@ pub fn validate_produce(
             None => ValidBatch::keep(batch.clone(), max_timestamp),
         }
     } else if codec == Codec::None {
-        let payload = batch.payload();
-        let mut records = batch.records(&payload);
+        let mut records = batch.records(batch.payload_slice());
         let next = || records.next().map(|record| record.map(|record| record.head()).map_err(PayloadError::Record));
         let max_timestamp = check_records(batch.header(), listed_max, next, rules, now)?;
         ValidBatch::keep(batch, max_timestamp)
@@ -187,6 +186,7 @@ pub fn validate_produce(
 /// The one batch in `records`. Bytes after it that are too few to be a batch are dropped, as Kafka does.
 fn single_batch(records: &ProducedRecords) -> Result<Batch, AppendError> {
     let (batch, mut rest) = match records.split() {
+        Ok((batch, rest)) if rest.is_empty() => return Ok(batch),
         Ok(split) => split,
         Err(error @ BatchError::Incomplete { .. }) => {
             return Err(AppendError::new(ErrorCode::INVALID_RECORD, format!("no whole record batch: {error}")));
