@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use corelane_core::limits::{TLS_OUTGOING_BYTES_MAX, TLS_SEND_BYTES};
+use corelane_core::limits::{TLS_KEPT_BUFFER_BYTES_MAX, TLS_OUTGOING_BYTES_MAX, TLS_RECEIVE_BYTES, TLS_SEND_BYTES};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::UnbufferedServerConnection;
@@ -17,12 +17,17 @@ use rustls::unbuffered::{
 };
 use rustls::{ClientConfig, ServerConfig};
 
+use self::buffers::{GATHERED, INCOMING, OUTGOING, recycle_incoming};
+
+mod buffers;
+
 /// Plain bytes of a full record.
 const RECORD_BYTES: usize = 16 * 1024;
 const _: () = assert!(TLS_SEND_BYTES.is_multiple_of(RECORD_BYTES));
 
 /// Space for a record's overhead, and for a key update before it.
 const RECORD_EXTRA_BYTES: usize = 64;
+const _: () = assert!(encrypted_bytes_max(TLS_SEND_BYTES) <= TLS_KEPT_BUFFER_BYTES_MAX);
 
 /// Size of the longest alert record, which TLS 1.2 produces. Every other record but ChangeCipherSpec is longer.
 const ALERT_RECORD_BYTES_MAX: usize = 31;
@@ -181,7 +186,12 @@ impl<E: Engine> Session<E> {
         if self.incoming.is_empty() && spare_bytes == 0 {
             return BytesMut::new();
         }
-        let mut buffer = BytesMut::with_capacity(self.incoming.len() + spare_bytes);
+        let capacity = self.incoming.len() + spare_bytes;
+        let mut buffer = if spare_bytes >= TLS_RECEIVE_BYTES {
+            INCOMING.with(|spare| spare.take(capacity.max(TLS_KEPT_BUFFER_BYTES_MAX)))
+        } else {
+            BytesMut::with_capacity(capacity)
+        };
         buffer.extend_from_slice(&self.incoming);
         buffer
     }
@@ -190,7 +200,7 @@ impl<E: Engine> Session<E> {
     pub fn has_received(&mut self, buffer: BytesMut) {
         if !self.is_over {
             debug_assert!(buffer.starts_with(&self.incoming));
-            self.incoming = buffer;
+            recycle_incoming(std::mem::replace(&mut self.incoming, buffer));
         }
     }
 
@@ -211,7 +221,7 @@ impl<E: Engine> Session<E> {
         // An idle connection keeps no buffers.
         for emptied in [&mut self.incoming, &mut self.received] {
             if emptied.is_empty() {
-                *emptied = BytesMut::new();
+                recycle_incoming(std::mem::take(emptied));
             }
         }
         decrypted
@@ -285,37 +295,53 @@ impl<E: Engine> Session<E> {
 
     /// Encrypts the next [`TLS_SEND_BYTES`] of `slices` and takes them off. Gives all records that are to be sent.
     pub fn encrypt(&mut self, slices: &mut VecDeque<Bytes>) -> Result<Bytes, TlsError> {
-        let mut encrypted_bytes = 0;
-        // Several small slices share a record.
-        let mut gathered = BytesMut::new();
-        while encrypted_bytes < TLS_SEND_BYTES
-            && let Some(slice) = slices.front_mut()
-        {
+        let plain_bytes = slices
+            .iter()
+            .try_fold(0, |sum, slice| Some(sum + slice.len()).filter(|sum| *sum < TLS_SEND_BYTES))
+            .unwrap_or(TLS_SEND_BYTES);
+        if self.outgoing.is_empty() {
+            self.outgoing = OUTGOING.with(|spare| spare.take(encrypted_bytes_max(plain_bytes)));
+        }
+        self.encrypt_records(slices, plain_bytes)?;
+        let mut outgoing = std::mem::take(&mut self.outgoing);
+        if outgoing.capacity() > TLS_KEPT_BUFFER_BYTES_MAX {
+            return Ok(outgoing.freeze());
+        }
+        let records = outgoing.split().freeze();
+        OUTGOING.with(|spare| spare.put(outgoing));
+        Ok(records)
+    }
+
+    /// Encrypts the first `left_bytes` of `slices`. All records but the last are full.
+    fn encrypt_records(&mut self, slices: &mut VecDeque<Bytes>, mut left_bytes: usize) -> Result<(), TlsError> {
+        let mut gathered = GATHERED.with(|spare| spare.take(RECORD_BYTES));
+        while let Some(slice) = slices.front_mut() {
+            let record_bytes = left_bytes.min(RECORD_BYTES);
             if slice.is_empty() {
                 slices.pop_front();
-            } else if gathered.is_empty() && slice.len() >= RECORD_BYTES {
-                let whole_records = slice.len().min(TLS_SEND_BYTES - encrypted_bytes) / RECORD_BYTES * RECORD_BYTES;
-                self.encrypt_slice(&slice.split_to(whole_records))?;
-                encrypted_bytes += whole_records;
+            } else if left_bytes == 0 {
+                break;
+            } else if gathered.is_empty() && slice.len() >= record_bytes {
+                self.encrypt_record(&slice[..record_bytes])?;
+                slice.advance(record_bytes);
+                left_bytes -= record_bytes;
             } else {
-                gathered.extend_from_slice(&slice.split_to(slice.len().min(RECORD_BYTES - gathered.len())));
-                if gathered.len() == RECORD_BYTES {
-                    self.encrypt_slice(&gathered)?;
-                    encrypted_bytes += RECORD_BYTES;
+                let taken = slice.len().min(record_bytes - gathered.len());
+                gathered.extend_from_slice(&slice[..taken]);
+                slice.advance(taken);
+                if gathered.len() == record_bytes {
+                    self.encrypt_record(&gathered)?;
                     gathered.clear();
+                    left_bytes -= record_bytes;
                 }
             }
         }
-        self.encrypt_slice(&gathered)?;
-        Ok(self.take_outgoing())
+        GATHERED.with(|spare| spare.put(gathered));
+        Ok(())
     }
 
-    fn encrypt_slice(&mut self, plain: &[u8]) -> Result<(), TlsError> {
-        if plain.is_empty() {
-            return Ok(());
-        }
-        let capacity = plain.len() + plain.len().div_ceil(RECORD_BYTES) * RECORD_EXTRA_BYTES + RECORD_EXTRA_BYTES;
-        self.write(capacity, |writer, out| writer.encrypt(plain, out))
+    fn encrypt_record(&mut self, plain: &[u8]) -> Result<(), TlsError> {
+        self.write(encrypted_bytes_max(plain.len()), |writer, out| writer.encrypt(plain, out))
     }
 
     /// Queues close_notify, and returns all records to send.
@@ -348,6 +374,10 @@ impl<E: Engine> Session<E> {
             other => Err(TlsError::new(format!("nothing can be sent in this state: {other:?}"))),
         }
     }
+}
+
+const fn encrypted_bytes_max(plain_bytes: usize) -> usize {
+    plain_bytes + (plain_bytes.div_ceil(RECORD_BYTES) + 1) * RECORD_EXTRA_BYTES
 }
 
 /// Lets `write` append to `buffer`. If `capacity` is too small, `write` returns the size that it needs, and is retried.

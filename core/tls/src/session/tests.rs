@@ -175,3 +175,47 @@ fn the_client_is_told_the_end_and_why_there_was_one() {
     let error = pair.client.process_new_packets().unwrap_err();
     assert!(matches!(error, rustls::Error::AlertReceived(rustls::AlertDescription::BadRecordMac)), "{error}");
 }
+
+#[test]
+fn small_slices_fill_records_and_sessions_share_the_buffer_only_when_it_is_free() {
+    /// The header, the content type and the tag of TLS 1.3.
+    const OVERHEAD_BYTES: usize = 22;
+    let mut pairs = [7, 8].map(|seed| Pair::new(&TLS13, seed));
+    pairs.iter_mut().for_each(Pair::shake_hands);
+    for _ in 0..20 {
+        let in_flight = pairs.each_mut().map(|pair| {
+            let sizes = [40, 0, 1_024].repeat(pair.draw(60));
+            let slices: Vec<Bytes> = sizes.iter().map(|size| vec![pair.draw(255) as u8; *size].into()).collect();
+            (slices.concat(), pair.server.encrypt(&mut slices.into()).unwrap())
+        });
+        for (pair, (plain, records)) in pairs.iter_mut().zip(in_flight) {
+            assert_eq!(records.len(), plain.len() + plain.len().div_ceil(RECORD_BYTES) * OVERHEAD_BYTES);
+            for (record, plain) in records.chunks(RECORD_BYTES + OVERHEAD_BYTES).zip(plain.chunks(RECORD_BYTES)) {
+                pair.answer(record);
+                assert!(pair.read_by_client(plain.len()) == plain);
+            }
+            assert_eq!(pair.server.outgoing.capacity(), 0);
+        }
+    }
+    assert!(OUTGOING.with(|spare| spare.take(1)).try_reclaim(1_024), "the thread keeps the buffer");
+}
+
+#[test]
+fn the_buffer_of_a_large_receive_goes_back_to_the_thread() {
+    let mut pair = Pair::new(&TLS13, 9);
+    pair.shake_hands();
+    for (spare_bytes, kept_bytes) in [(TLS_RECEIVE_BYTES, TLS_KEPT_BUFFER_BYTES_MAX), (1 << 20, 0)] {
+        pair.client.writer().write_all(&[7; 10_000]).unwrap();
+        let mut records = Vec::new();
+        pair.client.write_tls(&mut records).unwrap();
+        for piece in records.chunks(3_000) {
+            let mut buffer = pair.server.receive_buffer(spare_bytes);
+            buffer.extend_from_slice(piece);
+            pair.server.has_received(buffer);
+            pair.server.decrypt(&mut pair.received, usize::MAX).unwrap();
+        }
+        assert_eq!(pair.received.split(), vec![7; 10_000]);
+        assert_eq!((pair.server.incoming.capacity(), pair.server.receive_buffer(0).capacity()), (0, 0));
+        assert_eq!(INCOMING.with(|spare| spare.take(0)).capacity(), kept_bytes);
+    }
+}
