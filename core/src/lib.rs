@@ -9,6 +9,7 @@ pub mod controller;
 pub mod coordinator;
 pub mod failover;
 pub mod group;
+pub mod id_map;
 pub mod limits;
 pub mod log;
 pub mod metadata;

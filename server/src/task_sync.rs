@@ -152,8 +152,8 @@ impl Signal {
     /// Wakes all waiters.
     pub(crate) fn raise(&self) {
         self.times.set(self.times.get() + 1);
-        for waker in self.waiting.take() {
-            waker.wake();
+        if !self.waiting.borrow().is_empty() {
+            self.waiting.take().into_iter().for_each(Waker::wake);
         }
     }
 
@@ -310,14 +310,6 @@ pub(crate) async fn all_of<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
         Poll::Ready(futures.iter_mut().map(|(_, result)| result.take().expect("each future has ended")).collect())
     })
     .await
-}
-
-/// Like [`all_of`], but gives up once `timeout` ends. A future that has not ended by then has no result.
-pub(crate) async fn all_until<F: Future>(futures: Vec<F>, timeout: impl Future<Output = ()>) -> Vec<Option<F::Output>> {
-    let mut results: Vec<_> = futures.iter().map(|_| None).collect();
-    let keeping = futures.into_iter().zip(&mut results).map(|(future, result)| async { *result = Some(future.await) });
-    first_of(all_of(keeping.collect()), timeout).await;
-    results
 }
 
 #[cfg(test)]

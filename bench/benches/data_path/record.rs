@@ -67,7 +67,7 @@ fn stamping(criterion: &mut Criterion) {
         for records in RECORD_COUNTS {
             let valid = ValidBatch::internal(batch(records, compressed_by(Codec::None)));
             let stamp = |valid: &ValidBatch| valid.stamp(Offset(42), LeaderEpoch(3), append_time);
-            let mut stored = stamp(&valid).concat().into();
+            let mut stored = stamp(&valid).slices().concat().into();
             let stored = Batch::split_from(&mut stored).expect("a batch");
             assert!(stored.is_crc_valid());
             assert_eq!((stored.header().base_offset(), stored.header().leader_epoch()), (Offset(42), LeaderEpoch(3)));

@@ -28,8 +28,6 @@ pub use self::replica::Leadership;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
-
 use crate::base::{FilePosition, LeaderEpoch, Offset, Timestamp};
 use crate::compact::CompactCollect;
 use crate::limits::RECENT_BATCHES_MAX;
@@ -42,7 +40,7 @@ use crate::log::read_plan::BatchAt;
 use crate::log::retention::{Expired, LogEnds, RetainedSegment, RetentionRules};
 use crate::log::roll::{ActiveSegment, IncomingBatch, RollRules};
 use crate::protocol::{ApiError, ErrorCode};
-use crate::record::{EndMarker, ValidBatch};
+use crate::record::{EndMarker, StampedBatch, ValidBatch};
 
 /// The topic settings that apply to the log.
 #[derive(Clone, Debug, PartialEq)]
@@ -135,8 +133,7 @@ pub struct Admitted {
     pub log_append_time: Timestamp,
     /// Where it goes in the active segment's file: directly behind what was admitted before it.
     pub position: FilePosition,
-    /// Its bytes: the prefix that the leader stamps, and the rest as the client sent it.
-    pub slices: [Bytes; 2],
+    pub batch: StampedBatch,
 }
 
 /// How far a reader may read.
@@ -383,8 +380,9 @@ impl Partition {
         if segment != self.active().base {
             return None;
         }
-        let index = self.recent.partition_point(|batch| batch.last_offset < offset);
-        self.recent.get(index).copied().filter(|batch| batch.base_offset <= offset)
+        // Most readers want the last one.
+        let batch = self.recent.iter().rev().find(|batch| batch.base_offset <= offset);
+        batch.copied().filter(|batch| offset <= batch.last_offset)
     }
 
     /// Base offset of the first segment that may hold something that is not on the device.
@@ -463,7 +461,7 @@ impl Partition {
             return Admission::Roll;
         }
         let stamp_time = self.settings.log_append_time.then_some(wall);
-        let slices = batch.stamp(base_offset, self.leader_epoch(), stamp_time);
+        let stamped = batch.stamp(base_offset, self.leader_epoch(), stamp_time);
         let position = self.reserve_position(base_offset, &incoming);
         match marker {
             None => self.producers.append(batch.header(), base_offset, max_timestamp),
@@ -472,7 +470,8 @@ impl Partition {
                 self.note_ended(ended);
             }
         }
-        Admission::Admitted(Admitted { base_offset, end: last_offset.plus(1), log_append_time, position, slices })
+        let end = last_offset.plus(1);
+        Admission::Admitted(Admitted { base_offset, end, log_append_time, position, batch: stamped })
     }
 
     fn must_roll(&self, incoming: &IncomingBatch, wall: Timestamp) -> bool {

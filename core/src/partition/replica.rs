@@ -1,12 +1,10 @@
 //! The parts of the partition state machine that serve replication, on the leader and on followers.
 
-use bytes::Bytes;
-
 use super::{Admission, Admitted, Extent, Partition};
 use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::log::roll::IncomingBatch;
 use crate::protocol::{ApiError, ErrorCode};
-use crate::record::{Batch, EndMarker};
+use crate::record::{Batch, EndMarker, StampedBatch};
 
 /// Whether this replica leads the partition, and in which epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,9 +112,9 @@ impl Partition {
         self.epochs.assign(header.leader_epoch(), base_offset);
         let ended = self.producers.replay(header, marker);
         self.note_ended(ended);
-        let slices = [batch.bytes().clone(), Bytes::new()];
+        let batch = StampedBatch::unchanged(batch);
         let log_append_time = Timestamp::NONE;
-        Admission::Admitted(Admitted { base_offset, end: last_offset.plus(1), log_append_time, position, slices })
+        Admission::Admitted(Admitted { base_offset, end: last_offset.plus(1), log_append_time, position, batch })
     }
 
     /// Moves the end of the log over a gap in the leader's offsets. The active segment is empty, and is

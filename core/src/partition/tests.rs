@@ -216,8 +216,8 @@ fn the_locations_of_the_last_batches_are_known() {
     let mut partition = empty(LogSettings { roll: RollRules::default(), ..settings(i64::MAX) });
     let mut locations = Vec::new();
     for records in (1..=3).cycle().take(RECENT_BATCHES_MAX + 5) {
-        let Admitted { base_offset, end, position, slices, .. } = admitted(&mut partition, &batch(records));
-        locations.push((base_offset, end, position, slices.iter().map(Bytes::len).sum::<usize>() as u64));
+        let Admitted { base_offset, end, position, batch, .. } = admitted(&mut partition, &batch(records));
+        locations.push((base_offset, end, position, batch.size_bytes() as u64));
     }
     let (forgotten, known) = locations.split_at(5);
     let last_forgotten = forgotten.last().unwrap().0;

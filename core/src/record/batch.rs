@@ -12,9 +12,7 @@ use bytes::Bytes;
 
 use crate::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::record::codec::{self, Codec, CodecError};
-use crate::record::header::{
-    BatchHeader, CHECKSUM_START, HEADER_BYTES, LENGTH_MIN, LENGTH_PREFIX_BYTES, MAGIC, STAMP_BYTES,
-};
+use crate::record::header::{BatchHeader, CHECKSUM_START, HEADER_BYTES, LENGTH_MIN, LENGTH_PREFIX_BYTES, MAGIC};
 use crate::record::legacy::stored;
 use crate::record::records::Records;
 
@@ -159,12 +157,6 @@ impl Batch {
     /// The records as they came, borrowed.
     pub(crate) fn payload_slice(&self) -> &[u8] {
         self.bytes.get(HEADER_BYTES..).unwrap_or_default()
-    }
-
-    /// The batch from byte 16 on: all that the leader does not stamp.
-    #[must_use]
-    pub fn after_stamp(&self) -> Bytes {
-        self.bytes.slice(STAMP_BYTES.min(self.bytes.len())..)
     }
 
     /// Whether the checksum in the header is that of the bytes.

@@ -38,7 +38,7 @@ pub fn fuzz_batch_validation(data: &[u8]) {
     }
     let Ok(valid) = validate_produce(&records, &rules, now) else { return };
     let append_time = (rules.timestamp_type == TimestampType::LogAppendTime).then_some(now);
-    let stamped = valid.stamp(Offset(9), LeaderEpoch(1), append_time);
+    let stamped = valid.stamp(Offset(9), LeaderEpoch(1), append_time).to_bytes();
     let mut run = Bytes::from(stamped.concat());
     let stored = Batch::split_from(&mut run).expect("a valid batch is stored whole");
     assert!(run.is_empty() && stored.is_crc_valid());
@@ -67,7 +67,7 @@ pub fn fuzz_legacy_produce(data: &[u8]) {
     let messages = MessageSet::new(&set).filter(Result::is_ok).count();
     let Ok(valid) = validate_legacy_produce(&set.clone().into(), &rules, Timestamp(1_700_000_000_000)) else { return };
     assert!(!is_empty(&set), "nothing is refused");
-    let mut run = Bytes::from(valid.stamp(Offset(9), LeaderEpoch(1), None).concat());
+    let mut run = Bytes::from(valid.stamp(Offset(9), LeaderEpoch(1), None).to_bytes().concat());
     let stored = Batch::split_from(&mut run).expect("a valid batch is stored whole");
     assert!(run.is_empty() && stored.is_crc_valid());
     let opened = stored.open(LIMIT_BYTES * 64).expect("our own payload");

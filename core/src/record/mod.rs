@@ -31,4 +31,6 @@ pub use header::{Attributes, BatchHeader, TimestampType};
 pub use opened::Opened;
 pub use records::{Header, Headers, Record, RecordError, RecordHead, Records};
 pub use stream::{KeyedRecord, PayloadError, RecordStream};
-pub use validate::{AppendError, AppendRules, CompressionRule, ProducedRecords, ValidBatch, validate_produce};
+pub use validate::{
+    AppendError, AppendRules, CompressionRule, ProducedRecords, StampedBatch, ValidBatch, validate_produce,
+};

@@ -15,6 +15,8 @@ use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
 use super::no_room::NO_ROOM_BYTES;
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
+use crate::compact::CompactSort;
+use crate::id_map::{IdMap, IdSet};
 use crate::limits::REPLICA_STEP_WAIT_MS_MAX;
 use crate::log::epochs::EpochEnd;
 use crate::metadata::BrokerEpoch;
@@ -38,6 +40,9 @@ const LEADER_IS_BEHIND: [ErrorCode; 4] = [
     ErrorCode::UNKNOWN_TOPIC_ID,
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
 ];
+
+/// The set of changed partitions keeps room for so many.
+const KEPT_CHANGES_MIN: usize = 256;
 
 /// The settings that all requests of a fetcher share.
 #[derive(Clone, Copy, Debug)]
@@ -144,10 +149,10 @@ enum InFlight {
 #[derive(Debug)]
 pub struct Fetcher {
     settings: FetcherSettings,
-    partitions: BTreeMap<PartitionKey, Followed>,
+    partitions: IdMap<PartitionKey, Followed>,
     session: FollowerSession,
     /// Partitions for which the next request may differ from the last.
-    changed: BTreeSet<PartitionKey>,
+    changed: IdSet<PartitionKey>,
     /// Partitions that need a ListOffsets request.
     listing: BTreeSet<PartitionKey>,
     resting: BTreeSet<(Monotonic, PartitionKey)>,
@@ -169,9 +174,9 @@ impl Fetcher {
     pub fn new(settings: FetcherSettings) -> Self {
         Self {
             settings,
-            partitions: BTreeMap::new(),
+            partitions: IdMap::default(),
             session: FollowerSession::default(),
-            changed: BTreeSet::new(),
+            changed: IdSet::default(),
             listing: BTreeSet::new(),
             resting: BTreeSet::new(),
             performing: 0,
@@ -337,10 +342,14 @@ impl Fetcher {
             request.replica_state =
                 ReplicaState { replica_id: settings.replica.0, replica_epoch: settings.broker_epoch.0 };
         }
-        let mut changed: Vec<PartitionKey> = std::mem::take(&mut self.changed).into_iter().collect();
+        let mut changed: Vec<PartitionKey> = self.changed.drain().collect();
+        // Draining takes time for the whole capacity.
+        self.changed.shrink_to(changed.len().max(KEPT_CHANGES_MIN));
         if self.session.requester.is_next_full() {
             changed = self.partitions.keys().copied().collect();
-            changed.sort_by_key(|key| self.partitions.get(key).map(|followed| followed.served));
+            changed.compact_sort_by_key(|key| (self.partitions.get(key).map(|followed| followed.served), *key));
+        } else {
+            changed.sort_unstable();
         }
         let wanted = |key| {
             let fetchable = self.partitions.get(&key).filter(|_| !self.held_back.contains(&key));
@@ -413,7 +422,7 @@ impl Fetcher {
         }
         self.session.requester.answered(response.session_id);
         self.responses = self.responses.saturating_add(1);
-        let mut tasks = Vec::new();
+        let mut tasks = Vec::with_capacity(response.responses.iter().map(|topic| topic.partitions.len()).sum());
         let mut answered: usize = 0;
         for topic in response.responses {
             for data in topic.partitions {

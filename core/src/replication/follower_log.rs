@@ -45,8 +45,21 @@ impl LeaderOffsets {
 pub struct ReplicatedRecords {
     /// The log is dropped first, and begins at this offset.
     pub restart_at: Option<Offset>,
+    /// Most partitions of a response have one batch, which then needs no allocation.
+    first: Option<Batch>,
+    rest: Vec<Batch>,
+}
+
+impl ReplicatedRecords {
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        self.first.iter().chain(&self.rest).map(|batch| batch.bytes().len()).sum()
+    }
+
     /// The batches, to be stored as they are. Messages of formats 0 and 1 are among them.
-    pub batches: Vec<Batch>,
+    pub fn into_batches(self) -> impl Iterator<Item = Batch> {
+        self.first.into_iter().chain(self.rest)
+    }
 }
 
 /// Why fetched records cannot be appended. Nothing of them is.
@@ -79,7 +92,7 @@ pub fn split_records(
     log: FollowerLog,
     leader_epoch: LeaderEpoch,
 ) -> Result<ReplicatedRecords, RecordsFault> {
-    let mut replicated = ReplicatedRecords { restart_at: None, batches: Vec::new() };
+    let mut replicated = ReplicatedRecords { restart_at: None, first: None, rest: Vec::new() };
     let mut next = log.end;
     for batch in Batches::stored(records) {
         let batch = match batch {
@@ -98,7 +111,7 @@ pub fn split_records(
         // DeleteRecords may move a log's start into a batch, which is still sent whole. Nothing before that start is
         // needed.
         let is_obsolete = log.start == log.end || offsets.log_start >= log.end;
-        if replicated.batches.is_empty() && is_obsolete && (Offset(0)..log.end).contains(&base) {
+        if replicated.first.is_none() && is_obsolete && (Offset(0)..log.end).contains(&base) {
             replicated.restart_at = Some(base);
             next = base;
         }
@@ -110,7 +123,10 @@ pub fn split_records(
             return Err(RecordsFault::Checksum(base));
         }
         next = header.last_offset().plus(1);
-        replicated.batches.push(batch);
+        match replicated.first {
+            None => replicated.first = Some(batch),
+            Some(_) => replicated.rest.push(batch),
+        }
     }
     Ok(replicated)
 }

@@ -1,11 +1,10 @@
 //! The follower's side of an incremental fetch session (KIP-227). The leader remembers earlier requests, so each
 //! request has only the changes.
 
-use std::collections::BTreeMap;
-
 use super::PartitionKey;
 use crate::base::{LeaderEpoch, Offset};
 use crate::fetch_session::requester::Requester;
+use crate::id_map::IdMap;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
@@ -32,7 +31,7 @@ impl Wanted {
 pub(super) struct FollowerSession {
     pub(super) requester: Requester,
     /// The partitions in the leader's copy of the session.
-    wanted: BTreeMap<PartitionKey, Wanted>,
+    wanted: IdMap<PartitionKey, Wanted>,
 }
 
 impl FollowerSession {

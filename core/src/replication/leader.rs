@@ -295,6 +295,13 @@ impl LeaderReplicas {
         (rest.len() < self.isr.len()).then(|| self.propose(rest))
     }
 
+    /// Whether time alone can change neither the ISR nor the high watermark.
+    #[must_use]
+    pub fn is_settled(&self, own_end: Offset) -> bool {
+        let has_all = |id: &NodeId| *id == self.me || self.follower(*id).is_some_and(|it| it.log_end == Some(own_end));
+        self.high_watermark >= own_end && self.pending.is_none() && self.isr.iter().all(has_all)
+    }
+
     fn propose(&mut self, isr: Vec<NodeId>) -> IsrChange {
         assert!(self.pending.is_none(), "one change of the ISR is pending at a time");
         let member =

@@ -57,7 +57,7 @@ fn ours(set: &[u8], rules: &AppendRules, base: i64) -> Verdict {
         Err(rejection) => Verdict::Refused(rejection.code.0),
         Ok(valid) => {
             let append_time = (rules.timestamp_type == TimestampType::LogAppendTime).then_some(NOW);
-            Verdict::Bytes(base, valid.stamp(Offset(base), LeaderEpoch(0), append_time).concat())
+            Verdict::Bytes(base, valid.stamp(Offset(base), LeaderEpoch(0), append_time).to_bytes().concat())
         }
     }
 }

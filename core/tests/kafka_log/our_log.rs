@@ -79,7 +79,7 @@ impl OurLog {
         self.producers.append(valid.header(), base, max_timestamp);
         let position = FilePosition(self.log.len() as u64);
         self.index.add_batch(position, incoming.bytes, last, max_timestamp);
-        for part in valid.stamp(base, LeaderEpoch(epoch), append_time) {
+        for part in valid.stamp(base, LeaderEpoch(epoch), append_time).to_bytes() {
             self.log.extend_from_slice(&part);
         }
         if self.segment.bytes == 0 {

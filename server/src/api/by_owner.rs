@@ -1,7 +1,7 @@
 //! Groups the partitions of a request by the shard that owns them, and calls each of these shards once.
 
-use std::collections::BTreeMap;
 use std::future::Future;
+use std::mem::take;
 
 use corelane_core::base::{PartitionIndex, ShardId};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -30,7 +30,7 @@ pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Outpu
 ) -> Vec<(&'a KafkaString, PartitionResults<R>)> {
     let catalog = shard.catalog();
     let view = shard.view(request.origin);
-    let mut by_owner = ByOwner::new();
+    let mut by_owner = ByOwner::new(0);
     let mut results: Vec<(&KafkaString, PartitionResults<R>)> = Vec::new();
     for (name, partitions) in topics {
         let authorized = authorize(name);
@@ -50,22 +50,22 @@ pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Outpu
         }
         results.push((name, of_topic));
     }
-    for ((topic, partition), result) in by_owner.call_all(call).await {
-        if let Some((_, slot)) = results.get_mut(topic).and_then(|(_, partitions)| partitions.get_mut(partition)) {
-            *slot = Ok(result);
-        }
-    }
+    let place = |(topic, partition): (usize, usize), result| results[topic].1[partition].1 = Ok(result);
+    by_owner.call_all(call, place).await;
     results
 }
 
 /// Items for the owners of partitions, each with the position of its result in the response.
 pub(super) struct ByOwner<P, Q> {
-    owners: BTreeMap<ShardId, (Vec<P>, Vec<Q>)>,
+    /// In the order of the shards.
+    owners: Vec<(ShardId, Vec<P>, Vec<Q>)>,
+    expected_items: usize,
 }
 
 impl<P, Q> ByOwner<P, Q> {
-    pub(super) fn new() -> Self {
-        Self { owners: BTreeMap::new() }
+    /// Each owner gets room for `expected_items` at once.
+    pub(super) fn new(expected_items: usize) -> Self {
+        Self { owners: Vec::new(), expected_items }
     }
 
     /// Adds an item for the owner that `route` names.
@@ -73,7 +73,12 @@ impl<P, Q> ByOwner<P, Q> {
     /// # Errors
     /// Returns the error of `route`, which sends the client to another broker.
     pub(super) fn add(&mut self, route: Result<ShardId, ErrorCode>, position: P, item: Q) -> Result<(), ErrorCode> {
-        let (positions, items) = self.owners.entry(route?).or_default();
+        let (owner, capacity) = (route?, self.expected_items);
+        let index = self.owners.binary_search_by_key(&owner, |(owner, ..)| *owner).unwrap_or_else(|index| {
+            self.owners.insert(index, (owner, Vec::with_capacity(capacity), Vec::with_capacity(capacity)));
+            index
+        });
+        let (_, positions, items) = &mut self.owners[index];
         positions.push(position);
         items.push(item);
         Ok(())
@@ -81,21 +86,23 @@ impl<P, Q> ByOwner<P, Q> {
 
     /// The shards that will be called.
     pub(super) fn owners(&self) -> impl Iterator<Item = ShardId> {
-        self.owners.keys().copied()
+        self.owners.iter().map(|(owner, ..)| *owner)
     }
 
     /// Calls all owners concurrently, each once. `call` returns one result for each item. Every call is polled once, in
-    /// shard order, before any is awaited.
+    /// shard order, before any is awaited. Then `place` gets each result.
     pub(super) async fn call_all<R, F: Future<Output = Vec<R>>>(
-        self,
+        mut self,
         call: impl Fn(ShardId, Vec<Q>) -> F,
-    ) -> Vec<(P, R)> {
-        let (mut positions, mut calls) = (Vec::new(), Vec::new());
-        for (owner, (of_owner, items)) in self.owners {
-            positions.push(of_owner);
-            calls.push(call(owner, items));
+        mut place: impl FnMut(P, R),
+    ) {
+        let mut place_all = |positions: Vec<P>, results| {
+            positions.into_iter().zip(results).for_each(|(position, result)| place(position, result));
+        };
+        if let [(owner, positions, items)] = self.owners.as_mut_slice() {
+            return place_all(take(positions), call(*owner, take(items)).await);
         }
-        let results = all_of(calls).await;
-        positions.into_iter().zip(results).flat_map(|(positions, results)| positions.into_iter().zip(results)).collect()
+        let results = all_of(self.owners.iter_mut().map(|(owner, _, items)| call(*owner, take(items))).collect()).await;
+        self.owners.into_iter().zip(results).for_each(|((_, positions, _), results)| place_all(positions, results));
     }
 }

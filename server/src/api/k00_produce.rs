@@ -23,7 +23,7 @@ use corelane_core::security::acl::Operation;
 use super::HandlerResult;
 use super::by_owner::ByOwner;
 use super::metadata_fields::{Broker, leading_brokers, wants_leader};
-use crate::catalog::{Catalog, Topic};
+use crate::catalog::Topic;
 use crate::counters::traffic::TopicTraffic;
 use crate::failover::prompts;
 use crate::request::Request;
@@ -38,6 +38,8 @@ use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Append
 /// Shortest timeout of a request. In Kafka even a timeout of 0 succeeds, because it writes before it checks the time.
 /// Here the call to another shard takes some of the time.
 const TIMEOUT_MS_MIN: u64 = 1_000;
+/// Batches for which memory is allocated before they are checked.
+const EXPECTED_BATCHES_MAX: usize = 256;
 /// Last version that carries message formats 0 and 1.
 const VERSION_MAX_WITH_MESSAGES: i16 = 2;
 /// The client id that may write to internal topics, as in Kafka.
@@ -57,18 +59,18 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let version = request.version;
     let timeout_ms = u64::try_from(body.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     // As in Kafka, the timeout counts only for clients that wait for all replicas.
-    let deadline = (acks == -1).then(|| services.shard.sys.now().plus_ms(timeout_ms));
+    let deadline = (acks == -1).then(|| services.shard.sys.recent().plus_ms(timeout_ms));
     let (mut response, appends) = check_batches(services, request, body);
     request.peer.affinity.note(appends.owners());
-    // The first poll of each call puts the batches into the queues of their partitions, or into the rings to their
-    // owners. This keeps the order of requests.
-    let results = appends.call_all(|owner, items| services.append_on(owner, Append(items, deadline))).await;
-    for (position, result) in results {
+    let place = |position: ResultPosition, result: AppendResult| {
         position.note_result(request, result.as_ref().map_or_else(|error| error.code, |_| ErrorCode::NONE));
         let topic = response.responses.get_mut(position.topic).expect("placed by this request");
         *topic.partition_responses.get_mut(position.partition).expect("placed by this request") =
             partition_response(position.index, result.map_err(|error| known_to(version, error)));
-    }
+    };
+    // The first poll of each call puts the batches into the queues of their partitions, or into the rings to their
+    // owners. This keeps the order of requests.
+    appends.call_all(|owner, items| services.append_on(owner, Append(items, deadline)), place).await;
     if acks != 0 {
         if request.version >= VERSION_WITH_LEADER_HINTS {
             name_leaders(&services.shard, request, &mut response);
@@ -143,14 +145,14 @@ fn check_batches<S: ShardSys>(
     let shard = &services.shard;
     let catalog = &*shard.catalog();
     let view = shard.view(request.origin);
-    let mut appends = ByOwner::new();
     let ProduceRequest { acks, topic_data, transactional_id, .. } = body;
     let mut lacks_transactional_id = false;
     let access = services.security.access(request);
     let (may_use_id, copied_id) = (OnceCell::new(), OnceCell::new());
-    let batch_count = topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    let produce =
-        Produce { services, request, catalog, access, acks, batch_count, transactional_id, may_use_id, copied_id };
+    let batch_count: usize = topic_data.iter().map(|topic| topic.partition_data.len()).sum();
+    let expected = batch_count.min(EXPECTED_BATCHES_MAX);
+    let mut appends = ByOwner::new(expected.div_ceil(shard.sys.shards().into()));
+    let produce = Produce { services, request, access, acks, batch_count, transactional_id, may_use_id, copied_id };
     let mut responses = Vec::with_capacity(topic_data.len());
     for TopicProduceData { name, topic_id, partition_data, .. } in topic_data {
         let topic = if request.version >= VERSION_WITH_TOPIC_IDS {
@@ -166,8 +168,11 @@ fn check_batches<S: ShardSys>(
         }
         let mut partition_responses = Vec::with_capacity(partition_data.len());
         let hash = OnceCell::new();
-        let topic_hash =
-            || *hash.get_or_init(|| BuildHasherDefault::<DefaultHasher>::new().hash_one((topic_id, &*name)));
+        let topic_hash = || {
+            *hash.get_or_init(|| {
+                BuildHasherDefault::<DefaultHasher>::new().hash_one((catalog.start.hash_key, topic_id, &*name))
+            })
+        };
         for PartitionProduceData { index, records, .. } in partition_data {
             let records = records.unwrap_or_default();
             let (bytes, traffic) = (records.len(), traffic.clone());
@@ -196,7 +201,7 @@ fn check_batches<S: ShardSys>(
     }
     if lacks_transactional_id {
         // As in Kafka, one such batch refuses the whole request.
-        appends = ByOwner::new();
+        appends = ByOwner::new(0);
         for answer in responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
             let message = "records of a transaction come without a transactional id that the client may use";
             let error = AppendError::new(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, message);
@@ -210,7 +215,6 @@ fn check_batches<S: ShardSys>(
 struct Produce<'a, S: ShardSys> {
     services: &'a Services<S>,
     request: &'a Request,
-    catalog: &'a Catalog,
     access: Access<'a>,
     acks: i16,
     batch_count: usize,
@@ -256,7 +260,9 @@ impl<S: ShardSys> Produce<'_, S> {
         let key = ProducerPartition { index, topic_hash: topic_hash(), producer: header.producer_id() };
         let sequences =
             Sequences { epoch: header.producer_epoch(), first: header.base_sequence(), last: header.last_sequence() };
-        Some(self.request.peer.in_flight.borrow_mut().arrived(key, sequences))
+        let mut in_flight = self.request.peer.in_flight.borrow_mut();
+        in_flight.reserve(self.batch_count.min(EXPECTED_BATCHES_MAX));
+        Some(in_flight.arrived(key, sequences))
     }
 
     fn has_valid_acks(&self) -> bool {
@@ -282,7 +288,7 @@ impl<S: ShardSys> Produce<'_, S> {
     /// Checks that the client may write to the partition.
     fn check_topic(&self, topic: &Topic, partition: PartitionKey) -> Result<(), AppendError> {
         let name = &topic.image.name;
-        if !self.catalog.has_partition(partition) {
+        if topic.image.partition(partition.index).is_none() {
             let message = format!("topic {name} has no partition {}", partition.index);
             return Err(AppendError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
         }
@@ -306,7 +312,7 @@ impl<S: ShardSys> Produce<'_, S> {
                 return Ok(None);
             }
             return Ok(Some(if up::is_quick(records.bytes(), rules) {
-                Incoming::Valid(validate_legacy_produce(&records, rules, self.services.shard.sys.wall())?)
+                Incoming::Valid(validate_legacy_produce(&records, rules, self.services.shard.sys.recent_wall())?)
             } else {
                 Incoming::Unopened(records, Arc::clone(rules), validate_legacy_produce)
             }));
@@ -316,7 +322,7 @@ impl<S: ShardSys> Produce<'_, S> {
         {
             check_produce_version(header, version)?;
         }
-        let now = self.services.shard.sys.wall();
+        let now = self.services.shard.sys.recent_wall();
         Ok(Some(if needs_opening(&records, rules, now) {
             Incoming::Unopened(records, Arc::clone(rules), validate_produce)
         } else {

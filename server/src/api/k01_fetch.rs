@@ -2,11 +2,11 @@
 //! too few, and reads them.
 //!
 //! An owner gives a plan: file, position and length. The shard of the connection reads the records, just before it
-//! sends them, so only the plan crosses shards.
+//! sends them, from the file or from the [tail cache](crate::storage::read::tail_cache).
 
 use corelane_core::base::{BrokerEpoch, NodeId};
 use corelane_core::fetch_session::SessionFetch;
-use corelane_core::limits::FETCH_SESSION_ERRORS_MAX;
+use corelane_core::limits::{FETCH_SESSION_ERRORS_MAX, NOTICE_FETCH_MIN_BYTES_MAX};
 use corelane_core::protocol::messages::{FetchRequest, FetchResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
@@ -112,6 +112,7 @@ fn reader<S: ShardSys>(shard: &Shard<S>, request: &Request, body: &FetchRequest,
         replica,
         rack: has_rack.then(|| KafkaString::copied(&body.rack_id)),
         bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
+        takes_records: body.min_bytes <= NOTICE_FETCH_MIN_BYTES_MAX,
     }
 }
 

@@ -3,23 +3,25 @@
 //! | step | memory | bound |
 //! | --- | --- | --- |
 //! | a plan is in a notice or a subscription | its aborted transactions | `PLANNED_ABORTED_MAX`; else it has no list |
+//! | the same, from another shard | also its records, if they were cached | `TAIL_LENT_BYTES_MAX` for each owner |
 //! | records are copied or converted | their bytes | the reservation, or `FETCH_UNRESERVED_BYTES`, or one batch |
 //! | a plan without a list is made again | the list for the records that are sent | the same, and the open transactions of one partition |
 //! | the response waits for its client | its frame, without the records in files | the reservation becomes that size |
 
 use std::io;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Offset};
-use corelane_core::limits::{FETCH_UNRESERVED_BYTES, LISTED_ABORTED_BYTES};
+use corelane_core::limits::{FETCH_UNRESERVED_BYTES, LISTED_ABORTED_BYTES, SEND_FILE_BYTES_MIN};
 use corelane_core::log::read_plan::{HeaderWalk, ReadLimits, Walked};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::wire::stand_in;
+use corelane_core::protocol::wire::{SPLICE_BYTES_MIN, stand_in};
 use corelane_core::record::legacy::Format;
 
 use super::k01_down_conversion::{convert, error_code};
 use crate::request::memory_budget::ResponseMemory;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::read::tail_cache::Cached;
 use crate::storage::read::{Range, ReadResult};
 use crate::subscription::reading::Lease;
 use crate::subscription::table::Taken;
@@ -71,7 +73,8 @@ pub(super) async fn read_found<S: ShardSys>(
     version: i16,
 ) -> ResponseMemory {
     let format = Format::of_fetch(version);
-    let mut found: Vec<_> = partitions.iter_mut().filter(|partition| partition.taken.result.range.is_some()).collect();
+    let mut found = Vec::with_capacity(partitions.len());
+    found.extend(partitions.iter_mut().filter(|partition| partition.taken.result.range.is_some()));
     // The first batch is sent even if it exceeds the limit.
     let whole = found.iter().flat_map(|partition| &partition.taken.result.range).map(|range| range.whole_bytes);
     let first = whole.clone().find(|bytes| *bytes > 0).unwrap_or(0);
@@ -85,7 +88,7 @@ pub(super) async fn read_found<S: ShardSys>(
             // Records are converted in memory.
             Some(_) => u64::MAX,
             None if reservation.bytes() < needed => 0,
-            None => FILE_BYTES_MIN,
+            None => SEND_FILE_BYTES_MIN,
         },
         may_copy: reservation.bytes() == needed,
         memory_bytes: reservation.bytes().max(FETCH_UNRESERVED_BYTES),
@@ -94,9 +97,39 @@ pub(super) async fn read_found<S: ShardSys>(
         each_is_first: version < VERSION_WITH_BYTES_MAX,
     };
     let bytes_max = if format.is_some() && !options.may_copy { bytes_max.min(options.memory_bytes) } else { bytes_max };
-    read_partitions(shard, lease, &mut found, bytes_max, options).await;
+    let ranges = found.iter().flat_map(|partition| &partition.taken.result.range);
+    let mut copies = CacheCopies::new(ranges, if options.may_copy { needed } else { 0 });
+    read_partitions(shard, lease, &mut found, bytes_max, options, &mut copies).await;
+    reservation.add_unsent(copies.unsent_bytes);
     reservation.settle(found.iter().map(|partition| partition.memory_bytes()).sum());
     reservation
+}
+
+/// One buffer for all records of a response that come from a tail cache.
+struct CacheCopies {
+    buffer: BytesMut,
+    /// The part of the buffer that the response keeps alive without sending from it.
+    unsent_bytes: usize,
+}
+
+impl CacheCopies {
+    fn new<'a, File: 'a>(ranges: impl Iterator<Item = &'a Range<File>>, bytes_max: usize) -> Self {
+        let cached = ranges.filter(|range| !matches!(range.cached, Cached::No));
+        let bytes = cached.map(|range| range.whole_bytes as usize).sum::<usize>().min(bytes_max);
+        Self { buffer: BytesMut::with_capacity(bytes), unsent_bytes: bytes }
+    }
+
+    /// Returns the whole batches of a range, if memory has them.
+    fn take<S: ShardSys>(&mut self, shard: &Shard<S>, range: &Range<S::File>) -> Option<Bytes> {
+        let len = usize::try_from(range.whole_bytes).ok().filter(|len| *len <= self.buffer.capacity())?;
+        if !shard.tail_cache.copy(&range.cached, range.position, len, &mut self.buffer) {
+            return None;
+        }
+        if len >= SPLICE_BYTES_MIN {
+            self.unsent_bytes -= len;
+        }
+        Some(self.buffer.split().freeze())
+    }
 }
 
 /// Decides how the records of one response reach the socket.
@@ -114,9 +147,6 @@ struct ReadOptions {
     each_is_first: bool,
 }
 
-/// From this size on, sending from the file costs less than copying the records into the response.
-pub(super) const FILE_BYTES_MIN: u64 = 64 * 1024;
-
 /// The stand-in for the whole batches of a range, if they are sent from their file, and their size.
 fn from_file<File>(range: &Range<File>, limit: usize, is_first: bool, options: ReadOptions) -> Option<(Bytes, u32)> {
     let fits = is_first || range.whole_bytes <= limit as u64;
@@ -133,6 +163,7 @@ async fn read_partitions<S: ShardSys>(
     found: &mut [&mut ReadPartition<S::File>],
     bytes_max: usize,
     options: ReadOptions,
+    copies: &mut CacheCopies,
 ) {
     let (mut left, mut left_for_lists) = (bytes_max, options.memory_bytes);
     let mut none_yet = true;
@@ -154,7 +185,11 @@ async fn read_partitions<S: ShardSys>(
             (partition.records, partition.file) = (stand_in, Some((range.file, range.position, bytes)));
         } else if options.may_copy || is_first {
             is_cut = range.whole_bytes > range.first_bytes.max(limit as u64);
-            match (copy(shard, &range, limit).await, options.format) {
+            let copied = match if is_cut { None } else { copies.take(shard, &range) } {
+                Some(bytes) => Ok(bytes),
+                None => copy(shard, &range, limit).await,
+            };
+            match (copied, options.format) {
                 (Ok(bytes), None) => partition.records = bytes,
                 (Ok(bytes), Some(format)) => convert_into(shard, partition, bytes, format, limit).await,
                 (Err(error), _) => {

@@ -14,8 +14,15 @@ pub(super) fn count<S: ShardSys>(
         shard.counters.requests.is_of_follower(version);
     }
     let catalog = shard.catalog();
-    // The counters of a topic that was deleted meanwhile must not be created again.
-    for (partition, bytes) in sent.filter(|(partition, _)| catalog.topic_by_id(partition.topic).is_some()) {
+    let mut sent = sent.peekable();
+    while let Some((partition, mut bytes)) = sent.next() {
+        while let Some((_, more)) = sent.next_if(|(next, _)| next.topic == partition.topic) {
+            bytes += more;
+        }
+        // The counters of a topic that was deleted meanwhile must not be created again.
+        if catalog.topic_by_id(partition.topic).is_none() {
+            continue;
+        }
         let traffic = shard.counters.traffic.of(partition.topic);
         if is_of_follower {
             traffic.add(|it| &it.replication_bytes_out, bytes as u64);

@@ -5,6 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use corelane_core::base::NodeId;
+use corelane_core::limits::SEND_FILE_BYTES_MIN;
 use corelane_core::protocol::messages::ShareFetchResponse;
 use corelane_core::protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
@@ -14,7 +15,6 @@ use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::share::partition::AcquiredRange;
 
 use super::HandlerResult;
-use super::k01_records::FILE_BYTES_MIN;
 use super::k01_response::respond_with_files;
 use super::metadata_fields::{Broker, leading_brokers};
 use super::share_requests::{NO_LEADER, error_fields, leader_hint};
@@ -79,12 +79,16 @@ pub(super) async fn read_records<S: ShardSys>(services: &Services<S>, rows: &mut
     for row in rows.0.values_mut().filter(|row| row.error.is_none()) {
         let Some(acquired) = &row.acquired else { continue };
         let bytes = usize::try_from(acquired.bytes).unwrap_or(usize::MAX);
-        let prefers_file = acquired.bytes >= FILE_BYTES_MIN || copied + bytes > memory.bytes();
+        let prefers_file = acquired.bytes >= SEND_FILE_BYTES_MIN || copied + bytes > memory.bytes();
         if let Some(stand_in) = stand_in(bytes).filter(|_| prefers_file) {
             (row.records, row.is_from_file) = (stand_in, true);
             continue;
         }
-        match services.shard.sys.read_at(&acquired.file, acquired.position, bytes).await {
+        let read = match services.shard.tail_cache.read(&acquired.cached, acquired.position, bytes) {
+            Some(records) => Ok(records),
+            None => services.shard.sys.read_at(&acquired.file, acquired.position, bytes).await,
+        };
+        match read {
             Ok(records) if records.len() == bytes => (row.records, copied) = (records, copied + bytes),
             failed => {
                 let error = failed.err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into());

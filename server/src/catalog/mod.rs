@@ -71,6 +71,8 @@ pub struct StartFacts {
     pub(crate) directories: LogDirectories,
     pub(crate) log_locations: Arc<LogLocations>,
     pub(crate) cluster_id: String,
+    /// A secret for hashes of keys that clients choose.
+    pub(crate) hash_key: u64,
     /// This node, if it is a broker. It holds the partitions that name it as a replica; any other node holds none.
     pub(crate) cluster_node: Option<NodeId>,
     /// Distinguishes this process from others with the same `node.id`.

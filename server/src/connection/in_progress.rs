@@ -29,7 +29,7 @@ impl<S: ShardSys> InProgress<S> {
     /// Queues the response if it is ready now; the caller then flushes the queue. Otherwise spawns a task.
     pub(super) fn finish_or_spawn(mut self, shard: &Shard<S>, responses: &Rc<ResponseQueue<S>>) {
         match poll_once::<S>(&mut self.handler) {
-            Poll::Ready(response) => responses.complete(self.number, response, shard.sys.now()),
+            Poll::Ready(response) => responses.complete(self.number, response, shard.sys.recent()),
             Poll::Pending => self.spawn(shard, responses),
         }
     }
@@ -37,11 +37,11 @@ impl<S: ShardSys> InProgress<S> {
     /// Starts a task that waits for the response and sends it.
     pub(super) fn spawn(self, shard: &Shard<S>, responses: &Rc<ResponseQueue<S>>) {
         let Self { number, handler, memory, is_large } = self;
-        let (sys, responses) = (shard.sys.clone(), Rc::clone(responses));
+        let responses = Rc::clone(responses);
         shard.sys.spawn("request", async move {
             let response = handler.await;
             drop(memory);
-            responses.complete(number, response, sys.now());
+            responses.complete(number, response, responses.sys.now());
             if is_large {
                 responses.flush().await;
             } else {

@@ -12,7 +12,9 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, MEMORY_CHECK_INTERVAL_MS, TASK_BUDGET_US};
+use corelane_core::limits::{
+    EXACT_RECEIVE_BYTES_MIN, MEMORY_CHECK_INTERVAL_MS, SHARED_WAKE_UP_REQUEST_BYTES_MAX, TASK_BUDGET_US,
+};
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::wire::{Frame, next_frame};
 
@@ -133,8 +135,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         end
     }
 
-    /// Writes the deferred appends, and queues the responses that are ready after that. A flush must follow.
+    /// Has all owners write the deferred appends, and queues the responses that are ready then. A flush must follow.
     fn write_deferred(&mut self) {
+        self.shard.sys.wake_receivers();
         self.shard.write_batcher.write_all();
         for request in self.deferred.drain(..) {
             request.finish_or_spawn(self.shard, self.responses);
@@ -264,6 +267,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let Self { shard, connections, responses, .. } = *self;
         let ReceivedFrame { frame, mut memory, is_more_at_hand } = received;
         let is_large = frame.len() >= EXACT_RECEIVE_BYTES_MIN;
+        let shares_wake_up = is_more_at_hand && frame.len() < SHARED_WAKE_UP_REQUEST_BYTES_MAX;
         let request = api::parse(frame, self.peer, shard).map_err(|error| End::Broker(error.to_string()))?;
         if let Some(session) = self.peer.login.get() {
             if request.key == ApiKey::SaslHandshake && session.is_renewable(self.now) {
@@ -322,7 +326,12 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
         let deferred_bytes = shard.write_batcher.deferred_bytes();
         shard.write_batcher.set_enabled(is_more_at_hand);
+        shard.sys.defer_wake_ups(shares_wake_up);
         let mut first_poll = poll_once::<S>(&mut handler);
+        shard.sys.defer_wake_ups(false);
+        if !shares_wake_up {
+            shard.sys.wake_receivers();
+        }
         if let Poll::Ready(Response::Postponed(postponed)) = first_poll {
             // Other connections append during the wait, and nothing would write their deferred appends.
             shard.write_batcher.set_enabled(false);

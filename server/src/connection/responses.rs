@@ -49,7 +49,7 @@ pub(crate) struct RequestNumber(u64);
 
 /// The requests of one connection that wait for their responses.
 pub(crate) struct ResponseQueue<S: ShardSys> {
-    sys: S,
+    pub(super) sys: S,
     transport: Rc<Transport<S>>,
     stages: Rc<Stages>,
     counters: Rc<Requests>,

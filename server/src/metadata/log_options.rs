@@ -41,7 +41,8 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         may_use_direct_io: false,
         write_batcher: Rc::clone(&shard.write_batcher),
         open_files: Rc::clone(&shard.open_files),
-        notify: Rc::new(|_| {}),
+        tail_cache: Rc::clone(&shard.tail_cache),
+        due_logs: Rc::default(),
         // The metadata log has no producer transactions.
         verify_with_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),
         on_progress: None,

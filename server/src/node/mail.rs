@@ -3,12 +3,14 @@
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use corelane_core::base::ShardId;
+
 use super::serve::serve;
 use crate::connection;
 use crate::connection::table::Connections;
-use crate::shard::ShardSys;
-use crate::shard::calls::{Call, Mail};
+use crate::shard::calls::{Call, Mail, ServingCall, Ticket};
 use crate::shard::topology::FIRST_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::task_sync::Slot;
 
 /// Serves the messages of other shards, for ever. Appends that come one after the other are written together.
@@ -19,9 +21,16 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             shard.outbox.post(other, Mail::Pools(connections.request_budget.pool(), shard.response_budget.pool()));
         }
     }
+    // Appends that may only wait for the write batcher. They then need no task, and their replies share a wake-up.
+    let mut deferred = Vec::new();
     loop {
         if !shard.sys.holds_mail() || shard.write_batcher.is_full() {
             shard.write_batcher.write_all();
+            shard.sys.defer_wake_ups(true);
+            let waiting: Vec<_> = deferred.drain(..).filter_map(|call: Serving<S>| call.poll(shard)).collect();
+            shard.sys.defer_wake_ups(false);
+            shard.sys.wake_receivers();
+            waiting.into_iter().for_each(|call| call.spawn(shard));
         }
         let (from, mail) = shard.sys.mail().await;
         match mail {
@@ -43,19 +52,41 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Suspicion(suspicion) => services.failover.note(suspicion),
             Mail::Exit => exit.fill(()),
             Mail::Call(ticket, call) => {
-                let is_append = matches!(call, Call::Append(..));
-                let mut serving = serve(Rc::clone(&connections), from, call);
+                let defers = matches!(call, Call::Append(..)) && (shard.sys.holds_mail() || !deferred.is_empty());
+                let call = Serving { from, ticket, future: serve(Rc::clone(&connections), from, call) };
                 // Calls begin in the order of their arrival. One that cannot finish at once goes on as a task.
-                shard.write_batcher.set_enabled(is_append && shard.sys.holds_mail());
-                let first_poll = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+                shard.write_batcher.set_enabled(defers);
+                let pending = call.poll(shard);
                 shard.write_batcher.set_enabled(false);
-                if let Poll::Ready(reply) = first_poll {
-                    shard.outbox.post(from, Mail::Reply(ticket, reply));
-                } else {
-                    let outbox = Rc::clone(&shard.outbox);
-                    shard.sys.spawn("call", async move { outbox.post(from, Mail::Reply(ticket, serving.await)) });
+                match pending {
+                    Some(call) if defers => deferred.push(call),
+                    Some(call) => call.spawn(shard),
+                    None => {}
                 }
             }
         }
+    }
+}
+
+/// A call of another shard that has no reply yet.
+struct Serving<S: ShardSys> {
+    from: ShardId,
+    ticket: Ticket,
+    future: ServingCall<S::File>,
+}
+
+impl<S: ShardSys> Serving<S> {
+    /// Posts the reply if it is ready. Otherwise returns the call, which asks for no wake-up.
+    fn poll(mut self, shard: &Shard<S>) -> Option<Self> {
+        match self.future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(reply) => shard.outbox.post(self.from, Mail::Reply(self.ticket, reply)),
+            Poll::Pending => return Some(self),
+        }
+        None
+    }
+
+    fn spawn(self, shard: &Shard<S>) {
+        let (Self { from, ticket, future }, outbox) = (self, Rc::clone(&shard.outbox));
+        shard.sys.spawn("call", async move { outbox.post(from, Mail::Reply(ticket, future.await)) });
     }
 }

@@ -36,7 +36,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use corelane_core::base::{ShardId, Uuid};
-use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
+use corelane_core::limits::{
+    CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, PRODUCER_EXPIRY_INTERVAL_MS, RESUME_INTERVAL_MS,
+};
 
 use self::data_directory::{acquire_all, note_recovered, remove_deleted};
 use self::listeners::{OpenListener, accept_all, listen};
@@ -154,6 +156,7 @@ async fn lead<S: ShardSys>(
     let (mut first, mut others, directories) = acquire_all(shard).await?;
     let listeners = listen(shard, config.broker_listeners()).await?;
     let facts = StartFacts {
+        hash_key: shard.sys.random(),
         directories,
         log_locations: Arc::default(),
         cluster_id: first.meta.cluster_id.clone(),
@@ -325,9 +328,20 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
 /// Periodically syncs logs whose flush interval has passed, expires idle producers, and measures the shard's load.
 async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
     let (shard, services) = (&connections.shard, &connections.services);
+    let mut producers_expired_at = shard.sys.now();
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
-        let logs = shard.partitions.all();
+        let now = shard.sys.now();
+        if cfg!(debug_assertions) {
+            shard.partitions.all().iter().for_each(|log| log.assert_changes_are_known());
+        }
+        if now >= producers_expired_at.plus_ms(PRODUCER_EXPIRY_INTERVAL_MS) {
+            producers_expired_at = now;
+            shard.partitions.all().iter().for_each(|log| log.expire_producers());
+        }
+        let mut due = shard.partitions.due_logs.take();
+        due.extend(services.leading.delayed.borrow().iter());
+        let logs: Vec<_> = due.into_iter().filter_map(|key| shard.partitions.get(key)).collect();
         for log in &logs {
             log.run_housekeeping();
             if log.is_refused() {
@@ -335,6 +349,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
             }
         }
         check_directories(services, &logs);
+        services.fetches.subscriptions.drop_unread_records(now);
         services.shares.run_housekeeping();
         connections.close_idle_and_slow();
         connections.check_load();

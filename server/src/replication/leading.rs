@@ -13,7 +13,7 @@ use super::roles::Leading;
 use crate::shard::ShardSys;
 use crate::shard::calls::AlterPartition;
 use crate::storage::read::{self, ListItem, ListResult, ListTarget, ReadItem, ReadResult};
-use crate::storage::{OnProgress, PartitionKey, PartitionLog};
+use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
 use crate::task_sync::{Either, first_of};
 
 /// Version of AlterPartition between brokers and controllers from Kafka 3.5 on.
@@ -52,26 +52,30 @@ impl<S: ShardSys> Leading<S> {
     }
 
     /// Returns the callback that a replicated log calls when its own end advances.
-    pub(crate) fn on_progress(self: &Rc<Self>) -> OnProgress {
+    pub(crate) fn on_progress(self: &Rc<Self>) -> OnProgress<S> {
         let weak = Rc::downgrade(self);
-        Rc::new(move |key| {
-            if let Some(this) = weak.upgrade()
-                && let Some(log) = this.shard.partitions.get(key)
-            {
-                this.advance(&log);
-            }
+        Rc::new(move |log| {
+            weak.upgrade().filter(|this| this.holds(log)).inspect(|this| this.advance(log));
         })
+    }
+
+    /// False for a deleted log. Its partition may have another one by now.
+    fn holds(&self, log: &PartitionLog<S>) -> bool {
+        log.state() != State::Closed || self.shard.partitions.get(log.key).is_some_and(|it| std::ptr::eq(&*it, log))
     }
 
     /// Raises the high watermark of a partition as far as its replicas allow.
     pub(crate) fn advance(&self, log: &PartitionLog<S>) {
-        let Some(rules) = self.replica_rules(log.key) else { return };
         let own_end = log.machine.borrow().own_end();
-        let (catalog, now) = (self.shard.catalog(), self.shard.sys.now());
+        let (catalog, now) = (self.shard.catalog(), self.shard.sys.recent());
         let (high_watermark, is_enough) = {
             let mut all = self.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&log.key) else { return };
+            let Some(rules) = self.replica_rules(log.key) else { return };
             replicas.advance_high_watermark(own_end, &rules, &catalog.image, now);
+            if !replicas.is_settled(own_end) {
+                self.unsettled.borrow_mut().insert(log.key);
+            }
             (replicas.high_watermark(), replicas.check_acks_all(&rules).is_ok())
         };
         log.set_has_min_isr(is_enough);
@@ -91,15 +95,15 @@ impl<S: ShardSys> Leading<S> {
     /// waited.
     pub(crate) fn followed(
         &self,
-        key: PartitionKey,
+        log: &PartitionLog<S>,
         fetch: FollowerFetch,
         is_fresh: bool,
         result: &mut ReadResult<S::File>,
     ) -> bool {
-        if result.error != ErrorCode::NONE || result.diverging.is_some() {
+        if result.error != ErrorCode::NONE || result.diverging.is_some() || !self.holds(log) {
             return false;
         }
-        let Some(log) = self.shard.partitions.get(key) else { return false };
+        let key = log.key;
         if log.is_alone() {
             // A node without members has no followers to tell apart, and serves whoever has the right to follow.
             if self.shard.settings.config.takes_members() {
@@ -112,7 +116,7 @@ impl<S: ShardSys> Leading<S> {
             let mut all = self.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&key) else { return false };
             let is_setback = replicas.is_setback(fetch);
-            let noted = replicas.fetched(fetch, log_end, &catalog.image, self.shard.sys.now());
+            let noted = replicas.fetched(fetch, log_end, &catalog.image, self.shard.sys.recent());
             let change = if is_fresh { replicas.expand(fetch.replica, &catalog.image) } else { None };
             self.count(|changes| changes.expands += u64::from(change.is_some()));
             self.request_isr_change(key, change);
@@ -126,13 +130,16 @@ impl<S: ShardSys> Leading<S> {
         self.fetched.raise();
         match noted {
             Ok(_) => {
-                self.advance(&log);
+                self.advance(log);
                 // Send the new high watermark now instead of with the next fetch.
                 let machine = log.machine.borrow();
                 result.high_watermark = machine.high_watermark();
                 result.last_stable_offset = machine.last_stable_offset();
             }
-            Err(error) => *result = ReadResult::failed(error),
+            Err(error) => {
+                self.unsettled.borrow_mut().insert(key);
+                *result = ReadResult::failed(error);
+            }
         }
         noted == Ok(true)
     }
@@ -235,10 +242,10 @@ impl<S: ShardSys> Leading<S> {
         }
     }
 
-    /// Requests the removal of lagging followers from the ISRs, and applies changes of `min.insync.replicas`.
+    /// Requests the removal of lagging followers from the ISRs.
     fn shrink_isrs(&self, now: Monotonic) {
-        let led: Vec<PartitionKey> = self.replicas.borrow().keys().copied().collect();
-        for key in led {
+        debug_assert!(self.are_unsettled_known(), "a partition has changed without a call of `advance`");
+        for key in self.unsettled.take() {
             let (Some(log), Some(rules)) = (self.shard.partitions.get(key), self.replica_rules(key)) else { continue };
             let own_end = log.machine.borrow().own_end();
             let change = self.replicas.borrow_mut().get_mut(&key).and_then(|it| it.shrink(own_end, &rules, now));
@@ -250,6 +257,14 @@ impl<S: ShardSys> Leading<S> {
             self.request_isr_change(key, change);
             self.advance(&log);
         }
+    }
+
+    fn are_unsettled_known(&self) -> bool {
+        self.replicas.borrow().iter().all(|(key, replicas)| {
+            let led = self.shard.partitions.get(*key).filter(|log| log.check_leads().is_ok());
+            self.unsettled.borrow().contains(key)
+                || led.is_none_or(|log| replicas.is_settled(log.machine.borrow().own_end()))
+        })
     }
 
     fn apply_response(&self, response: AlterPartitionResponse) {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, NodeId, Offset};
+use corelane_core::id_map::{IdMap, IdSet};
 use corelane_core::replication::{Fetcher, FollowerFetch, IsrChange, IsrRequests, LeaderReplicas};
 
 use crate::shard::{Shard, ShardSys};
@@ -25,7 +26,9 @@ pub struct IsrChanges {
 pub(crate) struct Leading<S: ShardSys> {
     pub(super) shard: Rc<Shard<S>>,
     /// Logs that are alone have no entry.
-    pub(super) replicas: RefCell<BTreeMap<PartitionKey, LeaderReplicas>>,
+    pub(super) replicas: RefCell<IdMap<PartitionKey, LeaderReplicas>>,
+    /// Partitions that may not be [settled](LeaderReplicas::is_settled). Only those are checked for lagging followers.
+    pub(super) unsettled: RefCell<IdSet<PartitionKey>>,
     /// Changes of ISRs that the controllers are to make.
     pub(super) requests: RefCell<IsrRequests>,
     /// Raised when an ISR change is queued, and when the first partition gets followers.
@@ -40,8 +43,8 @@ pub(crate) struct Leading<S: ShardSys> {
 
 impl<S: ShardSys> Leading<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
-        let (replicas, requests, changed, fetched, isr_changes, delayed) = Default::default();
-        Rc::new(Self { shard: Rc::clone(shard), replicas, requests, changed, fetched, isr_changes, delayed })
+        let (replicas, unsettled, requests, changed, fetched, isr_changes, delayed) = Default::default();
+        Rc::new(Self { shard: Rc::clone(shard), replicas, unsettled, requests, changed, fetched, isr_changes, delayed })
     }
 
     pub(super) fn request_isr_change(&self, key: PartitionKey, change: Option<IsrChange>) {

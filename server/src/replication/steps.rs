@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
@@ -27,6 +28,8 @@ use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionLog, State};
 use crate::task_sync::first_of;
+
+const STEPS_PER_CLOCK_READING: usize = 64;
 
 /// The reason why a follower's step failed.
 #[derive(Debug, thiserror::Error)]
@@ -95,16 +98,18 @@ pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<L
     let unfinished = Rc::new(Cell::new(tasks.len()));
     let (this, from, count) = (Rc::clone(shard), Rc::clone(leader), Rc::clone(&unfinished));
     // The fetch loop may be dropped, and each step must still be reported.
-    run(shard, leader, async move {
-        let mut yielded_at = this.sys.now();
-        for task in tasks {
-            if this.sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
+    run(shard, leader, &mut None, async move {
+        let (mut yielded_at, mut spare) = (this.sys.now(), None);
+        for (number, task) in tasks.into_iter().enumerate() {
+            // Each write reads the clock, but other steps do not.
+            let now = if number % STEPS_PER_CLOCK_READING == 0 { this.sys.now() } else { this.sys.recent() };
+            if now.since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
                 this.sys.yield_now().await;
                 yielded_at = this.sys.now();
             }
             let unstored = (record_bytes(&task) > 0).then(|| Rc::clone(&unstored));
             let (shard, leader, count) = (Rc::clone(&this), Rc::clone(&from), Rc::clone(&count));
-            run(&this, &from, async move {
+            run(&this, &from, &mut spare, async move {
                 perform(&shard, &leader, task).await;
                 drop(unstored);
                 count.set(count.get() - 1);
@@ -118,9 +123,18 @@ pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<L
 }
 
 /// Polls `work` once. If it is pending, a task continues it and wakes the fetch loop at the end.
-fn run<S: ShardSys>(shard: &Shard<S>, leader: &Rc<Leader>, work: impl Future<Output = ()> + 'static) {
-    let mut work = Box::pin(work);
-    if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+/// Otherwise its memory stays in `spare` for the next call.
+fn run<S: ShardSys, F: Future<Output = ()> + 'static>(
+    shard: &Shard<S>,
+    leader: &Rc<Leader>,
+    spare: &mut Option<Pin<Box<F>>>,
+    work: F,
+) {
+    match spare {
+        Some(spare) => spare.set(work),
+        None => *spare = Some(Box::pin(work)),
+    }
+    if let Some(work) = spare.take_if(|work| work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending()) {
         let leader = Rc::clone(leader);
         shard.sys.spawn("replica step", async move {
             work.await;
@@ -150,7 +164,7 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
             apply(&log, offsets);
             Ok(())
         }
-        FollowerStep::Truncate(leader_end) => truncate(&log, leader_end).await,
+        FollowerStep::Truncate(leader_end) => Box::pin(truncate(&log, leader_end)).await,
         FollowerStep::TruncateFullyAndStartAt(offset) => {
             tracing::info!(partition = %log.name, %offset, "begun anew: the leader has nothing before that any more");
             let begun = log.truncate_fully_and_start_at(offset).await;
@@ -195,8 +209,8 @@ async fn append<S: ShardSys>(
         // Order: on a full disk, the append begins a new segment if it knows that all records before it are deleted.
         apply(log, offsets);
     }
-    let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
-    log.append_replicated(records.batches).await.map_err(StoreError::Append)?;
+    let bytes = records.size_bytes();
+    log.append_replicated(records.into_batches()).await.map_err(StoreError::Append)?;
     count_received(shard, log.key, bytes);
     log.traffic.add(|it| &it.replication_bytes_in, bytes as u64);
     if is_followed(log, leader_epoch) {

@@ -34,7 +34,6 @@ use crate::shard::topology::FIRST_SHARD;
 use crate::storage::append::stall::unless_stalled;
 use crate::storage::files::directory::has_log;
 use crate::storage::files::log_locations::Location;
-use crate::storage::read::watches::WatchId;
 use crate::storage::recovery::open::{self, OpenOptions};
 use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log, unusable_log};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
@@ -286,15 +285,6 @@ impl<S: ShardSys> Services<S> {
         if self.shard.partitions.open_failure(key).is_some() {
             root_syncs.share(|| self.shard.sys.sync_directory(root.clone())).await?;
         }
-        let (fetches, shares) = (Rc::downgrade(&self.fetches), Rc::downgrade(&self.shares));
-        let notify = Rc::new(move |watch| match watch {
-            WatchId::Subscription { shard, subscription, row } => {
-                fetches.upgrade().inspect(|fetches| fetches.log_changed(shard, subscription, row));
-            }
-            WatchId::SharePartition { group, partition } => {
-                shares.upgrade().inspect(|shares| shares.log_changed(group, partition));
-            }
-        });
         let weak = Rc::downgrade(&self.coordination);
         let verify_with_coordinator: VerifyWithCoordinator = Rc::new(move |verification, partition| {
             let coordination = weak.upgrade();
@@ -321,7 +311,8 @@ impl<S: ShardSys> Services<S> {
             may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
             write_batcher: Rc::clone(&self.shard.write_batcher),
             open_files: Rc::clone(&self.shard.open_files),
-            notify,
+            tail_cache: Rc::clone(&self.shard.tail_cache),
+            due_logs: Rc::clone(&self.shard.partitions.due_logs),
             verify_with_coordinator,
             on_progress: sole_leadership.is_none().then(|| self.leading.on_progress()),
         };

@@ -40,6 +40,7 @@ use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::files::checkpoints;
 use crate::storage::files::log_directories::DirectoryUse;
 use crate::storage::files::open_files::OpenFiles;
+use crate::storage::read::tail_cache::TailCache;
 use crate::sys::Sys;
 use crate::task_sync::{GroupCommit, all_of};
 
@@ -66,6 +67,7 @@ pub(crate) struct Shard<S: ShardSys> {
     /// This shard's use of each data directory.
     pub(crate) directories: Vec<DirectoryUse>,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
+    pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
     /// Bounds the memory of responses that are not sent yet.
     pub(crate) response_budget: ResponseBudget,
@@ -91,6 +93,7 @@ impl<S: ShardSys> Shard<S> {
             partitions: Partitions::default(),
             directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
             write_batcher: Rc::default(),
+            tail_cache: Rc::new(TailCache::new(sys.shard())),
             open_files: Rc::default(),
             response_budget: ResponseBudget::new(fetch_bytes_max, settings.response_bytes_max()),
             stopping: Cell::new(false),

@@ -25,6 +25,8 @@ pub(crate) struct Reader {
     pub(crate) rack: Option<KafkaString>,
     /// The limit on the whole response. No partition needs more, except for its first batch.
     pub(crate) bytes_max: i32,
+    /// Notices bring it the records that the owner has in memory.
+    pub(crate) takes_records: bool,
 }
 
 /// The state that a subscription and its feeds share. Reading it needs no message, and so no wake-up.

@@ -6,14 +6,17 @@ use std::rc::Rc;
 
 use corelane_core::compact::CompactCollect;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
+use corelane_core::id_map::IdMap;
 use corelane_core::protocol::ErrorCode;
 
 use super::ShardSys;
 use crate::catalog::{Catalog, StartFacts};
+use crate::storage::append::results::AppendResults;
 use crate::storage::append::{AppendError, AppendItem, AppendResult, Incoming};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
+use crate::storage::housekeeping::DueLogs;
 use crate::storage::{PartitionKey, PartitionLog};
-use crate::task_sync::{InProgress, Signal, all_until};
+use crate::task_sync::{InProgress, Signal, first_of};
 
 /// The message for a batch that is refused only to make its producer ask for metadata.
 pub(crate) const PROMPT: &str = "another broker is lost; refresh the metadata, and send the batch again";
@@ -49,6 +52,9 @@ pub(crate) enum OpenFailure {
 /// The partitions of one shard.
 pub(crate) struct Partitions<S: ShardSys> {
     logs: RefCell<BTreeMap<PartitionKey, Rc<PartitionLog<S>>>>,
+    /// The same logs, for quick look-ups.
+    index: RefCell<IdMap<PartitionKey, Rc<PartitionLog<S>>>>,
+    pub(crate) due_logs: Rc<DueLogs>,
     /// Partitions whose logs could not be opened.
     unopened: RefCell<BTreeMap<PartitionKey, UnopenedLog>>,
     /// Logs that are changing their role in the cluster.
@@ -64,6 +70,8 @@ impl<S: ShardSys> Default for Partitions<S> {
     fn default() -> Self {
         Self {
             logs: RefCell::default(),
+            index: RefCell::default(),
+            due_logs: Rc::default(),
             unopened: RefCell::default(),
             role_changes: InProgress::default(),
             deletions: InProgress::default(),
@@ -76,7 +84,7 @@ impl<S: ShardSys> Default for Partitions<S> {
 impl<S: ShardSys> Partitions<S> {
     /// The log of a partition, if it is here and open.
     pub(crate) fn get(&self, key: PartitionKey) -> Option<Rc<PartitionLog<S>>> {
-        self.logs.borrow().get(&key).cloned()
+        self.index.borrow().get(&key).cloned()
     }
 
     /// The log of a partition, or the error that requests for it are answered with.
@@ -141,6 +149,8 @@ impl<S: ShardSys> Partitions<S> {
     /// Adds a log that was opened. Returns whether an earlier attempt had failed.
     pub(crate) fn opened(&self, log: Rc<PartitionLog<S>>) -> bool {
         let key = log.key;
+        self.due_logs.add(key);
+        self.index.borrow_mut().insert(key, Rc::clone(&log));
         self.logs.borrow_mut().insert(key, log);
         self.unopened.borrow_mut().remove(&key).is_some()
     }
@@ -168,6 +178,7 @@ impl<S: ShardSys> Partitions<S> {
     /// Forgets a partition, and returns its log or why it is not open.
     pub(crate) fn remove(&self, key: PartitionKey) -> Option<Result<Rc<PartitionLog<S>>, UnopenedLog>> {
         let unopened = self.unopened.borrow_mut().remove(&key);
+        self.index.borrow_mut().remove(&key);
         self.logs.borrow_mut().remove(&key).map(Ok).or(unopened.map(Err))
     }
 
@@ -203,32 +214,35 @@ impl<S: ShardSys> Partitions<S> {
         are_coordinators_relocated: bool,
         timeout: impl Future<Output = ()>,
     ) -> Vec<AppendResult> {
-        let appends = items.into_iter().map(|item| {
-            let AppendItem { partition, batch, verification, acks, prompts, follows } = item;
-            // The batch joins the partition's queue, or its pending verifications, before anything is awaited.
-            let appended = self.served(partition).map(|log| {
-                if !are_coordinators_relocated {
-                    trust_relocated(&log, &batch);
-                }
-                if prompts && batch.header().is_some_and(|it| log.machine.borrow().producers().enforces_order(&it)) {
-                    return Err(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, PROMPT));
-                }
-                // A follower must not add the partition to a transaction.
-                log.check_leads().map(|()| log.append_verified(batch, verification, acks, follows))
-            });
-            async move {
-                match appended {
-                    Ok(appended) => appended?.await,
-                    Err(ErrorCode::KAFKA_STORAGE_ERROR) => Err(AppendError::new(
-                        ErrorCode::KAFKA_STORAGE_ERROR,
-                        "the log could not be opened; the broker's log names the cause",
-                    )),
-                    Err(code) => Err(AppendError::new(code, "the partition is not here")),
-                }
+        let results = AppendResults::with_capacity(items.len());
+        for item in items {
+            match self.log_for(&item, are_coordinators_relocated) {
+                Ok(log) => log.append_verified(item.batch, item.verification, item.acks, item.follows, results.slot()),
+                Err(error) => results.slot().fill(Err(error)),
             }
-        });
+        }
+        first_of(results.complete(), timeout).await;
         let late = || Err(AppendError::new(ErrorCode::REQUEST_TIMED_OUT, "not durable within the request's timeout"));
-        all_until(appends.collect(), timeout).await.into_iter().map(|result| result.unwrap_or_else(late)).collect()
+        results.take(|results| results.map(|result| result.unwrap_or_else(late)).collect())
+    }
+
+    /// The log that takes a batch, or the reason why none does.
+    fn log_for(&self, item: &AppendItem, are_coordinators_relocated: bool) -> Result<Rc<PartitionLog<S>>, AppendError> {
+        let AppendItem { partition, ref batch, prompts, .. } = *item;
+        let log = self.served(partition).map_err(|code| match code {
+            ErrorCode::KAFKA_STORAGE_ERROR => {
+                AppendError::new(code, "the log could not be opened; the broker's log names the cause")
+            }
+            code => AppendError::new(code, "the partition is not here"),
+        })?;
+        if !are_coordinators_relocated {
+            trust_relocated(&log, batch);
+        }
+        if prompts && batch.header().is_some_and(|it| log.machine.borrow().producers().enforces_order(&it)) {
+            return Err(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, PROMPT));
+        }
+        // A follower must not add the partition to a transaction.
+        log.check_leads().map(|()| log)
     }
 }
 

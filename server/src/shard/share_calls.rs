@@ -5,6 +5,7 @@ use corelane_core::protocol::ApiError;
 use corelane_core::share::partition::{AcknowledgementBatch, AcquireLimits, AcquiredRange};
 
 use crate::storage::PartitionKey;
+use crate::storage::read::tail_cache::Cached;
 
 /// The changes of one request that concern one owner.
 #[derive(Default)]
@@ -50,6 +51,7 @@ impl Allowance {
 pub struct Acquired<File> {
     pub(crate) ranges: Vec<AcquiredRange>,
     pub(crate) file: File,
+    pub(crate) cached: Cached,
     pub(crate) position: FilePosition,
     pub(crate) bytes: u64,
 }

@@ -68,6 +68,8 @@ impl<S: ShardSys> Shares<S> {
         }
         feed.session.readiness.set_mark(self.shard.sys.shard(), !feed.partitions.borrow().ready.is_empty());
         self.pass_turn(&feed);
+        let acquired = results.iter_mut().flat_map(|(_, result)| result);
+        self.shard.tail_cache.lend(acquired.map(|it| (&mut it.cached, it.position, it.bytes)));
         results
     }
 
@@ -110,7 +112,7 @@ impl<S: ShardSys> Shares<S> {
         self.changed(entry);
         let offsets = ranges.first().zip(ranges.last()).map(|(first, last)| first.offsets.start..last.offsets.end);
         let located = offsets.and_then(|offsets| list.locate(offsets));
-        Ok(located.map(|(file, position, bytes)| Acquired { ranges, file, position, bytes }))
+        Ok(located.map(|(file, cached, position, bytes)| Acquired { ranges, file, cached, position, bytes }))
     }
 
     /// Counts the bytes that a session could acquire, until there are `bytes_min`. It clears the session's mark until

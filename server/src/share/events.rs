@@ -8,16 +8,36 @@ use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::share::session::Session;
 
-use super::state::{Entry, Group};
+use super::state::{Entry, EntryKey, Group};
 use super::{Shares, error_of};
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::share_calls::SessionEnd;
 use crate::storage::read::readable;
-use crate::storage::read::watches::Interest;
+use crate::storage::read::watches::{Interest, Watch, Watcher};
 use crate::storage::{PartitionKey, PartitionLog};
 
+struct EntryWatcher<S: ShardSys> {
+    watch: Watch,
+    shares: Weak<Shares<S>>,
+    key: EntryKey,
+}
+
+impl<S: ShardSys> Watcher for EntryWatcher<S> {
+    fn watch(&self) -> &Watch {
+        &self.watch
+    }
+
+    fn log_changed(self: Rc<Self>) {
+        self.shares.upgrade().inspect(|shares| shares.log_changed(self.key));
+    }
+}
+
 impl<S: ShardSys> Shares<S> {
+    pub(super) fn watcher(self: &Rc<Self>, key: EntryKey) -> Rc<dyn Watcher> {
+        Rc::new(EntryWatcher { watch: Watch::default(), shares: Rc::downgrade(self), key })
+    }
+
     /// The log of a partition that this broker leads, and the epoch in which it does.
     pub(super) fn led_log(&self, partition: PartitionKey) -> Result<(Rc<PartitionLog<S>>, LeaderEpoch), ErrorCode> {
         let log = readable(self.shard.partitions.served(partition))?;
@@ -105,8 +125,8 @@ impl<S: ShardSys> Shares<S> {
     }
 
     /// The watch of a share partition has fired. The log is in the middle of its work, so no task starts here.
-    pub(crate) fn log_changed(&self, group: u64, partition: PartitionKey) {
-        let Some(entry) = self.entry((group, partition)) else { return };
+    fn log_changed(&self, key: EntryKey) {
+        let Some(entry) = self.entry(key) else { return };
         self.watch_log(&entry);
         self.announce(&entry);
         if entry.active().is_none_or(|active| active.machine.borrow().has_changes()) {
@@ -119,7 +139,7 @@ impl<S: ShardSys> Shares<S> {
         let Some(active) = entry.active() else { return };
         match self.led_log(entry.partition) {
             Ok((log, epoch)) if Rc::ptr_eq(&log, &active.log) && epoch == active.leader_epoch => {
-                log.watch(entry.watch_id(), Interest::HighWatermark);
+                log.watch(Rc::clone(&active.watcher), Interest::HighWatermark);
             }
             other => entry.fail(error_of(other.err().unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER))),
         }

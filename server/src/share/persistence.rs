@@ -94,7 +94,7 @@ impl<S: ShardSys> Shares<S> {
         self.changed(&entry);
     }
 
-    async fn load(&self, entry: &Entry<S>) {
+    async fn load(self: &Rc<Self>, entry: &Entry<S>) {
         match self.read_state(entry).await {
             Ok(active) => {
                 entry.phase.replace(Phase::Active(Rc::new(active)));
@@ -110,7 +110,7 @@ impl<S: ShardSys> Shares<S> {
         }
     }
 
-    async fn read_state(&self, entry: &Entry<S>) -> Result<Active<S>, ApiError> {
+    async fn read_state(self: &Rc<Self>, entry: &Entry<S>) -> Result<Active<S>, ApiError> {
         let (log, leader_epoch) = self.led_log(entry.partition).map_err(error_of)?;
         let (group, partition) = (&entry.group.id, state_partition(entry.partition));
         entry.is_load_doubted.set(false);
@@ -126,6 +126,7 @@ impl<S: ShardSys> Shares<S> {
         }
         Ok(Active {
             log,
+            watcher: self.watcher(entry.key()),
             leader_epoch,
             machine: RefCell::new(SharePartition::load(&stored, entry.group.settings.get())),
             charge: Charge::new(&self.budget),

@@ -13,7 +13,7 @@ use corelane_core::share::settings::DeliverySettings;
 use corelane_core::share::state::CoordinatorKeys;
 
 use super::budget::Charge;
-use crate::storage::read::watches::WatchId;
+use crate::storage::read::watches::Watcher;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Sys;
 use crate::task_sync::{Mutex, Slot};
@@ -96,6 +96,7 @@ pub(super) type WriteSlot = Rc<Slot<Result<(), ApiError>>>;
 /// A loaded share partition. A task that outlasts the phase changes only this, which nobody reads any more.
 pub(super) struct Active<S: Sys> {
     pub(super) log: Rc<PartitionLog<S>>,
+    pub(super) watcher: Rc<dyn Watcher>,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) machine: RefCell<SharePartition>,
     pub(super) charge: Charge,
@@ -137,10 +138,6 @@ impl<S: Sys> Entry<S> {
         (self.group.number, self.partition)
     }
 
-    pub(super) fn watch_id(&self) -> WatchId {
-        WatchId::SharePartition { group: self.group.number, partition: self.partition }
-    }
-
     pub(super) fn active(&self) -> Option<Rc<Active<S>>> {
         match &*self.phase.borrow() {
             Phase::Active(active) => Some(Rc::clone(active)),
@@ -178,7 +175,7 @@ impl<S: Sys> Entry<S> {
     /// Drops the loaded state with its locks. Acknowledgements that wait get the error.
     pub(super) fn fail(&self, error: ApiError) {
         if let Some(active) = self.active() {
-            active.log.unwatch(self.watch_id());
+            active.log.unwatch(active.watcher.watch());
             active.awaiting.take().iter().for_each(|slot| slot.fill(Err(error.clone())));
         }
         self.phase.replace(Phase::Failed(error));

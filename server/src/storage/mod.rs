@@ -15,6 +15,8 @@
 //! | [`append`] | | accepts batches and answers them |
 //! | | `queue` | keeps the batches of a partition in order |
 //! | | `task` | takes batches from the queue, assigns their offsets and writes them |
+//! | | `writer` | runs that task without an allocation |
+//! | | `results` | collects the results of one request |
 //! | | `pending` | holds written appends until they are acknowledged |
 //! | | `write_batching` | combines consecutive appends into one write |
 //! | | `direct_io` | writes past the page cache |
@@ -30,6 +32,7 @@
 //! | | `batches` | lists the bounds of batches for share partitions |
 //! | | `index_search` | searches the index files of ended segments |
 //! | | `segment_times` | answers ListOffsets version 0 |
+//! | | `tail`, `tail_cache` | keep the newest writes in memory for readers at the end |
 //! | | `watches` | notifies readers when a log changes |
 //! | [`transactions`] | `producers` | writes producer snapshots |
 //! | | `index` | stores aborted transactions |
@@ -56,11 +59,12 @@
 //! | | `reserve_file` | keeps space for the small writes that a full disk needs |
 //! | | `checkpoints` | stores the offsets of all partitions in a data directory |
 //!
-//! `report` describes the state of a log for metrics.
+//! `report` describes the state of a log for metrics. `housekeeping` does the work that is due by time.
 
 pub(crate) mod append;
 pub(crate) mod cleanup;
 pub(crate) mod files;
+pub(crate) mod housekeeping;
 pub(crate) mod read;
 pub(crate) mod recovery;
 pub(crate) mod report;
@@ -72,8 +76,7 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use corelane_core::base::{Monotonic, NodeId};
-use corelane_core::limits::PRODUCER_EXPIRY_INTERVAL_MS;
+use corelane_core::base::NodeId;
 use corelane_core::partition::{LogSettings, Partition};
 pub(crate) use corelane_core::replication::PartitionKey;
 
@@ -92,6 +95,8 @@ use self::files::leader_epoch_file::LeaderEpochFile;
 use self::files::log_files::LogFiles;
 use self::files::open_files::OpenFiles;
 use self::files::segment_lock::SegmentLock;
+use self::housekeeping::DueLogs;
+use self::read::tail::Tail;
 use self::read::watches::Watches;
 use self::sync::SyncTask;
 use self::sync::unsynced::Unsynced;
@@ -158,8 +163,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     leader_epoch_file: LeaderEpochFile,
     transaction_indexes: TransactionIndexes,
     producer_snapshots: ProducerSnapshots,
-    /// When idle producers were last expired.
-    producers_expired_at: Cell<Monotonic>,
+    due_logs: Rc<DueLogs>,
+    is_housekeeping_due: Cell<bool>,
 
     writeback: Writeback,
     unsynced: Unsynced<S>,
@@ -172,15 +177,16 @@ pub(crate) struct PartitionLog<S: Sys> {
     segment_lock: SegmentLock,
     cleaning: CleaningState,
 
+    tail: Tail,
     watches: Watches,
     /// Whether `min.insync.replicas` replicas are in sync. If not, appends with `acks=all` are refused.
     has_min_isr: Cell<bool>,
     /// Set while the high watermark depends on other replicas.
-    on_progress: RefCell<Option<OnProgress>>,
+    on_progress: RefCell<Option<OnProgress<S>>>,
 }
 
 /// Called when the end of this node's own replica of a partition has advanced.
-pub(crate) type OnProgress = Rc<dyn Fn(PartitionKey)>;
+pub(crate) type OnProgress<S> = Rc<dyn Fn(&PartitionLog<S>)>;
 
 impl<S: Sys> PartitionLog<S> {
     pub(crate) fn state(&self) -> State {
@@ -194,15 +200,17 @@ impl<S: Sys> PartitionLog<S> {
             self.cleaning.restart();
         }
         self.machine.borrow_mut().set_settings(settings);
+        self.schedule_housekeeping();
         // The high watermark depends on whether the topic is strict.
         self.request_sync();
         self.high_watermark_moved();
+        self.progressed();
     }
 
     /// Reports that this node's replica has advanced, so that the high watermark can follow.
     fn progressed(&self) {
         if let Some(on_progress) = &*self.on_progress.borrow() {
-            on_progress(self.key);
+            on_progress(self);
         }
     }
 
@@ -229,26 +237,6 @@ impl<S: Sys> PartitionLog<S> {
     /// Whether the files have every record up to the log's end.
     pub(crate) fn is_intact(&self) -> bool {
         matches!(self.state.get(), State::Serving | State::Paused) && self.truncation.get() == TruncationState::Done
-    }
-
-    /// Does the work that is due by time. Called several times a second.
-    pub(crate) fn run_housekeeping(self: &Rc<Self>) {
-        debug_assert!(self.are_readers_notified(), "{} has changed, and its readers were not told", self.name);
-        match self.state.get() {
-            State::Serving => {}
-            State::Paused => return self.reopen_if_due(),
-            State::Fenced | State::Closed => return,
-        }
-        let now = self.sys.now();
-        let flush_ms = self.machine.borrow().settings().flush_ms;
-        let is_sync_due = |age_ms| i64::try_from(age_ms).unwrap_or(i64::MAX) >= flush_ms;
-        if self.unsynced.age_ms(now).is_some_and(is_sync_due) {
-            self.request_sync();
-        }
-        if now.since_ns(self.producers_expired_at.get()) >= PRODUCER_EXPIRY_INTERVAL_MS * 1_000_000 {
-            self.producers_expired_at.set(now);
-            self.machine.borrow_mut().expire_producers(self.sys.wall());
-        }
     }
 
     /// The offsets of the log for the checkpoint files.

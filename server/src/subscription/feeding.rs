@@ -3,7 +3,7 @@
 //! A watch fires once. The feed then reads from the reader's expected offset, and watches again. It stops after a few
 //! notices without a new request, so a reader that is slow or gone costs nothing.
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Context, Waker};
 
 use corelane_core::base::{LeaderEpoch, Offset, ShardId};
@@ -11,15 +11,15 @@ use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::NOTICES_PER_FETCH_MAX;
 use corelane_core::replication::{FollowerFetch, NO_ROOM_BYTES};
 
-use super::state::{EntryState, Feed, FeedEntry, Fetches};
+use super::state::{EntryState, Feed, FeedEntry, FeedRow, Fetches};
 use crate::replication::throttling;
 use crate::request::peer::SubscriptionId;
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe};
-use crate::storage::PartitionKey;
-use crate::storage::read::watches::{Interest, WatchId};
-use crate::storage::read::{self, ReadItem, ReadResult};
+use crate::storage::read::watches::{Interest, Watch, Watcher};
+use crate::storage::read::{self, LogOrError, ReadItem, ReadResult};
+use crate::storage::{PartitionKey, State};
 
 impl Reader {
     fn follower_fetch(&self, wanted: &Wanted) -> Option<FollowerFetch> {
@@ -46,36 +46,39 @@ impl Reader {
     }
 }
 
-impl Feed {
-    fn watch_id(&self, row: u32) -> WatchId {
-        WatchId::Subscription { shard: self.key.0, subscription: self.key.1.0, row }
+impl<S: ShardSys> Watcher for FeedRow<S> {
+    fn watch(&self) -> &Watch {
+        &self.watch
+    }
+
+    fn log_changed(self: Rc<Self>) {
+        if let Some(feed) = self.feed.upgrade()
+            && let Some(fetches) = feed.fetches.upgrade()
+        {
+            fetches.log_changed(feed, self);
+        }
     }
 }
 
 impl<S: ShardSys> Fetches<S> {
     /// Changes the feed of a subscription of shard `from`, or opens it.
     pub(crate) fn subscribe(self: &Rc<Self>, from: ShardId, Subscribe { id, board, changes, is_fresh }: Subscribe) {
-        let open = || Rc::new(Feed::new((from, id), board));
+        let open = || Rc::new(Feed::new(self, (from, id), board));
         let feed = Rc::clone(self.feeds.all.borrow_mut().entry((from, id)).or_insert_with(open));
         let mut has_read = false;
         for change in changes {
-            let (row, before) = match change {
-                Change::Remove(row) => (row, feed.entries.borrow_mut().remove(&row)),
+            match change {
+                Change::Remove(row) => {
+                    feed.rows.borrow_mut().remove(&row).inspect(|row| self.replace_entry(&feed, row, None));
+                }
                 Change::Read(RowId { row, stamp }, partition, wanted) => {
                     has_read = true;
+                    let (row, state) = (feed.row(row), EntryState::Requested(is_fresh));
+                    let entry = FeedEntry { stamp, partition, wanted, state, seen: None, notices: (0, 0) };
+                    self.replace_entry(&feed, &row, Some(entry));
                     feed.due.borrow_mut().push(row);
-                    let entry = FeedEntry {
-                        stamp,
-                        partition,
-                        wanted,
-                        state: EntryState::Requested(is_fresh),
-                        seen: None,
-                        notices: (0, 0),
-                    };
-                    (row, feed.entries.borrow_mut().insert(row, entry))
                 }
-            };
-            before.inspect(|before| self.unwatch(&feed, row, before));
+            }
         }
         feed.unanswered.set(feed.unanswered.get() + usize::from(has_read));
         if has_read && from != self.shard.sys.shard() && !feed.is_active.replace(true) {
@@ -87,18 +90,19 @@ impl<S: ShardSys> Fetches<S> {
     pub(crate) fn unsubscribe(&self, from: ShardId, id: SubscriptionId) {
         let Some(feed) = self.feeds.all.borrow_mut().remove(&(from, id)) else { return };
         feed.due.take();
-        feed.entries.take().iter().for_each(|(row, entry)| self.unwatch(&feed, *row, entry));
+        feed.rows.take().values().for_each(|row| self.replace_entry(&feed, row, None));
     }
 
-    fn unwatch(&self, feed: &Feed, row: u32, entry: &FeedEntry) {
-        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.shard.partitions.get(entry.partition)) {
-            log.unwatch(feed.watch_id(row));
-            self.count_idle_fetches(feed, entry);
+    /// Ends the watch of a row, and gives it another entry.
+    fn replace_entry(&self, feed: &Feed<S>, row: &FeedRow<S>, entry: Option<FeedEntry>) {
+        if let (Some(before), Some(log)) = (row.entry.replace(entry), row.log.borrow().upgrade()) {
+            log.unwatch(&row.watch);
+            self.count_idle_fetches(feed, &before);
         }
     }
 
     /// Records the fetches that a follower has repeated while its cached result was valid.
-    fn count_idle_fetches(&self, feed: &Feed, entry: &FeedEntry) {
+    fn count_idle_fetches(&self, feed: &Feed<S>, entry: &FeedEntry) {
         if let (EntryState::Watched(true), Some(fetch)) = (entry.state, feed.board.reader.follower_fetch(&entry.wanted))
         {
             self.leading.still_fetched(entry.partition, fetch, feed.board.requested_at());
@@ -107,18 +111,19 @@ impl<S: ShardSys> Fetches<S> {
 
     /// Announces that a watched log has changed. This happens before any producer gets its response, and reads nothing
     /// yet.
-    pub(crate) fn log_changed(&self, shard: ShardId, subscription: u64, row: u32) {
-        let Some(feed) = self.feeds.get((shard, SubscriptionId(subscription))) else { return };
+    fn log_changed(&self, feed: Rc<Feed<S>>, row: Rc<FeedRow<S>>) {
         {
-            let mut entries = feed.entries.borrow_mut();
-            let Some(entry) = entries.get_mut(&row) else { return };
+            let Some(entry) = &mut *row.entry.borrow_mut() else { return };
             let EntryState::Watched(lasts) = entry.state else { return };
             self.count_idle_fetches(&feed, entry);
             entry.state = EntryState::Changed(lasts);
         }
+        let had_news = feed.has_news();
         feed.due.borrow_mut().push(row);
-        if shard == self.shard.sys.shard() {
-            if let Some(subscription) = self.subscriptions.get(feed.key.1).filter(|it| it.is_in_use.get()) {
+        if feed.key.0 == self.shard.sys.shard() {
+            // A reader does not begin to wait while its feed has news.
+            if !had_news && let Some(subscription) = self.subscriptions.get(feed.key.1).filter(|it| it.is_in_use.get())
+            {
                 self.feeds.has_woken_readers.set(true);
                 subscription.news.raise();
             }
@@ -150,11 +155,16 @@ impl<S: ShardSys> Fetches<S> {
 
     /// Sends the notices of an active feed. If a read or a full ring has to wait, a separate task continues with this
     /// feed.
-    fn send_notices(self: &Rc<Self>, feed: Rc<Feed>) {
+    fn send_notices(self: &Rc<Self>, feed: Rc<Feed<S>>) {
         let this = Rc::clone(self);
         let mut sending = Box::pin(async move {
             while feed.has_news() {
-                let notice = this.collect(&feed).await;
+                let mut notice = this.collect(&feed).await;
+                if feed.board.reader.takes_records {
+                    let found = notice.findings.iter_mut().flat_map(|finding| &mut finding.found);
+                    let ranges = found.flat_map(|found| &mut found.result.range);
+                    this.shard.tail_cache.lend(ranges.map(|it| (&mut it.cached, it.position, it.whole_bytes)));
+                }
                 this.shard.outbox.post(feed.key.0, Mail::Notice(notice));
                 this.shard.outbox.flushed(feed.key.0).await;
             }
@@ -166,21 +176,22 @@ impl<S: ShardSys> Fetches<S> {
     }
 
     /// Reads the requested and the changed partitions of a feed. Only one task at a time calls this for a feed.
-    pub(super) async fn collect(&self, feed: &Feed) -> Notice<S::File> {
-        let (due, announced, answers) = (feed.due.take(), feed.announced.get(), feed.unanswered.take());
+    pub(super) async fn collect(&self, feed: &Feed<S>) -> Notice<S::File> {
+        let (mut due, announced, answers) = (feed.due.take(), feed.announced.get(), feed.unanswered.take());
         let mut findings = Vec::with_capacity(due.len());
-        for row in due {
-            let Some(mut entry) = feed.entries.borrow().get(&row).copied() else { continue };
+        for row in due.drain(..) {
+            let Some(mut entry) = *row.entry.borrow() else { continue };
+            let log = self.log_of(&row, entry.partition);
             let request = feed.board.requests();
             let notices = if entry.notices.0 == request { entry.notices.1 } else { 0 };
             let (found, is_stale) = match entry.state {
                 EntryState::Requested(_) => {
-                    let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
+                    let (found, is_stale) = self.read_entry(&log, &feed.board.reader, &entry).await;
                     (Some(found), is_stale)
                 }
-                EntryState::Changed(true) if notices < NOTICES_PER_FETCH_MAX && self.has_same_role(&entry) => {
+                EntryState::Changed(true) if notices < NOTICES_PER_FETCH_MAX && has_same_role(&log, &entry) => {
                     entry.notices = (request, notices + 1);
-                    let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
+                    let (found, is_stale) = self.read_entry(&log, &feed.board.reader, &entry).await;
                     // A later request may use this result, so it must not be a transient one.
                     let is_useful = !is_stale && (found.lasts_at.is_some() || found.result.range.is_some());
                     (is_useful.then_some(found), !is_useful)
@@ -191,49 +202,40 @@ impl<S: ShardSys> Fetches<S> {
             let lasts_at = found.as_ref().and_then(|found| found.lasts_at);
             entry.wanted.offset = lasts_at.unwrap_or(entry.wanted.offset);
             entry.state = if is_stale { EntryState::Stale } else { EntryState::Watched(lasts_at.is_some()) };
-            if self.watch(feed, row, entry) {
-                findings.push(Finding { id: RowId { row, stamp: entry.stamp }, found, is_stale });
+            if row.store(&feed.board.reader, &log, entry) {
+                findings.push(Finding { id: RowId { row: row.row, stamp: entry.stamp }, found, is_stale });
             }
+        }
+        if !feed.has_news() {
+            feed.due.replace(due);
         }
         Notice { id: feed.key.1, announced, answers, findings }
     }
 
-    /// Whether only the offsets of a log have changed since it was watched. After any other change the reader must send
-    /// a new read, because a follower's fetch may have to be counted again.
-    fn has_same_role(&self, entry: &FeedEntry) -> bool {
-        let now = self.shard.partitions.get(entry.partition).map(|log| log.view(Interest::HighWatermark));
-        now.zip(entry.seen).is_some_and(|(now, seen)| now.has_role_of(&seen))
-    }
-
-    /// Stores an entry after its read, and watches its log. False if the reader has replaced or removed it meanwhile.
-    fn watch(&self, feed: &Feed, row: u32, entry: FeedEntry) -> bool {
-        let mut entries = feed.entries.borrow_mut();
-        let Some(known) = entries.get_mut(&row).filter(|known| known.stamp == entry.stamp) else { return false };
-        *known = entry;
-        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.shard.partitions.get(entry.partition)) {
-            known.seen = Some(log.watch(feed.watch_id(row), feed.board.reader.interest(&entry.wanted)));
-        }
-        true
+    fn log_of(&self, row: &FeedRow<S>, partition: PartitionKey) -> LogOrError<S> {
+        let known = row.log.borrow().upgrade().filter(|log| log.key == partition && log.state() != State::Closed);
+        known.map_or_else(|| self.shard.partitions.served(partition), Ok)
     }
 
     /// Reads one partition. The flag says whether its log has changed while the read waited.
-    async fn read_entry(&self, reader: &Reader, entry: &FeedEntry) -> (Found<S::File>, bool) {
+    async fn read_entry(&self, log: &LogOrError<S>, reader: &Reader, entry: &FeedEntry) -> (Found<S::File>, bool) {
         let FeedEntry { partition, wanted, .. } = *entry;
         let mut item = reader.read_item(partition, wanted);
         let follower = item.follower;
         item.is_held_back = follower
             .is_some_and(|fetch| !fetch.has_room || throttling::holds_back(&self.shard, partition, fetch.replica));
-        let (log, interest) = (self.shard.partitions.served(partition), reader.interest(&wanted));
-        let before = log.as_ref().ok().map(|log| (Rc::clone(log), log.view(interest)));
-        let mut result = read::find(log, &item).await;
+        let interest = reader.interest(&wanted);
+        let before = log.as_ref().ok().map(|log| (log, log.view(interest)));
+        let mut result = read::find(log.clone(), &item).await;
         let is_stale = before.is_some_and(|(log, view)| {
             log.traffic.fetched(result.error);
+            log.note_reader(result.range.as_ref().map_or(0, |range| range.bytes));
             log.view(interest) != view
         });
         let mut lasts = !item.is_held_back;
         // Only a follower's own request reports its progress.
         if let (Some(fetch), EntryState::Requested(is_fresh)) = (follower, entry.state) {
-            lasts &= self.leading.followed(partition, fetch, is_fresh, &mut result);
+            lasts &= log.as_ref().is_ok_and(|log| self.leading.followed(log, fetch, is_fresh, &mut result));
         }
         if let Some(rack) = &reader.rack {
             lasts &= !self.leading.redirect_to_rack(&item, rack, &mut result);
@@ -241,6 +243,26 @@ impl<S: ShardSys> Fetches<S> {
         let lasts_at = lasting_offset(&item, interest, &result).filter(|_| lasts);
         (Found { offset: wanted.offset, result, lasts_at }, is_stale)
     }
+}
+
+impl<S: ShardSys> FeedRow<S> {
+    /// Stores an entry after its read, and watches its log. False if the reader has replaced or removed it meanwhile.
+    fn store(self: &Rc<Self>, reader: &Reader, log: &LogOrError<S>, entry: FeedEntry) -> bool {
+        let mut known = self.entry.borrow_mut();
+        let Some(known) = known.as_mut().filter(|known| known.stamp == entry.stamp) else { return false };
+        *known = entry;
+        self.log.replace(log.as_ref().map_or(Weak::new(), Rc::downgrade));
+        if let (EntryState::Watched(_), Ok(log)) = (entry.state, log) {
+            known.seen = Some(log.watch(Rc::<Self>::clone(self), reader.interest(&entry.wanted)));
+        }
+        true
+    }
+}
+
+/// Whether only the offsets of a log have changed since it was watched. After any other change the reader must send a
+/// new read, because a follower's fetch may have to be counted again.
+fn has_same_role<S: ShardSys>(log: &LogOrError<S>, entry: &FeedEntry) -> bool {
+    log.as_ref().ok().zip(entry.seen).is_some_and(|(log, seen)| log.has_role_of(&seen))
 }
 
 /// The offset for which a result holds, without its records, until the log changes.

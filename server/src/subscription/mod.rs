@@ -17,7 +17,7 @@
 //! | a record for a consumer at the end | in the log | the owner | the reader's shard | reported to |
 //! | --- | --- | --- | --- | --- |
 //! | becomes visible | in the page cache, or on the device if the topic is strict | counts an announcement | has the old result | nobody |
-//! | is planned | the same | sends file, position and length | the same | nobody |
+//! | is planned | the same | sends file, position and length, and a copy from its tail cache | the same | nobody |
 //! | is acknowledged | the same | expects the reader at the next offset | perhaps the same | the producer |
 //! | the notice arrives | the same | the same | reads the plan and responds | the consumer |
 //! | the next fetch comes | the same | hears nothing | knows that there is no more | |

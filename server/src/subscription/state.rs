@@ -2,12 +2,13 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::fetch_session::{SessionCache, SessionVersion, Wanted};
-use corelane_core::limits::NEW_LEADER_SHORT_POLLS_MS;
+use corelane_core::id_map::IdMap;
+use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, NEW_LEADER_SHORT_POLLS_MS};
 
 use super::table::Table;
 use crate::replication::roles::Leading;
@@ -15,8 +16,8 @@ use crate::request::handover::SessionKey;
 use crate::request::peer::SubscriptionId;
 use crate::shard::notices::{Board, Notice, Reader};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::read::watches::LogView;
+use crate::storage::read::watches::{LogView, Watch};
+use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::Signal;
 
 /// Serves fetches on one shard: as the reader for its connections, and as the owner of its partitions.
@@ -25,7 +26,7 @@ pub(crate) struct Fetches<S: ShardSys> {
     pub(super) leading: Rc<Leading<S>>,
     pub(crate) sessions: RefCell<SessionCache<SessionKey>>,
     pub(crate) subscriptions: Subscriptions<S::File>,
-    pub(crate) feeds: Feeds,
+    pub(crate) feeds: Feeds<S>,
 }
 
 impl<S: ShardSys> Fetches<S> {
@@ -36,7 +37,7 @@ impl<S: ShardSys> Fetches<S> {
             leading: Rc::clone(leading),
             sessions: RefCell::new(SessionCache::new(settings.fetch_sessions_max().div_ceil(shards))),
             subscriptions: Subscriptions::default(),
-            feeds: Feeds::default(),
+            feeds: Feeds::new(),
         })
     }
 }
@@ -59,6 +60,8 @@ pub(crate) struct Subscription<File> {
     /// Raised by a notice, by a change of a log on this shard, and when the node stops.
     pub(super) news: Signal,
     pub(super) is_in_use: Cell<bool>,
+    /// Its table may have records that other shards have lent.
+    may_hold_records: Cell<bool>,
     /// Its connection has ended.
     pub(super) is_abandoned: Cell<bool>,
     /// Its part of [`Subscriptions::kept_rows`].
@@ -122,6 +125,7 @@ impl<File> Subscriptions<File> {
             unanswered: Cell::new(0),
             news: Signal::default(),
             is_in_use: Cell::new(false),
+            may_hold_records: Cell::new(false),
             is_abandoned: Cell::new(false),
             kept_rows: Cell::new(0),
         });
@@ -142,7 +146,18 @@ impl<File> Subscriptions<File> {
     pub(crate) fn noticed(&self, from: ShardId, notice: Notice<File>) {
         if let Some(subscription) = self.get(notice.id) {
             subscription.take_notice(from, notice);
+            subscription.may_hold_records.set(true);
             subscription.news.raise();
+        }
+    }
+
+    /// Drops the lent records of readers that pause, so that their owners can lend to others.
+    pub(crate) fn drop_unread_records(&self, now: Monotonic) {
+        for subscription in self.all.borrow().values().filter(|it| it.may_hold_records.get()) {
+            if subscription.board.requested_at().plus_ms(HOUSEKEEPING_INTERVAL_MS) <= now {
+                subscription.may_hold_records.set(false);
+                subscription.table.borrow_mut().drop_cached();
+            }
         }
     }
 
@@ -169,7 +184,18 @@ impl<File> Subscriptions<File> {
     }
 }
 
-/// One partition of a feed.
+/// One partition of a feed. Its log and its feed reach it without a look-up.
+pub(super) struct FeedRow<S: ShardSys> {
+    pub(super) row: u32,
+    pub(super) feed: Weak<Feed<S>>,
+    /// The log that was read last, which `watch` is on.
+    pub(super) log: RefCell<Weak<PartitionLog<S>>>,
+    pub(super) watch: Watch,
+    /// `None` once the reader has removed the partition.
+    pub(super) entry: RefCell<Option<FeedEntry>>,
+}
+
+/// The reader's position in a partition.
 #[derive(Clone, Copy)]
 pub(super) struct FeedEntry {
     pub(super) stamp: u64,
@@ -195,45 +221,60 @@ pub(super) enum EntryState {
     Stale,
 }
 
+/// The reader's shard, and the subscription there.
+type FeedKey = (ShardId, SubscriptionId);
+
 /// The partitions of one subscription that this shard owns.
-pub(super) struct Feed {
-    /// The reader's shard, and the subscription there.
-    pub(super) key: (ShardId, SubscriptionId),
+pub(super) struct Feed<S: ShardSys> {
+    pub(super) fetches: Weak<Fetches<S>>,
+    pub(super) key: FeedKey,
     pub(super) board: Arc<Board>,
-    /// By row number.
-    pub(super) entries: RefCell<BTreeMap<u32, FeedEntry>>,
+    pub(super) rows: RefCell<IdMap<u32, Rc<FeedRow<S>>>>,
     /// The rows for the next notice.
-    pub(super) due: RefCell<Vec<u32>>,
+    pub(super) due: RefCell<Vec<Rc<FeedRow<S>>>>,
     pub(super) announced: Cell<u64>,
     pub(super) unanswered: Cell<usize>,
     /// It is among [`Feeds::due`], or its notices are being made.
     pub(super) is_active: Cell<bool>,
 }
 
-impl Feed {
-    pub(super) fn new(key: (ShardId, SubscriptionId), board: Arc<Board>) -> Self {
-        let (announced, unanswered, is_active) = Default::default();
-        Self { key, board, entries: RefCell::default(), due: RefCell::default(), announced, unanswered, is_active }
+impl<S: ShardSys> Feed<S> {
+    pub(super) fn new(fetches: &Rc<Fetches<S>>, key: FeedKey, board: Arc<Board>) -> Self {
+        let (rows, due, announced, unanswered, is_active) = Default::default();
+        Self { fetches: Rc::downgrade(fetches), key, board, rows, due, announced, unanswered, is_active }
     }
 
     pub(super) fn has_news(&self) -> bool {
         !self.due.borrow().is_empty()
     }
+
+    /// Finds a row, or adds it.
+    pub(super) fn row(self: &Rc<Self>, row: u32) -> Rc<FeedRow<S>> {
+        let new = || {
+            let (log, watch, entry) = Default::default();
+            Rc::new(FeedRow { row, feed: Rc::downgrade(self), log, watch, entry })
+        };
+        Rc::clone(self.rows.borrow_mut().entry(row).or_insert_with(new))
+    }
 }
 
 /// The feeds of one shard.
-#[derive(Default)]
-pub(crate) struct Feeds {
-    pub(super) all: RefCell<BTreeMap<(ShardId, SubscriptionId), Rc<Feed>>>,
+pub(crate) struct Feeds<S: ShardSys> {
+    pub(super) all: RefCell<BTreeMap<FeedKey, Rc<Feed<S>>>>,
     /// Feeds for other shards that have news.
-    pub(super) due: RefCell<VecDeque<Rc<Feed>>>,
+    pub(super) due: RefCell<VecDeque<Rc<Feed<S>>>>,
     pub(super) has_due: Signal,
     /// Readers of this shard were woken, and may not have run since.
     pub(crate) has_woken_readers: Cell<bool>,
 }
 
-impl Feeds {
-    pub(super) fn get(&self, key: (ShardId, SubscriptionId)) -> Option<Rc<Feed>> {
+impl<S: ShardSys> Feeds<S> {
+    fn new() -> Self {
+        let (all, due, has_due, has_woken_readers) = Default::default();
+        Self { all, due, has_due, has_woken_readers }
+    }
+
+    pub(super) fn get(&self, key: FeedKey) -> Option<Rc<Feed<S>>> {
         self.all.borrow().get(&key).cloned()
     }
 }

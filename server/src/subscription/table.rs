@@ -13,6 +13,7 @@ use corelane_core::protocol::ErrorCode;
 use crate::request::handover::SessionKey;
 use crate::shard::notices::{Change, Finding, Found, RowId};
 use crate::storage::PartitionKey;
+use crate::storage::read::tail_cache::Cached;
 use crate::storage::read::{self, ReadResult};
 
 /// Whether two partitions belong to one topic. A shared name is compared by pointer, so its length does not matter.
@@ -327,6 +328,15 @@ impl<File> Table<File> {
             None => (row.found, row.is_stale) = (None, true),
         }
         self.touch(id.row);
+    }
+
+    /// Makes all plans read from their files.
+    pub(crate) fn drop_cached(&mut self) {
+        for number in &self.touched {
+            if let Some(range) = self.rows[*number as usize].found.as_mut().and_then(|it| it.result.range.as_mut()) {
+                range.cached = Cached::No;
+            }
+        }
     }
 
     /// Whether a log has changed and its owner has to be asked for the result.

@@ -150,6 +150,15 @@ pub trait Sys: Clone + Sized + 'static {
     fn now(&self) -> Monotonic;
     /// Wall-clock time.
     fn wall(&self) -> Timestamp;
+    /// This thread's last reading of [`now`](Self::now), which costs nothing. The runtime takes one before it polls a
+    /// task, and after each write.
+    fn recent(&self) -> Monotonic {
+        self.now()
+    }
+    /// The wall-clock time of that reading.
+    fn recent_wall(&self) -> Timestamp {
+        self.wall()
+    }
     /// 64 random bits, good enough for identities that must not collide or be guessed.
     fn random(&self) -> u64;
     /// Resolves once [`now`](Self::now) has reached `due`, at most about a millisecond late on an idle shard.
@@ -179,6 +188,11 @@ pub trait Sys: Clone + Sized + 'static {
     /// # Errors
     /// Gives the mail back if the ring holds [`limits::mailbox_messages`](corelane_core::limits::mailbox_messages).
     fn post(&self, to: ShardId, mail: Self::Mail) -> Result<(), Self::Mail>;
+    /// While set, [`post`](Self::post) may leave its receiver asleep until [`wake_receivers`](Self::wake_receivers).
+    /// Several messages then share one wake-up.
+    fn defer_wake_ups(&self, _defers: bool) {}
+    /// Must follow before the task waits for a client, a device or another shard.
+    fn wake_receivers(&self) {}
     /// How many more messages the ring to that shard takes now.
     fn mailbox_capacity(&self, to: ShardId) -> usize;
     /// Whether a full ring to that shard keeps this one from reading requests. The data shards and the control thread
@@ -278,6 +292,21 @@ pub trait Sys: Clone + Sized + 'static {
         position: FilePosition,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static;
+    /// Tries a small [`write_at`](Self::write_at) at once, and needs no allocation. After `false` any part may have
+    /// been written, and the caller repeats the whole write with that method.
+    ///
+    /// # Errors
+    /// As for that method.
+    fn try_write_at<'a>(
+        &self,
+        _file: &Self::File,
+        _position: FilePosition,
+        _slices: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> io::Result<bool> {
+        Ok(false)
+    }
+    /// Lets a simulation compare a file with the bytes that the broker has cached of it.
+    fn audit_cache(&self, _file: &Self::File, _position: FilePosition, _cached: impl FnOnce() -> Option<Bytes>) {}
     /// Writes whole blocks at a block-aligned position, bypassing the page cache. The file must be opened with
     /// [`OpenMode::Blocks`]. Resolves when the blocks, and the length needed to read them, survive a loss of power.
     ///

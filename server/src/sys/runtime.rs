@@ -94,6 +94,14 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         clock::wall()
     }
 
+    fn recent(&self) -> Monotonic {
+        clock::recent()
+    }
+
+    fn recent_wall(&self) -> Timestamp {
+        clock::recent_wall()
+    }
+
     fn random(&self) -> u64 {
         for_both!(&self.0, sys => sys.random())
     }
@@ -131,6 +139,14 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
         for_both!(&self.0, sys => sys.post(to, mail))
+    }
+
+    fn defer_wake_ups(&self, defers: bool) {
+        for_both!(&self.0, sys => sys.defer_wake_ups(defers));
+    }
+
+    fn wake_receivers(&self) {
+        for_both!(&self.0, sys => sys.wake_receivers());
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
@@ -259,6 +275,15 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
         map_both!(&self.0, sys => sys.write_at(file, position, slices))
+    }
+
+    fn try_write_at<'a>(
+        &self,
+        file: &File,
+        position: FilePosition,
+        slices: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> io::Result<bool> {
+        for_both!(&self.0, sys => sys.try_write_at(file, position, slices))
     }
 
     fn write_blocks(

@@ -12,18 +12,18 @@
 //! producer retries from its oldest batch, which follows nothing. A real gap therefore shows at the first retry, and no
 //! timer is needed.
 
-use std::collections::BTreeMap;
-
 use crate::base::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
-use crate::limits::IN_FLIGHT_PARTITIONS_MAX;
+use crate::id_map::IdMap;
+use crate::limits::{IN_FLIGHT_IDLE_ENTRIES_MAX, IN_FLIGHT_PARTITIONS_MAX};
 use crate::protocol::ErrorCode;
 
 /// A producer in one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerPartition {
-    pub index: PartitionIndex,
-    /// A hash of the name or id in the request. The topic need not exist yet.
+    /// A hash of the name or id in the request. The topic need not exist yet. It has a secret key, so that a client
+    /// cannot make entries collide.
     pub topic_hash: u64,
+    pub index: PartitionIndex,
     pub producer: ProducerId,
 }
 
@@ -47,12 +47,19 @@ pub struct SentBatch {
 /// Each entry reaches from the start of the latest batch to the highest sequence that was sent.
 #[derive(Debug, Default)]
 pub struct InFlightBatches {
-    recent: BTreeMap<ProducerPartition, Sequences>,
+    recent: IdMap<ProducerPartition, Sequences>,
     /// The entries from before `recent` was last full. A batch that was retried at another broker leaves one behind.
-    older: BTreeMap<ProducerPartition, Sequences>,
+    older: IdMap<ProducerPartition, Sequences>,
 }
 
 impl InFlightBatches {
+    /// Makes room for the batches of a request at once.
+    pub fn reserve(&mut self, batches: usize) {
+        if self.recent.is_empty() {
+            self.recent.reserve(batches.min(IN_FLIGHT_PARTITIONS_MAX));
+        }
+    }
+
     /// Notes a batch. Batches must be noted in the order of their arrival.
     pub fn arrived(&mut self, key: ProducerPartition, sequences: Sequences) -> SentBatch {
         if self.recent.len() >= IN_FLIGHT_PARTITIONS_MAX {
@@ -79,6 +86,9 @@ impl InFlightBatches {
         for entries in [&mut self.recent, &mut self.older] {
             if entries.get(&key).is_some_and(|open| open.epoch == sequences.epoch && open.last == sequences.last) {
                 entries.remove(&key);
+                if entries.is_empty() && entries.capacity() > IN_FLIGHT_IDLE_ENTRIES_MAX {
+                    *entries = IdMap::default();
+                }
             }
         }
     }

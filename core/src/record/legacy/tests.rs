@@ -42,7 +42,7 @@ fn wrapper(magic: u8, codec: Codec, offset: i64, value: Option<&[u8]>) -> Vec<u8
 fn validate(set: &[u8], rules: &AppendRules) -> Result<Batch, ErrorCode> {
     let valid =
         validate_legacy_produce(&Bytes::copy_from_slice(set).into(), rules, NOW).map_err(|refused| refused.code)?;
-    let mut run = Bytes::from(valid.stamp(Offset(70), LeaderEpoch(2), None).concat());
+    let mut run = Bytes::from(valid.stamp(Offset(70), LeaderEpoch(2), None).to_bytes().concat());
     let batch = Batch::split_from(&mut run).expect("whole");
     assert!(run.is_empty() && batch.is_crc_valid());
     Ok(batch)

@@ -27,7 +27,7 @@ pub use produced::ProducedRecords;
 pub(super) use timestamps::TimestampWindow;
 use timestamps::are_declared_timestamps_good;
 pub use timestamps::hides_its_times;
-pub use valid_batch::ValidBatch;
+pub use valid_batch::{StampedBatch, ValidBatch};
 
 /// The topic settings that control validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

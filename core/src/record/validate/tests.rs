@@ -7,7 +7,7 @@ use crate::base::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use crate::limits::{BELIEVED_TIMES_MS, OPENED_KEY_BYTES_MAX, OPENED_RECORD_BYTES_MAX};
 use crate::record::builder::{BatchBuilder, BatchOptions};
 use crate::record::codec::Compression;
-use crate::record::header::{Attributes, STAMP_BYTES};
+use crate::record::header::{Attributes, HEADER_BYTES};
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
@@ -42,9 +42,9 @@ fn a_good_batch_keeps_its_bytes_and_gets_sixteen_new_ones() {
     for codec in CODECS {
         let sent = batch(codec, &[Some(b"a"), None, Some(b"")]);
         let valid = validate(sent.bytes(), &AppendRules::default(), NOW).unwrap();
-        let stamped = valid.stamp(Offset(77), LeaderEpoch(3), None);
-        assert_eq!(stamped[0].len(), STAMP_BYTES);
-        assert_eq!(stamped[1].as_ptr(), sent.bytes()[STAMP_BYTES..].as_ptr(), "the payload is not copied");
+        let stamped = valid.stamp(Offset(77), LeaderEpoch(3), None).to_bytes();
+        assert_eq!(stamped[0].len(), HEADER_BYTES);
+        assert_eq!(stamped[1].as_ptr(), sent.bytes()[HEADER_BYTES..].as_ptr(), "the payload is not copied");
         let stored = Batch::split_from(&mut joined(&stamped)).unwrap();
         assert!(stored.is_crc_valid());
         assert_eq!(stored.header().base_offset(), Offset(77));
@@ -63,7 +63,7 @@ fn append_time_changes_the_header_only_and_keeps_the_checksum_right() {
         let sent = batch(codec, &[Some(b"a"), None]);
         let rules = AppendRules { timestamp_type: TimestampType::LogAppendTime, ..AppendRules::default() };
         let valid = validate(sent.bytes(), &rules, NOW).unwrap();
-        let stamped = valid.stamp(Offset(5), LeaderEpoch(0), Some(NOW + 1_000));
+        let stamped = valid.stamp(Offset(5), LeaderEpoch(0), Some(NOW + 1_000)).to_bytes();
         assert_eq!(stamped[1].as_ptr(), sent.bytes()[61..].as_ptr());
         let stored = Batch::split_from(&mut joined(&stamped)).unwrap();
         assert!(stored.is_crc_valid());
@@ -78,7 +78,7 @@ fn a_wrong_largest_timestamp_is_put_right() {
     let lie = edited(&sent, |header| header.set_timestamps(NOW, NOW + 500));
     let valid = validate(&lie, &AppendRules::default(), NOW).unwrap();
     assert_eq!(valid.max_timestamp(), NOW + 1);
-    let stored = Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None))).unwrap();
+    let stored = Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None).to_bytes())).unwrap();
     assert!(stored.is_crc_valid());
     assert_eq!(stored.header().max_timestamp(), NOW + 1);
 }
@@ -93,7 +93,8 @@ fn another_codec_of_the_topic_rebuilds_the_payload() {
             assert_eq!(needs_opening(&sent.bytes().clone().into(), &rules, NOW), from != to);
             let valid = validate(sent.bytes(), &rules, NOW).unwrap();
             assert_eq!(valid.codec(), to);
-            let stored = Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None))).unwrap();
+            let stored =
+                Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None).to_bytes())).unwrap();
             assert!(stored.is_crc_valid());
             assert_eq!(stored.open(1_000).unwrap(), sent.open(1_000).unwrap());
         }
@@ -209,7 +210,8 @@ fn a_largest_timestamp_below_the_base_is_looked_up_in_the_records() {
             assert!(!needs_opening(&lie.clone().into(), &by_broker, NOW), "the broker's time replaces it");
             let valid = validate(&lie, &defaults, NOW).unwrap();
             assert_eq!(valid.max_timestamp(), NOW + 2, "{codec:?}");
-            let stored = Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None))).unwrap();
+            let stored =
+                Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None).to_bytes())).unwrap();
             assert!(stored.is_crc_valid());
             assert_eq!((stored.header().max_timestamp(), stored.payload()), (NOW + 2, sent.payload()));
         }

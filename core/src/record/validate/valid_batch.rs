@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use crate::record::batch::Batch;
 use crate::record::codec::Codec;
-use crate::record::header::{BatchHeader, STAMP_BYTES, TimestampType};
+use crate::record::header::{BatchHeader, TimestampType};
 
 /// A batch that may be appended: all but its offset, leader epoch and append time is settled.
 #[derive(Clone, Debug)]
@@ -14,6 +14,43 @@ pub struct ValidBatch {
     batch: Batch,
     /// As it is to be stored; differs from the batch's own where the client's largest timestamp was wrong.
     header: BatchHeader,
+}
+
+/// A batch as it is stored. Its records are not copied.
+#[derive(Clone, Debug)]
+pub struct StampedBatch {
+    /// Replaces the start of `bytes`.
+    header: Option<BatchHeader>,
+    bytes: Bytes,
+}
+
+impl StampedBatch {
+    /// A batch that a leader has stamped.
+    #[must_use]
+    pub fn unchanged(batch: &Batch) -> Self {
+        Self { header: None, bytes: batch.bytes().clone() }
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn size_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Its bytes, in order. The first slice may be empty.
+    #[must_use]
+    #[inline]
+    pub fn slices(&self) -> [&[u8]; 2] {
+        let header: &[u8] = self.header.as_ref().map_or(&[], |header| header.bytes());
+        [header, self.bytes.get(header.len()..).unwrap_or_default()]
+    }
+
+    /// As [`slices`](Self::slices), with an allocation for the first.
+    #[must_use]
+    pub fn to_bytes(&self) -> [Bytes; 2] {
+        let [header, _] = self.slices();
+        [Bytes::copy_from_slice(header), self.bytes.slice(header.len()..)]
+    }
 }
 
 impl ValidBatch {
@@ -37,16 +74,15 @@ impl ValidBatch {
         Self { batch, header }
     }
 
-    /// The stamped batch as two ranges, to be written in order. The first is newly allocated: 16 bytes, or the whole
-    /// header if more than offset and epoch changed. The second is the rest, not copied. With `log_append_time`, all
-    /// records get that time (`message.timestamp.type=LogAppendTime`).
+    /// Gives the batch its place in a log. With `log_append_time`, all records get that time
+    /// (`message.timestamp.type=LogAppendTime`).
     #[must_use]
     pub fn stamp(
         &self,
         base_offset: Offset,
         leader_epoch: LeaderEpoch,
         log_append_time: Option<Timestamp>,
-    ) -> [Bytes; 2] {
+    ) -> StampedBatch {
         let mut header = self.header;
         header.set_position(base_offset, leader_epoch);
         if let Some(at) = log_append_time {
@@ -56,11 +92,7 @@ impl ValidBatch {
             // batch below about a megabyte.
             header.set_crc(crc32c::crc32c_append(header.covered_crc(), &self.batch.payload()));
         }
-        if header.bytes().split_at(STAMP_BYTES).1 == self.batch.header().bytes().split_at(STAMP_BYTES).1 {
-            let (prefix, _) = header.bytes().split_at(STAMP_BYTES);
-            return [Bytes::copy_from_slice(prefix), self.batch.after_stamp()];
-        }
-        [Bytes::copy_from_slice(header.bytes()), self.batch.payload()]
+        StampedBatch { header: Some(header), bytes: self.batch.bytes().clone() }
     }
 
     /// Bytes that the batch takes on disk.

@@ -207,7 +207,7 @@ impl Broker {
                 if let Some(start) = replicated.restart_at {
                     log.begin_at(start);
                 }
-                replicated.batches.into_iter().for_each(|batch| log.append(batch));
+                replicated.into_batches().for_each(|batch| log.append(batch));
                 let offsets = offsets.applied(log.state());
                 log.advance_start(offsets.log_start);
                 *high_watermark = offsets.high_watermark;

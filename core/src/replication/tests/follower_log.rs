@@ -34,7 +34,7 @@ fn log(start: i64, end: i64) -> FollowerLog {
 /// Base offsets of the appended batches, and the new log start after a full truncation.
 fn split(records: Bytes, log: FollowerLog) -> Result<(Vec<i64>, Option<i64>), RecordsFault> {
     let replicated = split_records(records, LEADER, log, EPOCH)?;
-    let bases = replicated.batches.iter().map(|batch| batch.header().base_offset().0);
+    let bases = replicated.clone().into_batches().map(|batch| batch.header().base_offset().0);
     Ok((bases.collect(), replicated.restart_at.map(|start| start.0)))
 }
 
@@ -65,7 +65,7 @@ fn damaged_records_are_refused_and_never_appended() {
         let mut damaged = whole.to_vec();
         random.mutate(&mut damaged);
         if let Ok(replicated) = split_records(damaged.into(), LEADER, log(0, 100), EPOCH) {
-            assert!(replicated.batches.iter().all(Batch::is_crc_valid));
+            assert!(replicated.into_batches().all(|batch| batch.is_crc_valid()));
         }
     }
     let mut damaged = whole.to_vec();

@@ -17,14 +17,15 @@ pub(crate) mod pending;
 pub(crate) mod queue;
 pub(crate) mod replica;
 pub(crate) mod reserved_space;
+pub(crate) mod results;
 pub(crate) mod stall;
 pub(crate) mod task;
 pub(crate) mod write_batching;
 pub(crate) mod write_failure;
+mod writer;
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Waker};
 
 use corelane_core::base::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use corelane_core::coordinator::TransactionVerification;
@@ -35,9 +36,9 @@ use corelane_core::record::{
 };
 
 use self::queue::QueuedBatch;
+use self::results::{AppendResults, ResultSlot};
 use super::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
-use crate::task_sync::Slot;
 
 /// The message for a batch that [`follows`](AppendItem::follows) a refused one.
 pub(crate) const BEHIND_REFUSAL: &str = "an earlier batch of the producer was refused; send both again, in order";
@@ -141,15 +142,16 @@ pub(crate) type AppendResult = Result<Appended, AppendError>;
 impl<S: Sys> PartitionLog<S> {
     /// Appends a batch behind everything queued before this call, and resolves when it is acknowledged or refused.
     pub(crate) fn append(self: &Rc<Self>, batch: Incoming) -> impl Future<Output = AppendResult> + use<S> {
-        let (queued, result) = self.queued(batch, Acks::All);
-        self.enqueue(queued);
-        result.take()
+        let results = AppendResults::with_capacity(1);
+        self.enqueue(QueuedBatch { since: self.sys.now(), ..self.queued(batch, Acks::All, results.slot()) });
+        async move {
+            results.complete().await;
+            results.take(|results| results.flatten().next().expect("the batch has its result"))
+        }
     }
 
-    /// A batch for the queue, and the slot that receives its result.
-    pub(in crate::storage) fn queued(&self, batch: Incoming, acks: Acks) -> (QueuedBatch, Rc<Slot<AppendResult>>) {
-        let result = Rc::new(Slot::default());
-        (QueuedBatch { batch, since: self.sys.now(), acks, follows: false, result: Rc::clone(&result) }, result)
+    pub(in crate::storage) fn queued(&self, batch: Incoming, acks: Acks, result: ResultSlot) -> QueuedBatch {
+        QueuedBatch { batch, since: self.sys.recent(), acks, follows: false, result }
     }
 
     /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers
@@ -192,11 +194,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     fn start_drain(self: &Rc<Self>) {
-        // Nearly always everything is written at the first poll. A task is spawned only if the drain must wait.
-        let mut drain = Box::pin(Rc::clone(self).drain());
-        if drain.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            self.sys.spawn("append", drain);
-        }
+        self.schedule_housekeeping();
+        self.write_batcher.drain(self);
     }
 
     /// The error for appends to a partition that does not serve.

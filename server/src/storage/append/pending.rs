@@ -1,13 +1,12 @@
 //! Appends that have their offsets and wait to be acknowledged.
 
 use std::cell::RefCell;
-use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, Offset};
 
 use super::queue::QueuedBatch;
-use super::{Acks, AppendError, AppendResult, Appended};
-use crate::task_sync::Slot;
+use super::results::ResultSlot;
+use super::{Acks, AppendError, Appended};
 
 /// An append that is answered once everything below `end` is acknowledged.
 pub(in crate::storage) struct PendingAppend {
@@ -16,8 +15,7 @@ pub(in crate::storage) struct PendingAppend {
     acks: Acks,
     end: Offset,
     appended: Appended,
-    /// Receives the result of the append.
-    result: Rc<Slot<AppendResult>>,
+    result: ResultSlot,
 }
 
 impl PendingAppend {
@@ -56,8 +54,7 @@ impl PendingAppends {
             Acks::Leader => append.end <= by_leader,
             Acks::All => append.end <= by_all,
         };
-        let ready: Vec<PendingAppend> = self.0.borrow_mut().extract_if(.., acknowledged).collect();
-        for append in ready {
+        for append in self.0.borrow_mut().extract_if(.., acknowledged) {
             append.result.fill(Ok(append.appended));
         }
     }

@@ -7,13 +7,13 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
 
 use corelane_core::base::Monotonic;
 use corelane_core::record::BatchHeader;
 
-use super::{Acks, AppendError, AppendResult, Incoming};
-use crate::task_sync::{Signal, Slot};
+use super::results::ResultSlot;
+use super::{Acks, AppendError, Incoming};
+use crate::task_sync::Signal;
 
 /// A batch in the queue.
 pub(in crate::storage) struct QueuedBatch {
@@ -23,8 +23,7 @@ pub(in crate::storage) struct QueuedBatch {
     pub(in crate::storage) acks: Acks,
     /// See [`AppendItem`](super::AppendItem).
     pub(in crate::storage) follows: bool,
-    /// Receives the result of the append.
-    pub(in crate::storage) result: Rc<Slot<AppendResult>>,
+    pub(in crate::storage) result: ResultSlot,
 }
 
 impl QueuedBatch {
@@ -125,6 +124,8 @@ impl AppendQueue {
     pub(in crate::storage) fn end_if_empty(&self) -> bool {
         let is_empty = self.batches.borrow().is_empty() && !self.is_roll_requested.get();
         if is_empty {
+            // The next batch then takes the same memory, which may still be in the processor's cache.
+            self.batches.borrow_mut().clear();
             self.consumer.set(Consumer::None);
             self.ended.raise();
         }

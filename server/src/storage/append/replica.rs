@@ -13,6 +13,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
+use corelane_core::limits::APPEND_GROUP_BATCHES_MAX;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{Batch, EndMarker};
@@ -20,7 +21,6 @@ use corelane_core::record::{Batch, EndMarker};
 use super::{Acks, AppendError, Incoming};
 use crate::storage::{OnProgress, PartitionLog};
 use crate::sys::Sys;
-use crate::task_sync::all_of;
 
 impl<S: Sys> PartitionLog<S> {
     /// Appends batches of the leader's log, as they are. Returns once all of them are acknowledged by this node: in the
@@ -28,21 +28,28 @@ impl<S: Sys> PartitionLog<S> {
     ///
     /// # Errors
     /// A batch does not continue the log, the log takes no appends, or this node leads the partition now.
-    pub(crate) async fn append_replicated(self: &Rc<Self>, batches: Vec<Batch>) -> Result<(), AppendError> {
-        let mut appended = Vec::with_capacity(batches.len());
+    pub(crate) async fn append_replicated(
+        self: &Rc<Self>,
+        batches: impl IntoIterator<Item = Batch>,
+    ) -> Result<(), AppendError> {
+        let results = self.write_batcher.idle_results.take().unwrap_or_default();
         let mut after = self.machine.borrow().log_end();
         // The batches of one response share their writes. None counts as replicated before its write has ended.
         self.write_batcher.set_enabled(true);
         for batch in batches {
             let (marker, end) = (marker_of(&batch), batch.header().last_offset().plus(1));
-            let (queued, result) = self.queued(Incoming::Replicated(batch, marker, after), Acks::Leader);
+            let queued = self.queued(Incoming::Replicated(batch, marker, after), Acks::Leader, results.slot());
             after = end;
             self.enqueue(queued);
-            appended.push(result.take());
         }
         self.write_batcher.set_enabled(false);
         self.write_batcher.write_all();
-        all_of(appended).await.into_iter().try_for_each(|result| result.map(drop))
+        results.complete().await;
+        let (count, appended) = results.take(|all| (all.len(), all.flatten().try_for_each(|result| result.map(drop))));
+        if count <= APPEND_GROUP_BATCHES_MAX {
+            self.write_batcher.idle_results.set(Some(results));
+        }
+        appended
     }
 
     /// Applies a change of leadership. Changes nothing once `is_current` reports newer metadata.
@@ -90,7 +97,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Makes the high watermark of a log that is alone depend on other replicas. It stays where it is.
-    pub(crate) fn begin_replication(&self, on_progress: OnProgress) {
+    pub(crate) fn begin_replication(&self, on_progress: OnProgress<S>) {
         self.on_progress.replace(Some(on_progress));
         let high_watermark = self.machine.borrow().high_watermark();
         self.set_replicated(high_watermark);

@@ -40,7 +40,7 @@ pub(in crate::storage) struct Stall {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Returns the time for which appends have made no progress. The housekeeping calls this once in each round.
+    /// Returns the time for which appends have made no progress. The housekeeping calls this once in each visit.
     pub(crate) fn sample_stall_ms(&self) -> u64 {
         let machine = self.machine.borrow();
         let stored = machine.acknowledged();

@@ -7,13 +7,14 @@
 //! truncated, and the log is opened again before the next append ([`write_failure`](super::write_failure)). A sync that
 //! fails fences the partition until the broker is started again.
 
+use std::mem::take;
 use std::rc::Rc;
 
-use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::limits::{APPEND_GROUP_BATCHES_MAX, APPEND_GROUP_BYTES_MAX};
 use corelane_core::partition::{Admission, Admitted, Leadership};
 use corelane_core::protocol::ErrorCode;
+use corelane_core::record::StampedBatch;
 
 use super::direct_io::DirectWriteError;
 use super::pending::PendingAppend;
@@ -27,9 +28,9 @@ const LOGGER: &str = "corelane_server::storage::append_task";
 
 /// Batches that were admitted for one write.
 #[derive(Default)]
-struct WriteGroup {
+pub(super) struct WriteGroup {
     position: Option<FilePosition>,
-    slices: Vec<Bytes>,
+    batches: Vec<StampedBatch>,
     bytes: usize,
     appends: Vec<PendingAppend>,
     /// Records and bytes from producers. Markers and batches fetched from a leader do not count.
@@ -38,6 +39,12 @@ struct WriteGroup {
 }
 
 impl WriteGroup {
+    /// Empties the group after its write, and keeps its memory.
+    fn clear(&mut self) {
+        self.batches.clear();
+        *self = Self { batches: take(&mut self.batches), appends: take(&mut self.appends), ..Self::default() };
+    }
+
     fn is_full(&self) -> bool {
         self.bytes >= APPEND_GROUP_BYTES_MAX || self.appends.len() >= APPEND_GROUP_BATCHES_MAX
     }
@@ -46,12 +53,15 @@ impl WriteGroup {
 impl<S: Sys> PartitionLog<S> {
     /// Handles everything in the queue. The caller has noted there that the task starts.
     pub(in crate::storage) async fn drain(self: Rc<Self>) {
+        self.drain_with(&mut WriteGroup::default()).await;
+    }
+
+    pub(super) async fn drain_with(self: &Rc<Self>, group: &mut WriteGroup) {
         // A small batch may still fit into the segment's last block, and would keep its deleted records on a full disk.
         if self.state.get() == State::Serving && self.wholly_deleted().is_some() && self.disk_is_full().await {
             self.queue.request_roll();
         }
         loop {
-            let mut group = WriteGroup::default();
             let is_roll_requested = self.queue.take_roll_request();
             // An empty segment does not end: the next would have its name.
             let mut must_roll = is_roll_requested && self.machine.borrow().active().bytes > 0;
@@ -66,11 +76,12 @@ impl<S: Sys> PartitionLog<S> {
                     let Some(opened) = self.open_payload(queued).await else { continue };
                     queued = opened;
                 }
-                must_roll = !self.admit(&mut group, queued);
+                must_roll = !self.admit(group, queued);
             }
             // Order: nothing is taken from the queue while the write or the roll is in progress.
-            if !group.slices.is_empty() {
+            if !group.batches.is_empty() {
                 self.write(group).await;
+                group.clear();
             }
             if must_roll
                 && self.state.get() == State::Serving
@@ -113,7 +124,7 @@ impl<S: Sys> PartitionLog<S> {
             return true;
         }
         let (admission, log_start) = {
-            let wall = self.sys.wall();
+            let wall = self.sys.recent_wall();
             let mut machine = self.machine.borrow_mut();
             // Leadership may have changed since the batch was queued.
             let is_led = matches!(machine.leadership(), Leadership::Ours(_));
@@ -144,35 +155,36 @@ impl<S: Sys> PartitionLog<S> {
             Admission::Duplicate { base_offset, log_append_time, end } => {
                 let appended = Appended { base_offset, log_append_time, log_start };
                 group.appends.push(PendingAppend::new(queued, end, appended));
-                if group.slices.is_empty() {
+                if group.batches.is_empty() {
                     // It waits for its original only: no write will follow that answers it.
                     self.pending.add(&mut group.appends);
                     self.acknowledge();
                 }
             }
-            Admission::Admitted(Admitted { base_offset, end, log_append_time, position, slices }) => {
+            Admission::Admitted(Admitted { base_offset, end, log_append_time, position, batch }) => {
                 let appended = Appended { base_offset, log_append_time, log_start };
                 group.position.get_or_insert(position);
-                let bytes = slices.iter().map(Bytes::len).sum::<usize>();
+                let bytes = batch.size_bytes();
                 group.bytes += bytes;
                 if matches!(queued.batch, Incoming::Valid(_)) {
                     group.client_records += u64::try_from(end.0 - base_offset.0).unwrap_or(0);
                     group.client_bytes += bytes as u64;
                 }
-                group.slices.extend(slices);
+                group.batches.push(batch);
                 group.appends.push(PendingAppend::new(queued, end, appended));
             }
         }
         true
     }
 
-    async fn write(self: &Rc<Self>, group: WriteGroup) {
-        let WriteGroup { position, slices, bytes, mut appends, client_records, client_bytes } = group;
+    async fn write(self: &Rc<Self>, group: &mut WriteGroup) {
+        let WriteGroup { position, ref batches, bytes, ref mut appends, client_records, client_bytes } = *group;
         let position = position.expect("a group with bytes has a place");
-        let begun = self.sys.now();
+        let begun = self.sys.recent();
         appends.iter().for_each(|append| self.stages.add(Stage::Queue, append.since(), begun));
-        self.pending.add(&mut appends);
-        let is_durable = match self.write_at_end(position, slices).await {
+        self.pending.add(appends);
+        self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
+        let is_durable = match self.write_at_end(position, batches).await {
             Ok(is_durable) => is_durable,
             Err(DirectWriteError::Before(error)) => return self.write_failed("write", &error).await,
             Err(DirectWriteError::Within(error)) => return self.fence("write", &error),
@@ -181,7 +193,7 @@ impl<S: Sys> PartitionLog<S> {
         if let Err(error) = self.write_aborted().await {
             return self.write_failed("write of aborted transactions", &error).await;
         }
-        let written = self.sys.now();
+        let written = self.sys.recent();
         self.stages.add(Stage::Append, begun, written);
         let is_sync_due = self.note_written(is_durable);
         let is_much_unsynced = self.unsynced.add_bytes(bytes as u64);
@@ -207,21 +219,25 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Writes slices at the log's end. True if they are on the device then.
+    /// Writes batches at the log's end. True if they are on the device then.
     async fn write_at_end(
         self: &Rc<Self>,
         position: FilePosition,
-        slices: Vec<Bytes>,
+        batches: &[StampedBatch],
     ) -> Result<bool, DirectWriteError> {
+        let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect::<Vec<_>>();
         if self.uses_direct_io() {
-            if self.write_direct(position, &slices).await? {
+            if self.write_direct(position, &slices()).await? {
                 return Ok(true);
             }
         } else {
             self.leave_direct_io(false).await.map_err(DirectWriteError::Before)?;
         }
         let log = self.files.active_log();
-        self.sys.write_at(&log, position, slices).await.map_err(DirectWriteError::Before)?;
+        let borrowed = batches.iter().flat_map(StampedBatch::slices);
+        if !self.sys.try_write_at(&log, position, borrowed).map_err(DirectWriteError::Before)? {
+            self.sys.write_at(&log, position, slices()).await.map_err(DirectWriteError::Before)?;
+        }
         Ok(false)
     }
 

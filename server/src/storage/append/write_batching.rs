@@ -13,20 +13,31 @@ use std::rc::Rc;
 
 use corelane_core::limits::GATHERED_BYTES_MAX;
 
+use super::results::AppendResults;
+use super::writer::Writer;
 use crate::storage::PartitionLog;
 use crate::sys::Sys;
 
-/// The partitions of a shard that have deferred appends.
+/// The partitions of a shard that have deferred appends, and the memory that all appends reuse.
 pub(crate) struct WriteBatcher<S: Sys> {
     is_enabled: Cell<bool>,
     /// Bytes of the deferred appends.
     bytes: Cell<usize>,
     logs: RefCell<Vec<Rc<PartitionLog<S>>>>,
+    idle_writer: Cell<Option<Writer<S>>>,
+    /// For the next append of a follower.
+    pub(super) idle_results: Cell<Option<AppendResults>>,
 }
 
 impl<S: Sys> Default for WriteBatcher<S> {
     fn default() -> Self {
-        Self { is_enabled: Cell::new(false), bytes: Cell::new(0), logs: RefCell::default() }
+        Self {
+            is_enabled: Cell::new(false),
+            bytes: Cell::new(0),
+            logs: RefCell::default(),
+            idle_writer: Cell::new(None),
+            idle_results: Cell::new(None),
+        }
     }
 }
 
@@ -64,8 +75,15 @@ impl<S: Sys> WriteBatcher<S> {
             return;
         }
         self.bytes.set(0);
-        for log in self.logs.take() {
-            log.write_deferred();
+        let mut logs = self.logs.take();
+        logs.drain(..).for_each(|log| log.write_deferred());
+        if self.logs.borrow().is_empty() {
+            self.logs.replace(logs);
         }
+    }
+
+    /// Runs the task of a log's queue.
+    pub(super) fn drain(&self, log: &Rc<PartitionLog<S>>) {
+        self.idle_writer.set(self.idle_writer.take().unwrap_or_else(Writer::new).run(log));
     }
 }

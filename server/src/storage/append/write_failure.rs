@@ -101,6 +101,8 @@ impl<S: Sys> PartitionLog<S> {
         self.write_failure.needs_reopen.set(true);
         self.machine.borrow_mut().write_failed();
         self.interrupt_readers();
+        self.tail.forget();
+        self.schedule_housekeeping();
         self.queue.wake_roll_requesters();
         // Nothing else may write to the file while it is recovered.
         self.direct_io.close().await;

@@ -159,6 +159,7 @@ impl<S: Sys> PartitionLog<S> {
             let _readers_wait = self.segment_lock.write().await;
             // No reader's cached result may outlive the records that it refers to.
             self.interrupt_readers();
+            self.tail.forget();
             let checked = self.check_may_truncate(leadership);
             let changed = if checked.is_ok() { change().await } else { Ok(()) };
             (checked, changed)
@@ -182,6 +183,7 @@ impl<S: Sys> PartitionLog<S> {
             self.queue.drained().await;
             let guard = self.maintenance.lock().await;
             if self.queue.start_if_idle() {
+                self.schedule_housekeeping();
                 return guard;
             }
         }
@@ -277,6 +279,7 @@ mod tests {
     use super::*;
     use crate::storage::PartitionKey;
     use crate::storage::files::checkpoints::Checkpoints;
+    use crate::storage::read::tail_cache::TailCache;
     use crate::storage::recovery::open::{OpenOptions, open};
     use crate::sys::linux::ShardOptions;
     use crate::sys::tokio::{TokioSys, run_shards};
@@ -315,7 +318,8 @@ mod tests {
             may_use_direct_io: false,
             write_batcher: Rc::default(),
             open_files: Rc::default(),
-            notify: Rc::new(|_| {}),
+            tail_cache: Rc::new(TailCache::new(sys.shard())),
+            due_logs: Rc::default(),
             verify_with_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             on_progress: None,
         };

@@ -43,59 +43,67 @@ impl<S: Sys> SegmentFiles<S> {
 }
 
 /// Open files of a log's segments, by base offset. The last segment is the active one, whose `.log` is always open.
-pub(in crate::storage) struct LogFiles<S: Sys>(RefCell<BTreeMap<Offset, SegmentFiles<S>>>);
+pub(in crate::storage) struct LogFiles<S: Sys> {
+    segments: RefCell<BTreeMap<Offset, SegmentFiles<S>>>,
+    /// The base and the `.log` of the last of them, which each append and most reads need.
+    active: RefCell<(Offset, S::File)>,
+}
 
 impl<S: Sys> LogFiles<S> {
     /// Only the `.log` of the active segment is open.
     pub(in crate::storage) fn new(active: Offset, log: S::File) -> Rc<Self> {
-        Rc::new(Self(RefCell::new([(active, SegmentFiles::of_log(log))].collect_map())))
+        let segments = RefCell::new([(active, SegmentFiles::of_log(log.clone()))].collect_map());
+        Rc::new(Self { segments, active: RefCell::new((active, log)) })
     }
 
     /// Closes everything and goes on with another file of the active segment.
     pub(in crate::storage) fn reset(&self, active: Offset, log: S::File) {
-        *self.0.borrow_mut() = [(active, SegmentFiles::of_log(log))].collect_map();
+        self.segments.borrow_mut().clear();
+        self.begin_segment(active, log);
     }
 
     /// The `.log` of the active segment.
     pub(in crate::storage) fn active_log(&self) -> S::File {
-        let files = self.0.borrow();
-        let active = files.last_key_value().and_then(|(_, active)| active.log.clone());
-        active.expect("the active segment's log is open")
+        self.active.borrow().1.clone()
     }
 
     /// The `.log` of a segment, if it is open.
     pub(in crate::storage) fn log(&self, base: Offset) -> Option<S::File> {
-        self.0.borrow().get(&base).and_then(|files| files.log.clone())
+        self.segments.borrow().get(&base).and_then(|files| files.log.clone())
     }
 
     fn get(&self, base: Offset, kind: SegmentFileKind) -> Option<S::File> {
-        self.0.borrow_mut().get_mut(&base).and_then(|files| files.slot(kind).clone())
+        if kind == SegmentFileKind::Log && base == self.active.borrow().0 {
+            return Some(self.active_log());
+        }
+        self.segments.borrow_mut().get_mut(&base).and_then(|files| files.slot(kind).clone())
     }
 
     fn insert(&self, base: Offset, kind: SegmentFileKind, file: S::File) {
-        let mut files = self.0.borrow_mut();
+        let mut files = self.segments.borrow_mut();
         let none = SegmentFiles { log: None, offset_index: None, time_index: None };
         *files.entry(base).or_insert(none).slot(kind) = Some(file);
     }
 
     /// Closes the indexes of the active segment.
     pub(in crate::storage) fn close_active_indexes(&self) {
-        self.0.borrow_mut().values_mut().next_back().into_iter().for_each(SegmentFiles::close_indexes);
+        self.segments.borrow_mut().values_mut().next_back().into_iter().for_each(SegmentFiles::close_indexes);
     }
 
     /// Makes the segment at `base` the active one.
     pub(in crate::storage) fn begin_segment(&self, base: Offset, log: S::File) {
-        self.0.borrow_mut().insert(base, SegmentFiles::of_log(log));
+        self.active.replace((base, log.clone()));
+        self.segments.borrow_mut().insert(base, SegmentFiles::of_log(log));
     }
 
     /// Closes the files of a segment that has ended.
     pub(in crate::storage) fn close(&self, base: Offset) {
-        self.0.borrow_mut().remove(&base);
+        self.segments.borrow_mut().remove(&base);
     }
 
     /// Closes the files of a segment that can be opened again when they are needed: all but the active `.log`.
     pub(in crate::storage) fn close_unneeded(&self, base: Offset) {
-        let mut files = self.0.borrow_mut();
+        let mut files = self.segments.borrow_mut();
         if files.last_key_value().is_none_or(|(active, _)| *active != base) {
             files.remove(&base);
         } else if let Some(active) = files.get_mut(&base) {
@@ -120,7 +128,7 @@ impl<S: Sys> PartitionLog<S> {
         if let Some(file) = self.files.get(base, kind) {
             return Ok(file);
         }
-        let file = self.open_files.open(&self.sys, path_of(&self.directory, base, kind), mode).await?;
+        let file = Box::pin(self.open_files.open(&self.sys, path_of(&self.directory, base, kind), mode)).await?;
         self.files.insert(base, kind, file.clone());
         self.open_files.note_opened(&self.sys, &self.files, base);
         Ok(file)

@@ -146,6 +146,7 @@ impl<S: Sys> PartitionLog<S> {
         // A follower may have skipped a gap.
         self.notify_readers();
         self.writeback.restart();
+        self.tail.forget();
         // The ended segment becomes durable in the background, and the recovery point moves with it.
         self.request_sync();
         self.close_durable_logs();

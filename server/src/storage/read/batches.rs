@@ -13,6 +13,7 @@ use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::share::partition::LogBatch;
 
+use super::tail_cache::Cached;
 use crate::storage::PartitionLog;
 use crate::sys::Sys;
 
@@ -35,6 +36,7 @@ struct Listed {
 /// Consecutive batches of one segment, and the gaps that compaction has left before them.
 pub(crate) struct BatchList<File> {
     file: Option<File>,
+    cached: Cached,
     listed: Vec<Listed>,
     end: Offset,
     bytes: u64,
@@ -46,10 +48,10 @@ impl<File> BatchList<File> {
     }
 
     /// The place and size of the whole batches that have these offsets.
-    pub(crate) fn locate(self, offsets: Range<Offset>) -> Option<(File, FilePosition, u64)> {
+    pub(crate) fn locate(self, offsets: Range<Offset>) -> Option<(File, Cached, FilePosition, u64)> {
         let first = self.listed.iter().find(|listed| listed.batch.offsets.end > offsets.start)?;
         let last = self.listed.iter().rfind(|listed| listed.batch.offsets.start < offsets.end)?;
-        Some((self.file?, first.bytes.start, last.bytes.end.0.saturating_sub(first.bytes.start.0)))
+        Some((self.file?, self.cached, first.bytes.start, last.bytes.end.0.saturating_sub(first.bytes.start.0)))
     }
 
     fn skip_to(&mut self, end: Offset) {
@@ -95,7 +97,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(crate) async fn list_batches(&self, query: &BatchQuery) -> io::Result<BatchList<S::File>> {
         let _read_guard = self.segment_lock.read().await;
         let (from, visible_end) = (query.offsets.start, self.visible_end(query.committed_only));
-        let mut list = BatchList { file: None, listed: Vec::new(), end: from, bytes: 0 };
+        let mut list = BatchList { file: None, cached: Cached::No, listed: Vec::new(), end: from, bytes: 0 };
         let Ok(mut next) = self.machine.borrow().locate(from) else { return Ok(list) };
         while let Some(extent) = next {
             let file = self.segment_file(extent.segment, SegmentFileKind::Log).await?;
@@ -106,12 +108,15 @@ impl<S: Sys> PartitionLog<S> {
             if first.base_offset >= visible_end {
                 break;
             }
+            let behind_bytes = extent.visible_bytes.saturating_sub(first.position.0);
+            self.note_reader(behind_bytes);
+            let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
             let add = |at: BatchAt, header: &BatchHeader| at.base_offset < visible_end && list.add(query, at, header);
-            self.visit_headers(&file, first, FilePosition(extent.visible_bytes), add).await?;
+            self.visit_headers(&file, &cached, first, FilePosition(extent.visible_bytes), add).await?;
             if query.committed_only && list.listed.iter().any(|listed| listed.transaction.is_some()) {
                 self.mark_aborted(extent.segment, from, &mut list).await?;
             }
-            return Ok(BatchList { file: Some(file), ..list });
+            return Ok(BatchList { file: Some(file), cached, ..list });
         }
         list.skip_to(visible_end);
         Ok(list)
@@ -122,6 +127,7 @@ impl<S: Sys> PartitionLog<S> {
     async fn visit_headers(
         &self,
         file: &S::File,
+        cached: &Cached,
         first: BatchAt,
         end: FilePosition,
         mut visit: impl FnMut(BatchAt, &BatchHeader) -> bool,
@@ -131,7 +137,10 @@ impl<S: Sys> PartitionLog<S> {
             let is_large = previous.end.0 - previous.position.0 > WALK_BYTES as u64 / 2;
             let left = usize::try_from(end.0 - position.0).unwrap_or(usize::MAX);
             let chunk_bytes = left.min(if is_large { HEADER_BYTES } else { WALK_BYTES });
-            let chunk = self.sys.read_at(file, position, chunk_bytes).await?;
+            let chunk = match self.tail.cache.read(cached, position, chunk_bytes) {
+                Some(chunk) => chunk,
+                None => self.sys.read_at(file, position, chunk_bytes).await?,
+            };
             let mut walk = HeaderWalk::new(&chunk, position);
             while let Some(next) = walk.next_header() {
                 let (batch, header) =

@@ -8,6 +8,8 @@ pub(crate) mod batches;
 pub(crate) mod index_search;
 mod search;
 pub(crate) mod segment_times;
+pub(super) mod tail;
+pub(crate) mod tail_cache;
 mod times;
 pub(crate) mod watches;
 
@@ -22,6 +24,7 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::replication::FollowerFetch;
 
 use self::search::StableEnd;
+use self::tail_cache::Cached;
 use super::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 
@@ -53,6 +56,8 @@ pub struct Range<File> {
     pub whole_bytes: u64,
     /// Bytes of the first batch.
     pub first_bytes: u64,
+    /// For the whole batches.
+    pub(crate) cached: Cached,
 }
 
 /// The result of a read.

@@ -84,7 +84,8 @@ impl<S: Sys> PartitionLog<S> {
                     _ => Some(Vec::new()),
                 };
                 let goes_on = later.is_some_and(|later| stable.is_none_or(|stable| later < stable.offset));
-                let range = Range { file, position, bytes, whole_bytes, first_bytes: batch.end.0 - position.0 };
+                let cached = self.cached(segment, &file, position, whole_bytes);
+                let range = Range { file, position, bytes, whole_bytes, first_bytes: batch.end.0 - position.0, cached };
                 return Ok(Some(FoundRange { range, goes_on, aborted }));
             }
             next = self.machine.borrow().next_extent(segment);

@@ -4,21 +4,24 @@
 //! [`PartitionLog::notify_readers`] before the task waits. Debug builds check that in their housekeeping.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelane_core::base::{Offset, ShardId};
+use corelane_core::base::Offset;
 use corelane_core::partition::Leadership;
 
-use crate::storage::{PartitionKey, PartitionLog, State};
+use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
 
-/// Names one partition of one reader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum WatchId {
-    Subscription { shard: ShardId, subscription: u64, row: u32 },
-    SharePartition { group: u64, partition: PartitionKey },
+/// A reader of one partition.
+pub(crate) trait Watcher {
+    fn watch(&self) -> &Watch;
+    /// The watch has fired. This must not use the log's files or wait.
+    fn log_changed(self: Rc<Self>);
 }
+
+/// The place of a watcher in the lists of its log, while it watches.
+#[derive(Default)]
+pub(crate) struct Watch(Cell<Option<(Interest, usize)>>);
 
 /// The offset up to which a reader may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,65 +31,86 @@ pub(crate) enum Interest {
     LogEnd,
 }
 
-/// Delivers the notice of a watch. It must not use the log's files or wait.
-pub(crate) type Notify = Rc<dyn Fn(WatchId)>;
+/// Whether a log is fenced, whether it is closed, its leadership, and how often its readers were interrupted.
+type Role = (bool, bool, Leadership, u64);
 
 /// The facts of a log on which the result of a read depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogView {
-    /// Whether it is fenced, whether it is closed, its leadership, and how often its readers were interrupted.
-    role: (bool, bool, Leadership, u64),
+    role: Role,
     /// The log's start, the high watermark, and the last stable offset.
     visible: [Offset; 3],
     /// Only with [`Interest::LogEnd`].
     end: Option<Offset>,
 }
 
-impl LogView {
-    /// Whether the two differ at most in their offsets.
-    pub(crate) fn has_role_of(&self, other: &Self) -> bool {
-        self.role == other.role
-    }
-}
-
 /// The watches on one partition. Each fires once.
+#[derive(Default)]
 pub(in crate::storage) struct Watches {
     /// By their [`Interest`].
-    watches: RefCell<[BTreeSet<WatchId>; 2]>,
+    watchers: [RefCell<Vec<Rc<dyn Watcher>>>; 2],
     /// The log as the watches know it; `None` while there are none.
     known: Cell<Option<LogView>>,
     interruptions: Cell<u64>,
-    notify: Notify,
 }
 
 impl Watches {
-    pub(in crate::storage) fn new(notify: Notify) -> Self {
-        Self { watches: RefCell::default(), known: Cell::new(None), interruptions: Cell::new(0), notify }
+    fn fire(&self, interest: Interest) {
+        let list = &self.watchers[interest as usize];
+        let mut fired = list.take();
+        fired.iter().for_each(|watcher| watcher.watch().0.set(None));
+        fired.drain(..).for_each(Watcher::log_changed);
+        // Some may watch again already.
+        if list.borrow().is_empty() {
+            list.replace(fired);
+        }
+    }
+}
+
+impl Drop for Watches {
+    /// A watcher may go on with the next log of the partition.
+    fn drop(&mut self) {
+        self.watchers.iter().flat_map(RefCell::take).for_each(|watcher| watcher.watch().0.set(None));
     }
 }
 
 impl<S: Sys> PartitionLog<S> {
+    fn role(&self) -> Role {
+        let (leadership, state) = (self.machine.borrow().leadership(), self.state());
+        (state == State::Fenced, state == State::Closed, leadership, self.watches.interruptions.get())
+    }
+
+    /// Whether the log differs from `view` at most in its offsets.
+    pub(crate) fn has_role_of(&self, view: &LogView) -> bool {
+        self.role() == view.role
+    }
+
     pub(crate) fn view(&self, interest: Interest) -> LogView {
-        let (machine, state) = (self.machine.borrow(), self.state());
-        let interruptions = self.watches.interruptions.get();
+        let machine = self.machine.borrow();
         LogView {
-            role: (state == State::Fenced, state == State::Closed, machine.leadership(), interruptions),
+            role: self.role(),
             visible: [machine.log_start(), machine.high_watermark(), machine.last_stable_offset()],
             end: (interest == Interest::LogEnd).then(|| machine.own_end()),
         }
     }
 
     /// Registers a watch that fires when the log's view changes. Returns the current view.
-    pub(crate) fn watch(&self, watch: WatchId, interest: Interest) -> LogView {
-        self.watches.watches.borrow_mut()[interest as usize].insert(watch);
+    pub(crate) fn watch(&self, watcher: Rc<dyn Watcher>, interest: Interest) -> LogView {
+        self.unwatch(watcher.watch());
+        let mut list = self.watches.watchers[interest as usize].borrow_mut();
+        watcher.watch().0.set(Some((interest, list.len())));
+        list.push(watcher);
         let known = self.watches.known.get().unwrap_or_else(|| self.view(Interest::LogEnd));
         self.watches.known.set(Some(known));
         known
     }
 
-    pub(crate) fn unwatch(&self, watch: WatchId) {
-        for watches in &mut *self.watches.watches.borrow_mut() {
-            watches.remove(&watch);
+    pub(crate) fn unwatch(&self, watch: &Watch) {
+        let Some((interest, index)) = watch.0.take() else { return };
+        let mut list = self.watches.watchers[interest as usize].borrow_mut();
+        assert!(std::ptr::eq(list.swap_remove(index).watch(), watch), "a watch is on one log at a time");
+        if let Some(moved) = list.get(index) {
+            moved.watch().0.set(Some((interest, index)));
         }
     }
 
@@ -97,14 +121,13 @@ impl<S: Sys> PartitionLog<S> {
         if view == known {
             return;
         }
-        let fired = {
-            let [of_high_watermark, of_end] = &mut *self.watches.watches.borrow_mut();
-            let is_seen_by_all = (view.role, view.visible) != (known.role, known.visible);
-            let visible = if is_seen_by_all { std::mem::take(of_high_watermark) } else { BTreeSet::new() };
-            self.watches.known.set((!of_high_watermark.is_empty()).then_some(view));
-            std::mem::take(of_end).into_iter().chain(visible)
-        };
-        fired.for_each(|watch| (self.watches.notify)(watch));
+        let is_seen_by_all = (view.role, view.visible) != (known.role, known.visible);
+        let some_stay = !is_seen_by_all && !self.watches.watchers[Interest::HighWatermark as usize].borrow().is_empty();
+        self.watches.known.set(some_stay.then_some(view));
+        self.watches.fire(Interest::LogEnd);
+        if is_seen_by_all {
+            self.watches.fire(Interest::HighWatermark);
+        }
     }
 
     /// Fires all watches, for a change that no offset shows.

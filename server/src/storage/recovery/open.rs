@@ -34,7 +34,10 @@ use crate::storage::files::open_files::OpenFiles;
 use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::segment_lock::SegmentLock;
 use crate::storage::files::segments::{path_of, sync_file};
-use crate::storage::read::watches::{Notify, Watches};
+use crate::storage::housekeeping::DueLogs;
+use crate::storage::read::tail::Tail;
+use crate::storage::read::tail_cache::TailCache;
+use crate::storage::read::watches::Watches;
 use crate::storage::sync::SyncTask;
 use crate::storage::sync::unsynced::{FileSet, Unsynced};
 use crate::storage::sync::writeback::Writeback;
@@ -70,10 +73,11 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) may_use_direct_io: bool,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
-    pub(crate) notify: Notify,
+    pub(crate) tail_cache: Rc<TailCache>,
+    pub(crate) due_logs: Rc<DueLogs>,
     pub(crate) verify_with_coordinator: VerifyWithCoordinator,
     /// Set if the high watermark depends on other replicas.
-    pub(crate) on_progress: Option<OnProgress>,
+    pub(crate) on_progress: Option<OnProgress<S>>,
 }
 
 /// Opens a partition's log.
@@ -150,14 +154,16 @@ pub(crate) fn open<'a, S: Sys>(
             unsynced: Unsynced::new(unsynced),
             sync_task: SyncTask::default(),
             producer_snapshots: ProducerSnapshots::new(snapshots),
-            producers_expired_at: Cell::new(sys.now()),
+            due_logs: options.due_logs,
+            is_housekeeping_due: Cell::new(true),
             transaction_indexes: TransactionIndexes::new(transaction_indexes),
             leader_epoch_file,
             maintenance: Mutex::default(),
             is_removal_queued: Cell::new(false),
             segment_lock: SegmentLock::default(),
             cleaning: CleaningState::new(cleaned_to, sys.now()),
-            watches: Watches::new(options.notify),
+            tail: Tail::new(options.tail_cache),
+            watches: Watches::default(),
             has_min_isr: Cell::new(true),
             on_progress: RefCell::new(options.on_progress),
             machine: RefCell::new(machine),
@@ -243,6 +249,7 @@ impl<S: Sys> PartitionLog<S> {
             self.producer_snapshots.reset(snapshots);
             self.transaction_indexes.reset(transaction_indexes);
             self.write_failure.note_reopened();
+            self.progressed();
             Ok(())
         })
     }

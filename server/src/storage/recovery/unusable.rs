@@ -59,6 +59,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         report_unusable_log(&self.name, error);
         self.state.set(State::Fenced);
+        self.schedule_housekeeping();
         self.notify_readers();
         self.unsynced.close_logs();
         self.queue.wake_roll_requesters();

@@ -150,6 +150,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(in crate::storage) fn fence(&self, what: &str, error: &io::Error) {
         tracing::error!(partition = %self.name, %error, "{what} failed; the log is fenced");
         self.state.set(State::Fenced);
+        self.schedule_housekeeping();
         self.notify_readers();
         self.unsynced.close_logs();
         let message = format!("{what} of {} failed: {error}", self.name);

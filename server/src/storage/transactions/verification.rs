@@ -31,7 +31,8 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::record::BatchHeader;
 
 use crate::storage::append::queue::QueuedBatch;
-use crate::storage::append::{Acks, AppendError, AppendResult, Incoming};
+use crate::storage::append::results::ResultSlot;
+use crate::storage::append::{Acks, AppendError, Incoming};
 use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 
@@ -95,16 +96,15 @@ impl<S: Sys> PartitionLog<S> {
         verification: Option<TransactionVerification>,
         acks: Acks,
         follows: bool,
-    ) -> impl Future<Output = AppendResult> + use<S> {
-        let (queued, result) = self.queued(batch, acks);
-        let queued = QueuedBatch { follows, ..queued };
+        result: ResultSlot,
+    ) {
+        let queued = QueuedBatch { follows, ..self.queued(batch, acks, result) };
         match verification {
             Some(verification) if self.needs_verification(&queued, &verification) => {
                 self.hold_back(verification, queued)
             }
             _ => self.enqueue(queued),
         }
-        result.take()
     }
 
     /// Verifies a transaction before anything of it is written here, unless it is open or verified already.

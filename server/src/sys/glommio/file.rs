@@ -1,9 +1,10 @@
-//! File operations that go through the shard's ring: syncs and direct writes.
+//! File operations that go through the shard's ring: cold reads, syncs and direct writes.
 
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use bytes::BytesMut;
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
@@ -12,6 +13,31 @@ use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
 use crate::sys::OpenMode;
 use crate::sys::linux::file::{self, File};
+
+/// Reads in pieces, because the kernel copies each on the shard's thread once the device has delivered it.
+pub(super) async fn read(
+    shard: Rc<Shard>,
+    file: File,
+    mut position: u64,
+    len: usize,
+    mut buffer: BytesMut,
+) -> io::Result<BytesMut> {
+    let end = buffer.len() + len;
+    while buffer.len() < end {
+        let len = (end - buffer.len()).min(file::READ_BYTES_MAX);
+        let (result, request) =
+            Operation::start(&shard, IoRequest::Read { file: file.clone(), position, buffer, len }).await;
+        let IoRequest::Read { buffer: back, .. } = request else {
+            unreachable!("an operation gives back its own request")
+        };
+        buffer = back;
+        match result? {
+            0 => break,
+            count => position += u64::from(count),
+        }
+    }
+    Ok(buffer)
+}
 
 /// Writes blocks past the page cache and waits until the device has them.
 pub(super) async fn write_blocks(

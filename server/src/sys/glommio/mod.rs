@@ -124,6 +124,14 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         clock::wall()
     }
 
+    fn recent(&self) -> Monotonic {
+        clock::recent()
+    }
+
+    fn recent_wall(&self) -> Timestamp {
+        clock::recent_wall()
+    }
+
     fn random(&self) -> u64 {
         self.shard.resources.random.next()
     }
@@ -162,6 +170,14 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
         self.mailbox.post(to, mail)
+    }
+
+    fn defer_wake_ups(&self, defers: bool) {
+        self.mailbox.defer_wake_ups(defers);
+    }
+
+    fn wake_receivers(&self) {
+        self.mailbox.wake_receivers();
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
@@ -245,6 +261,8 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
     }
 
     fn disconnect(&self, connection: &Connection) {
+        // A response that was handed over before must still leave.
+        self.shard.submit_sends();
         net::disconnect(&connection.0);
     }
 
@@ -280,6 +298,15 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
         linux::file::write_at(Rc::clone(&self.shard), file.clone(), position, slices)
+    }
+
+    fn try_write_at<'a>(
+        &self,
+        file: &File,
+        position: FilePosition,
+        slices: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> io::Result<bool> {
+        linux::file::try_write_at(&self.shard.resources, file, position, slices)
     }
 
     fn write_blocks(

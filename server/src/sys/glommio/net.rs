@@ -1,8 +1,8 @@
-//! Sockets: listening, accepting, receiving through the ring, sending from the calling task.
+//! Sockets: listening, accepting, receiving and sending.
 //!
-//! Receives wait in the ring. Sends are tried at once, because a socket nearly always accepts them. They wait in the
-//! ring only if the send buffer is full. Sockets stay in blocking mode, because the ring fails an operation on a
-//! non-blocking socket instead of waiting.
+//! Receives wait in the ring. A send is tried without a wait, because a socket nearly always accepts it. The first
+//! sends of a turn, and large ones, are system calls. The others share one submission. Sockets stay in blocking mode,
+//! because the ring fails an operation on a non-blocking socket instead of waiting.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
@@ -20,6 +20,9 @@ use crate::sys::is_zero_copy_receive;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::sending::Outlet;
 use crate::sys::linux::socket::{self, Socket};
+
+/// Largest send that goes through the ring. Beside the work for more bytes, a system call does not count.
+const QUEUED_SEND_BYTES_MAX: usize = 16 * 1024;
 
 /// A listening socket.
 pub struct Listener {
@@ -219,6 +222,17 @@ impl Outlet for Sender {
 
     fn attempt(&self, call: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
         call()
+    }
+
+    async fn send_some(&self, slices: &[Bytes]) -> io::Result<usize> {
+        let is_small = slices.len() <= socket::SEND_SLICES_MAX
+            && slices.iter().map(Bytes::len).sum::<usize>() <= QUEUED_SEND_BYTES_MAX;
+        if !is_small || !self.shard.queues_send() {
+            return socket::send_some(self.socket(), slices);
+        }
+        let bytes = if let [only] = slices { only.clone() } else { slices.concat().into() };
+        let request = IoRequest::Send { endpoint: Rc::clone(&self.endpoint), bytes };
+        Operation::start(&self.shard, request).await.0.map(|count| count as usize)
     }
 
     async fn writable(&self) -> io::Result<()> {

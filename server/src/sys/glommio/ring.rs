@@ -1,4 +1,4 @@
-//! A shard's own io_uring, for sockets, signals, wake-ups, syncs and direct writes.
+//! A shard's own io_uring, for sockets, signals, wake-ups, cold reads, syncs and direct writes.
 //!
 //! The kernel may write to an operation's memory long after the operation was submitted. So a slab owns that memory
 //! (the [`IoRequest`]) until the completion arrives, even if the future was dropped. No code outside this file can hand
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use corelane_core::log::blocks::{Block, bytes_of};
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
@@ -23,6 +23,7 @@ use super::buffers::ProvidedBuffers;
 use super::net::Endpoint;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::file::File;
+use crate::sys::linux::socket::SEND_FLAGS;
 
 /// Maximum number of kernel worker threads that wait for devices on behalf of one ring.
 const KERNEL_THREADS_MAX: u32 = 32;
@@ -59,6 +60,8 @@ pub(super) enum IoRequest {
     Receive { endpoint: Rc<Endpoint>, buffer: BytesMut },
     /// Receive at most `missing` bytes straight into the spare capacity of `buffer`.
     ReceiveExact { endpoint: Rc<Endpoint>, buffer: BytesMut, missing: usize },
+    /// Send as many bytes as the socket takes at once. The kernel does that within the call that submits it.
+    Send { endpoint: Rc<Endpoint>, bytes: Bytes },
     /// Wait until the socket takes bytes again.
     Writable { endpoint: Rc<Endpoint> },
     /// Take the next connection of a listening socket.
@@ -67,6 +70,8 @@ pub(super) enum IoRequest {
     Connect { endpoint: Rc<Endpoint>, address: Box<PeerAddress> },
     /// Wait until the descriptor can be read.
     Readable { descriptor: Arc<OwnedFd> },
+    /// Read at most `len` bytes into the spare capacity of `buffer`.
+    Read { file: File, position: u64, buffer: BytesMut, len: usize },
     /// Sync a file: fsync if `is_whole`, else fdatasync.
     Sync { file: File, is_whole: bool },
     /// Write the blocks durably, from the byte `written` on.
@@ -315,7 +320,7 @@ impl Ring {
         };
         if let Err(error) = &result {
             let later = matches!(error.raw_os_error(), Some(libc::ENOBUFS | libc::EINTR | libc::EAGAIN));
-            if later && (!*abandoned || request.is_write()) {
+            if later && !matches!(request, IoRequest::Send { .. }) && (!*abandoned || request.is_write()) {
                 self.again.push(key);
                 return CompletionEffects::default();
             }
@@ -423,6 +428,17 @@ fn entry(request: &mut IoRequest) -> squeue::Entry {
                 .ioprio(poll_first(endpoint))
                 .build()
         }
+        IoRequest::Send { endpoint, bytes } => {
+            let len = u32::try_from(bytes.len()).unwrap_or(i32::MAX as u32);
+            opcode::Send::new(Fd(endpoint.as_raw_fd()), bytes.as_ptr(), len)
+                .flags(SEND_FLAGS.bits().cast_signed())
+                .build()
+        }
+        IoRequest::Read { file, position, buffer, len } => {
+            let spare = buffer.spare_capacity_mut();
+            let len = u32::try_from(spare.len().min(*len)).unwrap_or(i32::MAX as u32);
+            opcode::Read::new(Fd(file.as_raw_fd()), spare.as_mut_ptr().cast(), len).offset(*position).build()
+        }
         IoRequest::Writable { endpoint } => {
             opcode::PollAdd::new(Fd(endpoint.as_raw_fd()), libc::POLLOUT as u32).build()
         }
@@ -466,6 +482,12 @@ fn take_bytes(
     received: &mut Received,
 ) {
     let count = result.as_ref().map_or(0, |&count| count as usize);
+    let take_spare = |buffer: &mut BytesMut| {
+        assert!(count <= buffer.capacity() - buffer.len(), "the kernel stays within the length it was given");
+        // SAFETY: (1) the kernel has written `count` bytes from the start of the spare capacity, which it was given by
+        // `entry`, and is done with them; (2) nobody else could touch the buffer since.
+        unsafe { buffer.set_len(buffer.len() + count) };
+    };
     match request {
         IoRequest::Receive { endpoint, buffer } => {
             endpoint.may_hold_more.set(cqueue::sock_nonempty(completion.flags()));
@@ -477,13 +499,12 @@ fn take_bytes(
         }
         IoRequest::ReceiveExact { endpoint, buffer, .. } => {
             endpoint.may_hold_more.set(cqueue::sock_nonempty(completion.flags()));
-            assert!(count <= buffer.capacity() - buffer.len(), "the kernel stays within the length it was given");
-            // SAFETY: (1) the kernel has written `count` bytes from the start of the spare capacity, which it was
-            // given by `entry`, and is done with them; (2) nobody else could touch the buffer since.
-            unsafe { buffer.set_len(buffer.len() + count) };
             received.bytes += count as u64;
+            take_spare(buffer);
         }
-        IoRequest::Writable { .. }
+        IoRequest::Read { buffer, .. } => take_spare(buffer),
+        IoRequest::Send { .. }
+        | IoRequest::Writable { .. }
         | IoRequest::Accept { .. }
         | IoRequest::Connect { .. }
         | IoRequest::Readable { .. }

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use corelane_core::base::{Monotonic, ShardId};
 
 use super::ring::{CompletionEffects, IoRequest, Key, Ring};
@@ -26,12 +27,16 @@ use super::watchdog::{Names, Pulse};
 use crate::sys::Activity;
 use crate::sys::linux::mailbox::Inbox;
 use crate::sys::linux::slow_tasks::SlowTasks;
-use crate::sys::linux::{Host, Resources, ShardOptions, clock, panics};
+use crate::sys::linux::{File, Host, Resources, ShardOptions, clock, panics};
 
 /// Longest sleep of a shard. No wake-up relies on it; it only bounds the cost of a bug.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
 /// Longest time that a task gives way while other tasks stay busy.
 const GIVE_WAY_NS_MAX: u64 = 250_000;
+/// Sends of one turn that are system calls of their own. With so few, the ring would save no call.
+const DIRECT_SENDS_MAX: usize = 2;
+/// A send in the ring waits for no further task of its turn after this time.
+const QUEUED_SEND_NS_MAX: u64 = 100_000;
 /// How often an ending shard drops its wakers. It takes several rounds, because one task may wait for another.
 const DISMISSAL_ROUNDS: u32 = 16;
 
@@ -54,6 +59,10 @@ pub(super) struct Shard {
     next_number: Cell<u64>,
     /// The previous tick left submissions to this one.
     deferred: Cell<bool>,
+    /// Sends that have begun since the last tick.
+    sends: Cell<usize>,
+    /// When the oldest send was put into the ring that is not submitted.
+    sends_queued_at: Cell<Option<Monotonic>>,
     spin: Spin,
     /// How often a task was polled.
     polls: Cell<u64>,
@@ -84,6 +93,8 @@ impl Shard {
             gave_way_at: Cell::new(clock::now()),
             next_number: Cell::new(0),
             deferred: Cell::new(false),
+            sends: Cell::new(0),
+            sends_queued_at: Cell::new(None),
             spin: Spin::new(options.spin),
             polls: Cell::new(0),
             left_at: Cell::new(clock::now()),
@@ -115,6 +126,26 @@ impl Shard {
     fn left(&self, name: &'static str) {
         let now = clock::now();
         self.slow_tasks.record(name, now.since_ns(self.left_at.replace(now)));
+        if self.sends_queued_at.get().is_some_and(|at| now.since_ns(at) > QUEUED_SEND_NS_MAX) {
+            self.submit_sends();
+            self.left_at.set(clock::now());
+        }
+    }
+
+    /// Counts a small send. Returns whether the caller is to put it into the ring, with the others of this turn.
+    pub(super) fn queues_send(&self) -> bool {
+        let queues = self.sends.replace(self.sends.get() + 1) >= DIRECT_SENDS_MAX;
+        if queues {
+            self.sends_queued_at.update(|at| at.or(Some(clock::recent())));
+        }
+        queues
+    }
+
+    /// Performs the sends that are in the ring. The next tick takes their results.
+    pub(super) fn submit_sends(&self) {
+        if self.sends_queued_at.take().is_some() {
+            self.ring.borrow_mut().enter().expect("the shard's own ring can be entered");
+        }
     }
 
     pub(super) fn activity(&self) -> Activity {
@@ -195,9 +226,11 @@ impl Shard {
 
     /// Polls every source of events once. Returns whether any task was woken.
     ///
-    /// Submissions are deferred for one tick. Usually the shard is idle by then, and the call that sleeps submits them
-    /// too. Submitting writes at once was no faster with strict topics.
+    /// Submissions other than sends are deferred for one tick. Usually the shard is idle by then, and the call that
+    /// sleeps submits them too. Submitting writes at once was no faster with strict topics.
     fn tick(&self, ran: bool) -> bool {
+        self.sends.set(0);
+        self.submit_sends();
         let mut ring = self.ring.borrow_mut();
         let waiting = ring.has_submissions();
         if ring.is_due() || (waiting && ran && self.deferred.get()) {
@@ -305,6 +338,16 @@ impl Host for Shard {
         &self.resources
     }
 
+    fn read_cold(
+        self: &Rc<Self>,
+        file: File,
+        position: u64,
+        len: usize,
+        buffer: BytesMut,
+    ) -> impl Future<Output = std::io::Result<BytesMut>> {
+        super::file::read(Rc::clone(self), file, position, len, buffer)
+    }
+
     /// Resolves at the shard's next tick, after completions, timers and mail were polled.
     fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
         let shard = Rc::clone(self);
@@ -383,6 +426,8 @@ impl Future for Operation {
 impl Drop for Operation {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
+            // If this is a send, no later one may overtake it.
+            self.shard.submit_sends();
             let effects = self.shard.ring.borrow_mut().abandon(key);
             finish(effects);
         }

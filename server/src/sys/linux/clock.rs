@@ -1,6 +1,6 @@
 //! Clocks and random bits.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -14,9 +14,31 @@ use super::check;
 /// The origin of monotonic time. All shards share it, so their times are comparable.
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
+thread_local! {
+    static RECENT: Cell<Monotonic> = const { Cell::new(Monotonic(0)) };
+    /// A reading of the wall clock, and the earliest time at which that shows its next millisecond.
+    static WALL: Cell<(Timestamp, Monotonic)> = const { Cell::new((Timestamp(0), Monotonic(0))) };
+}
+
 /// Nanoseconds since the first call in this process, from 1 on.
 pub(crate) fn now() -> Monotonic {
-    Monotonic(u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1))
+    RECENT.set(Monotonic(u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1)));
+    recent()
+}
+
+/// The last result of [`now`] on this thread.
+pub(crate) fn recent() -> Monotonic {
+    RECENT.get()
+}
+
+/// The result of [`wall`] at that moment or later.
+pub(crate) fn recent_wall() -> Timestamp {
+    if recent() >= WALL.get().1 {
+        let wall_ns = wall_ns();
+        let until = Monotonic(recent().0 + 1_000_000 - wall_ns % 1_000_000);
+        WALL.set((Timestamp((wall_ns / 1_000_000).cast_signed()), until));
+    }
+    WALL.get().0
 }
 
 /// CPU time of the calling thread in nanoseconds.
@@ -27,8 +49,12 @@ pub(crate) fn thread_cpu_ns() -> u64 {
 
 /// Milliseconds since 1970; 0 if the clock is set to an earlier time.
 pub(crate) fn wall() -> Timestamp {
+    Timestamp((wall_ns() / 1_000_000).cast_signed())
+}
+
+fn wall_ns() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Whether a time service keeps the wall clock right.

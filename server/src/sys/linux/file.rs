@@ -1,4 +1,4 @@
-//! File operations. Those that the page cache can serve run inline, and all others run on the shard's helper threads.
+//! File operations. Those that the page cache can serve run inline, and all others run off the shard.
 
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
@@ -6,23 +6,27 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Timestamp};
 use corelane_core::limits::APPEND_BYTES_MAX;
 use rustix::fs::fstat;
-use rustix::io::{pwritev, retry_on_intr};
+use rustix::io::{pwrite, pwritev, retry_on_intr};
 
 use super::vectors::Vectors;
 use super::workers::{Lane, Workers};
-use super::{Host, check};
+use super::{Host, Resources, check, clock};
 use crate::sys::OpenMode;
 
 /// Bytes that a read copies from the page cache before it yields.
-const READ_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const READ_BYTES_MAX: usize = 256 * 1024;
 /// Bytes after which a large write lets other tasks run.
 const WRITE_YIELD_BYTES: usize = 16 * APPEND_BYTES_MAX;
+/// Slices of one write call.
+const WRITE_SLICES_MAX: usize = 64;
+/// Up to this size, a write of one copy costs less than a write of its slices.
+const SMALL_WRITE_BYTES_MAX: usize = 8 * 1024;
 
 /// An open file.
 #[derive(Clone)]
@@ -129,10 +133,7 @@ pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosi
             }
             Ok(None) => {
                 let rest = len - buffer.len();
-                return shard
-                    .work(Lane::Quick, move || read_rest(&file, position, rest, buffer))
-                    .await
-                    .map(BytesMut::freeze);
+                return shard.read_cold(file, position, rest, buffer).await.map(BytesMut::freeze);
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
@@ -150,7 +151,8 @@ fn read_cached(file: &File, position: u64, want: usize, buffer: &mut BytesMut) -
     }
 }
 
-fn read_rest(file: &File, mut position: u64, rest: usize, mut buffer: BytesMut) -> io::Result<BytesMut> {
+/// Appends `rest` bytes of the file to `buffer`, and waits for the device.
+pub(crate) fn read_rest(file: &File, mut position: u64, rest: usize, mut buffer: BytesMut) -> io::Result<BytesMut> {
     let end = buffer.len() + rest;
     while buffer.len() < end {
         let want = end - buffer.len();
@@ -183,8 +185,7 @@ pub(crate) async fn make_resident(shard: &Rc<impl Host>, file: &File, position: 
     if is_resident(file, position, len) {
         return Ok(());
     }
-    let file = file.clone();
-    shard.work(Lane::Quick, move || read_rest(&file, position, len, BytesMut::with_capacity(len)).map(drop)).await
+    shard.read_cold(file.clone(), position, len, BytesMut::with_capacity(len)).await.map(drop)
 }
 
 /// Whether the page cache holds the whole range. False if the kernel lacks cachestat(2).
@@ -199,6 +200,24 @@ fn is_resident(file: &File, position: u64, len: usize) -> bool {
     let first = position / page_bytes;
     let end = (position + len as u64).div_ceil(page_bytes);
     answer == 0 && pages[0] >= end - first
+}
+
+pub(in crate::sys) fn try_write_at<'a>(
+    resources: &Resources,
+    file: &File,
+    position: FilePosition,
+    slices: impl Iterator<Item = &'a [u8]> + Clone,
+) -> io::Result<bool> {
+    if resources.stall_guard.is_stalled() || slices.clone().map(<[u8]>::len).sum::<usize>() > SMALL_WRITE_BYTES_MAX {
+        return Ok(false);
+    }
+    let mut buffer = resources.write_buffer.borrow_mut();
+    buffer.clear();
+    slices.for_each(|slice| buffer.extend_from_slice(slice));
+    let started = clock::recent();
+    let written = retry_on_intr(|| pwrite(file.as_std(), &buffer, position.0))?;
+    resources.stall_guard.record(Duration::from_nanos(clock::now().since_ns(started)));
+    Ok(written == buffer.len())
 }
 
 pub(crate) async fn write_at(
@@ -231,9 +250,9 @@ pub(crate) async fn write_at(
             stall_guard.record(took);
             return result;
         }
-        let started = Instant::now();
+        let started = clock::now();
         unbroken += rest.write_some()?;
-        stall_guard.record(started.elapsed());
+        stall_guard.record(Duration::from_nanos(clock::now().since_ns(started)));
     }
     Ok(())
 }
@@ -284,7 +303,7 @@ impl Drop for Rest {
 /// is in reverse order.
 fn write_some(file: &File, position: u64, slices: &mut Vec<Bytes>) -> io::Result<usize> {
     let bytes_max = APPEND_BYTES_MAX - (position % APPEND_BYTES_MAX as u64) as usize;
-    let vectors = Vectors::of(slices.iter().rev(), bytes_max);
+    let vectors = Vectors::<WRITE_SLICES_MAX>::of(slices.iter().rev().map(|slice| &slice[..]), bytes_max);
     let written = retry_on_intr(|| pwritev(file.as_std(), vectors.as_slice(), position))?;
     if written == 0 {
         return Err(io::ErrorKind::WriteZero.into());

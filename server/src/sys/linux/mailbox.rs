@@ -2,7 +2,7 @@
 //!
 //! No operation scans all rings. Flags mark the rings that have mail, and a list holds those that are full.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -82,6 +82,9 @@ pub(crate) struct Mailbox<M> {
     ready: RefCell<VecDeque<usize>>,
     /// The outbound rings that were full at the last check, except those between a data shard and the control thread.
     full: RefCell<Vec<ShardId>>,
+    defers_wake_ups: Cell<bool>,
+    /// The shards whose doorbells are still to be rung.
+    unwoken: RefCell<Vec<ShardId>>,
     /// The task that waits for mail.
     reader: RefCell<Option<Waker>>,
     /// Tasks that wait for capacity in a ring.
@@ -137,6 +140,8 @@ impl<M: Send> Mailbox<M> {
             outbound: RefCell::new(parts.outbound),
             ready: RefCell::default(),
             full: RefCell::default(),
+            defers_wake_ups: Cell::new(false),
+            unwoken: RefCell::default(),
             reader: RefCell::default(),
             writers: RefCell::default(),
         }
@@ -150,11 +155,23 @@ impl<M: Send> Mailbox<M> {
         let messages = &mut self.outbound.borrow_mut()[usize::from(to.0)].messages;
         messages.push(mail)?;
         self.senders[usize::from(to.0)].raise(self.shard);
-        self.doorbell(to).ring();
+        if !self.defers_wake_ups.get() || messages.is_full() {
+            self.doorbell(to).ring();
+        } else if !self.unwoken.borrow().contains(&to) {
+            self.unwoken.borrow_mut().push(to);
+        }
         if messages.is_full() && self.is_held_back_by(to) && !self.full.borrow().contains(&to) {
             self.full.borrow_mut().push(to);
         }
         Ok(())
+    }
+
+    pub(crate) fn defer_wake_ups(&self, defers: bool) {
+        self.defers_wake_ups.set(defers);
+    }
+
+    pub(crate) fn wake_receivers(&self) {
+        self.unwoken.borrow_mut().drain(..).for_each(|to| self.doorbell(to).ring());
     }
 
     /// See [`Sys::is_held_back_by`](crate::sys::Sys::is_held_back_by).

@@ -24,6 +24,7 @@ pub mod tls_transport;
 mod vectors;
 pub(super) mod workers;
 
+use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -39,6 +40,7 @@ pub use signals::{StopSignal, block_signals, let_stop_signals_end_the_process};
 pub use socket::{LISTEN_BACKLOG, Socket};
 pub use workers::let_shards_go_first;
 
+use bytes::BytesMut;
 use jobs::{Jobs, Work};
 use resolver::Resolver;
 use stall_guard::StallGuard;
@@ -64,6 +66,8 @@ pub(super) struct Resources {
     resolver: Resolver,
     pub(super) random: clock::Random,
     pub(super) stall_guard: StallGuard,
+    /// Reused by each small write.
+    write_buffer: RefCell<Vec<u8>>,
     /// See [`ShardOptions::peer_timeout`].
     pub(super) peer_timeout: Option<Duration>,
 }
@@ -75,6 +79,7 @@ impl Resources {
             resolver: Resolver::default(),
             random: clock::Random::default(),
             stall_guard: StallGuard::default(),
+            write_buffer: RefCell::default(),
             peer_timeout: options.peer_timeout,
         }
     }
@@ -93,6 +98,17 @@ pub(super) trait Host: 'static {
     /// Runs `job` on a helper thread. It runs even if the future is dropped.
     fn work<T: Send + 'static>(&self, lane: Lane, job: impl FnOnce() -> T + Send + 'static) -> Work<T> {
         self.resources().jobs.start(lane, job)
+    }
+
+    /// Appends `len` bytes that the page cache lacks to `buffer`, which has the capacity; fewer at the file's end.
+    fn read_cold(
+        self: &Rc<Self>,
+        file: File,
+        position: u64,
+        len: usize,
+        buffer: BytesMut,
+    ) -> impl Future<Output = io::Result<BytesMut>> {
+        self.work(Lane::Quick, move || file::read_rest(&file, position, len, buffer))
     }
 
     /// Looks up the addresses of a host.

@@ -1,4 +1,4 @@
-//! Sends on a connection. Each send is tried at once, because a socket nearly always accepts it.
+//! Sends on a connection. Each send is tried without a wait, because a socket nearly always accepts it.
 
 use std::cell::Cell;
 use std::io;
@@ -27,6 +27,10 @@ pub(crate) trait Outlet {
     fn unbroken(&self) -> &Cell<usize>;
     /// Makes a call that fails with [`io::ErrorKind::WouldBlock`] if the send buffer is full.
     fn attempt(&self, call: impl FnOnce() -> io::Result<usize>) -> io::Result<usize>;
+    /// One attempt to send the first slices. It does not wait for the peer.
+    fn send_some(&self, slices: &[Bytes]) -> impl Future<Output = io::Result<usize>> {
+        std::future::ready(self.attempt(|| send_some(self.socket(), slices)))
+    }
     /// Resolves when the socket is writable or broken. The next attempt reports which.
     fn writable(&self) -> impl Future<Output = io::Result<()>>;
 }
@@ -40,7 +44,7 @@ pub(crate) async fn send(outlet: impl Outlet, mut slices: Vec<Bytes>) -> io::Res
         }
         let Some(rest) = slices.get_mut(first..).filter(|rest| !rest.is_empty()) else { return Ok(()) };
         give_way(&outlet).await;
-        match outlet.attempt(|| send_some(outlet.socket(), rest)) {
+        match outlet.send_some(rest).await {
             Ok(mut sent) => {
                 outlet.unbroken().set(outlet.unbroken().get() + sent);
                 for slice in rest {

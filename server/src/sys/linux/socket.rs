@@ -15,8 +15,10 @@ use super::vectors::Vectors;
 pub const LISTEN_BACKLOG: i32 = 1024;
 /// Bytes handed to the kernel at once, so that one send to a fast reader does not hold the shard.
 pub(crate) const SEND_BYTES_MAX: usize = 256 * 1024;
+/// Slices of one send. A fetch response has two for each partition.
+pub(crate) const SEND_SLICES_MAX: usize = 256;
 /// A send that would wait fails, and so does one to a peer that has gone.
-const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
+pub(crate) const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 /// A connection that belongs to no shard.
 pub struct Socket {
@@ -48,7 +50,7 @@ pub(crate) fn send_some(socket: &impl AsFd, slices: &[Bytes]) -> io::Result<usiz
     if let [only] = slices {
         return Ok(net::send(socket, &only[..only.len().min(SEND_BYTES_MAX)], SEND_FLAGS)?);
     }
-    let vectors = Vectors::of(slices, SEND_BYTES_MAX);
+    let vectors = Vectors::<SEND_SLICES_MAX>::of(slices.iter().map(|slice| &slice[..]), SEND_BYTES_MAX);
     Ok(net::sendmsg(socket, vectors.as_slice(), &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
 }
 

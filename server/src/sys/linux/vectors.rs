@@ -2,20 +2,15 @@
 
 use std::io::IoSlice;
 
-use bytes::Bytes;
-
-/// Slices that one call takes.
-const SLICES_MAX: usize = 64;
-
-/// The first slices of a list.
-pub(crate) struct Vectors<'a> {
+/// The first slices of a list, at most `SLICES_MAX`.
+pub(crate) struct Vectors<'a, const SLICES_MAX: usize> {
     vectors: [IoSlice<'a>; SLICES_MAX],
     count: usize,
 }
 
-impl<'a> Vectors<'a> {
+impl<'a, const SLICES_MAX: usize> Vectors<'a, SLICES_MAX> {
     /// Covers at most `bytes_max` bytes, and shortens the last slice if necessary.
-    pub(crate) fn of(slices: impl IntoIterator<Item = &'a Bytes>, bytes_max: usize) -> Self {
+    pub(crate) fn of(slices: impl IntoIterator<Item = &'a [u8]>, bytes_max: usize) -> Self {
         let mut this = Self { vectors: [IoSlice::new(&[]); SLICES_MAX], count: 0 };
         let mut bytes_left = bytes_max;
         for (vector, slice) in this.vectors.iter_mut().zip(slices) {

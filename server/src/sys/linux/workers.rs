@@ -166,6 +166,10 @@ impl Shared {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(job)) {
                 panics::abort("a helper thread", &*panic);
             }
+            if lane == Lane::Device {
+                // There may be many of these threads, and they rarely run a codec.
+                corelane_core::record::codec::release_thread_state();
+            }
         }
     }
 

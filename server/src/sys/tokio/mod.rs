@@ -106,6 +106,14 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         clock::wall()
     }
 
+    fn recent(&self) -> Monotonic {
+        clock::recent()
+    }
+
+    fn recent_wall(&self) -> Timestamp {
+        clock::recent_wall()
+    }
+
     fn random(&self) -> u64 {
         self.shard.resources.random.next()
     }
@@ -144,6 +152,14 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
         self.mailbox.post(to, mail)
+    }
+
+    fn defer_wake_ups(&self, defers: bool) {
+        self.mailbox.defer_wake_ups(defers);
+    }
+
+    fn wake_receivers(&self) {
+        self.mailbox.wake_receivers();
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
@@ -262,6 +278,15 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
         file::write_at(Rc::clone(&self.shard), file.clone(), position, slices)
+    }
+
+    fn try_write_at<'a>(
+        &self,
+        file: &File,
+        position: FilePosition,
+        slices: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> io::Result<bool> {
+        file::try_write_at(&self.shard.resources, file, position, slices)
     }
 
     fn write_blocks(
