@@ -9,7 +9,7 @@
 //! is full. Messages that still find their ring full wait in the outbox.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -25,6 +25,7 @@ use corelane_core::controller::{
 };
 use corelane_core::failover::Suspicion;
 use corelane_core::group::{self, RequestContext};
+use corelane_core::id_map::IdMap;
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
@@ -298,7 +299,7 @@ pub(crate) struct Calls<S: ShardSys> {
     outbox: Rc<Outbox<S>>,
     local_server: OnceCell<LocalServer<S::File>>,
     next: Cell<u64>,
-    calls: RefCell<BTreeMap<u64, ReplySlot<S::File>>>,
+    calls: RefCell<IdMap<u64, ReplySlot<S::File>>>,
 }
 
 impl<S: ShardSys> Calls<S> {

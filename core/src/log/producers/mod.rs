@@ -606,15 +606,30 @@ impl ProducerStates {
     }
 
     fn update(&mut self, id: ProducerId, epoch: ProducerEpoch, change: impl FnOnce(&mut ProducerEntry)) {
-        let mut entry = match self.remove(id) {
-            Some(entry) => entry,
-            None => {
-                self.evict_excess();
-                ProducerEntry::new(epoch)
-            }
+        let lists_idle = self.lists_idle();
+        let Some(entry) = self.entries.get_mut(&id) else {
+            self.evict_excess();
+            let mut entry = ProducerEntry::new(epoch);
+            change(&mut entry);
+            return self.insert(id, entry);
         };
-        change(&mut entry);
-        self.insert(id, entry);
+        let (start, last_written) = (entry.transaction_start, entry.last_written);
+        change(entry);
+        if entry.transaction_start != start {
+            if let Some(start) = start {
+                self.open.remove(&(start, id));
+            }
+            self.open.extend(entry.transaction_start.map(|start| (start, id)));
+        }
+        if lists_idle {
+            self.idle.remove(&(last_written, id));
+            self.idle.extend(entry.transaction_start.is_none().then_some((entry.last_written, id)));
+        }
+    }
+
+    /// Only evictions need `idle`, and each batch would have to update it. So it is empty while they are far off.
+    fn lists_idle(&self) -> bool {
+        self.entries.len() >= PARTITION_PRODUCERS_MAX / 2
     }
 
     fn evict_excess(&mut self) {
@@ -625,11 +640,16 @@ impl ProducerStates {
     }
 
     fn insert(&mut self, id: ProducerId, entry: ProducerEntry) {
+        let listed_idle = self.lists_idle();
         match entry.transaction_start {
             Some(start) => self.open.insert((start, id)),
-            None => self.idle.insert((entry.last_written, id)),
+            None => listed_idle && self.idle.insert((entry.last_written, id)),
         };
         self.entries.insert(id, entry);
+        if self.lists_idle() && !listed_idle {
+            let idle = self.entries.iter().filter(|(_, entry)| entry.transaction_start.is_none());
+            self.idle.extend(idle.map(|(id, entry)| (entry.last_written, *id)));
+        }
     }
 
     fn remove(&mut self, id: ProducerId) -> Option<ProducerEntry> {
@@ -638,6 +658,9 @@ impl ProducerStates {
             Some(start) => self.open.remove(&(start, id)),
             None => self.idle.remove(&(entry.last_written, id)),
         };
+        if !self.lists_idle() {
+            self.idle.clear();
+        }
         Some(entry)
     }
 }
