@@ -189,6 +189,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let holds_more = transport.holds_more();
         if matches!(step, Step::Wait { .. }) || responses.has_ready() || !holds_more {
             self.write_deferred();
+        } else if self.buffer.len() + missing_bytes >= SHARED_WAKE_UP_REQUEST_BYTES_MAX {
+            shard.sys.wake_receivers();
         }
         if connections.services.fetches.feeds.has_woken_readers.take() && responses.has_ready() {
             // Consumers get new records before their producer gets its response. Otherwise they would wait for this

@@ -14,7 +14,7 @@ use super::shard::{Operation, Shard};
 use crate::sys::OpenMode;
 use crate::sys::linux::file::{self, File};
 
-/// Reads in pieces, because the kernel copies each on the shard's thread once the device has delivered it.
+/// Appends `len` bytes of a file to `buffer`; fewer at its end.
 pub(super) async fn read(
     shard: Rc<Shard>,
     file: File,
@@ -24,7 +24,7 @@ pub(super) async fn read(
 ) -> io::Result<BytesMut> {
     let end = buffer.len() + len;
     while buffer.len() < end {
-        let len = (end - buffer.len()).min(file::READ_BYTES_MAX);
+        let len = end - buffer.len();
         let (result, request) =
             Operation::start(&shard, IoRequest::Read { file: file.clone(), position, buffer, len }).await;
         let IoRequest::Read { buffer: back, .. } = request else {

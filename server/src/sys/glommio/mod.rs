@@ -247,6 +247,10 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
     }
 
     fn send(&self, connection: &Connection, slices: Vec<Bytes>) -> impl Future<Output = io::Result<()>> + 'static {
+        // Tasks of the control thread may be long, and a heartbeat must not wait for one.
+        if self.shard() == self.control() {
+            self.shard.send_directly();
+        }
         sending::send(self.sender(connection), slices)
     }
 
@@ -306,6 +310,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         position: FilePosition,
         slices: impl Iterator<Item = &'a [u8]> + Clone,
     ) -> io::Result<bool> {
+        self.shard.submit_late_sends();
         linux::file::try_write_at(&self.shard.resources, file, position, slices)
     }
 

@@ -221,6 +221,8 @@ impl Outlet for Sender {
     }
 
     fn attempt(&self, call: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
+        // This is a piece of a file. The fields between two of those should not wait for a turn.
+        self.shard.send_directly();
         call()
     }
 

@@ -83,6 +83,10 @@ impl IoRequest {
     fn is_write(&self) -> bool {
         matches!(self, Self::WriteBlocks { .. } | Self::Sync { .. })
     }
+
+    fn waits_for_device(&self) -> bool {
+        self.is_write() || matches!(self, Self::Read { .. })
+    }
 }
 
 /// Identifies an operation in flight. It is not reused while its holder can still poll it.
@@ -134,6 +138,8 @@ pub(super) struct Ring {
     wake_armed: bool,
     no_iowait: EnterFlags,
     received: Received,
+    /// Operations in flight that may hold one of the kernel's worker threads.
+    device_operations: u32,
 }
 
 /// Bytes that a ring has received.
@@ -167,6 +173,7 @@ impl Ring {
             buffers: Some(buffers),
             again: Vec::new(),
             received: Received::default(),
+            device_operations: 0,
             wake,
             wake_armed: false,
             no_iowait,
@@ -175,6 +182,7 @@ impl Ring {
 
     /// Starts an operation; it is handed to the kernel with the next [`enter`](Self::enter).
     pub(super) fn start(&mut self, request: IoRequest) -> Key {
+        self.device_operations += u32::from(request.waits_for_device());
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot { generation: 0, state: State::Free });
             u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 operations are in flight")
@@ -230,6 +238,11 @@ impl Ring {
             _ => None,
         };
         self.slots.iter_mut().filter_map(waiting).collect()
+    }
+
+    /// Whether half of the kernel's worker threads are free.
+    pub(super) fn has_spare_workers(&self) -> bool {
+        self.device_operations < KERNEL_THREADS_MAX / 2
     }
 
     pub(super) fn received(&self) -> Received {
@@ -325,6 +338,7 @@ impl Ring {
                 return CompletionEffects::default();
             }
         }
+        self.device_operations -= u32::from(request.waits_for_device());
         take_bytes(request, &result, completion, self.buffers.as_mut(), &mut self.received);
         if *abandoned {
             let State::InFlight { request, .. } = self.release(key) else { unreachable!("matched above") };
@@ -437,7 +451,9 @@ fn entry(request: &mut IoRequest) -> squeue::Entry {
         IoRequest::Read { file, position, buffer, len } => {
             let spare = buffer.spare_capacity_mut();
             let len = u32::try_from(spare.len().min(*len)).unwrap_or(i32::MAX as u32);
-            opcode::Read::new(Fd(file.as_raw_fd()), spare.as_mut_ptr().cast(), len).offset(*position).build()
+            let read = opcode::Read::new(Fd(file.as_raw_fd()), spare.as_mut_ptr().cast(), len).offset(*position);
+            // Otherwise the shard's own thread starts the read-ahead, and sleeps while the device's queue is full.
+            read.build().flags(squeue::Flags::ASYNC)
         }
         IoRequest::Writable { endpoint } => {
             opcode::PollAdd::new(Fd(endpoint.as_raw_fd()), libc::POLLOUT as u32).build()

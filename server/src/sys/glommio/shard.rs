@@ -25,8 +25,10 @@ use super::ring::{CompletionEffects, IoRequest, Key, Ring};
 use super::spin::Spin;
 use super::watchdog::{Names, Pulse};
 use crate::sys::Activity;
+use crate::sys::linux::file::read_rest;
 use crate::sys::linux::mailbox::Inbox;
 use crate::sys::linux::slow_tasks::SlowTasks;
+use crate::sys::linux::workers::Lane;
 use crate::sys::linux::{File, Host, Resources, ShardOptions, clock, panics};
 
 /// Longest sleep of a shard. No wake-up relies on it; it only bounds the cost of a bug.
@@ -35,7 +37,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(250);
 const GIVE_WAY_NS_MAX: u64 = 250_000;
 /// Sends of one turn that are system calls of their own. With so few, the ring would save no call.
 const DIRECT_SENDS_MAX: usize = 2;
-/// A send in the ring waits for no further task of its turn after this time.
+/// A send in the ring waits for no further task or write of its turn after this time.
 const QUEUED_SEND_NS_MAX: u64 = 100_000;
 /// How often an ending shard drops its wakers. It takes several rounds, because one task may wait for another.
 const DISMISSAL_ROUNDS: u32 = 16;
@@ -126,10 +128,21 @@ impl Shard {
     fn left(&self, name: &'static str) {
         let now = clock::now();
         self.slow_tasks.record(name, now.since_ns(self.left_at.replace(now)));
-        if self.sends_queued_at.get().is_some_and(|at| now.since_ns(at) > QUEUED_SEND_NS_MAX) {
+        self.submit_late_sends();
+        self.left_at.set(clock::recent());
+    }
+
+    /// Called after each task, and before each write.
+    pub(super) fn submit_late_sends(&self) {
+        if self.sends_queued_at.get().is_some_and(|at| clock::recent().since_ns(at) > QUEUED_SEND_NS_MAX) {
             self.submit_sends();
-            self.left_at.set(clock::now());
+            clock::now();
         }
+    }
+
+    /// Makes the next sends system calls of their own.
+    pub(super) fn send_directly(&self) {
+        self.sends.set(0);
     }
 
     /// Counts a small send. Returns whether the caller is to put it into the ring, with the others of this turn.
@@ -229,7 +242,7 @@ impl Shard {
     /// Submissions other than sends are deferred for one tick. Usually the shard is idle by then, and the call that
     /// sleeps submits them too. Submitting writes at once was no faster with strict topics.
     fn tick(&self, ran: bool) -> bool {
-        self.sends.set(0);
+        self.send_directly();
         self.submit_sends();
         let mut ring = self.ring.borrow_mut();
         let waiting = ring.has_submissions();
@@ -338,14 +351,18 @@ impl Host for Shard {
         &self.resources
     }
 
-    fn read_cold(
+    async fn read_cold(
         self: &Rc<Self>,
         file: File,
         position: u64,
         len: usize,
         buffer: BytesMut,
-    ) -> impl Future<Output = std::io::Result<BytesMut>> {
-        super::file::read(Rc::clone(self), file, position, len, buffer)
+    ) -> std::io::Result<BytesMut> {
+        if self.ring.borrow().has_spare_workers() {
+            return super::file::read(Rc::clone(self), file, position, len, buffer).await;
+        }
+        // A disk may hang. Reads must not wait for its syncs, nor the syncs of other disks for its reads.
+        self.work(Lane::Quick, move || read_rest(&file, position, len, buffer)).await
     }
 
     /// Resolves at the shard's next tick, after completions, timers and mail were polled.

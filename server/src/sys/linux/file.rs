@@ -20,7 +20,7 @@ use super::{Host, Resources, check, clock};
 use crate::sys::OpenMode;
 
 /// Bytes that a read copies from the page cache before it yields.
-pub(crate) const READ_BYTES_MAX: usize = 256 * 1024;
+const READ_BYTES_MAX: usize = 256 * 1024;
 /// Bytes after which a large write lets other tasks run.
 const WRITE_YIELD_BYTES: usize = 16 * APPEND_BYTES_MAX;
 /// Slices of one write call.

@@ -15,7 +15,7 @@ use super::vectors::Vectors;
 pub const LISTEN_BACKLOG: i32 = 1024;
 /// Bytes handed to the kernel at once, so that one send to a fast reader does not hold the shard.
 pub(crate) const SEND_BYTES_MAX: usize = 256 * 1024;
-/// Slices of one send. A fetch response has two for each partition.
+/// Slices of one send. A fetch response may have two for each partition.
 pub(crate) const SEND_SLICES_MAX: usize = 256;
 /// A send that would wait fails, and so does one to a peer that has gone.
 pub(crate) const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
