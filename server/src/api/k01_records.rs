@@ -10,12 +10,12 @@
 
 use std::io;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::limits::{FETCH_UNRESERVED_BYTES, LISTED_ABORTED_BYTES, SEND_FILE_BYTES_MIN};
 use corelane_core::log::read_plan::{HeaderWalk, ReadLimits, Walked};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::wire::{SPLICE_BYTES_MIN, stand_in};
+use corelane_core::protocol::wire::stand_in;
 use corelane_core::record::legacy::Format;
 
 use super::k01_down_conversion::{convert, error_code};
@@ -29,13 +29,26 @@ use crate::subscription::table::Taken;
 /// First version with a limit on the whole response, besides those on partitions.
 const VERSION_WITH_BYTES_MAX: i16 = 3;
 
+/// Records that are not read before the response is encoded. They come from memory, or are sent from their file.
+pub(super) struct StoredRecords<File> {
+    pub(super) file: File,
+    pub(super) position: FilePosition,
+    pub(super) len: u32,
+    pub(super) cached: Cached,
+}
+
+impl<File> StoredRecords<File> {
+    pub(super) fn is_cached(&self) -> bool {
+        !matches!(self.cached, Cached::No)
+    }
+}
+
 /// A partition of a response.
 pub(super) struct ReadPartition<File> {
     pub(super) taken: Taken<File>,
     /// The records, or a stand-in of the same length for those in `file`.
     pub(super) records: Bytes,
-    /// Records that are sent from their file.
-    pub(super) file: Option<(File, FilePosition, u32)>,
+    pub(super) file: Option<StoredRecords<File>>,
     /// The offset of the next batch, if the batches that were read convert to no message for an old client.
     pub(super) skip_to: Option<Offset>,
 }
@@ -51,7 +64,7 @@ impl<File> ReadPartition<File> {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.list_bytes() + if self.file.is_none() { self.records.len() } else { 0 }
+        self.list_bytes() + if self.file.as_ref().is_none_or(StoredRecords::is_cached) { self.records.len() } else { 0 }
     }
 
     /// Drops the aborted transactions that begin behind the copied records.
@@ -97,39 +110,9 @@ pub(super) async fn read_found<S: ShardSys>(
         each_is_first: version < VERSION_WITH_BYTES_MAX,
     };
     let bytes_max = if format.is_some() && !options.may_copy { bytes_max.min(options.memory_bytes) } else { bytes_max };
-    let ranges = found.iter().flat_map(|partition| &partition.taken.result.range);
-    let mut copies = CacheCopies::new(ranges, if options.may_copy { needed } else { 0 });
-    read_partitions(shard, lease, &mut found, bytes_max, options, &mut copies).await;
-    reservation.add_unsent(copies.unsent_bytes);
+    read_partitions(shard, lease, &mut found, bytes_max, options).await;
     reservation.settle(found.iter().map(|partition| partition.memory_bytes()).sum());
     reservation
-}
-
-/// One buffer for all records of a response that come from a tail cache.
-struct CacheCopies {
-    buffer: BytesMut,
-    /// The part of the buffer that the response keeps alive without sending from it.
-    unsent_bytes: usize,
-}
-
-impl CacheCopies {
-    fn new<'a, File: 'a>(ranges: impl Iterator<Item = &'a Range<File>>, bytes_max: usize) -> Self {
-        let cached = ranges.filter(|range| !matches!(range.cached, Cached::No));
-        let bytes = cached.map(|range| range.whole_bytes as usize).sum::<usize>().min(bytes_max);
-        Self { buffer: BytesMut::with_capacity(bytes), unsent_bytes: bytes }
-    }
-
-    /// Returns the whole batches of a range, if memory has them.
-    fn take<S: ShardSys>(&mut self, shard: &Shard<S>, range: &Range<S::File>) -> Option<Bytes> {
-        let len = usize::try_from(range.whole_bytes).ok().filter(|len| *len <= self.buffer.capacity())?;
-        if !shard.tail_cache.copy(&range.cached, range.position, len, &mut self.buffer) {
-            return None;
-        }
-        if len >= SPLICE_BYTES_MIN {
-            self.unsent_bytes -= len;
-        }
-        Some(self.buffer.split().freeze())
-    }
 }
 
 /// Decides how the records of one response reach the socket.
@@ -147,10 +130,10 @@ struct ReadOptions {
     each_is_first: bool,
 }
 
-/// The stand-in for the whole batches of a range, if they are sent from their file, and their size.
-fn from_file<File>(range: &Range<File>, limit: usize, is_first: bool, options: ReadOptions) -> Option<(Bytes, u32)> {
+/// The stand-in for the whole batches of a range, if they need not be read now, and their size.
+fn from_file<File>(range: &Range<File>, limit: usize, is_first: bool, bytes_min: u64) -> Option<(Bytes, u32)> {
     let fits = is_first || range.whole_bytes <= limit as u64;
-    let is_large = range.whole_bytes >= options.file_bytes_min;
+    let is_large = range.whole_bytes >= bytes_min;
     let bytes = u32::try_from(range.whole_bytes).ok().filter(|_| fits && is_large)?;
     Some((stand_in(bytes as usize)?, bytes))
 }
@@ -163,7 +146,6 @@ async fn read_partitions<S: ShardSys>(
     found: &mut [&mut ReadPartition<S::File>],
     bytes_max: usize,
     options: ReadOptions,
-    copies: &mut CacheCopies,
 ) {
     let (mut left, mut left_for_lists) = (bytes_max, options.memory_bytes);
     let mut none_yet = true;
@@ -181,15 +163,19 @@ async fn read_partitions<S: ShardSys>(
         }
         let Some(range) = range else { continue };
         let mut is_cut = false;
-        if let Some((stand_in, bytes)) = from_file(&range, limit, is_first, options) {
-            (partition.records, partition.file) = (stand_in, Some((range.file, range.position, bytes)));
+        let is_whole = range.whole_bytes <= range.first_bytes.max(limit as u64);
+        let is_cached = is_whole
+            && options.may_copy
+            && options.format.is_none()
+            && shard.tail_cache.has(&range.cached, range.position, range.whole_bytes as usize);
+        let file_bytes_min = if is_cached { 0 } else { options.file_bytes_min };
+        if let Some((stand_in, len)) = from_file(&range, limit, is_first, file_bytes_min) {
+            let cached = if is_cached { range.cached } else { Cached::No };
+            partition.records = stand_in;
+            partition.file = Some(StoredRecords { file: range.file, position: range.position, len, cached });
         } else if options.may_copy || is_first {
-            is_cut = range.whole_bytes > range.first_bytes.max(limit as u64);
-            let copied = match if is_cut { None } else { copies.take(shard, &range) } {
-                Some(bytes) => Ok(bytes),
-                None => copy(shard, &range, limit).await,
-            };
-            match (copied, options.format) {
+            is_cut = !is_whole;
+            match (copy(shard, &range, limit).await, options.format) {
                 (Ok(bytes), None) => partition.records = bytes,
                 (Ok(bytes), Some(format)) => convert_into(shard, partition, bytes, format, limit).await,
                 (Err(error), _) => {

@@ -1,6 +1,7 @@
 //! Encodes the response to a Fetch.
 
-use corelane_core::base::{FilePosition, LeaderEpoch, NodeId};
+use bytes::{Bytes, BytesMut};
+use corelane_core::base::{LeaderEpoch, NodeId};
 use corelane_core::fetch_session::Outcome;
 use corelane_core::log::aborted::AbortedTransaction as Aborted;
 use corelane_core::protocol::messages::FetchResponse;
@@ -11,7 +12,7 @@ use corelane_core::protocol::wire::{SPLICE_BYTES_MIN, WrittenPiece};
 use corelane_core::protocol::{ErrorCode, KafkaString, Message};
 
 use super::HandlerResult;
-use super::k01_records::ReadPartition;
+use super::k01_records::{ReadPartition, StoredRecords};
 use super::metadata_fields::{Broker, leading_brokers, wants_leader};
 use crate::request::memory_budget::ResponseMemory;
 use crate::request::response::{Piece, Response};
@@ -23,6 +24,8 @@ use crate::subscription::table::{Taken, is_same_topic};
 const VERSION_WITH_STORAGE_ERROR: i16 = 6;
 /// First version whose response names the leader with some errors (KIP-951). Before 12 it has no field for that.
 const VERSION_WITH_LEADER_HINTS: i16 = 16;
+/// A longer slice of a response is not copied to join its neighbours.
+const JOINED_SLICE_BYTES_MAX: usize = 4 * 1024;
 
 /// The facts of a partition that its session keeps.
 pub(super) fn outcome<File>(partition: &ReadPartition<File>) -> Outcome {
@@ -43,7 +46,8 @@ pub(super) fn respond<S: ShardSys>(
     mut partitions: Vec<ReadPartition<S::File>>,
     reservation: ResponseMemory,
 ) -> HandlerResult<S> {
-    let (mut responses, mut files, mut leaders) = (Vec::new(), Vec::new(), Vec::new());
+    let stored = partitions.iter().filter(|partition| partition.file.is_some()).count();
+    let (mut responses, mut files, mut leaders) = (Vec::new(), Vec::with_capacity(stored), Vec::new());
     for of_topic in partitions.chunk_by_mut(|a, b| is_same_topic(&a.taken.key, &b.taken.key)) {
         let (name, key) = &of_topic[0].taken.key;
         let (topic, topic_id) = (name.as_deref().map_or(KafkaString::EMPTY, KafkaString::copied), key.topic);
@@ -67,31 +71,58 @@ pub(super) fn respond<S: ShardSys>(
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
     let response = FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
-    respond_with_files(request, &response, files, reservation)
+    respond_with_files(shard, request, &response, files, reservation)
 }
 
-/// Encodes a response, and charges its size in memory. `files` has the piece of a file for each of its stand-ins, in
-/// their order.
-pub(super) fn respond_with_files<File>(
+/// Encodes a response, and charges its size in memory. `stored` has the records for each of its stand-ins, in their
+/// order.
+///
+/// Cached records and the fields around them are joined, because the kernel sends one long slice at a lower cost than
+/// many short ones. So no response keeps a part of a cache.
+pub(super) fn respond_with_files<S: ShardSys>(
+    shard: &Shard<S>,
     request: &Request,
     response: &impl Message,
-    files: Vec<(File, FilePosition, u32)>,
+    stored: Vec<StoredRecords<S::File>>,
     mut reservation: ResponseMemory,
-) -> Result<Response<File>, ServeError> {
+) -> HandlerResult<S> {
     let writer = request.encode(request.version, response)?;
-    let encoded_bytes = writer.len() - files.iter().map(|(_, _, len)| *len as usize).sum::<usize>();
+    let cached_bytes: usize = stored.iter().filter(|it| it.is_cached()).map(|it| it.len as usize).sum();
+    let memory_bytes = writer.len() + cached_bytes - stored.iter().map(|it| it.len as usize).sum::<usize>();
     let frame = writer.into_frame_pieces().map_err(ServeError::Encode)?;
-    reservation.settle(encoded_bytes + frame.len() * size_of::<Piece<File>>());
-    let mut files = files.into_iter();
-    let pieces = frame.into_iter().map(|piece| match piece {
-        WrittenPiece::Bytes(bytes) => Piece::Bytes(bytes),
-        WrittenPiece::StandIn { length } => {
-            let (file, position, len) = files.next().expect("each stand-in stands for a piece of a file");
-            assert_eq!(length, len as usize, "and for all of it");
-            Piece::File { file, position, len }
-        }
+    let joins = |bytes: &Bytes| cached_bytes > 0 && bytes.len() <= JOINED_SLICE_BYTES_MAX;
+    let joined_bytes = frame.iter().map(|piece| match piece {
+        WrittenPiece::Bytes(bytes) if joins(bytes) => bytes.len(),
+        _ => 0,
     });
-    Ok(Response::Frame(pieces.collect(), Some(reservation)))
+    let mut joined = BytesMut::with_capacity(cached_bytes + joined_bytes.sum::<usize>());
+    let (mut stored, mut pieces) =
+        (stored.into_iter(), Vec::with_capacity(if cached_bytes > 0 { 1 } else { frame.len() }));
+    for piece in frame {
+        let piece = match piece {
+            WrittenPiece::Bytes(bytes) if joins(&bytes) => {
+                joined.extend_from_slice(&bytes);
+                continue;
+            }
+            WrittenPiece::Bytes(bytes) => Piece::Bytes(bytes),
+            WrittenPiece::StandIn { length } => {
+                let StoredRecords { file, position, len, cached } =
+                    stored.next().expect("each stand-in has its records");
+                assert_eq!(length, len as usize, "and stands for all of them");
+                // The cache may have lost them while other records were read.
+                if shard.tail_cache.copy(&cached, position, length, &mut joined) {
+                    shard.counters.copied_bytes.update(|bytes| bytes + u64::from(len));
+                    continue;
+                }
+                Piece::File { file, position, len }
+            }
+        };
+        pieces.extend((!joined.is_empty()).then(|| Piece::Bytes(joined.split().freeze())));
+        pieces.push(piece);
+    }
+    pieces.extend((!joined.is_empty()).then(|| Piece::Bytes(joined.freeze())));
+    reservation.settle(memory_bytes + pieces.capacity() * size_of::<Piece<S::File>>());
+    Ok(Response::Frame(pieces, Some(reservation)))
 }
 
 /// The current leader of a partition, if its error may come from stale metadata in the client.

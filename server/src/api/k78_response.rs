@@ -15,6 +15,7 @@ use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::share::partition::AcquiredRange;
 
 use super::HandlerResult;
+use super::k01_records::StoredRecords;
 use super::k01_response::respond_with_files;
 use super::metadata_fields::{Broker, leading_brokers};
 use super::share_requests::{NO_LEADER, error_fields, leader_hint};
@@ -25,6 +26,7 @@ use crate::shard::share_calls::Acquired;
 use crate::shard::{Shard, ShardSys};
 use crate::share::error_of;
 use crate::storage::PartitionKey;
+use crate::storage::read::tail_cache::Cached;
 
 /// A partition of a response.
 pub(super) struct Row<File> {
@@ -111,8 +113,13 @@ pub(super) fn respond<S: ShardSys>(
     let (mut responses, mut files, mut leaders) = (Vec::<ShareFetchableTopicResponse>::new(), Vec::new(), Vec::new());
     for (key, row) in rows.0 {
         if let Some(acquired) = row.acquired.as_ref().filter(|_| row.is_from_file) {
-            let bytes = u32::try_from(acquired.bytes).expect("a stand-in is smaller");
-            files.push((acquired.file.clone(), acquired.position, bytes));
+            let len = u32::try_from(acquired.bytes).expect("a stand-in is smaller");
+            files.push(StoredRecords {
+                file: acquired.file.clone(),
+                position: acquired.position,
+                len,
+                cached: Cached::No,
+            });
         }
         let mut errors = row.error.iter().chain(&row.acknowledge_error);
         let leader = errors.find_map(|error| leader_hint(shard, request, key, error.code));
@@ -128,7 +135,13 @@ pub(super) fn respond<S: ShardSys>(
         .map(|Broker { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack })
         .collect();
     let response = ShareFetchResponse { acquisition_lock_timeout_ms, responses, node_endpoints, ..Default::default() };
-    respond_with_files(request, &response, files, memory.unwrap_or_else(|| shard.response_budget.reserve_up_to(0)))
+    respond_with_files(
+        shard,
+        request,
+        &response,
+        files,
+        memory.unwrap_or_else(|| shard.response_budget.reserve_up_to(0)),
+    )
 }
 
 fn partition_data<File>(key: PartitionKey, row: Row<File>, (leader_id, leader_epoch): (i32, i32)) -> PartitionData {

@@ -262,6 +262,9 @@ impl<S: ShardSys> MetadataStore<S> {
 
     /// Does the log's periodic work, and starts a snapshot of `contents` if one is due.
     pub(super) fn tend(&self, contents: Option<Contents>) {
+        if cfg!(debug_assertions) {
+            self.partition.assert_changes_are_known();
+        }
         self.partition.run_housekeeping();
         if let Some(contents) = contents.filter(|_| self.takes_copies.get()) {
             self.snapshots.tend(&self.partition, contents);

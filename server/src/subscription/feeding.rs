@@ -17,6 +17,7 @@ use crate::request::peer::SubscriptionId;
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe};
+use crate::storage::read::tail_cache::Cached;
 use crate::storage::read::watches::{Interest, Watch, Watcher};
 use crate::storage::read::{self, LogOrError, ReadItem, ReadResult};
 use crate::storage::{PartitionKey, State};
@@ -160,10 +161,12 @@ impl<S: ShardSys> Fetches<S> {
         let mut sending = Box::pin(async move {
             while feed.has_news() {
                 let mut notice = this.collect(&feed).await;
+                let found = notice.findings.iter_mut().flat_map(|finding| &mut finding.found);
+                let ranges = found.flat_map(|found| &mut found.result.range);
                 if feed.board.reader.takes_records {
-                    let found = notice.findings.iter_mut().flat_map(|finding| &mut finding.found);
-                    let ranges = found.flat_map(|found| &mut found.result.range);
                     this.shard.tail_cache.lend(ranges.map(|it| (&mut it.cached, it.position, it.whole_bytes)));
+                } else {
+                    ranges.for_each(|range| range.cached = Cached::No);
                 }
                 this.shard.outbox.post(feed.key.0, Mail::Notice(notice));
                 this.shard.outbox.flushed(feed.key.0).await;

@@ -42,7 +42,6 @@ struct State {
 pub(crate) struct ResponseMemory {
     state: Rc<State>,
     bytes: usize,
-    unsent_bytes: usize,
     pooled: Option<Box<Account>>,
 }
 
@@ -79,7 +78,7 @@ impl ResponseBudget {
     /// Charges a complete response to the pool, if that has room.
     pub(super) fn hold(&self, bytes: usize, parts_bytes: usize) -> Option<ResponseMemory> {
         let pooled = Some(Box::new(Account::of_frame(self.pool(), bytes, parts_bytes)?));
-        Some(ResponseMemory { state: Rc::clone(&self.0), bytes: 0, unsent_bytes: 0, pooled })
+        Some(ResponseMemory { state: Rc::clone(&self.0), bytes: 0, pooled })
     }
 
     /// Reserves `bytes`, or as many of them as are left, without waiting.
@@ -87,7 +86,7 @@ impl ResponseBudget {
         let left = self.0.bytes_max.saturating_sub(self.0.bytes_held.get());
         let bytes = bytes.min(left);
         self.0.bytes_held.set(self.0.bytes_held.get() + bytes);
-        ResponseMemory { state: Rc::clone(&self.0), bytes, unsent_bytes: 0, pooled: None }
+        ResponseMemory { state: Rc::clone(&self.0), bytes, pooled: None }
     }
 }
 
@@ -102,14 +101,8 @@ impl ResponseMemory {
         self.bytes
     }
 
-    /// Notes memory that the response keeps besides its own bytes. It counts from the next [`settle`](Self::settle).
-    pub(crate) fn add_unsent(&mut self, bytes: usize) {
-        self.unsent_bytes += bytes;
-    }
-
     /// Changes the reservation to the size that the response really has.
     pub(crate) fn settle(&mut self, bytes: usize) {
-        let bytes = bytes + self.unsent_bytes;
         self.state.bytes_held.set(self.state.bytes_held.get() - self.bytes + bytes);
         self.bytes = bytes;
     }

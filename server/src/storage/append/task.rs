@@ -39,9 +39,8 @@ pub(super) struct WriteGroup {
 }
 
 impl WriteGroup {
-    /// Empties the group after its write, and keeps its memory.
+    /// Resets the group after its write has emptied the lists, and keeps its memory.
     fn clear(&mut self) {
-        self.batches.clear();
         *self = Self { batches: take(&mut self.batches), appends: take(&mut self.appends), ..Self::default() };
     }
 
@@ -178,13 +177,16 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn write(self: &Rc<Self>, group: &mut WriteGroup) {
-        let WriteGroup { position, ref batches, bytes, ref mut appends, client_records, client_bytes } = *group;
+        let WriteGroup { position, ref mut batches, bytes, ref mut appends, client_records, client_bytes } = *group;
         let position = position.expect("a group with bytes has a place");
         let begun = self.sys.recent();
         appends.iter().for_each(|append| self.stages.add(Stage::Queue, append.since(), begun));
         self.pending.add(appends);
         self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
-        let is_durable = match self.write_at_end(position, batches).await {
+        let outcome = self.write_at_end(position, batches).await;
+        // The batches keep their requests' frames, whose memory is no longer counted once they are answered.
+        batches.clear();
+        let is_durable = match outcome {
             Ok(is_durable) => is_durable,
             Err(DirectWriteError::Before(error)) => return self.write_failed("write", &error).await,
             Err(DirectWriteError::Within(error)) => return self.fence("write", &error),

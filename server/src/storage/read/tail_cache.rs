@@ -84,6 +84,7 @@ impl TailCache {
     }
 
     fn with_capacity(shard: ShardId, capacity: usize) -> Self {
+        assert!(capacity.is_power_of_two(), "positions wrap by a mask");
         let ring =
             Ring { capacity, bytes: Vec::new(), end: 0, writes: VecDeque::new(), first_number: 0, parts: Vec::new() };
         Self { shard, ring: RefCell::new(ring), lent_bytes: Arc::default() }
@@ -115,10 +116,26 @@ impl TailCache {
     pub(crate) fn copy(&self, cached: &Cached, position: FilePosition, len: usize, to: &mut BytesMut) -> bool {
         match cached {
             Cached::InRing(shard, newest) if *shard == self.shard => {
-                self.ring.borrow_mut().copy(*newest, position.0..position.0 + len as u64, to).is_some()
+                let ring = &mut *self.ring.borrow_mut();
+                let is_found = ring.find(*newest, position, len).is_some();
+                if is_found {
+                    ring.parts.drain(..).rev().for_each(|part| to.extend_from_slice(&ring.bytes[part]));
+                }
+                is_found
             }
             Cached::Lent(bytes) => bytes.get(..len).map(|bytes| to.extend_from_slice(bytes)).is_some(),
             Cached::InRing(..) | Cached::No => false,
+        }
+    }
+
+    /// Whether [`copy`](Self::copy) would succeed now.
+    pub(crate) fn has(&self, cached: &Cached, position: FilePosition, len: usize) -> bool {
+        match cached {
+            Cached::InRing(shard, newest) => {
+                *shard == self.shard && self.ring.borrow_mut().find(*newest, position, len).is_some()
+            }
+            Cached::Lent(bytes) => len <= bytes.len(),
+            Cached::No => false,
         }
     }
 
@@ -152,7 +169,7 @@ impl TailCache {
 
 impl Ring {
     fn index(&self, ring_position: u64) -> usize {
-        (ring_position % self.capacity as u64) as usize
+        ring_position as usize & (self.capacity - 1)
     }
 
     /// Returns the position of `len` contiguous bytes, and forgets the writes that were there.
@@ -169,13 +186,15 @@ impl Ring {
         }
         let needed = self.index(start) + len;
         if self.bytes.len() < needed {
-            self.bytes.reserve_exact(needed.next_power_of_two().min(self.capacity) - self.bytes.len());
+            self.bytes.reserve_exact(needed.next_power_of_two() - self.bytes.len());
             self.bytes.resize(needed, 0);
         }
         start
     }
 
-    fn copy(&mut self, newest: WriteNumber, mut missing: Range<u64>, to: &mut BytesMut) -> Option<()> {
+    /// Lists the places of a read's bytes in `parts`, the last first.
+    fn find(&mut self, newest: WriteNumber, position: FilePosition, len: usize) -> Option<()> {
+        let mut missing = position.0..position.0 + len as u64;
         self.parts.clear();
         let mut number = newest.0;
         for _ in 0..TAIL_READ_WRITES_MAX {
@@ -189,7 +208,6 @@ impl Ring {
                 missing.end = start;
             }
             if missing.is_empty() {
-                self.parts.drain(..).rev().for_each(|part| to.extend_from_slice(&self.bytes[part]));
                 return Some(());
             }
             if write.previous == 0 {
@@ -209,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_read_gets_the_bytes_of_its_file_or_nothing() {
-        const CAPACITY: usize = 1_000;
+        const CAPACITY: usize = 1_024;
         let mut state = 1u64;
         let mut below = |end: usize| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
