@@ -22,7 +22,7 @@ fn bytes(len: usize) -> Bytes {
 }
 
 /// Evicts a file's pages from the page cache.
-async fn make_cold(sys: &RealSys<()>, file: &File) {
+pub(in crate::sys) async fn make_cold(sys: &RealSys<()>, file: &File) {
     sys.sync_data(file).await.unwrap();
     // SAFETY: a plain call on an open descriptor.
     assert_eq!(unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) }, 0);
@@ -247,4 +247,30 @@ fn hold_lock(path: &str) {
     writeln!(out, "lock: {answer}").unwrap();
     out.flush().unwrap();
     let _ = std::io::stdin().read_line(&mut String::new());
+}
+
+#[test]
+fn only_a_small_write_to_a_calm_device_is_done_at_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().canonicalize().unwrap().join("log");
+    on_shard(move |sys| async move {
+        let file = sys.open(path.clone(), OpenMode::CreateNew).await.unwrap();
+        let (all, guard) = (bytes(100_000), &sys.shard.resources.stall_guard);
+        let write = |file: &File, start: usize, end: usize| {
+            // On a busy machine, the previous write may have looked like a stall.
+            while guard.is_stalled() {
+                guard.record(Duration::ZERO);
+            }
+            sys.try_write_at(file, FilePosition(start as u64), all[start..end].chunks(61))
+        };
+        assert!(write(&file, 10, 5_000).unwrap());
+        assert!(write(&file, 0, 10).unwrap());
+        assert!(!write(&file, 5_000, all.len()).unwrap());
+        assert!(write(&sys.open(path.clone(), OpenMode::Read).await.unwrap(), 0, 10).is_err());
+
+        guard.slowness.set(Duration::from_secs(1));
+        assert!(write(&file, 5_000, 6_000).unwrap());
+        assert!(!sys.try_write_at(&file, FilePosition(6_000), all[..10].chunks(10)).unwrap());
+        assert_eq!(std::fs::read(path).unwrap(), all[..6_000]);
+    });
 }

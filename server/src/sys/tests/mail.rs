@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, mpsc};
 use corelane_core::base::ShardId;
 use corelane_core::limits::MAILBOX_MESSAGES_MAX;
 
-use super::{RealSys, cores, run_shards};
+use super::{PATIENCE_MS, RealSys, cores, run_shards};
 use crate::sys::Sys;
+use crate::sys::linux::mailbox::{Doorbell, Mailbox, mailboxes};
 use crate::sys::linux::{ShardOptions, allowed_cores};
 
 fn post(sys: &RealSys<u64>, to: u16, number: u64) {
@@ -166,6 +167,53 @@ fn the_control_thread_and_a_shard_do_not_hold_each_other_back() {
         assert_eq!(sys.full_ring(), None);
         while sys.post(sys.shard(), ()).is_ok() {}
         assert_eq!(sys.full_ring(), Some(sys.shard()));
+    })
+    .unwrap();
+}
+
+#[test]
+fn deferred_mail_rings_each_receiver_once_and_only_when_asked() {
+    let doorbells: Arc<[Doorbell]> = (0..4).map(|_| Doorbell::new().unwrap()).collect();
+    let all: Vec<Mailbox<u64>> = mailboxes(&doorbells, 4).into_iter().map(Mailbox::new).collect();
+    let rings_of = |action: &dyn Fn()| -> Vec<u64> {
+        for doorbell in &*doorbells {
+            doorbell.bell.arm();
+        }
+        action();
+        let rings = |doorbell: &Doorbell| {
+            let mut count = [0; 8];
+            rustix::io::read(&doorbell.eventfd, &mut count).map_or(0, |_| u64::from_ne_bytes(count))
+        };
+        doorbells.iter().map(rings).collect()
+    };
+    let post = |to| all[0].post(ShardId(to), 7).unwrap();
+    all[0].defer_wake_ups(true);
+    assert_eq!(rings_of(&|| [1, 2, 1].into_iter().for_each(post)), [0; 4]);
+    all[0].defer_wake_ups(false);
+    assert_eq!(rings_of(&|| post(3)), [0, 0, 0, 1]);
+    assert_eq!(rings_of(&|| all[0].wake_receivers()), [0, 1, 1, 0]);
+    assert_eq!(rings_of(&|| all[0].wake_receivers()), [0; 4]);
+}
+
+#[test]
+fn deferred_mail_wakes_a_sleeping_shard_and_keeps_its_order() {
+    run_shards(&cores(2), ShardOptions::default(), |sys| async move {
+        let (here, end) = (sys.shard().0, sys.now().plus_ms(PATIENCE_MS));
+        // A shard also wakes by itself, but too rarely for so many rounds.
+        for round in 0..600 {
+            if round % 2 == here {
+                sys.sleep_until(sys.now().plus_ms(1)).await;
+                sys.defer_wake_ups(true);
+                (0..3).for_each(|number| post(&sys, 1 - here, number));
+                sys.defer_wake_ups(false);
+                sys.wake_receivers();
+            } else {
+                for number in 0..3 {
+                    assert_eq!(sys.mail().await.1, number);
+                }
+            }
+            assert!(sys.now() < end, "wake-ups are lost: only {round} rounds");
+        }
     })
     .unwrap();
 }

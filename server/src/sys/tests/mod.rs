@@ -5,9 +5,10 @@
 //! name `RealSys`. Clients are plain blocking threads, so that no code is tested against itself.
 
 mod connect;
-mod files;
+pub(super) mod files;
 mod mail;
-mod network;
+pub(super) mod network;
+mod small_sends;
 mod time;
 
 use std::future::Future;

@@ -29,7 +29,7 @@ type RealSys = super::RealSys<Letter>;
 type Connection = <RealSys as Sys>::Connection;
 
 /// Pseudo-random bytes, which reveal a shifted, lost or repeated byte.
-fn pattern(len: usize, seed: u64) -> Vec<u8> {
+pub(in crate::sys) fn pattern(len: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(2).wrapping_add(1);
     (0..len)
         .map(|_| {
