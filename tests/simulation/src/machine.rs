@@ -61,6 +61,7 @@ impl Simulation {
             processes: RefCell::default(),
             boots: Cell::new(0),
             mail_count: Cell::new(0),
+            cache_audits: Cell::new(0),
             stalls_mail: Cell::new(false),
             has_long_stalls: Cell::new(true),
             slow_sync_ms_max: Cell::new(0),
@@ -112,6 +113,7 @@ pub(crate) struct MachineInner {
     boots: Cell<u64>,
     /// Messages that its shards have posted.
     pub(crate) mail_count: Cell<usize>,
+    pub(crate) cache_audits: Cell<usize>,
     pub(crate) stalls_mail: Cell<bool>,
     pub(crate) has_long_stalls: Cell<bool>,
     pub(crate) slow_sync_ms_max: Cell<u64>,
@@ -199,6 +201,12 @@ impl Machine {
     #[must_use]
     pub fn mail_count(&self) -> usize {
         self.0.mail_count.get()
+    }
+
+    /// How often a planned read found its bytes in a tail cache, and they were compared with the file.
+    #[must_use]
+    pub fn cache_audits(&self) -> usize {
+        self.0.cache_audits.get()
     }
 
     /// Makes some messages between its shards take longer than a round trip to a client.

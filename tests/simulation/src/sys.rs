@@ -450,7 +450,8 @@ impl Sys for SimulatedSys {
     fn audit_cache(&self, file: &SimulatedFile, position: FilePosition, cached: impl FnOnce() -> Option<Bytes>) {
         if let Some(cached) = cached().filter(|_| self.process.0.alive.get()) {
             let stored = self.machine().disk.borrow().read(file.inode, position_of(position), cached.len());
-            assert_eq!(cached, stored, "the tail cache differs from its file at {position}");
+            assert!(cached == stored, "the tail cache differs from its file at {position}");
+            self.machine().cache_audits.update(|audits| audits + 1);
         }
     }
 

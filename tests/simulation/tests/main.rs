@@ -29,5 +29,6 @@ mod released_directory;
 mod scenarios;
 mod seeds;
 mod subscriptions;
+mod tail_cache;
 mod toy_broker;
 mod transactions;

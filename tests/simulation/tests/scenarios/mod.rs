@@ -24,7 +24,7 @@ fn withstands(settings: &[(&'static str, &'static str)], script: impl AsyncFnOnc
 }
 
 /// The same for a script in which a lost or paused broker must keep its session.
-fn withstands_with_sessions(
+pub(crate) fn withstands_with_sessions(
     settings: &[(&'static str, &'static str)],
     script: impl AsyncFnOnce(Script) + Copy + 'static,
 ) {
