@@ -1,5 +1,5 @@
-// Preloaded into a process: counts its use of glibc's allocator, and of memcmp and memcpy, in the file that
-// COUNTER_FILE names. It ends a process that takes more than LIVE_BYTES_MAX.
+// Preloaded into a process: counts its use of glibc's allocator, of memcmp and memcpy, and of clocks, in the file
+// that COUNTER_FILE names. It ends a process that takes more than LIVE_BYTES_MAX.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <time.h>
 #include <unistd.h>
 
 #define LIVE_BYTES_MAX (2L << 30)
@@ -20,7 +21,7 @@ void *__libc_memalign(size_t, size_t), __libc_free(void *);
 
 // counter.py has the same layout.
 static struct {
-    atomic_long allocations, allocated_bytes, steps, live_bytes, peak_bytes;
+    atomic_long allocations, allocated_bytes, steps, live_bytes, peak_bytes, clock_readings;
 } early, *counts = &early;
 
 __attribute__((constructor)) static void map_counts(void) {
@@ -61,6 +62,13 @@ void *realloc(void *block, size_t bytes) {
 void free(void *block) {
     counts->live_bytes -= malloc_usable_size(block);
     __libc_free(block);
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    static __typeof__(clock_gettime) *_Atomic original;
+    if (!original) original = dlsym(RTLD_NEXT, "clock_gettime");
+    counts->clock_readings++;
+    return original(clock, time);
 }
 
 static void step(size_t bytes) {

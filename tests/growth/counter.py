@@ -26,7 +26,8 @@ class Cost(NamedTuple):
 
 class Counts(ctypes.Structure):
     _fields_ = tuple(
-        (name, ctypes.c_long) for name in ("allocations", "allocated_bytes", "steps", "live_bytes", "peak_bytes")
+        (name, ctypes.c_long)
+        for name in ("allocations", "allocated_bytes", "steps", "live_bytes", "peak_bytes", "clock_readings")
     )
 
 
