@@ -95,7 +95,8 @@ pub(super) fn respond_with_files<S: ShardSys>(
         WrittenPiece::Bytes(bytes) if joins(bytes) => bytes.len(),
         _ => 0,
     });
-    let mut joined = BytesMut::with_capacity(cached_bytes + joined_bytes.sum::<usize>());
+    let joined_bytes: usize = joined_bytes.sum();
+    let mut joined = BytesMut::with_capacity(cached_bytes + joined_bytes);
     let (mut stored, mut pieces) =
         (stored.into_iter(), Vec::with_capacity(if cached_bytes > 0 { 1 } else { frame.len() }));
     for piece in frame {
@@ -121,7 +122,9 @@ pub(super) fn respond_with_files<S: ShardSys>(
         pieces.push(piece);
     }
     pieces.extend((!joined.is_empty()).then(|| Piece::Bytes(joined.freeze())));
-    reservation.settle(memory_bytes + pieces.capacity() * size_of::<Piece<S::File>>());
+    // A slice that was not joined may keep the encoder's buffer, with the originals of the others.
+    let kept_bytes = if pieces.len() > 1 { joined_bytes } else { 0 };
+    reservation.settle(memory_bytes + kept_bytes + pieces.capacity() * size_of::<Piece<S::File>>());
     Ok(Response::Frame(pieces, Some(reservation)))
 }
 

@@ -46,6 +46,8 @@ fn a_long_name_is_not_compared_with_each_setting() {
 
 #[test]
 fn an_lz4_frame_reserves_at_most_two_of_its_largest_blocks() {
+    // The thread's first call allocates the buffer that it keeps.
+    decompress(Codec::Lz4, &[0; 8], 100).unwrap_err();
     // The legacy frame format has blocks of 8 MiB.
     let mark = Mark::here();
     assert!(decompress(Codec::Lz4, &from_hex("02214c185474f7ff"), 100).is_err());
