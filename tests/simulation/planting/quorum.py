@@ -178,4 +178,9 @@ MISTAKES = {
         [Edit(LEADER, "is_some_and(|leader| *end >", "is_some_and(|leader| PLANTED || *end >")],
         [SEEDS],
     ),
+    "11": Mistake(
+        "the election timeout does not grow after a failed candidacy",
+        [Edit(REPLICA, "(_) => self.candidacies.min(", "(_) if !PLANTED => self.candidacies.min(")],
+        [simulated("voters_with_slow_syncs_replace_their_leader")],
+    ),
 }

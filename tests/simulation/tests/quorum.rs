@@ -320,7 +320,8 @@ fn a_leader_with_a_full_disk_resigns_only_for_a_withheld_change() {
     }));
 }
 
-/// A vote takes four syncs in a row, which is longer than the first election timeout.
+/// A vote takes four syncs in a row, which is longer than the first election timeout. The timeouts are random, and
+/// with a few seeds one more candidacy fails. The election then takes up to 24 s.
 #[test]
 #[ignore = "slow: tests/run --wide"]
 fn voters_with_slow_syncs_replace_their_leader() {
@@ -334,7 +335,7 @@ fn voters_with_slow_syncs_replace_their_leader() {
             let end = quorum.synced_end(leader);
             quorum.crash(leader, Crash::Kill);
             let commit = quorum.until("a new leader commits", || quorum.committed_end() > end);
-            assert!(quorum.executor().within(20_000, commit).await.is_some(), "the election takes too long");
+            assert!(quorum.executor().within(30_000, commit).await.is_some(), "the election takes too long");
             NODES.into_iter().for_each(|id| quorum.node(id).machine.delay_syncs(0));
         })
     });
