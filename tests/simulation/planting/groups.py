@@ -33,7 +33,7 @@ MISTAKES = {
         "a new leader skips the records that were in flight",
         before(
             STORING, "window.extend(offsets.start, Delivery::NEW);",
-            "let skipped = Delivery { state: State::Unlocked(Outcome::Archived), ..Delivery::NEW };"
+            "let skipped = Delivery::stored(Outcome::Archived, 0, 0);"
             "if PLANTED { window.extend(offsets.start, skipped); }",
         ),
         [SHARE, SHARE_CLUSTER],
