@@ -21,7 +21,7 @@
 //! Order: one task appends, and waits for each write. Another task writes zeros, behind the blocks that the appends
 //! use. Anything else that truncates the file or writes to it waits for that task first.
 //!
-//! Readers go through the page cache, which has nothing of these writes: they read from the device.
+//! The page cache has nothing of these writes. Readers find them in the tail cache, or on the device.
 
 use std::cell::{Cell, RefCell};
 use std::io;
