@@ -137,6 +137,7 @@ class Cluster:
         self.address = self.nodes[0].address
         self.tls_address = self.nodes[0].tls_address
         self.authority: Path | None = None
+        self.is_warmed = False
 
     def __enter__(self) -> Self:
         try:
@@ -181,6 +182,7 @@ class Cluster:
         self._move_compilers(CORES)
         yield
         self._move_compilers([BROKER_CORE])
+        self.is_warmed = True
 
     def _move_compilers(self, cores: list[int]) -> None:
         for pid in self.pids:

@@ -116,10 +116,11 @@ def summary(table: Sequence[int], records: int, skipped: int, rate: float) -> Js
 
 
 class Driver:
-    """One process serves all rounds of a row, so that Java stays warm."""
+    """One process serves all rounds of its rows, so that Java stays warm."""
 
     def __init__(self, client: str):
         self.is_java = client == "java"
+        self.is_warmed = not self.is_java
         if self.is_java:
             command = [
                 "java", "-Xms2G", "-Xmx2G", "-XX:+UseSerialGC", "-XX:+AlwaysPreTouch", STEADY_COMPILERS,

@@ -12,13 +12,17 @@ from pathlib import Path
 from harness.paths import REPOSITORY, WORK
 
 HERE = Path(__file__).resolve().parent
+# The environment has this variable while the data is on a slowed device.
+SYNC_MS = "CORELANE_BENCH_SYNC_MS"
+SLOWED = "syncs slowed to"
 
 
 def machine() -> str:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory_gb = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 1e9
     processor = model[1] if model else platform.machine()
-    return f"{os.cpu_count()} \N{MULTIPLICATION SIGN} {processor}, {memory_gb:.0f} GB, Linux {platform.release()}"
+    system = f"Linux {platform.release()}" + (f", {SLOWED} {os.environ[SYNC_MS]} ms" if SYNC_MS in os.environ else "")
+    return f"{os.cpu_count()} \N{MULTIPLICATION SIGN} {processor}, {memory_gb:.0f} GB, {system}"
 
 
 def commit() -> str:

@@ -7,7 +7,10 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
+
+import slow_device
 
 from harness.paths import REPOSITORY
 
@@ -48,11 +51,14 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--binary", type=program, help="Corelane's program (default: that of --load-binary)")
     parser.add_argument("--load-binary", type=program,
                         help="the program for `corelane perf` (default: that of --binary); with neither, one is built")
+    parser.add_argument("--sync-ms", type=int, help="put the data on a device whose syncs take this long; needs root")
     options, rest = parser.parse_known_args(argv)
     if rest in (["-h"], ["--help"]):
         parser.print_help()
         return 0
     command = rest.pop(0) if rest and rest[0] in COMMANDS else "workloads"
+    if options.sync_ms is not None and (options.sync_ms < 1 or command not in ("workloads", "cost")):
+        parser.error("--sync-ms takes a positive number, and is for workloads and cost")
     binary = options.binary or options.load_binary
     if not binary:
         binary = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / "corelane"
@@ -66,7 +72,8 @@ def main(argv: list[str]) -> int:
     sys.argv[0] = f"run {command}"
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        return importlib.import_module(command.replace("-", "_")).main(rest) or 0
+        with slow_device.holding_data(options.sync_ms) if options.sync_ms else nullcontext():
+            return importlib.import_module(command.replace("-", "_")).main(rest) or 0
     except KeyboardInterrupt:
         return 130
 

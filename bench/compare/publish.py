@@ -5,20 +5,32 @@ import math
 import re
 from pathlib import Path
 
-from results import Results, markdown, number
-from workloads import CAPACITY, CPU, CURVE, DRAIN, HEADLINES, LOWER_BOUND, MEMORY, METHOD, P50, P99, ROWS
+import cost
+import machine
+from capacity import LOWER_BOUND, RISING
+from results import Results, markdown, number, paragraphs, spread
+from workloads import CAPACITY, COST_ROWS, CPU, CURVE, HEADLINES, MEMORY, METHOD, P50, P99, ROWS, WORKLOAD_ROWS, ratios
 
 from harness.paths import REPOSITORY
 
 FOLDER = "docs/benchmarks"
 SUBJECTS = {"corelane": ("Corelane", "#2c6fb0"), "kafka": ("Apache Kafka", "#b0552c")}
+TITLES = {
+    "keys": "keys, 100 partitions",
+    "bulk": "bulk: large batches, 16 partitions",
+    "keys,tls": "keys with TLS",
+    "keys,replicas": "keys with three replicas, all on that core",
+    "durable": "durable: keys, synced before the acknowledgement",
+}
 
 
 def objections(results: Results) -> list[str]:
-    found = [*results.failures, *(f"{row} is not measured" for row in ROWS if row not in results.rounds)]
+    found = [*results.failures, *(f"{row} is not measured" for row in ROWS if not results.has(row))]
     found += [f"{name} is not {value}" for name, value in METHOD.items() if results.method.get(name) != value]
     if list(results.subjects) != list(SUBJECTS):
         found.append("the subjects are not corelane and kafka")
+    if machine.SLOWED in results.machine:
+        found.append("the device was slowed")
     if not re.fullmatch("[0-9a-f]+", results.commit):
         found.append(f"{results.commit} is no commit; --commit names that of the binary")
     return found
@@ -26,12 +38,31 @@ def objections(results: Results) -> list[str]:
 
 def headlines(results: Results) -> str:
     def capacity(row: str, subject: str) -> str:
-        is_bound = f"{subject}: {LOWER_BOUND}" in results.notes[row]
-        return f"{'at least ' if is_bound else ''}{number(results.median(row, CAPACITY, subject))}"
+        if not (rate := results.median(row, CAPACITY, subject)):
+            return "no rate"
+        is_bound = any(f"{subject}: {note}" in results.notes[row] for note in (LOWER_BOUND, RISING))
+        return f"{'at least ' if is_bound else ''}{number(rate)}"
 
-    rows = [[f"records/s on one core, with `{results.method['slo']}`", *(name for name, _ in SUBJECTS.values())]]
-    rows += [[row.replace(",", ", "), *(capacity(f"{row},capacity", each) for each in SUBJECTS)] for row in HEADLINES]
+    def cpu(row: str, subject: str) -> str:
+        return number(results.median(row, CPU, subject)) if results.median(row, CAPACITY, subject) else ""
+
+    rows = [[f"one core, records of 1 KiB, `{results.method['slo']}`", "Corelane, records/s", "Kafka, records/s",
+             "Corelane, CPU µs/record at that rate", "Kafka, CPU µs/record at that rate"]]
+    rows += [[TITLES[row], *(cell(f"{row},capacity", each) for cell in (capacity, cpu) for each in SUBJECTS)]
+             for row in HEADLINES]
     return f"{markdown(rows)}\n\n![Latency from producer to consumer, against the rate]({FOLDER}/latency.svg)"
+
+
+def costs(results: Results) -> str:
+    figures = (cost.CPU, cost.STEP)
+    rows = [["shape", *(cell for figure in figures for cell in (f"{figure}: Corelane", "Kafka", "ratio"))]]
+    for row in COST_ROWS:
+        rows.append([f"`{row}`"])
+        for figure in figures:
+            ours, kafkas = (results.median(row, figure, each) for each in SUBJECTS)
+            rows[-1] += [*(spread(results.rounds[row][figure][each]) for each in SUBJECTS), number(ours / kafkas)]
+    doubts = "\n".join(results.only(COST_ROWS).doubts())
+    return str(paragraphs(results.origin(), markdown(rows), cost.ratios(results), doubts)).replace(cost.PREFIX, "")
 
 
 def chart(results: Results) -> str:
@@ -61,22 +92,25 @@ def chart(results: Results) -> str:
     return "\n".join([*parts, "</svg>\n"])
 
 
-def filled(page: Path, name: str, part: str) -> str:
-    before, mark, rest = page.read_text().partition(f"<!-- generated: {name} -->\n")
-    _, end, after = rest.partition("<!-- end -->")
-    if not end:
-        raise SystemExit(f"{page} has no generated part '{name}'")
-    return f"{before}{mark}{part}\n{end}{after}"
+def filled(page: Path, **parts: str) -> str:
+    text = page.read_text()
+    for name, part in parts.items():
+        before, mark, rest = text.partition(f"<!-- generated: {name} -->\n")
+        _, end, after = rest.partition("<!-- end -->")
+        if not end:
+            raise SystemExit(f"{page} has no generated part '{name}'")
+        text = f"{before}{mark}{part}\n{end}{after}"
+    return text
 
 
 def publish(results: Results, repository: Path) -> None:
     if found := objections(results):
         raise SystemExit("\n".join(["these results cannot be published:", *found]))
     folder = repository / FOLDER
-    table = results.table((CAPACITY, "records/s", CPU, MEMORY, P50, P99, DRAIN))
+    table = paragraphs(results.only(WORKLOAD_ROWS).table((CAPACITY, CPU, MEMORY, P50, P99)), ratios(results))
     texts = {
-        repository / "README.md": filled(repository / "README.md", "headlines", headlines(results)),
-        folder / "README.md": filled(folder / "README.md", "figures", table),
+        repository / "README.md": filled(repository / "README.md", headlines=headlines(results)),
+        folder / "README.md": filled(folder / "README.md", figures=table, cost=costs(results)),
         folder / "latency.svg": chart(results),
     }
     for path, text in texts.items():

@@ -7,8 +7,8 @@ import json
 import statistics
 import sys
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self, TypeVar
@@ -46,6 +46,10 @@ def number(value: float) -> str:
     return f"{float(f'{value:.3g}'):,.10g}"
 
 
+def paragraphs(*texts: str) -> str:
+    return "\n\n".join(filter(None, texts))
+
+
 def markdown(rows: Sequence[Sequence[str]]) -> str:
     head, *body = rows
     ruler = ["---", *["---:"] * (len(head) - 1)]
@@ -64,6 +68,8 @@ class Results:
     # By row, with an entry for each round concerned.
     notes: dict[str, list[str]] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
+    # Failures and interruptions after which the rows were measured anew.
+    repeats: list[str] = field(default_factory=list)
 
     @classmethod
     def begin(cls, options: argparse.Namespace) -> Self:
@@ -89,6 +95,38 @@ class Results:
     def median(self, row: str, figure: str, subject: str) -> float:
         return statistics.median(self.rounds[row][figure][subject])
 
+    def has(self, row: str) -> bool:
+        """Whether every subject has all its rounds."""
+        values = next(iter(self.rounds.get(row, {}).values()), {})
+        return all(len(values.get(subject, [])) == self.method["rounds"] for subject in self.subjects)
+
+    def forget(self, row: str) -> None:
+        self.rounds.pop(row, None)
+        self.notes.pop(row, None)
+
+    def only(self, rows: Sequence[str]) -> Self:
+        return replace(self, rounds={r: self.rounds[r] for r in rows}, notes={r: self.notes[r] for r in rows})
+
+    def strict_to_plain(self, twins: Mapping[str, str], figures: Sequence[str]) -> str:
+        """A table of the ratios within each round, for rows that took turns. `twins` has each strict row's twin."""
+        lines = [["strict to plain", *figures]]
+        for strict, plain in twins.items():
+            if not (self.has(strict) and self.has(plain)):
+                continue
+            for first, second in itertools.combinations_with_replacement(self.subjects, 2):
+                pairs = [zip(self.rounds[strict][f][first], self.rounds[plain][f][second], strict=True)
+                         for f in figures]
+                cells = [spread([a / b for a, b in each if b > 0]) for each in pairs]
+                lines.append([f"`{strict}` on {first} / `{plain}` on {second}", *cells])
+        return markdown(lines) if lines[1:] else ""
+
+    def origin(self) -> str:
+        return f"Measured on {self.date} at commit {self.commit}, on {self.machine}."
+
+    def doubts(self) -> list[str]:
+        return [f"- `{row}`, {note} ({count} of {self.method['rounds']} rounds)."
+                for row, each in self.notes.items() for note, count in sorted(Counter(each).items())]
+
     def table(self, figures: Sequence[str] | None = None) -> str:
         """Medians with their ranges, and the ratio of each subject to every later one."""
         pairs = list(itertools.combinations(self.subjects, 2))
@@ -101,20 +139,20 @@ class Results:
                     ratios = [number(medians[a] / medians[b]) if a in medians and medians.get(b) else ""
                               for a, b in pairs]
                     lines.append([figure, *(spread(values.get(name, [])) for name in self.subjects), *ratios])
-        notes = [f"- `{row}`, {note} ({count} of {self.method['rounds']} rounds)."
-                 for row, each in self.notes.items() for note, count in sorted(Counter(each).items())]
-        notes += [f"- **Failed:** {failure}" for failure in self.failures]
-        origin = f"Measured on {self.date} at commit {self.commit}, on {self.machine}."
-        return "\n\n".join((origin, markdown(lines), "\n".join(notes))).strip()
+        notes = [*self.doubts(), *(f"- **Failed:** {failure}" for failure in self.failures)]
+        notes += [f"- {repeat.partition(': ')[0]}: measured anew after a try that broke off."
+                  for repeat in self.repeats]
+        return paragraphs(self.origin(), markdown(lines), "\n".join(notes))
 
     def save(self, folder: Path) -> None:
         (folder / "results.json").write_text(json.dumps(asdict(self), indent=1, ensure_ascii=False) + "\n")
 
-    def finish(self, folder: Path) -> int:
+    def finish(self, folder: Path, *appendices: str) -> int:
         """Writes and prints the report, and returns the exit status."""
         self.save(folder)
-        (folder / "report.md").write_text(self.table() + "\n")
-        print(f"{self.table()}\n\nThe results are in {folder}.")
+        report = paragraphs(self.table(), *appendices)
+        (folder / "report.md").write_text(report + "\n")
+        print(f"{report}\n\nThe results are in {folder}.")
         return int(bool(self.failures))
 
 

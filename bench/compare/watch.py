@@ -18,6 +18,9 @@ T = TypeVar("T")
 Sample = dict[str, float]
 # These count seconds, so their slope is a share of a core.
 CLOCKS = ("broker", "compilers", "broker_core", "load_core", "steal")
+COMPILERS_MAX = 0.05
+STEAL_MAX = 0.02
+COMPILING = "Java was still compiling"
 
 
 @contextmanager
@@ -70,6 +73,14 @@ def usage(samples: list[Sample], start: float, seconds: float) -> Sample:
     first, last = inside[0], inside[-1]
     shares = {name: (last[name] - first[name]) / (last["time"] - first["time"]) for name in CLOCKS}
     return shares | {"memory_mb": max(sample["memory_mb"] for sample in inside)}
+
+
+def doubts(shares: Sample) -> list[str]:
+    found = {
+        f"the host took over {STEAL_MAX:.0%} of the time": shares["steal"] > STEAL_MAX,
+        COMPILING: shares["compilers"] > COMPILERS_MAX,
+    }
+    return list(filter(found.get, found))
 
 
 class Stall(NamedTuple):

@@ -1,7 +1,6 @@
 """The arithmetic and the verdicts of bench/compare. No broker runs."""
 
 import argparse
-import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from xml.etree import ElementTree
@@ -15,8 +14,11 @@ from harness.paths import REPOSITORY
 with pytest.MonkeyPatch.context() as patch:
     patch.syspath_prepend(REPOSITORY / "bench" / "compare")
     import brokers
+    import capacity
+    import cost
     import loads
     import publish
+    import schedule
     import soak
     import watch
     import workloads
@@ -34,7 +36,7 @@ def test_wrong_subjects_are_refused(text):
         brokers.parse_subject(text)
 
 
-@pytest.mark.parametrize("text", ["keys,tsl", "keys,java,capacity", "keys,java,librdkafka"])
+@pytest.mark.parametrize("text", ["keys,tsl", "keys,java,capacity", "keys,java,librdkafka", "cost:other"])
 def test_wrong_rows_are_refused(text):
     with pytest.raises(argparse.ArgumentTypeError):
         workloads.parse_row(text)
@@ -97,19 +99,94 @@ def test_a_partition_without_deletions_shows(tmp_path):
     assert [sample[name] for name in ("rolled_min", "deleted", "deleted_min", "segments")] == [1, 1, 0, 3]
 
 
+def broker_that_takes(limit, is_load_full=False):
+    return lambda rate: {
+        "rate": rate, "published_rate": min(rate, 2 * limit), "kept_up": rate <= 2 * limit, "missed": rate > limit,
+        "generator": {"is_limit": is_load_full}, "timeline": [],
+    }
+
+
+@pytest.mark.parametrize("limit", [100, 777, 10_000, 123_456, 3_000_000])
+def test_the_capacity_is_found_from_below_and_from_above(limit):
+    search = capacity.Search(10_000)
+    search.locate(broker_that_takes(limit))
+    rates = sorted(search.round(broker_that_takes(limit))["rate"] for _ in range(5))
+    assert limit / 1.15 < rates[2] <= rates[-1] <= limit
+    assert not search.doubts()
+
+
+def test_one_hiccup_does_not_cap_the_search():
+    limits = iter([9_000])
+    search = capacity.Search(10_000)
+    search.locate(lambda rate: broker_that_takes(next(limits, 100_000))(rate))
+    assert search.rate >= 80_000
+
+
+def test_a_search_follows_a_change_and_names_its_bounds():
+    search = capacity.Search(10_000)
+    search.locate(broker_that_takes(10_000))
+    assert [search.round(broker_that_takes(50_000))["rate"] for _ in range(3)][-1] > 19_000
+    assert search.doubts() == [capacity.RISING]
+    assert search.round(broker_that_takes(5_000, is_load_full=True))["rate"] <= 5_000
+    assert search.doubts() == [capacity.LOWER_BOUND]
+    search.locate(broker_that_takes(0))
+    assert search.round(broker_that_takes(0)) is None
+
+
+def test_twins_are_compared_within_each_round():
+    names = ["keys,java", "keys,capacity", "durable,capacity", "durable,java"]
+    twins = workloads.twins(names)
+    assert schedule.paired(names, twins) == [["keys,java", "durable,java"], ["keys,capacity"], ["durable,capacity"]]
+    results = Results("", "", "", {"rounds": 3}, {"corelane": {}})
+    for plain, strict in ((1, 2), (2, 10), (4, 8)):
+        results.add("keys,java", "corelane", {"time": plain})
+        results.add("durable,java", "corelane", {"time": strict})
+    assert results.strict_to_plain(twins, ["time"]).endswith("| 2 (2 to 5) |")
+
+
+def test_a_failed_row_gets_one_more_try_and_a_finished_row_none(tmp_path):
+    results = Results("", "", "", {"rounds": 2}, {"corelane": {}})
+
+    def job(row, *outcomes):
+        left = iter(outcomes)
+
+        def measure(_):
+            results.add(row, "corelane", {"time": 1})
+            assert next(left)
+            results.add(row, "corelane", {"time": 1})
+
+        return schedule.Job([row], 1, measure)
+
+    options = argparse.Namespace(subject=None, default_subjects=[], results=tmp_path)
+    jobs = [job("twice", False, False, True), job("once", False, True)]
+    schedule.run(jobs, options, results)
+    assert (results.has("twice"), results.has("once"), len(results.failures)) == (False, True, 1)
+    assert "`once`: measured anew" in results.table()
+    schedule.run(jobs, options, results)
+    assert results.has("twice") and len(results.repeats) == 2
+
+
 def test_only_a_whole_run_is_published(tmp_path):
-    shutil.copy(REPOSITORY / "README.md", tmp_path)
-    folder = shutil.copytree(REPOSITORY / publish.FOLDER, tmp_path / publish.FOLDER)
+    folder = tmp_path / publish.FOLDER
+    folder.mkdir(parents=True)
+    part = "<!-- generated: {} -->\n<!-- end -->\n".format
+    (tmp_path / "README.md").write_text(part("headlines"))
+    (folder / "README.md").write_text(part("figures") + part("cost"))
     results = Results("today", "abc123", "a machine", dict(workloads.METHOD), {"corelane": {}, "kafka": {}})
     with pytest.raises(SystemExit, match="keys is not measured"):
         publish.publish(results, tmp_path)
+    names = (workloads.CPU, workloads.P50, workloads.P99, cost.CPU, cost.CORE, cost.STEP)
     for row in workloads.ROWS:
-        for value in (1, 2, 9):
-            results.add(row, "corelane", {workloads.CAPACITY: 12_345, workloads.P99: value}, [workloads.LOWER_BOUND])
-            results.add(row, "kafka", {workloads.CAPACITY: 5_000, workloads.P99: 4 * value})
+        for value in (1, 2, 2, 2, 9):
+            ours = {workloads.CAPACITY: 12_345} | dict.fromkeys(names, value)
+            kafkas = {workloads.CAPACITY: 5_000} | dict.fromkeys(names, 4 * value)
+            results.add(row, "corelane", ours, [capacity.LOWER_BOUND])
+            results.add(row, "kafka", {workloads.CAPACITY: 0} if row == "durable,capacity" else kafkas)
     publish.publish(results, tmp_path)
-    assert "| keys | at least 12,300 | 5,000 |" in (tmp_path / "README.md").read_text()
-    assert "| 2 (1 to 9) | 8 (4 to 36) | 0.25 |" in (folder / "README.md").read_text()
+    assert "TLS | at least 12,300 | 5,000 | 2 | 8 |" in (tmp_path / "README.md").read_text()
+    assert "| at least 12,300 | no rate | 2 |  |" in (tmp_path / "README.md").read_text()
+    for label in (workloads.P99, "`keys-strict`"):
+        assert f"| {label} | 2 (1 to 9) | 8 (4 to 36) | 0.25 |" in (folder / "README.md").read_text()
     assert len(ElementTree.parse(folder / "latency.svg").findall("{*}polyline")) == 2
     assert Results.read(folder) == results
     results.method |= workloads.QUICK

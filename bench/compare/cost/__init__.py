@@ -5,68 +5,51 @@ send larger batches to a slower broker.
 """
 
 import argparse
-import json
 import math
-import sys
 import time
 from contextlib import ExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
-from itertools import groupby
-from statistics import median
-from typing import NamedTuple
+from functools import partial
 
 import brokers
 import machine
+import schedule
+import watch
 from brokers import Cluster
+from results import Figures, Results, new_parser, turns
 
 from .load import MIB, Load, opened
-from .shapes import SHAPES, template
+from .shapes import SHAPES, TWINS
 
+METHOD = {"seconds": 0.5, "strict_seconds": 10, "warm_seconds": 40}
 KAFKA_SHAPE_WARM_SECONDS = 6
 CORELANE_WARM_SECONDS = 1
-ROW = "{:<24} {:<12} {:>9} {:>19} {:>6} {:>9} {:>8} {:>6}"
+JOURNAL_BYTES = 64 * MIB
+BLOCK_BYTES = 4096
+PREFIX = "cost:"
 
-
-class Round(NamedTuple):
-    # For a batch: the time of the broker's processes, and the busy time of their core.
-    cpu_us: float
-    core_us: float
-    step_ms: float
+CPU = "CPU for a batch, µs"
+CORE = "busy core for a batch, µs"
+STEP = "step, ms"
+JOURNALS = "written by a shard, in journals of 64 MiB"
 
 
 def main(argv: list[str]) -> int:
-    options = parse(argv)
-    subjects = brokers.subjects(options)
+    parser = new_parser("cost", __doc__)
+    add = parser.add_argument
+    add("--shapes", type=shape_names, default=list(SHAPES),
+        help=f"names or patterns, with commas (default: {', '.join(SHAPES)})")
+    add("--seconds", type=duration, help="of a turn (default: %(default)s)")
+    add("--strict-seconds", type=duration,
+        help="the longest that a strict turn goes on to fill Corelane's journals (default: %(default)s)")
+    add("--warm-seconds", type=duration, help="for a new Kafka (default: %(default)s)")
+    parser.set_defaults(**METHOD)
+    options = parser.parse_args(argv)
+    results = Results.begin(options)
     brokers.pin_load()
-    if not options.json:
-        print(f"{machine.machine()}; rounds: {options.rounds}; ratios are to {subjects[0].name}")
-        print(ROW.format("shape", "subject", "CPU, µs", "lowest to highest", "ratio", "core, µs", "step, ms", "ratio"))
-    try:
-        for (nodes, shards), names in groupby(options.shapes, lambda name: (SHAPES[name].nodes, SHAPES[name].shards)):
-            with ExitStack() as stack:
-                sharded = [replace(subject, shards=shards or subject.shards) for subject in subjects]
-                clusters = [stack.enter_context(Cluster(subject, nodes, tls=True)) for subject in sharded]
-                kafka_warm_seconds = options.warm_seconds
-                for name in names:
-                    report(name, take_turns(name, clusters, kafka_warm_seconds, options), options.json)
-                    kafka_warm_seconds = min(kafka_warm_seconds, KAFKA_SHAPE_WARM_SECONDS)
-    except (AssertionError, OSError, EOFError) as error:
-        print("failed", *getattr(error, "__notes__", ()), error, sep=": ", file=sys.stderr)
-        return 1
-    return 0
-
-
-def parse(argv: list[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="bench/compare/run cost", description=__doc__)
-    brokers.add_subject_option(parser)
-    parser.add_argument("--shapes", type=shape_names, default=list(SHAPES),
-                        help=f"names or patterns, with commas (default: {', '.join(SHAPES)})")
-    parser.add_argument("--rounds", type=brokers.positive, default=5, help="default: %(default)s")
-    parser.add_argument("--seconds", type=duration, default=1, help="of a turn (default: %(default)s)")
-    parser.add_argument("--warm-seconds", type=duration, default=40, help="for a new Kafka (default: %(default)s)")
-    parser.add_argument("--json", action="store_true", help="print a line for each shape and subject, with all rounds")
-    return parser.parse_args(argv)
+    schedule.run(jobs(options.shapes, options, results), options, results)
+    return int(results.finish(options.results, ratios(results)))
 
 
 def duration(text: str) -> float:
@@ -83,68 +66,86 @@ def shape_names(text: str) -> list[str]:
     return [name for name in SHAPES if any(fnmatchcase(name, pattern) for pattern in patterns)]
 
 
-def take_turns(
-    name: str, clusters: list[Cluster], kafka_warm_seconds: float, options: argparse.Namespace
-) -> dict[str, list[Round]]:
-    rounds: dict[str, list[Round]] = {cluster.subject.name: [] for cluster in clusters}
+def ratios(results: Results) -> str:
+    twins = {PREFIX + strict: PREFIX + plain for strict, plain in TWINS.items()}
+    return str(results.strict_to_plain(twins, (CPU, CORE, STEP)))
+
+
+def jobs(names: list[str], options: argparse.Namespace, results: Results) -> list[schedule.Job]:
+    return [
+        schedule.Job([PREFIX + name for name in twins], SHAPES[twins[0]].nodes,
+                     partial(take_turns, twins, options, results))
+        for twins in schedule.paired(names, TWINS)
+    ]
+
+
+@dataclass
+class Turn:
+    """A shape on a subject."""
+
+    name: str
+    cluster: Cluster
+    load: Load
+    options: argparse.Namespace
+    step_ms: float = math.inf
+
+    def warm(self) -> None:
+        # The first step waits for followers to find the topic.
+        self.load.step()
+        seconds = self.options.warm_seconds
+        if not self.cluster.subject.is_kafka:
+            seconds = min(seconds, CORELANE_WARM_SECONDS)
+        elif self.cluster.is_warmed:
+            seconds = min(seconds, KAFKA_SHAPE_WARM_SECONDS)
+        with self.cluster.warming():
+            self.step_ms = self._run(seconds, 0)[0][STEP]
+        self.cluster.settle()
+
+    def measure(self) -> tuple[Figures, list[str]]:
+        shape, subject = self.load.shape, self.cluster.subject
+        step_bytes = sum(map(len, self.load.batches))
+        frame_bytes = math.ceil(step_bytes / min(subject.shards, shape.partitions) / BLOCK_BYTES) * BLOCK_BYTES
+        # Each turn has checkpoints, or the median would leave them out.
+        journal_steps = JOURNAL_BYTES / frame_bytes if shape.is_strict and not subject.is_kafka else 0
+        # The warm-up had cold pages, so a turn may be much faster.
+        steps = max(3 * self.options.seconds * 1000 / self.step_ms, journal_steps)
+        with machine.warm_pages(min(256 + int(steps * shape.nodes * step_bytes / MIB), 3072)):
+            result = self._run(self.options.seconds, journal_steps)
+        self.cluster.settle()
+        return result
+
+    def _run(self, seconds: float, journal_steps: float) -> tuple[Figures, list[str]]:
+        probe = watch.Probe(self.cluster.pids, [])
+        before = probe()
+        begun = time.monotonic()
+        steps = [self.load.step()]
+        while time.monotonic() < begun + seconds:
+            steps.append(self.load.step())
+        while len(steps) < journal_steps and time.monotonic() < begun + self.options.strict_seconds:
+            steps.append(self.load.step())
+        used = {name: value - before[name] for name, value in probe().items()}
+        batches = len(steps) * self.load.shape.partitions
+        figures = {
+            CPU: used["broker"] / batches * 1e6,
+            CORE: used["broker_core"] / batches * 1e6,
+            STEP: sum(steps) / len(steps) * 1e3,
+        }
+        if journal_steps:
+            figures[JOURNALS] = len(steps) / journal_steps
+        return figures, watch.doubts({name: used[name] / used["time"] for name in watch.CLOCKS})
+
+
+def take_turns(names: list[str], options: argparse.Namespace, results: Results, kafkas: dict[str, Cluster]) -> None:
     with ExitStack() as stack:
-        turns = []
-        try:
-            for cluster in clusters:
-                load = stack.enter_context(opened(cluster, name, SHAPES[name]))
-                # The first step waits for followers to find the topic.
-                load.step()
-                seconds = kafka_warm_seconds if cluster.subject.is_kafka else CORELANE_WARM_SECONDS
-                with cluster.warming():
-                    warm_up = measure(cluster, load, min(seconds, options.warm_seconds))
-                cluster.settle()
-                turns.append((cluster, load, turn_mib(load, options.seconds * 1000 / warm_up.step_ms)))
-            for _ in range(options.rounds):
-                for cluster, load, mib in turns:
-                    with machine.warm_pages(mib):
-                        rounds[cluster.subject.name].append(measure(cluster, load, options.seconds))
-                    cluster.settle()
-                turns.append(turns.pop(0))
-        except Exception as error:
-            error.add_note(f"{name} on {cluster.subject.name}")
-            raise
-    return rounds
-
-
-def turn_mib(load: Load, steps: float) -> int:
-    """The page cache for a turn of about this many steps. The warm-up had cold pages, so a turn may be much faster."""
-    return min(256 + int(3 * steps * load.shape.nodes * sum(map(len, load.batches)) / MIB), 3072)
-
-
-def measure(cluster: Cluster, load: Load, seconds: float) -> Round:
-    cpu_before = cluster.cpu_seconds()
-    core_before, _ = machine.core_seconds(brokers.BROKER_CORE)
-    deadline = time.monotonic() + seconds
-    steps = [load.step()]
-    while time.monotonic() < deadline:
-        steps.append(load.step())
-    core_after, _ = machine.core_seconds(brokers.BROKER_CORE)
-    batches = len(steps) * load.shape.partitions
-    return Round(
-        cpu_us=(cluster.cpu_seconds() - cpu_before) / batches * 1e6,
-        core_us=(core_after - core_before) / batches * 1e6,
-        step_ms=sum(steps) / len(steps) * 1e3,
-    )
-
-
-def report(name: str, rounds: dict[str, list[Round]], as_json: bool) -> None:
-    medians = {subject: Round(*map(median, zip(*each, strict=True))) for subject, each in rounds.items()}
-    first = next(iter(medians.values()))
-    for subject, figures in medians.items():
-        cpu_ratio = figures.cpu_us / first.cpu_us
-        step_ratio = figures.step_ms / first.step_ms
-        if as_json:
-            line = json.dumps({
-                "shape": name, "subject": subject, "batch_bytes": len(template(SHAPES[name], 0)), **figures._asdict(),
-                "cpu_ratio": cpu_ratio, "step_ratio": step_ratio, "rounds": [one._asdict() for one in rounds[subject]],
-            })
-        else:
-            spread = f"{min(rounds[subject]).cpu_us:.1f} to {max(rounds[subject]).cpu_us:.1f}"
-            line = ROW.format(name, subject, f"{figures.cpu_us:.1f}", spread, f"{cpu_ratio:.2f}",
-                              f"{figures.core_us:.1f}", f"{figures.step_ms:.2f}", f"{step_ratio:.2f}")
-        print(line, flush=True)
+        all_turns = []
+        for subject in brokers.subjects(options):
+            for name in names:
+                shape = SHAPES[name]
+                # Each twin has its own Corelane, so that no checkpoint is charged to the plain one.
+                sharded = replace(subject, shards=shape.shards or subject.shards)
+                cluster = kafkas.get(subject.name) or stack.enter_context(
+                    Cluster(sharded, shape.nodes, shape.has_tls, schedule.SETTINGS))
+                all_turns.append(Turn(name, cluster, stack.enter_context(opened(cluster, name, shape)), options))
+                all_turns[-1].warm()
+        for turn in turns(all_turns, options.rounds):
+            results.add(PREFIX + turn.name, turn.cluster.subject.name, *turn.measure())

@@ -35,11 +35,8 @@ class Shape:
 KEYS = Shape(partitions=100, batch_records=1)
 MEDIUM = Shape(partitions=8, batch_records=15)
 LARGE = Shape(partitions=1, batch_records=950)
-# Neighbours with the same nodes and shards share their brokers. A strict shape follows its plain one, so that the host
-# has little time to change between them.
 SHAPES = {
     "keys": KEYS,
-    "keys-strict": replace(KEYS, is_strict=True),
     "keys-100B": replace(KEYS, record_bytes=100),
     "keys-5-readers": replace(KEYS, readers=5),
     "keys-session": replace(KEYS, has_sessions=True),
@@ -47,15 +44,21 @@ SHAPES = {
     "keys-lz4": replace(KEYS, batch_records=2, codec=LZ4),
     "keys-zstd": replace(KEYS, batch_records=2, codec=ZSTD),
     "keys-tls": replace(KEYS, has_tls=True),
+    "1-partition": replace(KEYS, partitions=1),
     "16KiB": MEDIUM,
     "16KiB-lz4": replace(MEDIUM, batch_records=40, codec=LZ4),
     "16KiB-tls": replace(MEDIUM, has_tls=True),
     "1MB": LARGE,
     "1MB-tls": replace(LARGE, has_tls=True),
+    "keys-16-shards": replace(KEYS, shards=16),
     "keys-separate-16-shards": replace(KEYS, has_request_per_batch=True, shards=16),
     "keys-3-replicas": replace(KEYS, nodes=3),
-    "keys-3-replicas-strict": replace(KEYS, nodes=3, is_strict=True),
 }
+# The plain twin of each strict shape.
+TWINS = {
+    f"{name}-strict": name for name in ("keys", "1-partition", "16KiB", "1MB", "keys-16-shards", "keys-3-replicas")
+}
+SHAPES |= {strict: replace(SHAPES[plain], is_strict=True) for strict, plain in TWINS.items()}
 
 
 @cache
