@@ -116,9 +116,9 @@ def test_the_capacity_is_found_from_below_and_from_above(limit):
 
 
 def test_one_hiccup_does_not_cap_the_search():
-    limits = iter([9_000])
+    hiccups = iter([{"missed": True}])
     search = capacity.Search(10_000)
-    search.locate(lambda rate: broker_that_takes(next(limits, 100_000))(rate))
+    search.locate(lambda rate: broker_that_takes(100_000)(rate) | next(hiccups, {}))
     assert search.rate >= 80_000
 
 
