@@ -147,6 +147,10 @@ pub struct BrokerConfig {
     pub web: Option<WebConfig>,
     /// How appended records get to their files (`corelane.append.engine`).
     pub append_engine: AppendEngine,
+    /// The size of the journal of each shard and data directory (`corelane.journal.bytes`).
+    pub journal_bytes: u64,
+    /// Whether the kernel sends large responses without a copy (`corelane.send.zero.copy`).
+    pub zero_copy_sends: bool,
     /// Whether a connection moves to the shard that owns the partitions it uses (`corelane.connections.move`).
     pub connections_move: bool,
     /// Names of those of `listeners` on which each shard is a broker of its own (`corelane.core.direct.listeners`).
@@ -169,7 +173,8 @@ impl fmt::Debug for BrokerConfig {
 /// How appended records get to their files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AppendEngine {
-    /// The fastest engine in measurements: [`Direct`](Self::Direct), on every file system that supports it.
+    /// [`Journal`](Self::Journal), but [`Direct`](Self::Direct) in a directory that Kafka or a release without
+    /// journals has used.
     #[default]
     Auto,
     /// The shard writes to the page cache with a positioned write, and then syncs if the topic requires it.
@@ -177,13 +182,22 @@ pub enum AppendEngine {
     /// Topics with `flush.messages=1` use direct I/O through the shard's ring, and are durable when the write
     /// completes. All other topics are written as with [`Inline`](Self::Inline).
     Direct,
+    /// The small batches of topics with `flush.messages=1` share the writes of a journal. Their large batches are
+    /// written as with [`Direct`](Self::Direct).
+    Journal,
 }
 
 impl AppendEngine {
-    /// Whether topics with `flush.messages=1` are written past the page cache.
+    /// Whether topics with `flush.messages=1` may be written past the page cache.
     #[must_use]
     pub fn goes_past_the_cache(self) -> bool {
-        matches!(self, Self::Auto | Self::Direct)
+        self != Self::Inline
+    }
+
+    /// Whether a data directory gets journals, given its choice for [`Auto`](Self::Auto).
+    #[must_use]
+    pub fn uses_journal(self, by_default: bool) -> bool {
+        self == Self::Journal || (self == Self::Auto && by_default)
     }
 }
 
@@ -471,6 +485,8 @@ impl Reader {
             admin_address,
             web,
             append_engine: self.append_engine(),
+            journal_bytes: self.number("corelane.journal.bytes").unsigned_abs(),
+            zero_copy_sends: self.flag("corelane.send.zero.copy"),
             connections_move: self.flag("corelane.connections.move"),
             io_engine: match self.text("corelane.io.engine") {
                 "io_uring" => IoEngine::IoUring,
@@ -494,6 +510,7 @@ impl Reader {
                 );
                 AppendEngine::Inline
             }
+            "journal" => AppendEngine::Journal,
             "direct" => AppendEngine::Direct,
             _ => AppendEngine::Auto,
         }

@@ -266,9 +266,12 @@ fn the_ring_engine_acts_as_inline_with_a_notice() {
     let expected = "corelane.append.engine=ring acts as inline: the ring engine was removed; remove the setting";
     assert_eq!(notices, [format!("server.properties:1: {expected}")]);
 
-    for (value, engine) in
-        [("auto", AppendEngine::Auto), ("inline", AppendEngine::Inline), ("direct", AppendEngine::Direct)]
-    {
+    for (value, engine) in [
+        ("auto", AppendEngine::Auto),
+        ("inline", AppendEngine::Inline),
+        ("direct", AppendEngine::Direct),
+        ("journal", AppendEngine::Journal),
+    ] {
         let (config, notices) = broker(&format!("corelane.append.engine={value}"));
         assert_eq!((config.append_engine, notices.len()), (engine, 0), "{value}");
     }

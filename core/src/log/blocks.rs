@@ -23,6 +23,11 @@ pub fn bytes_of(blocks: &[Block]) -> &[u8] {
     blocks.as_bytes()
 }
 
+/// Views consecutive blocks as bytes to fill.
+pub fn bytes_of_mut(blocks: &mut [Block]) -> &mut [u8] {
+    blocks.as_mut_bytes()
+}
+
 /// The position of the block that `position` lies in.
 #[must_use]
 pub fn block_start(position: FilePosition) -> FilePosition {

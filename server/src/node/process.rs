@@ -79,6 +79,7 @@ fn run_shards(cores: &[usize], is_unpinned: bool, node: &Arc<Node>) -> Result<()
     let options = ShardOptions {
         has_control_thread: true,
         is_unpinned,
+        zero_copy_sends: config.zero_copy_sends,
         spin: Duration::from_micros(config.spin_us.into()),
         // A timeout of 0 would select the system's default.
         peer_timeout: node.settings.connection_idle_ms_max().map(|ms| Duration::from_millis(ms.max(1))),
@@ -93,6 +94,9 @@ fn run_shards(cores: &[usize], is_unpinned: bool, node: &Arc<Node>) -> Result<()
     }
     if !options.spin.is_zero() {
         tracing::warn!(target: loggers::PROCESS, "corelane.spin.us has no effect without io_uring");
+    }
+    if options.zero_copy_sends {
+        tracing::warn!(target: loggers::PROCESS, "corelane.send.zero.copy has no effect without io_uring");
     }
     let node = Arc::clone(node);
     let ran = tokio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), RuntimeSys::from(sys)));
@@ -111,7 +115,10 @@ enum IoUringError {
 fn run_with_io_uring(cores: &[usize], options: ShardOptions, node: &Arc<Node>) -> Result<(), IoUringError> {
     glommio::preflight().map_err(IoUringError::Preflight)?;
     let node = Arc::clone(node);
-    let ran = glommio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), RuntimeSys::from(sys)));
+    let ran = glommio::run_shards(cores, options, move |sys| {
+        glommio::leave_locked_memory_for_rings();
+        run_shard(Arc::clone(&node), RuntimeSys::from(sys))
+    });
     ran.map_err(IoUringError::Start)
 }
 

@@ -26,8 +26,8 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Monotonic, ShardId, Timestamp};
 use corelane_core::config::TrustStore;
-use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, RESUME_FREE_BYTES};
-use corelane_core::log::Block;
+use corelane_core::limits::{BLOCK_BYTES, EXACT_RECEIVE_BYTES_MIN, RESUME_FREE_BYTES};
+use corelane_core::log::blocks::{Block, bytes_of_mut, zeros};
 
 /// Whether the rest of a frame is received directly into its buffer. That requires a large frame and enough capacity.
 #[must_use]
@@ -46,9 +46,32 @@ pub enum OpenMode {
     Create,
     /// Must not exist yet; reads and writes.
     CreateNew,
-    /// Must exist; written past the page cache, by [`Sys::write_blocks`] and in no other way. Fails with
+    /// Must exist; written past the page cache, only by [`Sys::write_blocks`] and [`Sys::write_buffer`]. Fails with
     /// [`io::ErrorKind::InvalidInput`] on a file system that cannot do that.
     Blocks,
+}
+
+/// Block-aligned memory for repeated direct writes. It stays on the shard that made it.
+pub struct BlockBuffer {
+    registration: Option<glommio::Registration>,
+    /// Never resized, because the kernel may know its address.
+    blocks: Vec<Block>,
+}
+
+impl BlockBuffer {
+    fn unregistered(blocks: Vec<Block>) -> Self {
+        Self { registration: None, blocks }
+    }
+
+    pub fn bytes_mut(&mut self) -> &mut [u8] {
+        bytes_of_mut(&mut self.blocks)
+    }
+
+    /// The blocks that hold the first `bytes`.
+    fn first(&self, bytes: usize) -> &[Block] {
+        assert!(bytes.is_multiple_of(BLOCK_BYTES), "a direct write has whole blocks");
+        &self.blocks[..bytes / BLOCK_BYTES]
+    }
 }
 
 /// One name in a directory.
@@ -317,6 +340,22 @@ pub trait Sys: Clone + Sized + 'static {
         position: FilePosition,
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static;
+    /// A zeroed buffer of at least `bytes`. With io_uring it is registered, if there is enough locked memory.
+    fn block_buffer(&self, bytes: usize) -> BlockBuffer {
+        BlockBuffer::unregistered(zeros(bytes as u64))
+    }
+    /// As [`write_blocks`](Self::write_blocks) for the first `bytes` of `buffer`, which are whole blocks. It returns
+    /// the buffer. This is for journals, so it does not wait for a thread while many files are synced.
+    fn write_buffer(
+        &self,
+        file: &Self::File,
+        position: FilePosition,
+        buffer: BlockBuffer,
+        bytes: usize,
+    ) -> impl Future<Output = (io::Result<()>, BlockBuffer)> + 'static {
+        let written = self.write_blocks(file, position, buffer.first(bytes).to_vec());
+        async move { (written.await, buffer) }
+    }
     /// Makes the file's data, and the length needed to read it, survive a loss of power (fdatasync), off the shard.
     fn sync_data(&self, file: &Self::File) -> impl Future<Output = io::Result<()>> + 'static;
     /// Sets the length, off the shard.

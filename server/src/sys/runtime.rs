@@ -17,7 +17,7 @@ use either::{for_both, map_both};
 use super::glommio::{self, GlommioSys};
 use super::linux::{File, Socket, StopSignal, clock, file};
 use super::tokio::{self, TokioSys};
-use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
+use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 
 /// A shard's handle on the runtime that the node chose at its start. Shards send each other messages of type `M`.
 pub struct RuntimeSys<M>(Either<GlommioSys<M>, TokioSys<M>>);
@@ -293,6 +293,20 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
         map_both!(&self.0, sys => sys.write_blocks(file, position, blocks))
+    }
+
+    fn block_buffer(&self, bytes: usize) -> BlockBuffer {
+        for_both!(&self.0, sys => sys.block_buffer(bytes))
+    }
+
+    fn write_buffer(
+        &self,
+        file: &File,
+        position: FilePosition,
+        buffer: BlockBuffer,
+        bytes: usize,
+    ) -> impl Future<Output = (io::Result<()>, BlockBuffer)> + 'static {
+        map_both!(&self.0, sys => sys.write_buffer(file, position, buffer, bytes))
     }
 
     fn sync_data(&self, file: &File) -> impl Future<Output = io::Result<()>> + 'static {

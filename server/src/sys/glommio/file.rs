@@ -7,12 +7,11 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
-use corelane_core::log::blocks::{Block, bytes_of};
 
 use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
-use crate::sys::OpenMode;
 use crate::sys::linux::file::{self, File};
+use crate::sys::{BlockBuffer, OpenMode};
 
 /// Appends `len` bytes of a file to `buffer`; fewer at its end.
 pub(super) async fn read(
@@ -39,28 +38,34 @@ pub(super) async fn read(
     Ok(buffer)
 }
 
-/// Writes blocks past the page cache and waits until the device has them.
-pub(super) async fn write_blocks(
+/// Writes the first `bytes` of `buffer` past the page cache and waits until the device has them.
+pub(super) async fn write_buffer(
     shard: Rc<Shard>,
     file: File,
     position: FilePosition,
-    mut blocks: Vec<Block>,
-) -> io::Result<()> {
+    mut buffer: BlockBuffer,
+    bytes: usize,
+) -> (io::Result<()>, BlockBuffer) {
     let mut written = 0;
-    while written < bytes_of(&blocks).len() {
-        let request = IoRequest::WriteBlocks { file: file.clone(), position: position.0, blocks, written };
+    while written < bytes {
+        let request =
+            IoRequest::WriteBlocks { file: file.clone(), position: position.0, buffer, range: written..bytes };
         let (result, request) = Operation::start(&shard, request).await;
-        let IoRequest::WriteBlocks { blocks: back, .. } = request else {
+        let IoRequest::WriteBlocks { buffer: back, .. } = request else {
             unreachable!("an operation gives back its own request")
         };
-        blocks = back;
-        let count = result? as usize;
+        buffer = back;
+        let count = match result {
+            Ok(count) => count as usize,
+            Err(error) => return (Err(error), buffer),
+        };
         if count == 0 || !count.is_multiple_of(BLOCK_BYTES) {
-            return Err(io::Error::new(io::ErrorKind::WriteZero, format!("{count} bytes of a block were written")));
+            let error = io::Error::new(io::ErrorKind::WriteZero, format!("{count} bytes of a block were written"));
+            return (Err(error), buffer);
         }
         written += count;
     }
-    Ok(())
+    (Ok(()), buffer)
 }
 
 /// Syncs a file's data (fdatasync). Concurrent syncs can share one commit of the file system's journal.

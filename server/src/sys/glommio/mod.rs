@@ -6,6 +6,7 @@ mod buffers;
 mod file;
 mod net;
 mod preflight;
+mod registration;
 mod ring;
 mod run;
 mod shard;
@@ -13,7 +14,9 @@ mod spin;
 #[cfg(test)]
 mod tests;
 mod watchdog;
+mod zero_copy;
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -25,10 +28,11 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Monotonic, ShardId, Timestamp};
-use corelane_core::log::Block;
+use corelane_core::log::blocks::{Block, bytes_of, zeros};
 
 pub use net::{Connection, Listener};
-pub use preflight::preflight;
+pub use preflight::{leave_locked_memory_for_rings, preflight};
+pub(super) use registration::Registration;
 pub use run::run_shards;
 
 use super::linux::file::File;
@@ -36,7 +40,7 @@ use super::linux::mailbox::Mailbox;
 use super::linux::socket::Socket;
 use super::linux::workers::Lane;
 use super::linux::{self, Host, StopSignal, clock, device, directory, download, sending, signals};
-use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
+use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 use ring::IoRequest;
 use shard::{Operation, Shard};
 
@@ -87,7 +91,7 @@ impl<M> GlommioSys<M> {
     }
 
     fn sender(&self, connection: &Connection) -> net::Sender {
-        net::Sender { shard: Rc::clone(&self.shard), endpoint: Rc::clone(&connection.0) }
+        net::Sender { shard: Rc::clone(&self.shard), endpoint: Rc::clone(&connection.0), loan: Cell::new(None) }
     }
 
     /// Runs `job` with a file on the helper thread that waits for the device.
@@ -251,7 +255,11 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         if self.shard() == self.control() {
             self.shard.send_directly();
         }
-        sending::send(self.sender(connection), slices)
+        let sender = self.sender(connection);
+        if let Some(budget) = &self.shard.zero_copy_budget {
+            sender.loan.set(budget.lend(&connection.0, &slices));
+        }
+        sending::send(sender, slices)
     }
 
     fn send_file(
@@ -320,7 +328,23 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         position: FilePosition,
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
-        file::write_blocks(Rc::clone(&self.shard), file.clone(), position, blocks)
+        let (shard, file, bytes) = (Rc::clone(&self.shard), file.clone(), bytes_of(&blocks).len());
+        async move { file::write_buffer(shard, file, position, BlockBuffer::unregistered(blocks), bytes).await.0 }
+    }
+
+    fn block_buffer(&self, bytes: usize) -> BlockBuffer {
+        let mut blocks = zeros(bytes as u64);
+        BlockBuffer { registration: Registration::new(&self.shard, &mut blocks), blocks }
+    }
+
+    fn write_buffer(
+        &self,
+        file: &File,
+        position: FilePosition,
+        buffer: BlockBuffer,
+        bytes: usize,
+    ) -> impl Future<Output = (io::Result<()>, BlockBuffer)> + 'static {
+        file::write_buffer(Rc::clone(&self.shard), file.clone(), position, buffer, bytes)
     }
 
     fn sync_data(&self, file: &File) -> impl Future<Output = io::Result<()>> + 'static {

@@ -16,6 +16,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
+use super::zero_copy::{self, Loan, Message};
 use crate::sys::is_zero_copy_receive;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::sending::Outlet;
@@ -49,6 +50,8 @@ pub(super) struct Endpoint {
     has_received: Cell<bool>,
     /// Bytes sent since the connection last gave way to other tasks or received a request.
     unbroken: Cell<usize>,
+    /// Zero-copy sends whose memory the kernel may still read.
+    pub(super) loans: Cell<u32>,
     disconnected: Cell<bool>,
 }
 
@@ -139,12 +142,17 @@ pub(super) fn adopt(socket: Socket, peer_timeout: Option<Duration>) -> io::Resul
         may_hold_more: Cell::new(true),
         has_received: Cell::new(false),
         unbroken: Cell::new(0),
+        loans: Cell::new(0),
         disconnected: Cell::new(false),
     })))
 }
 
 /// Duplicates the descriptor for another shard, so that the holders of this endpoint may drop it later.
 pub(super) fn release(endpoint: &Endpoint) -> Option<Socket> {
+    // Some kernels chain the notifications of one socket even if they belong to different rings (`io_link_skb`).
+    if endpoint.loans.get() > 0 {
+        return None;
+    }
     let is_quiet = !endpoint.receiving.get() && endpoint.kept.borrow().is_empty() && !endpoint.disconnected.get();
     let descriptor = if is_quiet { endpoint.descriptor.try_clone() } else { return None };
     descriptor.ok().map(|descriptor| Socket { descriptor })
@@ -202,6 +210,8 @@ pub(super) fn disconnect(endpoint: &Endpoint) {
 pub(super) struct Sender {
     pub(super) shard: Rc<Shard>,
     pub(super) endpoint: Rc<Endpoint>,
+    /// Set while this send goes without a copy.
+    pub(super) loan: Cell<Option<Rc<Loan>>>,
 }
 
 impl Outlet for Sender {
@@ -227,6 +237,15 @@ impl Outlet for Sender {
     }
 
     async fn send_some(&self, slices: &[Bytes]) -> io::Result<usize> {
+        if let Some(loan) = self.loan.take() {
+            let message = Message::new(slices, Rc::clone(&loan));
+            let request = IoRequest::SendZeroCopy { endpoint: Rc::clone(&self.endpoint), message };
+            let sent = Operation::start_now(&self.shard, request).await.0;
+            if !sent.as_ref().is_err_and(zero_copy::falls_back) {
+                self.loan.set(Some(loan));
+                return sent.map(|count| count as usize);
+            }
+        }
         let is_small = slices.len() <= socket::SEND_SLICES_MAX
             && slices.iter().map(Bytes::len).sum::<usize>() <= QUEUED_SEND_BYTES_MAX;
         if !is_small || !self.shard.queues_send() {

@@ -76,6 +76,18 @@ fn io_uring_problem() -> Option<Problem> {
     Some(Problem { what: format!("io_uring cannot be used: {error}"), remedy: remedy.to_owned() })
 }
 
+/// Halves this process's limit on locked memory. Call it once all its rings exist.
+///
+/// The kernel compares the total of a user's processes with the limit of the one that asks for more. So the registered
+/// buffers and zero-copy sends of all nodes together leave the other half to the rings of nodes that start later.
+pub fn leave_locked_memory_for_rings() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let maximum = getrlimit(Resource::Memlock).maximum;
+    if let Err(error) = setrlimit(Resource::Memlock, Rlimit { current: maximum.map(|bytes| bytes / 2), maximum }) {
+        tracing::warn!(%error, "the limit on locked memory cannot be lowered");
+    }
+}
+
 fn memlock_problem(bytes: u64) -> Option<Problem> {
     (bytes < MEMLOCK_BYTES_MIN).then(|| Problem {
         what: format!(

@@ -1,13 +1,15 @@
 //! A shard's own io_uring, for sockets, signals, wake-ups, cold reads, syncs and direct writes.
 //!
 //! The kernel may write to an operation's memory long after the operation was submitted. So a slab owns that memory
-//! (the [`IoRequest`]) until the completion arrives, even if the future was dropped. No code outside this file can hand
-//! the kernel a pointer.
+//! (the [`IoRequest`]) until the completion arrives, even if the future was dropped. No code outside this file can
+//! submit an operation.
 //!
 //! The ring is made and used by one thread only (SINGLE_ISSUER), and completions run only when that thread enters
 //! the kernel for them (DEFER_TASKRUN).
 
+use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,18 +17,23 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use corelane_core::log::blocks::{Block, bytes_of};
+use corelane_core::log::blocks::bytes_of;
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
-use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
+use io_uring::{EnterFlags, IoUring, Submitter, cqueue, opcode, squeue};
 
 use super::buffers::ProvidedBuffers;
 use super::net::Endpoint;
+use super::registration::REGISTERED_BUFFERS_MAX;
+use super::zero_copy::Message;
+use crate::sys::BlockBuffer;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::file::File;
 use crate::sys::linux::socket::SEND_FLAGS;
 
 /// Maximum number of kernel worker threads that wait for devices on behalf of one ring.
-const KERNEL_THREADS_MAX: u32 = 32;
+const KERNEL_THREADS_MAX: u32 = SYNCS_MAX + 8;
+/// Syncs that the kernel has at once. Its workers have a single queue, where more would delay the write of a journal.
+const SYNCS_MAX: u32 = 32;
 /// How long dropping a ring waits for the kernel to release its buffers.
 const QUIESCE_MAX: Duration = Duration::from_secs(2);
 
@@ -62,6 +69,8 @@ pub(super) enum IoRequest {
     ReceiveExact { endpoint: Rc<Endpoint>, buffer: BytesMut, missing: usize },
     /// Send as many bytes as the socket takes at once. The kernel does that within the call that submits it.
     Send { endpoint: Rc<Endpoint>, bytes: Bytes },
+    /// As `Send`, but the kernel reads the message's memory until it posts a notification.
+    SendZeroCopy { endpoint: Rc<Endpoint>, message: Rc<Message> },
     /// Wait until the socket takes bytes again.
     Writable { endpoint: Rc<Endpoint> },
     /// Take the next connection of a listening socket.
@@ -74,8 +83,8 @@ pub(super) enum IoRequest {
     Read { file: File, position: u64, buffer: BytesMut, len: usize },
     /// Sync a file: fsync if `is_whole`, else fdatasync.
     Sync { file: File, is_whole: bool },
-    /// Write the blocks durably, from the byte `written` on.
-    WriteBlocks { file: File, position: u64, blocks: Vec<Block>, written: usize },
+    /// Write a range of the buffer durably. `position` is that of the buffer's first byte.
+    WriteBlocks { file: File, position: u64, buffer: BlockBuffer, range: Range<usize> },
 }
 
 impl IoRequest {
@@ -113,6 +122,8 @@ enum State {
 struct Slot {
     generation: u32,
     state: State,
+    /// The message of a zero-copy send, from its result to its notification. The slot is not reused meanwhile.
+    lent: Option<Rc<Message>>,
 }
 
 /// The work that a completion leaves for the caller. It is done after the ring's borrow has ended, because waking or
@@ -124,6 +135,8 @@ pub(super) struct CompletionEffects {
     pub(super) unneeded: Option<Waker>,
     /// The request of an abandoned operation, to be dropped.
     pub(super) abandoned: Option<IoRequest>,
+    /// A message that the kernel no longer reads, to be dropped.
+    pub(super) returned: Option<Rc<Message>>,
 }
 
 pub(super) struct Ring {
@@ -131,7 +144,7 @@ pub(super) struct Ring {
     slots: Vec<Slot>,
     free: Vec<u32>,
     buffers: Option<ProvidedBuffers>,
-    /// Operations to submit again: the provided buffers had run out, or a signal came.
+    /// Operations to submit next: the provided buffers had run out, a signal came, or it is a sync's turn.
     again: Vec<Key>,
     /// Written by other threads to wake this one.
     wake: Arc<OwnedFd>,
@@ -140,6 +153,17 @@ pub(super) struct Ring {
     received: Received,
     /// Operations in flight that may hold one of the kernel's worker threads.
     device_operations: u32,
+    /// Syncs that have not completed. Those beyond [`SYNCS_MAX`] are in `waiting_syncs`.
+    syncs: u32,
+    waiting_syncs: VecDeque<Key>,
+    pub(super) uncopied: Uncopied,
+}
+
+/// Bytes of a ring's zero-copy sends, and of its writes from registered buffers.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Uncopied {
+    pub(super) sent_bytes: u64,
+    pub(super) written_bytes: u64,
 }
 
 /// Bytes that a ring has received.
@@ -165,6 +189,7 @@ impl Ring {
         // Let all due syncs begin at once: a file system serves concurrent syncs with one commit of its journal.
         uring.submitter().register_iowq_max_workers(&mut [KERNEL_THREADS_MAX, 0])?;
         let buffers = ProvidedBuffers::register(&uring.submitter(), size.buffers)?;
+        uring.submitter().register_buffers_sparse(REGISTERED_BUFFERS_MAX)?;
         let no_iowait = if uring.params().is_feature_no_iowait() { EnterFlags::NO_IOWAIT } else { EnterFlags::empty() };
         Ok(Self {
             uring,
@@ -174,6 +199,9 @@ impl Ring {
             again: Vec::new(),
             received: Received::default(),
             device_operations: 0,
+            syncs: 0,
+            waiting_syncs: VecDeque::new(),
+            uncopied: Uncopied::default(),
             wake,
             wake_armed: false,
             no_iowait,
@@ -183,14 +211,20 @@ impl Ring {
     /// Starts an operation; it is handed to the kernel with the next [`enter`](Self::enter).
     pub(super) fn start(&mut self, request: IoRequest) -> Key {
         self.device_operations += u32::from(request.waits_for_device());
+        let is_sync = matches!(request, IoRequest::Sync { .. });
+        self.syncs += u32::from(is_sync);
         let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot { generation: 0, state: State::Free });
+            self.slots.push(Slot { generation: 0, state: State::Free, lent: None });
             u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 operations are in flight")
         });
         let slot = &mut self.slots[index as usize];
         let key = Key { index, generation: slot.generation };
         slot.state = State::InFlight { request, waker: None, abandoned: false };
-        self.submit(key);
+        if is_sync && self.syncs > SYNCS_MAX {
+            self.waiting_syncs.push_back(key);
+        } else {
+            self.submit(key);
+        }
         key
     }
 
@@ -240,9 +274,13 @@ impl Ring {
         self.slots.iter_mut().filter_map(waiting).collect()
     }
 
-    /// Whether half of the kernel's worker threads are free.
+    /// Whether most of the kernel's worker threads are free.
     pub(super) fn has_spare_workers(&self) -> bool {
-        self.device_operations < KERNEL_THREADS_MAX / 2
+        self.device_operations < SYNCS_MAX / 2
+    }
+
+    pub(super) fn submitter(&self) -> Submitter<'_> {
+        self.uring.submitter()
     }
 
     pub(super) fn received(&self) -> Received {
@@ -281,6 +319,7 @@ impl Ring {
                 self.wake_armed &= cqueue::more(completion.flags());
                 Some(CompletionEffects::default())
             }
+            data if cqueue::notif(completion.flags()) => Some(self.take_back(key_of(data).index)),
             data => Some(self.complete(key_of(data), &completion)),
         }
     }
@@ -331,14 +370,32 @@ impl Ring {
             errno if errno < 0 => Err(io::Error::from_raw_os_error(-errno)),
             count => Ok(count.unsigned_abs()),
         };
+        // A send that has failed may get a notification too.
+        if let IoRequest::SendZeroCopy { message, .. } = request
+            && cqueue::more(completion.flags())
+        {
+            slot.lent = Some(Rc::clone(message));
+        }
         if let Err(error) = &result {
+            let is_send = matches!(request, IoRequest::Send { .. } | IoRequest::SendZeroCopy { .. });
             let later = matches!(error.raw_os_error(), Some(libc::ENOBUFS | libc::EINTR | libc::EAGAIN));
-            if later && !matches!(request, IoRequest::Send { .. }) && (!*abandoned || request.is_write()) {
+            if later && !is_send && (!*abandoned || request.is_write()) {
                 self.again.push(key);
                 return CompletionEffects::default();
             }
         }
         self.device_operations -= u32::from(request.waits_for_device());
+        match (&*request, &result) {
+            (IoRequest::Sync { .. }, _) => {
+                self.syncs -= 1;
+                self.again.extend(self.waiting_syncs.pop_front());
+            }
+            (IoRequest::SendZeroCopy { .. }, &Ok(count)) => self.uncopied.sent_bytes += u64::from(count),
+            (IoRequest::WriteBlocks { buffer, .. }, &Ok(count)) if buffer.registration.is_some() => {
+                self.uncopied.written_bytes += u64::from(count);
+            }
+            _ => {}
+        }
         take_bytes(request, &result, completion, self.buffers.as_mut(), &mut self.received);
         if *abandoned {
             let State::InFlight { request, .. } = self.release(key) else { unreachable!("matched above") };
@@ -352,10 +409,22 @@ impl Ring {
         CompletionEffects { waker, ..CompletionEffects::default() }
     }
 
+    /// Handles the notification of a zero-copy send, which follows its result.
+    fn take_back(&mut self, index: u32) -> CompletionEffects {
+        let slot = &mut self.slots[index as usize];
+        let returned = slot.lent.take();
+        if returned.is_some() && matches!(slot.state, State::Free) {
+            self.free.push(index);
+        }
+        CompletionEffects { returned, ..CompletionEffects::default() }
+    }
+
     fn release(&mut self, key: Key) -> State {
         let slot = &mut self.slots[key.index as usize];
         slot.generation = slot.generation.wrapping_add(1);
-        self.free.push(key.index);
+        if slot.lent.is_none() {
+            self.free.push(key.index);
+        }
         std::mem::replace(&mut slot.state, State::Free)
     }
 
@@ -400,17 +469,18 @@ impl Drop for Ring {
                 self.cancel(key);
             }
         }
-        self.again.clear();
         let started = Instant::now();
         let in_flight = |slot: &Slot| matches!(slot.state, State::InFlight { .. });
         while self.slots.iter().any(in_flight) && started.elapsed() < QUIESCE_MAX {
-            if self.enter_kernel(1, Some(Duration::from_millis(10))).is_err() {
+            if self.wait(Duration::from_millis(10)).is_err() {
                 break;
             }
             while let Some(effects) = self.next() {
                 drop(effects);
             }
         }
+        // A silent peer must not delay a stop, and one that reads later must get the right bytes.
+        self.slots.iter_mut().for_each(|slot| std::mem::forget(slot.lent.take()));
         if self.slots.iter().any(in_flight) {
             tracing::error!("operations did not end with their ring; their buffers are leaked");
             std::mem::forget(std::mem::take(&mut self.slots));
@@ -448,6 +518,9 @@ fn entry(request: &mut IoRequest) -> squeue::Entry {
                 .flags(SEND_FLAGS.bits().cast_signed())
                 .build()
         }
+        IoRequest::SendZeroCopy { endpoint, message } => {
+            opcode::SendMsgZc::new(Fd(endpoint.as_raw_fd()), &raw const message.header).flags(SEND_FLAGS.bits()).build()
+        }
         IoRequest::Read { file, position, buffer, len } => {
             let spare = buffer.spare_capacity_mut();
             let len = u32::try_from(spare.len().min(*len)).unwrap_or(i32::MAX as u32);
@@ -473,13 +546,17 @@ fn entry(request: &mut IoRequest) -> squeue::Entry {
             let flags = if *is_whole { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
             opcode::Fsync::new(Fd(file.as_raw_fd())).flags(flags).build()
         }
-        IoRequest::WriteBlocks { file, position, blocks, written } => {
-            let rest = &bytes_of(blocks)[*written..];
+        IoRequest::WriteBlocks { file, position, buffer, range } => {
+            let rest = &bytes_of(buffer.first(range.end))[range.start..];
             let len = u32::try_from(rest.len()).unwrap_or(i32::MAX as u32);
-            opcode::Write::new(Fd(file.as_raw_fd()), rest.as_ptr(), len)
-                .offset(*position + *written as u64)
-                .rw_flags(libc::RWF_DSYNC)
-                .build()
+            let (fd, offset) = (Fd(file.as_raw_fd()), *position + range.start as u64);
+            match &buffer.registration {
+                Some(registration) => opcode::WriteFixed::new(fd, rest.as_ptr(), len, registration.index)
+                    .offset(offset)
+                    .rw_flags(libc::RWF_DSYNC)
+                    .build(),
+                None => opcode::Write::new(fd, rest.as_ptr(), len).offset(offset).rw_flags(libc::RWF_DSYNC).build(),
+            }
         }
     }
 }
@@ -520,6 +597,7 @@ fn take_bytes(
         }
         IoRequest::Read { buffer, .. } => take_spare(buffer),
         IoRequest::Send { .. }
+        | IoRequest::SendZeroCopy { .. }
         | IoRequest::Writable { .. }
         | IoRequest::Accept { .. }
         | IoRequest::Connect { .. }
@@ -543,5 +621,5 @@ fn settle(mut request: IoRequest, result: &io::Result<u32>) -> CompletionEffects
         }
         _ => {}
     }
-    CompletionEffects { waker, unneeded: None, abandoned: Some(request) }
+    CompletionEffects { waker, abandoned: Some(request), ..CompletionEffects::default() }
 }

@@ -9,11 +9,12 @@ use corelane_core::base::ShardId;
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 
 use super::GlommioSys;
-use super::ring::{Ring, RingSize};
+use super::ring::{Ring, RingSize, Uncopied};
 use super::shard::Shard;
 use super::watchdog::{Pulse, Watchdog};
 use crate::sys::linux::mailbox::Mailbox;
 use crate::sys::linux::threads::{self, Beginning};
+use crate::sys::linux::workers::DeviceThreads;
 use crate::sys::linux::{Resources, ShardOptions, block_signals};
 
 /// Memory that the executor registers for direct reads. We do not use it, so this is the minimum.
@@ -21,7 +22,7 @@ const EXECUTOR_IO_BYTES: usize = 64 * 1024;
 /// Entries of each of the three rings that the executor of the control thread has. They only wake it.
 const CONTROL_EXECUTOR_RING_DEPTH: usize = 16;
 /// Helper threads per shard that truncate and close files. The ring does everything else that waits for the device.
-const DEVICE_THREADS: usize = 3;
+const DEVICE_THREADS: DeviceThreads = DeviceThreads { general: 3, for_journals: 0 };
 
 /// Runs one shard on each of `cores` until the task that `make` gives for each has returned.
 ///
@@ -97,6 +98,8 @@ where
         });
         shard.clone().drive(move || node.has_ended()).await;
         shard.dismiss().await;
+        let Uncopied { sent_bytes, written_bytes } = shard.ring().uncopied;
+        tracing::debug!(shard = id.0, sent_bytes, written_bytes, "zero-copy sends and writes from registered buffers");
     });
     pulse.sleep();
 }

@@ -8,7 +8,7 @@
 //! Therefore a task must be woken on its own shard. Other threads reach a shard by mail. The only exception is the
 //! watchdog, which wakes the driver of a stalled shard.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +24,7 @@ use corelane_core::base::{Monotonic, ShardId};
 use super::ring::{CompletionEffects, IoRequest, Key, Ring};
 use super::spin::Spin;
 use super::watchdog::{Names, Pulse};
+use super::zero_copy::Budget;
 use crate::sys::Activity;
 use crate::sys::linux::file::read_rest;
 use crate::sys::linux::mailbox::Inbox;
@@ -50,6 +51,10 @@ pub(super) struct Shard {
     pub(super) pulse: Arc<Pulse>,
     names: Names,
     ring: RefCell<Ring>,
+    /// A bit for each place in the ring's table of buffers that is taken.
+    pub(super) registered_buffers: Cell<u64>,
+    /// `None` if zero-copy sends are off.
+    pub(super) zero_copy_budget: Option<Rc<Budget>>,
     /// Deadlines in order. The number distinguishes timers with the same deadline.
     timers: RefCell<BTreeMap<(Monotonic, u64), Waker>>,
     /// Tasks that resume at the next tick.
@@ -89,6 +94,8 @@ impl Shard {
             pulse,
             names: Names::default(),
             ring: RefCell::new(ring),
+            registered_buffers: Cell::new(0),
+            zero_copy_budget: options.zero_copy_sends.then(Rc::default),
             timers: RefCell::default(),
             yielded: RefCell::default(),
             giving_way: RefCell::default(),
@@ -159,6 +166,10 @@ impl Shard {
         if self.sends_queued_at.take().is_some() {
             self.ring.borrow_mut().enter().expect("the shard's own ring can be entered");
         }
+    }
+
+    pub(super) fn ring(&self) -> Ref<'_, Ring> {
+        self.ring.borrow()
     }
 
     pub(super) fn activity(&self) -> Activity {
@@ -406,6 +417,7 @@ fn finish(effects: CompletionEffects) {
     }
     drop(effects.unneeded);
     drop(effects.abandoned);
+    drop(effects.returned);
 }
 
 /// The future of a ring operation. If it is dropped early, the ring keeps the request until it completes.
@@ -418,6 +430,14 @@ impl Operation {
     pub(super) fn start(shard: &Rc<Shard>, request: IoRequest) -> Self {
         let key = shard.ring.borrow_mut().start(request);
         Self { shard: Rc::clone(shard), key: Some(key) }
+    }
+
+    /// Also submits the operation, so that no system call overtakes it.
+    pub(super) fn start_now(shard: &Rc<Shard>, request: IoRequest) -> Self {
+        let operation = Self::start(shard, request);
+        shard.sends_queued_at.set(Some(clock::recent()));
+        shard.submit_sends();
+        operation
     }
 }
 

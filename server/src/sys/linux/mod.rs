@@ -58,6 +58,8 @@ pub struct ShardOptions {
     pub has_control_thread: bool,
     /// The kernel places the shards, and the list of cores gives only their number.
     pub is_unpinned: bool,
+    /// The kernel sends large buffers without a copy. Only with io_uring.
+    pub zero_copy_sends: bool,
 }
 
 /// The state of a shard that the shared operations use.

@@ -12,7 +12,7 @@ use corelane_core::limits::SHARDS_MAX;
 
 use super::cores::pin_to_core;
 use super::mailbox::{self, Doorbell, MailboxParts};
-use super::workers::Workers;
+use super::workers::{DeviceThreads, Workers};
 use super::{ShardOptions, panics, signals};
 
 /// Stack of a shard's thread. Futures pass through it when they are made, and are large in builds without optimisation.
@@ -88,7 +88,12 @@ impl<M> Beginning<M> {
 ///
 /// # Errors
 /// A shard could not start.
-pub(crate) fn run<M, Run>(cores: &[usize], options: ShardOptions, device_threads: usize, run: Run) -> io::Result<()>
+pub(crate) fn run<M, Run>(
+    cores: &[usize],
+    options: ShardOptions,
+    device_threads: DeviceThreads,
+    run: Run,
+) -> io::Result<()>
 where
     M: Send + 'static,
     Run: Fn(Beginning<M>) + Send + Clone + 'static,

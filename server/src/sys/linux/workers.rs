@@ -30,20 +30,32 @@ pub(crate) enum Lane {
     Device,
     /// Everything else. Idle threads of the device lane also run these jobs.
     Quick,
+    /// The write of a journal. It runs on a thread of the device lane, ahead of all other jobs.
+    Journal,
     /// Waits for another machine, on a thread that is there for this job alone. Such jobs are few.
     Own,
+}
+
+/// The most threads of the device lane.
+#[derive(Clone, Copy)]
+pub(crate) struct DeviceThreads {
+    pub(crate) general: usize,
+    /// So many more stay free for [`Lane::Journal`].
+    pub(crate) for_journals: usize,
 }
 
 #[derive(Default)]
 struct Queue {
     /// Jobs of each lane.
-    jobs: [VecDeque<Job>; 2],
+    jobs: [VecDeque<Job>; 3],
     /// Idle threads of each lane that no job has reserved yet.
     idle: [usize; 2],
     /// Wake-ups of each lane that no thread has taken yet.
     calls: [usize; 2],
     /// Threads for the device that may still be started.
     unstarted: usize,
+    /// Threads for the device that may still take a job other than a journal's.
+    permits: usize,
     closed: bool,
 }
 
@@ -68,15 +80,23 @@ pub(crate) type Outcome<T> = Arc<Mutex<Option<T>>>;
 impl Workers {
     /// Starts one thread for each lane. They may use the cores of the thread that calls this. Up to `device_threads`
     /// wait for the device, but only once there is work for them.
-    pub(crate) fn start(shard: ShardId, doorbells: Arc<[Doorbell]>, device_threads: usize) -> std::io::Result<Self> {
+    pub(crate) fn start(
+        shard: ShardId,
+        doorbells: Arc<[Doorbell]>,
+        device_threads: DeviceThreads,
+    ) -> std::io::Result<Self> {
+        let DeviceThreads { general, for_journals } = device_threads;
         let shared = Arc::new(Shared {
-            queue: Mutex::default(),
+            queue: Mutex::new(Queue {
+                unstarted: (general + for_journals).saturating_sub(1),
+                permits: general,
+                ..Queue::default()
+            }),
             changed: Default::default(),
             finished: Mutex::default(),
             doorbells,
             shard,
         });
-        lock(&shared.queue).unstarted = device_threads.saturating_sub(1);
         shared.start_thread(Lane::Device)?;
         shared.start_thread(Lane::Quick)?;
         Ok(Self { shared })
@@ -159,7 +179,8 @@ impl Shared {
 
     fn run(self: &Arc<Self>, lane: Lane) {
         let_shards_go_first();
-        while let Some(job) = self.next(lane) {
+        let mut has_permit = false;
+        while let Some(job) = self.next(lane, &mut has_permit) {
             if lane == Lane::Device {
                 self.keep_one_spare();
             }
@@ -174,13 +195,22 @@ impl Shared {
     }
 
     /// Waits for the next job for a thread of `lane`. Returns `None` once the queue is closed and empty.
-    fn next(&self, lane: Lane) -> Option<Job> {
+    fn next(&self, lane: Lane, has_permit: &mut bool) -> Option<Job> {
         let own = lane as usize;
         let mut queue = lock(&self.queue);
+        queue.permits += usize::from(std::mem::take(has_permit));
         loop {
-            let device = if lane == Lane::Device { queue.jobs[own].pop_front() } else { None };
-            if let Some(job) = device.or_else(|| queue.jobs[Lane::Quick as usize].pop_front()) {
-                return Some(job);
+            let sources: &[Lane] = match lane {
+                Lane::Device if queue.permits > 0 => &[Lane::Journal, Lane::Device, Lane::Quick],
+                Lane::Device => &[Lane::Journal],
+                _ => &[Lane::Quick],
+            };
+            for &source in sources {
+                if let Some(job) = queue.jobs[source as usize].pop_front() {
+                    *has_permit = lane == Lane::Device && source != Lane::Journal;
+                    queue.permits -= usize::from(*has_permit);
+                    return Some(job);
+                }
             }
             if queue.closed {
                 return None;

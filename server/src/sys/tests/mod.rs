@@ -4,11 +4,12 @@
 //! Run them with `cargo test -p corelane-server sys`. Each runtime includes this folder in its own tests, under the
 //! name `RealSys`. Clients are plain blocking threads, so that no code is tested against itself.
 
+mod block_buffers;
 mod connect;
 pub(super) mod files;
 mod mail;
 pub(super) mod network;
-mod small_sends;
+pub(super) mod small_sends;
 mod time;
 
 use std::future::Future;
@@ -35,8 +36,19 @@ where
     Task: Future<Output = T> + 'static,
     T: Send + 'static,
 {
+    on_shard_with(ShardOptions::default(), task)
+}
+
+pub(super) fn on_shard_with<Task, T>(
+    options: ShardOptions,
+    task: impl FnOnce(RealSys<()>) -> Task + Send + Clone + 'static,
+) -> T
+where
+    Task: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
     let (sender, receiver) = mpsc::channel();
-    run_shards(&cores(1), ShardOptions::default(), move |sys| {
+    run_shards(&cores(1), options, move |sys| {
         let (task, sender) = (task.clone(), sender.clone());
         async move {
             let value = task(sys).await;

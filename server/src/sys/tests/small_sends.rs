@@ -21,7 +21,7 @@ type Connection = <RealSys<()> as Sys>::Connection;
 type Sending = Pin<Box<dyn Future<Output = io::Result<()>>>>;
 
 /// Returns both ends of some connections, at the start of a turn.
-async fn connect(sys: &RealSys<()>) -> (Vec<Connection>, Vec<TcpStream>) {
+pub(in crate::sys) async fn connect(sys: &RealSys<()>) -> (Vec<Connection>, Vec<TcpStream>) {
     let listener = sys.listen("127.0.0.1:0".parse().unwrap()).unwrap();
     let (mut connections, mut peers) = (Vec::new(), Vec::new());
     for _ in 0..CONNECTIONS {
@@ -38,7 +38,7 @@ async fn connect(sys: &RealSys<()>) -> (Vec<Connection>, Vec<TcpStream>) {
     (connections, peers)
 }
 
-fn read_to_end(mut peer: TcpStream) -> mpsc::Receiver<Vec<u8>> {
+pub(in crate::sys) fn read_to_end(mut peer: TcpStream) -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();

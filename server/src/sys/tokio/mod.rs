@@ -30,7 +30,7 @@ use super::linux::mailbox::Mailbox;
 use super::linux::socket::Socket;
 use super::linux::workers::Lane;
 use super::linux::{Host, StopSignal, clock, device, directory, download, sending, signals};
-use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
+use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 use readable::Readable;
 use shard::Shard;
 
@@ -296,6 +296,22 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
         self.with_file(file, move |file| device::write_blocks_now(file, position, &blocks))
+    }
+
+    fn write_buffer(
+        &self,
+        file: &File,
+        position: FilePosition,
+        buffer: BlockBuffer,
+        bytes: usize,
+    ) -> impl Future<Output = (io::Result<()>, BlockBuffer)> + 'static {
+        let (file, count, blocks) = (file.clone(), buffer.first(bytes).len(), buffer.blocks);
+        let job = move || (device::write_blocks_now(&file, position, &blocks[..count]), blocks);
+        let work = self.shard.work(Lane::Journal, job);
+        async move {
+            let (written, blocks) = work.await;
+            (written, BlockBuffer::unregistered(blocks))
+        }
     }
 
     fn sync_data(&self, file: &File) -> impl Future<Output = io::Result<()>> + 'static {

@@ -11,11 +11,12 @@ use super::readable::Readable;
 use super::shard::Shard;
 use crate::sys::linux::mailbox::Mailbox;
 use crate::sys::linux::threads::{self, Beginning};
+use crate::sys::linux::workers::DeviceThreads;
 use crate::sys::linux::{Resources, ShardOptions};
 
 /// Helper threads of a shard that wait for the device. Syncs that are due together share a commit of the file system's
 /// journal.
-const DEVICE_THREADS: usize = 16;
+const DEVICE_THREADS: DeviceThreads = DeviceThreads { general: 16, for_journals: 4 };
 
 /// Runs one shard on each of `cores`, as [`glommio::run_shards`](crate::sys::glommio::run_shards) does.
 ///

@@ -3,6 +3,7 @@
 mod cold_reads;
 mod fairness;
 mod watchdog;
+mod zero_copy;
 
 use super::{GlommioSys as RealSys, run_shards};
 
