@@ -291,6 +291,19 @@ pub(crate) async fn each_of<F: Future>(futures: impl IntoIterator<Item = F>) -> 
     }
 }
 
+/// Runs `work` for each item, in order and several at a time.
+pub(crate) async fn for_each_at_most<T, F: Future<Output = ()>>(at_once: usize, items: Vec<T>, work: impl Fn(T) -> F) {
+    let workers = items.len().min(at_once);
+    let items = RefCell::new(items.into_iter());
+    let next = || items.borrow_mut().next();
+    let worker = |_| async {
+        while let Some(item) = next() {
+            work(item).await;
+        }
+    };
+    all_of((0..workers).map(worker).collect()).await;
+}
+
 /// Runs all futures at once and gives their results in order. The first poll of each happens in order.
 pub(crate) async fn all_of<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     let mut futures: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();

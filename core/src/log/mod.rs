@@ -16,6 +16,7 @@ pub mod epochs;
 #[cfg(any(test, feature = "test-support"))]
 pub mod fuzz;
 pub mod index;
+pub mod journal;
 pub mod meta_properties;
 pub mod names;
 pub mod partition_metadata;

@@ -1,16 +1,18 @@
 //! The state machine of one partition: the contents of its log, their durability, and their visibility to readers.
 //!
-//! The machine decides; the server writes and syncs and comes back with what happened. Four offsets, each at most the
-//! one before it, say how far a record got:
+//! The machine decides; the server writes and syncs and comes back with what happened. These offsets say
+//! how far a record got:
 //!
 //! | offset | records below it are | survive |
 //! | --- | --- | --- |
 //! | `log_end` | admitted: their offsets are given | nothing yet |
 //! | `written` | in the page cache | kill -9 of the broker |
-//! | `durable` | on the device | loss of power |
+//! | `journaled` | in the journal, or durable | loss of power, by a replay |
+//! | `durable` | synced in their segments | loss of power |
 //! | `high_watermark` | visible to readers | what the topic promises |
 //!
-//! The high watermark is derived, never set: it follows `written`, or `durable` in a strict topic (`flush.messages=1`).
+//! The high watermark is derived, never set: it follows `written`. In a strict topic (`flush.messages=1`) it follows
+//! the higher of `journaled` and `durable`. The recovery point, retention and compaction follow `durable` alone.
 //! The acknowledged offset is derived too: `written`, minus the records that `flush.messages` requires to be synced
 //! first. Every guarantee in a response rests on these offsets alone. `docs/reference/durability.md` walks through a
 //! crash at each step.
@@ -19,11 +21,13 @@
 //! [`set_replicated`](Partition::set_replicated). A follower appends the leader's batches unchanged, and may have to
 //! truncate records that the leader lacks. The state is then rebuilt from the files.
 
+mod durability;
 mod replica;
 #[cfg(test)]
 mod tests;
 mod verification;
 
+pub use self::durability::SyncTarget;
 pub use self::replica::Leadership;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -147,22 +151,6 @@ pub struct Extent {
     pub active: bool,
 }
 
-/// A point that a sync in progress will have made durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SyncTarget {
-    end: Offset,
-    segment: Offset,
-    bytes: u64,
-}
-
-impl SyncTarget {
-    /// Base offset of the last segment that the sync must cover.
-    #[must_use]
-    pub const fn segment(&self) -> Offset {
-        self.segment
-    }
-}
-
 /// A point in the log, as both an offset and a file position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
@@ -185,7 +173,10 @@ pub struct Partition {
     index: IndexBuilder,
     log_end: Offset,
     written: Mark,
+    journaled: Mark,
     durable: Mark,
+    /// Followers may read the records of a strict topic before they are on the device here.
+    replicates_early: bool,
     producers: ProducerStates,
     epochs: LeaderEpochs,
     /// Jitter of the active segment's roll, in milliseconds.
@@ -245,7 +236,9 @@ impl Partition {
             index,
             log_end,
             written,
+            journaled: durable,
             durable,
+            replicates_early: false,
             producers,
             epochs,
             roll_jitter_ms: 0,
@@ -272,6 +265,11 @@ impl Partition {
         if (first..=self.written.offset).contains(&before.durable.offset) {
             self.durable = before.durable;
         }
+        // A truncation syncs the log first, so no journaled record is left then.
+        let has_journaled = before.journaled.offset > before.durable.offset;
+        let is_kept = has_journaled && before.journaled.offset <= self.written.offset;
+        self.journaled = if is_kept { before.journaled } else { self.durable };
+        self.replicates_early = before.replicates_early;
     }
 
     pub fn set_settings(&mut self, settings: LogSettings) {
@@ -300,12 +298,6 @@ impl Partition {
     #[must_use]
     pub fn written(&self) -> Offset {
         self.written.offset
-    }
-
-    /// Records below it are on the device.
-    #[must_use]
-    pub fn durable(&self) -> Offset {
-        self.durable.offset
     }
 
     /// Records below it are visible to readers.
@@ -383,29 +375,6 @@ impl Partition {
         // Most readers want the last one.
         let batch = self.recent.iter().rev().find(|batch| batch.base_offset <= offset);
         batch.copied().filter(|batch| offset <= batch.last_offset)
-    }
-
-    /// Base offset of the first segment that may hold something that is not on the device.
-    #[must_use]
-    pub fn durable_segment(&self) -> Offset {
-        let index = self.segments.partition_point(|segment| segment.base <= self.durable.offset);
-        self.segments.get(index.saturating_sub(1)).map_or(Offset(0), |segment| segment.base.min(self.durable.segment))
-    }
-
-    /// Records below it are acknowledged: at most `flush.messages` − 1 of those that are written are not on the device.
-    #[must_use]
-    pub fn acknowledged(&self) -> Offset {
-        self.written.offset.min(self.durable.offset.plus(self.settings.flush_messages.saturating_sub(1)))
-    }
-
-    /// Whether somebody waits for a sync.
-    #[must_use]
-    pub fn sync_is_urgent(&self) -> bool {
-        self.acknowledged() < self.written.offset
-    }
-
-    fn visible(&self) -> Mark {
-        if self.settings.is_strict() { self.durable } else { self.written }
     }
 
     /// Decides on the marker that ends a producer's transaction; the rest is as with [`admit`](Self::admit).
@@ -652,32 +621,6 @@ impl Partition {
         self.written.bytes
     }
 
-    /// Records in the page cache and not yet on the device.
-    #[must_use]
-    pub fn unsynced_records(&self) -> i64 {
-        self.written.offset - self.durable.offset
-    }
-
-    /// The point that a sync starting now will make durable; `None` if everything is durable.
-    #[must_use]
-    pub fn sync_target(&self) -> Option<SyncTarget> {
-        let Mark { offset: end, segment, bytes } = self.written;
-        (self.durable != self.written).then_some(SyncTarget { end, segment, bytes })
-    }
-
-    /// A sync that began at `target` has succeeded. True if the high watermark moved.
-    pub fn synced(&mut self, target: SyncTarget) -> bool {
-        let mark = Mark { offset: target.end, segment: target.segment, bytes: target.bytes };
-        assert!(mark.offset <= self.written.offset, "only what was written can have been synced");
-        let before = std::mem::replace(&mut self.durable, mark);
-        assert!(before.offset <= mark.offset, "syncs of a partition end in the order in which they began");
-        let has_moved = self.settings.is_strict() && before.offset < mark.offset;
-        if has_moved {
-            self.forget_ended();
-        }
-        has_moved
-    }
-
     /// Where a reader that wants `offset` finds it; `None` if nothing there is visible yet.
     ///
     /// # Errors
@@ -723,7 +666,7 @@ impl Partition {
     fn extent(&self, offset: Offset) -> Option<Extent> {
         let index = self.segments.partition_point(|segment| segment.base <= offset).checked_sub(1)?;
         let segment = self.segments.get(index)?;
-        let visible = self.visible();
+        let visible = self.fetchable();
         let visible_bytes = match segment.base.cmp(&visible.segment) {
             std::cmp::Ordering::Less => segment.bytes,
             std::cmp::Ordering::Equal => visible.bytes,

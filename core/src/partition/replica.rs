@@ -1,6 +1,6 @@
 //! The parts of the partition state machine that serve replication, on the leader and on followers.
 
-use super::{Admission, Admitted, Extent, Partition};
+use super::{Admission, Admitted, Extent, Mark, Partition};
 use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::log::roll::IncomingBatch;
 use crate::protocol::{ApiError, ErrorCode};
@@ -64,14 +64,28 @@ impl Partition {
         self.forget_ended();
     }
 
-    /// Whether other replicas hold the high watermark below this node's [own end](Self::own_end).
+    /// Whether the high watermark is below the [end for followers](Self::end_for_followers).
     #[must_use]
     pub fn awaits_replicas(&self) -> bool {
-        self.high_watermark() < self.visible().offset
+        self.high_watermark() < self.end_for_followers()
     }
 
-    /// The end of the records that this node can guarantee by itself. Other replicas may read up to here, and the high
-    /// watermark follows once they have.
+    /// Lets followers of a strict topic fetch records while this node is still making them durable.
+    pub fn replicate_early(&mut self) {
+        self.replicates_early = true;
+    }
+
+    /// Followers may read up to here.
+    #[must_use]
+    pub fn end_for_followers(&self) -> Offset {
+        self.fetchable().offset
+    }
+
+    pub(super) fn fetchable(&self) -> Mark {
+        if self.replicates_early && self.replicated.is_some() { self.written } else { self.visible() }
+    }
+
+    /// The end of the records that this node can guarantee by itself. The high watermark never passes it.
     #[must_use]
     pub fn own_end(&self) -> Offset {
         self.visible().offset
@@ -137,7 +151,7 @@ impl Partition {
     /// OFFSET_OUT_OF_RANGE, as with [`locate`](Self::locate).
     pub fn locate_for_replica(&self, offset: Offset) -> Result<Option<Extent>, ErrorCode> {
         self.check_range(offset)?;
-        if offset >= self.visible().offset {
+        if offset >= self.end_for_followers() {
             return Ok(None);
         }
         Ok(self.extent(offset).or_else(|| self.next_extent(offset)))

@@ -76,7 +76,7 @@ fn a_machine_that_goes_on_from_another_shows_no_less() {
     let target = before.sync_target().unwrap();
     // The opening begins here, and does not know of the sync that ends before it does.
     let recovered = Recovered {
-        segments: vec![Segment { bytes: target.bytes, ..Segment::new(Offset(0), NOW) }],
+        segments: vec![Segment { bytes: before.written_bytes(), ..Segment::new(Offset(0), NOW) }],
         index: IndexBuilder::new(Offset(0), settings(1).index),
         log_start: Offset(0),
         log_end: Offset(4),
@@ -445,4 +445,19 @@ fn markers_of_those_who_are_none_any_more_are_refused() {
     assert_eq!(code(partition.admit_marker(&batch, newer, false, NOW)), ErrorCode::NONE);
     let older = EndMarker { committed: true, coordinator_epoch: 4 };
     assert_eq!(code(partition.admit_marker(&batch, older, false, NOW)), ErrorCode::TRANSACTION_COORDINATOR_FENCED);
+}
+
+#[test]
+fn the_journal_releases_producers_and_readers_but_no_recovery_point() {
+    let mut partition = empty(settings(1));
+    partition.replicate_early();
+    admitted(&mut partition, &batch(2));
+    partition.wrote();
+    partition.set_replicated(Offset(2));
+    let marks = |it: &Partition| [it.end_for_followers(), it.acknowledged(), it.high_watermark(), it.durable()];
+    assert_eq!(marks(&partition), [2, 0, 0, 0].map(Offset));
+    let target = partition.sync_target().unwrap();
+    partition.journaled(target);
+    assert_eq!(marks(&partition), [2, 2, 2, 0].map(Offset));
+    assert_eq!(partition.sync_target(), Some(target));
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::{Arc, PoisonError};
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::compact::CompactCollect;
@@ -124,6 +125,20 @@ pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     let account = request.account().clone();
     let group_call = GroupCall { partition, context: context(shard, request), request: body, account };
     Q::response_from(*shard.call(owner, Group(Box::new(group_call))).await)
+}
+
+/// The node's newest catalog, if `own` lacks one of the partitions of a commit.
+///
+/// The coordinator's shard may assign a new partition while this one still opens logs. Kafka takes the commit of any
+/// assigned partition. A wait for this shard's catalog would let a later commit overtake.
+pub(super) fn newer_catalog(
+    own: &Catalog,
+    mut partitions: impl Iterator<Item = (Option<TopicId>, i32)>,
+) -> Option<Arc<Catalog>> {
+    if partitions.all(|(topic, index)| has_partition(own, topic, index)) {
+        return None;
+    }
+    own.start.newest_catalog.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
 }
 
 /// Adds the topics that a handler has rejected to the coordinator's response. If a topic with the same `key` is there

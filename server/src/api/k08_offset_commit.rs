@@ -23,7 +23,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         return request.respond(&coordinator::refuse(request, body, code));
     }
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
-    let catalog = services.shard.catalog();
+    let own = services.shard.catalog();
+    let named = body.topics.iter().flat_map(|topic| {
+        let id = if by_id { Some(topic.topic_id) } else { own.topic_by_name(&topic.name).map(|known| known.image.id) };
+        topic.partitions.iter().map(move |partition| (id, partition.partition_index))
+    });
+    let newer = coordinator::newer_catalog(&own, named);
+    let catalog = newer.as_deref().unwrap_or(&own);
     let mut unknown = Vec::new();
     for topic in &mut body.topics {
         let known = if by_id { catalog.topic_by_id(topic.topic_id) } else { catalog.topic_by_name(&topic.name) };
@@ -40,7 +46,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         };
         let mut missing = Vec::new();
         topic.partitions.retain(|partition| {
-            let there = denied.is_none() && coordinator::has_partition(&catalog, id, partition.partition_index);
+            let there = denied.is_none() && coordinator::has_partition(catalog, id, partition.partition_index);
             if !there {
                 missing.push(OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,

@@ -20,13 +20,19 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     if let Err(code) = allowed.and_then(|()| access.group(Operation::READ, &body.group_id)) {
         return request.respond(&coordinator::refuse(request, body, code));
     }
-    let catalog = services.shard.catalog();
+    let own = services.shard.catalog();
+    let named = body.topics.iter().flat_map(|topic| {
+        let id = own.topic_by_name(&topic.name).map(|known| known.image.id);
+        topic.partitions.iter().map(move |partition| (id, partition.partition_index))
+    });
+    let newer = coordinator::newer_catalog(&own, named);
+    let catalog = newer.as_deref().unwrap_or(&own);
     let mut unknown: Vec<TxnOffsetCommitResponseTopic> = Vec::new();
     for topic in &mut body.topics {
         let id = catalog.topic_by_name(&topic.name).map(|known| known.image.id);
         let may_commit = access.topic(Operation::READ, &topic.name);
         let error_code = may_commit.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-        let is_known = |index: i32| may_commit.is_ok() && coordinator::has_partition(&catalog, id, index);
+        let is_known = |index: i32| may_commit.is_ok() && coordinator::has_partition(catalog, id, index);
         let missing = topic.partitions.extract_if(.., |partition| !is_known(partition.partition_index));
         let partitions: Vec<_> = missing
             .map(|partition| TxnOffsetCommitResponsePartition {

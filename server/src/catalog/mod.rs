@@ -8,7 +8,7 @@ pub(crate) mod ranks;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicOverrides};
@@ -89,6 +89,8 @@ pub struct StartFacts {
     pub(crate) relocated: Arc<AtomicBool>,
     /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
+    /// The last catalog that was sent to the shards. Each adopts it only after it has opened its own new logs.
+    pub(crate) newest_catalog: Arc<Mutex<Weak<Catalog>>>,
     /// Counts the times that logs were opened after the publication that brought them, or were found lost.
     pub(crate) late_openings: Arc<AtomicUsize>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.

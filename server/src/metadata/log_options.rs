@@ -39,6 +39,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         traffic: Rc::default(),
         stages: Rc::clone(&shard.counters.stages),
         may_use_direct_io: false,
+        journal: None,
         write_batcher: Rc::clone(&shard.write_batcher),
         open_files: Rc::clone(&shard.open_files),
         tail_cache: Rc::clone(&shard.tail_cache),

@@ -15,10 +15,12 @@ use corelane_core::quorum::QuorumState;
 use crate::error_hints::{StartError, WithRemedy, failed};
 use crate::settings::Settings;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{Availability, Checkpoints};
+use crate::storage::files::checkpoints::{Availability, Checkpoints, RECOVERY_POINTS};
 use crate::storage::files::directory::remove_tree;
 use crate::storage::files::log_directories::{LogDirectories, LogDirectory};
 use crate::storage::files::run_file::{CLEAN_SHUTDOWN, RunFile};
+use crate::storage::journal::replay::replay_all;
+use crate::sys::DirectoryEntry;
 
 const LOCK: &str = ".lock";
 const META_PROPERTIES: &str = "meta.properties";
@@ -47,6 +49,7 @@ impl<S: ShardSys> AcquiredDirectory<S> {
             id: self.meta.directory_id.unwrap_or(Uuid::ZERO),
             checkpoints: std::mem::take(&mut self.checkpoints),
             has_partitions: settings.log_directories.contains(&self.path),
+            uses_journal: settings.config.append_engine.uses_journal(self.run.journals_by_default),
             shared: Arc::default(),
         }
     }
@@ -107,6 +110,7 @@ fn offline_directory(path: &Path, error: &StartError) -> LogDirectory {
         id: Uuid::ZERO,
         checkpoints: Checkpoints::default(),
         has_partitions: true,
+        uses_journal: false,
         shared: Arc::default(),
     };
     directory.take_offline(error);
@@ -185,6 +189,15 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
     };
     let is_new = sys.read_file(root.join(META_PROPERTIES)).await.map_err(|error| broken(&error))?.is_none();
     let meta = load_or_create_identity(shard, root).await?;
+    let names = sys.list(root.to_owned()).await.map_err(|error| broken(&error))?;
+    replay_all(sys, root, &names).await.map_err(|error| broken(&error))?;
+    if run == RunFile::default() && !names.iter().any(shows_use) {
+        run.journals_by_default = true;
+        if config.takes_members() {
+            // This start may create partitions, and end before it records its boot.
+            run.write(sys, root).await.map_err(|error| broken(&error))?;
+        }
+    }
 
     let clean = sys.read_file(root.join(CLEAN_SHUTDOWN)).await.map_err(|error| broken(&error))?;
     let clean = clean.and_then(|bytes| CleanShutdown::parse(&String::from_utf8_lossy(&bytes)));
@@ -209,6 +222,12 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
         clean.filter(|_| others_before <= run.other_directories).map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
     Ok(AcquiredDirectory { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
+}
+
+/// Whether a name shows that a broker has served from its data directory.
+fn shows_use(entry: &DirectoryEntry) -> bool {
+    entry.name == RECOVERY_POINTS
+        || PartitionDirectory::parse(&entry.name).is_some_and(|folder| folder.topic != METADATA_TOPIC_NAME)
 }
 
 /// Records this boot in the run file, so that the next start trusts the data written from now on. Every log must be

@@ -170,6 +170,7 @@ async fn lead<S: ShardSys>(
         cleaning_permits: Arc::default(),
         share_sessions: Arc::default(),
         refused_logs: Arc::default(),
+        newest_catalog: Arc::default(),
         late_openings: Arc::default(),
         names_in_deletion: Arc::default(),
         relocated: Arc::new(AtomicBool::new(first.run.is_relocated)),

@@ -23,7 +23,7 @@ use corelane_core::protocol::ErrorCode;
 use super::Services;
 use super::checkpoint_writer::lower_entries;
 use super::lost_logs::{self, is_unreported_loss};
-use super::slow_logs::{for_each_log, while_progressing};
+use super::slow_logs::while_progressing;
 use crate::catalog::{Catalog, Topic};
 use crate::error_hints::{WithRemedy, lacks_descriptors, lacks_space};
 use crate::metadata::publication;
@@ -38,7 +38,7 @@ use crate::storage::recovery::open::{self, OpenOptions};
 use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log, unusable_log};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
 use crate::storage::{PartitionKey, PartitionLog};
-use crate::task_sync::all_of;
+use crate::task_sync::{all_of, for_each_at_most};
 
 const LOGGER: &str = "corelane_server::shard::metadata_updates";
 
@@ -87,7 +87,7 @@ impl<S: ShardSys> Services<S> {
             }
         };
         if publication::is_first(&self.shard) {
-            for_each_log(items, open).await;
+            for_each_at_most(LOGS_AT_ONCE_MAX, items, open).await;
             return Rc::clone(self).complete(new).await;
         }
         while_progressing(sys, "openings", items, open).await;
@@ -309,6 +309,7 @@ impl<S: ShardSys> Services<S> {
             stages: Rc::clone(&self.shard.counters.stages),
             traffic: self.shard.counters.traffic.of(key.topic),
             may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
+            journal: directory.uses_journal.then(|| Rc::clone(&self.shard.journals[directory_index])),
             write_batcher: Rc::clone(&self.shard.write_batcher),
             open_files: Rc::clone(&self.shard.open_files),
             tail_cache: Rc::clone(&self.shard.tail_cache),

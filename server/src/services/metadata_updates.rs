@@ -209,6 +209,10 @@ impl<S: ShardSys> Services<S> {
                 }));
             }
         }
+        for (directory_index, journal) in self.shard.journals.iter().enumerate() {
+            let failure = journal.close().await.err();
+            errors.extend(failure.map(|source| CloseError { partition: journal.name(), directory_index, source }));
+        }
         (self.shard.partitions.checkpoint_offsets(&catalog), errors)
     }
 }

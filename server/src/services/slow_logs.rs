@@ -1,28 +1,15 @@
 //! Runs work on many logs while new metadata waits for it. The wait is bounded, because one log may have a slow disk.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 
 use corelane_core::limits::{LOGS_AT_ONCE_MAX, SLOW_LOG_WAIT_MS_MAX};
 
 use crate::sys::Sys;
-use crate::task_sync::{Either, all_of, first_of};
+use crate::task_sync::{Either, first_of, for_each_at_most};
 
-/// Runs `work` for each item, in order and several at a time.
-pub(super) async fn for_each_log<T, F: Future<Output = ()>>(items: Vec<T>, work: impl Fn(T) -> F) {
-    let workers = items.len().min(LOGS_AT_ONCE_MAX);
-    let items = RefCell::new(items.into_iter());
-    let next = || items.borrow_mut().next();
-    let worker = |_| async {
-        while let Some(item) = next() {
-            work(item).await;
-        }
-    };
-    all_of((0..workers).map(worker).collect()).await;
-}
-
-/// As [`for_each_log`], but also returns when no item has ended for [`SLOW_LOG_WAIT_MS_MAX`]. The rest then continues
-/// in a background task.
+/// As [`for_each_at_most`], but also returns when no item has ended for [`SLOW_LOG_WAIT_MS_MAX`]. The rest then
+/// continues in a background task.
 pub(crate) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()> + 'static>(
     sys: &S,
     name: &'static str,
@@ -36,7 +23,7 @@ pub(crate) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()>
             work(item).await;
             noted.set(clock.now());
         };
-        for_each_log(items, timed).await;
+        for_each_at_most(LOGS_AT_ONCE_MAX, items, timed).await;
     });
     let deadline = || progressed_at.get().plus_ms(SLOW_LOG_WAIT_MS_MAX);
     while sys.now() < deadline() {

@@ -40,6 +40,7 @@ use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::files::checkpoints;
 use crate::storage::files::log_directories::DirectoryUse;
 use crate::storage::files::open_files::OpenFiles;
+use crate::storage::journal::Journal;
 use crate::storage::read::tail_cache::TailCache;
 use crate::sys::Sys;
 use crate::task_sync::{GroupCommit, all_of};
@@ -66,6 +67,8 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) partitions: Partitions<S>,
     /// This shard's use of each data directory.
     pub(crate) directories: Vec<DirectoryUse>,
+    /// In the same order.
+    pub(crate) journals: Vec<Rc<Journal<S>>>,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
@@ -92,6 +95,10 @@ impl<S: ShardSys> Shard<S> {
             committed: RefCell::default(),
             partitions: Partitions::default(),
             directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
+            journals: settings
+                .directories()
+                .map(|root| Journal::new(&sys, root, settings.config.journal_bytes))
+                .collect(),
             write_batcher: Rc::default(),
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             open_files: Rc::default(),

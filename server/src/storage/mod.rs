@@ -27,6 +27,10 @@
 //! | `sync` | | syncs written records by group commit |
 //! | | `unsynced` | tracks the files and bytes that the next sync must cover |
 //! | | `writeback` | starts the writeback of appended pages in even steps |
+//! | [`journal`] | | creates and removes the journal of a shard, and schedules its checkpoints |
+//! | | `file` | writes its frames, and frees them |
+//! | | `entries` | decides which writes of a log go there, and revokes them |
+//! | | `replay` | completes the segments after a crash |
 //! | [`read`] | | serves Fetch, ListOffsets and OffsetForLeaderEpoch |
 //! | | `search`, `times` | find batches by offset, and records by time |
 //! | | `batches` | lists the bounds of batches for share partitions |
@@ -65,6 +69,7 @@ pub(crate) mod append;
 pub(crate) mod cleanup;
 pub(crate) mod files;
 pub(crate) mod housekeeping;
+pub(crate) mod journal;
 pub(crate) mod read;
 pub(crate) mod recovery;
 pub(crate) mod report;
@@ -96,6 +101,7 @@ use self::files::log_files::LogFiles;
 use self::files::open_files::OpenFiles;
 use self::files::segment_lock::SegmentLock;
 use self::housekeeping::DueLogs;
+use self::journal::entries::Journaling;
 use self::read::tail::Tail;
 use self::read::watches::Watches;
 use self::sync::SyncTask;
@@ -169,6 +175,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     writeback: Writeback,
     unsynced: Unsynced<S>,
     sync_task: SyncTask,
+    journaling: Journaling<S>,
 
     /// Held by the one task that removes or replaces segments, or reopens or closes the log.
     maintenance: Mutex,

@@ -10,7 +10,7 @@
 //! | acknowledged, strict topic | the device | there | there | yes |
 //!
 //! The [`task`] takes batches from the queue. Only one runs at a time, which keeps their order. Writes that bypass the
-//! page cache have a table of their own ([`direct_io`]).
+//! page cache have a table of their own ([`direct_io`]), and so has the [`journal`](super::journal).
 
 pub(crate) mod direct_io;
 pub(crate) mod pending;

@@ -4,7 +4,7 @@
 //! | --- | --- | --- | --- | --- |
 //! | receives batches | the response | – | – | nothing new |
 //! | writes them as they are | its log's end | the batches | perhaps | nothing new |
-//! | of a strict topic: syncs | the same | the batches | the batches | nothing new |
+//! | of a strict topic: syncs or journals | the same | the batches | the batches | nothing new |
 //! | fetches the next ones | | | | that it has them: they may become visible, and be acknowledged |
 //!
 //! So the next fetch is the acknowledgement, and it leaves only after the append has been answered here.
@@ -101,6 +101,7 @@ impl<S: Sys> PartitionLog<S> {
         self.on_progress.replace(Some(on_progress));
         let high_watermark = self.machine.borrow().high_watermark();
         self.set_replicated(high_watermark);
+        self.notify_readers();
     }
 
     /// Makes the high watermark follow from this log alone.

@@ -21,6 +21,7 @@ use super::pending::PendingAppend;
 use super::queue::QueuedBatch;
 use super::{AppendError, Appended, BEHIND_REFUSAL, Incoming};
 use crate::counters::latency::Stage;
+use crate::storage::journal::entries::LogWrite;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
 
@@ -39,7 +40,7 @@ pub(super) struct WriteGroup {
 }
 
 impl WriteGroup {
-    /// Resets the group after its write has emptied the lists, and keeps its memory.
+    /// Resets the group after its write, and keeps its memory.
     fn clear(&mut self) {
         *self = Self { batches: take(&mut self.batches), appends: take(&mut self.appends), ..Self::default() };
     }
@@ -183,29 +184,28 @@ impl<S: Sys> PartitionLog<S> {
         appends.iter().for_each(|append| self.stages.add(Stage::Queue, append.since(), begun));
         self.pending.add(appends);
         self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
-        let outcome = self.write_at_end(position, batches).await;
-        // The batches keep their requests' frames, whose memory is no longer counted once they are answered.
-        batches.clear();
-        let is_durable = match outcome {
-            Ok(is_durable) => is_durable,
-            Err(DirectWriteError::Before(error)) => return self.write_failed("write", &error).await,
-            Err(DirectWriteError::Within(error)) => return self.fence("write", &error),
-        };
-        // Order: a reader of committed data looks there as soon as it sees that a marker has ended its transaction.
-        if let Err(error) = self.write_aborted().await {
-            return self.write_failed("write of aborted transactions", &error).await;
+        let uses_journal = self.chooses_journal(bytes);
+        if uses_journal && self.lacks_token() {
+            self.create_token().await;
         }
+        let outcome = self.write_at_end(position, batches, !uses_journal && self.uses_direct_io()).await;
+        let Some(is_durable) = self.complete_write(outcome, batches).await else { return };
         let written = self.sys.recent();
         self.stages.add(Stage::Append, begun, written);
-        let is_sync_due = self.note_written(is_durable);
+        let after = self.machine.borrow().written();
+        let is_sync_due = self.note_written(is_durable) && !uses_journal;
         let is_much_unsynced = self.unsynced.add_bytes(bytes as u64);
-        if self.machine.borrow().sync_target().is_some() {
-            self.unsynced.note_record(written);
-        } else {
-            self.unsynced.note_durable();
-        }
         self.traffic.add(|it| &it.messages_in, client_records);
         self.traffic.add(|it| &it.bytes_in, client_bytes);
+        if uses_journal {
+            self.persist(LogWrite { after, position, batches, bytes }).await;
+        } else if self.machine.borrow().sync_target().is_some() {
+            self.unsynced.note_record(written);
+        } else {
+            self.unsynced.note_on_device(self.unsynced.appended_bytes());
+        }
+        // The batches keep their requests' frames, whose memory is no longer counted once they are answered.
+        batches.clear();
         if is_much_unsynced {
             self.sync_with_snapshot();
         } else if is_sync_due {
@@ -221,14 +221,37 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
+    /// Writes the transactions that the batches have aborted. Handles a failure of either write, and returns `None`.
+    async fn complete_write(
+        self: &Rc<Self>,
+        outcome: Result<bool, DirectWriteError>,
+        batches: &mut Vec<StampedBatch>,
+    ) -> Option<bool> {
+        let (what, error) = match outcome {
+            // Order: a reader of committed data looks there as soon as it sees that a marker has ended its transaction.
+            Ok(is_durable) => match self.write_aborted().await {
+                Ok(()) => return Some(is_durable),
+                Err(error) => ("write of aborted transactions", DirectWriteError::Before(error)),
+            },
+            Err(error) => ("write", error),
+        };
+        batches.clear();
+        match error {
+            DirectWriteError::Before(error) => self.write_failed(what, &error).await,
+            DirectWriteError::Within(error) => self.fence(what, &error),
+        }
+        None
+    }
+
     /// Writes batches at the log's end. True if they are on the device then.
     async fn write_at_end(
         self: &Rc<Self>,
         position: FilePosition,
         batches: &[StampedBatch],
+        is_direct: bool,
     ) -> Result<bool, DirectWriteError> {
         let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect::<Vec<_>>();
-        if self.uses_direct_io() {
+        if is_direct {
             if self.write_direct(position, &slices()).await? {
                 return Ok(true);
             }
@@ -259,8 +282,9 @@ impl<S: Sys> PartitionLog<S> {
             }
             (has_moved, machine.unsynced_records() >= machine.settings().flush_messages)
         };
+        // Followers may read what consumers may not see yet.
+        self.notify_readers();
         if has_moved {
-            self.notify_readers();
             self.progressed();
         }
         self.acknowledge();

@@ -281,6 +281,10 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn run_pass(self: &Rc<Self>, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
+        // Order: the cleaned segments get the names of those that entries refer to.
+        let revoked = self.revoke_entries().await;
+        self.check_interrupted()?;
+        revoked.map_err(PassError::Failed)?;
         let begun = self.sys.now();
         let mut throttle = Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second };
         let map = KeyMap::new(limits.key_bytes, limits.key_load, (self.sys.random(), self.sys.random()));

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::log::SegmentFile;
 use corelane_core::log::index::IndexOptions;
+use corelane_core::log::journal::Token;
 use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::log::recovery::{IndexFiles, InterruptedSwap, ScanDepth, ScanEnd, SegmentScan};
 use corelane_core::partition::Segment;
@@ -128,8 +129,10 @@ impl<S: Sys> PartitionLog<S> {
 /// # Errors
 /// The disk fails, or a new segment is damaged. The segments that it would replace are kept then.
 pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &Path) -> io::Result<()> {
-    let files: Vec<SegmentFile> =
-        sys.list(directory.to_owned()).await?.iter().filter_map(|entry| SegmentFile::parse(&entry.name)).collect();
+    let entries = sys.list(directory.to_owned()).await?;
+    let files = entries.iter().filter_map(|entry| SegmentFile::parse(&entry.name));
+    // A log that is opened again after a failed write still needs its entries in the journal.
+    let files: Vec<SegmentFile> = files.filter(|file| Token::of(*file).is_none()).collect();
     let swap = InterruptedSwap::of(&files);
     if swap.is_empty() {
         return Ok(());

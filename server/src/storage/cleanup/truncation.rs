@@ -2,6 +2,7 @@
 //!
 //! | step | in the page cache | on the device | a crash here leaves |
 //! | --- | --- | --- | --- |
+//! | a log with entries in the [journal](crate::storage::journal) is synced, and they are revoked | all | all | the old log |
 //! | later segments are removed, the newest first | gone | there or gone | a log that ends earlier, or a gap, at which a start truncates |
 //! | producer snapshots beyond the new end are removed, and the indexes of the last segment are renamed | gone | there or gone | the same |
 //! | the `.log` is truncated | the good part | any length | the truncated log, which the next start syncs; or the old one, and the next fetch finds the same divergence |
@@ -201,7 +202,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Changes files, and rebuilds the state from them.
-    async fn run_truncation(&self, change: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    async fn run_truncation(self: &Rc<Self>, change: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+        self.revoke_entries_exclusively().await?;
         let changed = async {
             self.leave_direct_io(true).await?;
             self.release_reserved().await?;
@@ -316,6 +318,7 @@ mod tests {
             stages: Rc::default(),
             traffic: Rc::default(),
             may_use_direct_io: false,
+            journal: None,
             write_batcher: Rc::default(),
             open_files: Rc::default(),
             tail_cache: Rc::new(TailCache::new(sys.shard())),

@@ -19,7 +19,7 @@ use crate::sys::Sys;
 
 const LOGGER: &str = "corelane_server::storage::checkpoints";
 
-const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+pub(crate) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const CLEANED: &str = "cleaner-offset-checkpoint";

@@ -142,6 +142,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Makes the log of a deleted topic refuse further appends.
     pub(crate) fn close_as_deleted(&self) {
         self.state.set(State::Closed);
+        self.journaling.release();
         self.notify_readers();
         self.queue.wake_roll_requesters();
     }

@@ -31,6 +31,8 @@ pub(crate) struct LogDirectory {
     pub(crate) checkpoints: Checkpoints,
     /// Partitions are kept here. Only a directory of `metadata.log.dir` may have none.
     pub(crate) has_partitions: bool,
+    /// Strict topics use journals here.
+    pub(crate) uses_journal: bool,
     pub(crate) shared: Arc<DirectoryState>,
 }
 

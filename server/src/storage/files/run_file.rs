@@ -5,6 +5,8 @@
 //!   [relocation](crate::coordination::relocation). Releases of that format replace the file at each start, so the line
 //!   also goes when one of them has used the directory in between.
 //! - A broker of a cluster adds [`OF_CLUSTER`], because nothing else says so before it has partitions.
+//! - [`JOURNAL`] marks a directory whose first start knew journals. Nobody goes back from there to Kafka or an earlier
+//!   release, which cannot replay them. If such a release does run, the line goes.
 //! - A node with several data directories counts the others, so that its next start notices one that was taken out.
 
 use std::io;
@@ -26,6 +28,9 @@ const RELOCATED: &str = "coordinators=kafka";
 /// The line of a broker of a cluster.
 const OF_CLUSTER: &str = "roles=broker";
 
+/// What `corelane.append.engine=auto` selects.
+const JOURNAL: &str = "append.engine=journal";
+
 /// Precedes the number of other data directories.
 const OTHER_DIRECTORIES: &str = "other.directories=";
 
@@ -38,6 +43,7 @@ pub(crate) struct RunFile {
     pub(crate) is_relocated: bool,
     /// The node was a broker of a cluster.
     pub(crate) is_of_cluster: bool,
+    pub(crate) journals_by_default: bool,
     pub(crate) other_directories: usize,
 }
 
@@ -50,14 +56,16 @@ impl RunFile {
             boot_id,
             is_relocated: has(RELOCATED),
             is_of_cluster: has(OF_CLUSTER),
+            journals_by_default: has(JOURNAL),
             other_directories: others.unwrap_or(0),
         }
     }
 
     fn to_text(&self) -> String {
         let mut text = self.boot_id.clone();
-        for (_, line) in [(self.is_relocated, RELOCATED), (self.is_of_cluster, OF_CLUSTER)].iter().filter(|(is, _)| *is)
-        {
+        let lines =
+            [(self.is_relocated, RELOCATED), (self.is_of_cluster, OF_CLUSTER), (self.journals_by_default, JOURNAL)];
+        for (_, line) in lines.iter().filter(|(is, _)| *is) {
             text = format!("{}\n{line}\n", text.trim_end());
         }
         if self.other_directories > 0 {
@@ -94,7 +102,13 @@ mod tests {
         for (is_relocated, is_of_cluster, other_directories) in
             [(false, false, 0), (true, false, 1), (true, true, 12), (false, true, 0)]
         {
-            let run = RunFile { boot_id: "79e05564-ad94".to_owned(), is_relocated, is_of_cluster, other_directories };
+            let run = RunFile {
+                boot_id: "79e05564-ad94".to_owned(),
+                is_relocated,
+                is_of_cluster,
+                journals_by_default: other_directories > 0,
+                other_directories,
+            };
             assert_eq!(RunFile::parse(&run.to_text()), run);
         }
         assert_eq!(RunFile::parse(""), RunFile::default());

@@ -12,7 +12,7 @@ use corelane_core::log::recovery::SegmentFacts;
 use corelane_core::log::roll::segment_base_for;
 use corelane_core::partition::Segment;
 
-use crate::storage::PartitionLog;
+use crate::storage::{PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
 
 const LOGGER: &str = "corelane_server::storage::segments";
@@ -195,6 +195,9 @@ impl<S: Sys> PartitionLog<S> {
     /// Writes everything that belongs to a clean stop, and makes all of it durable.
     pub(in crate::storage) async fn finish_files(self: &Rc<Self>) -> io::Result<()> {
         self.sync_task.ended().await;
+        if self.state.get() == State::Fenced {
+            return Err(io::Error::other(self.unavailable().message));
+        }
         self.machine.borrow_mut().index_mut().finish();
         self.flush_index().await?;
         // The logs that are closed next need the descriptors.
@@ -213,6 +216,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         self.sync_files().await?;
         self.write_leader_epochs().await?;
+        self.revoke_entries_exclusively().await?;
         self.sync_directory().await
     }
 }

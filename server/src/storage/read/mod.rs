@@ -278,7 +278,9 @@ pub(crate) async fn find_listing<S: Sys>(
             let is_all = end == result.high_watermark && !awaits_replicas;
             let aborted_max = item.committed_only.then_some(aborted_max);
             let stable = StableEnd { offset: end, is_high_watermark: is_all, aborted_max };
-            match log.find_range(extent, &item.wanted, (item.committed_only || awaits_replicas).then_some(stable)).await
+            match log
+                .find_range(extent, &item.wanted, (item.committed_only || item.follower.is_none()).then_some(stable))
+                .await
             {
                 Ok(Some(found)) => {
                     result.goes_on = found.goes_on;
@@ -319,7 +321,7 @@ pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> L
         ListTarget::Earliest => return found(Timestamp::NONE, log_start),
         ListTarget::Latest => {
             let epoch = log.machine.borrow().leader_epoch();
-            let end = if item.is_follower { log.machine.borrow().own_end() } else { end };
+            let end = if item.is_follower { log.machine.borrow().end_for_followers() } else { end };
             return ListResult { error: ErrorCode::NONE, timestamp: Timestamp::NONE, offset: end, epoch };
         }
         ListTarget::Cleaned if log.cleaning.is_damaged() => return failed(ErrorCode::CORRUPT_MESSAGE),

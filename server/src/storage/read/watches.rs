@@ -90,7 +90,7 @@ impl<S: Sys> PartitionLog<S> {
         LogView {
             role: self.role(),
             visible: [machine.log_start(), machine.high_watermark(), machine.last_stable_offset()],
-            end: (interest == Interest::LogEnd).then(|| machine.own_end()),
+            end: (interest == Interest::LogEnd).then(|| machine.end_for_followers()),
         }
     }
 

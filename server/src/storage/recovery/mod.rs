@@ -14,6 +14,7 @@ use corelane_core::compact::CompactCollect;
 use corelane_core::limits::RECOVERY_CHUNK_BYTES;
 use corelane_core::log::epochs::LeaderEpochs;
 use corelane_core::log::index::IndexBuilder;
+use corelane_core::log::journal::Token;
 use corelane_core::log::names::{SegmentFile, SegmentFileKind};
 use corelane_core::log::recovery::{CrashScope, LogPlan, SegmentFacts, SegmentPlan};
 use corelane_core::log::{PreviousRun, ProducerStates};
@@ -39,6 +40,7 @@ pub(in crate::storage) struct RecoveredLog<S: Sys> {
     pub(in crate::storage) active_log: S::File,
     /// Producer snapshots, by the offsets that name them.
     pub(in crate::storage) snapshots: BTreeSet<Offset>,
+    pub(in crate::storage) tokens: Vec<Token>,
     pub(in crate::storage) transaction_indexes: IndexLengths,
     /// The leader epochs in their file. The batches may have added more.
     pub(in crate::storage) epochs_in_file: LeaderEpochs,
@@ -55,15 +57,18 @@ struct Listing {
     /// Segments that have a `.txnindex`.
     with_transaction_index: BTreeSet<Offset>,
     snapshots: BTreeSet<Offset>,
+    tokens: Vec<Token>,
 }
 
 /// Lists the files, after it has finished an interrupted swap and removed files that have no `.log`.
 async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
     let mut kinds: BTreeMap<Offset, BTreeSet<SegmentFileKind>> = BTreeMap::new();
     let mut snapshots = BTreeSet::new();
+    let mut tokens = Vec::new();
     segment_swap::finish_interrupted(sys, directory).await?;
     for entry in sys.list(directory.to_owned()).await? {
         match SegmentFile::parse(&entry.name) {
+            Some(file) if Token::of(file).is_some() => tokens.extend(Token::of(file)),
             Some(SegmentFile { base_offset, kind: SegmentFileKind::ProducerSnapshot, .. }) => {
                 snapshots.insert(base_offset);
             }
@@ -88,7 +93,7 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
         base_offset,
         has_indexes: kinds.contains(&SegmentFileKind::OffsetIndex) && kinds.contains(&SegmentFileKind::TimeIndex),
     });
-    Ok(Listing { segments: facts.collect(), with_transaction_index, snapshots })
+    Ok(Listing { segments: facts.collect(), with_transaction_index, snapshots, tokens })
 }
 
 /// Recovers a log.
@@ -282,7 +287,7 @@ impl<S: Sys> Recovery<'_, S> {
             None => return Err(io::Error::other("the last segment of a log is always scanned")),
         };
         self.epochs.truncate_to(log_end);
-        let mut snapshots = self.listing.snapshots;
+        let Listing { mut snapshots, tokens, .. } = self.listing;
         while let Some(beyond) = snapshots.last().copied().filter(|offset| *offset > log_end) {
             sys.remove_file(path_of(directory, beyond, SegmentFileKind::ProducerSnapshot)).await?;
             snapshots.remove(&beyond);
@@ -302,7 +307,7 @@ impl<S: Sys> Recovery<'_, S> {
             Some(log) => log,
             None => open_active(sys, directory, active).await?,
         };
-        Ok(RecoveredLog { recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file })
+        Ok(RecoveredLog { recovered, active, active_log, snapshots, tokens, transaction_indexes, epochs_in_file })
     }
 }
 

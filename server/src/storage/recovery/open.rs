@@ -35,6 +35,8 @@ use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::segment_lock::SegmentLock;
 use crate::storage::files::segments::{path_of, sync_file};
 use crate::storage::housekeeping::DueLogs;
+use crate::storage::journal::Journal;
+use crate::storage::journal::entries::{Journaling, remove_tokens};
 use crate::storage::read::tail::Tail;
 use crate::storage::read::tail_cache::TailCache;
 use crate::storage::read::watches::Watches;
@@ -71,6 +73,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) traffic: Rc<TopicTraffic>,
     /// Appends may bypass the page cache where the topic is strict.
     pub(crate) may_use_direct_io: bool,
+    pub(crate) journal: Option<Rc<Journal<S>>>,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
     pub(crate) tail_cache: Rc<TailCache>,
@@ -98,7 +101,10 @@ pub(crate) fn open<'a, S: Sys>(
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
         let reserve = Reserve::beside(sys, &directory, Priority::of(key));
         let log = reserve.write(|| recover(sys, &directory, &settings, scope)).await?;
-        let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;
+        let RecoveredLog { mut recovered, active, active_log, snapshots, tokens, transaction_indexes, epochs_in_file } =
+            log;
+        // The journals of the last run are replayed.
+        remove_tokens(sys, &directory, &tokens).await?;
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
         // Retention writes the epochs last. A follower cannot truncate its log to an epoch that ends below the log's
         // start.
@@ -115,6 +121,9 @@ pub(crate) fn open<'a, S: Sys>(
         }
         let leader_epoch_file = LeaderEpochFile::new(epochs_in_file);
         let mut machine = Partition::new(settings, options.leadership, recovered, sys.random());
+        if options.journal.is_some() {
+            machine.replicate_early();
+        }
         if is_replica {
             // Until the leader or the followers say more, only this much is known to be on other replicas.
             let known = checkpoints.high_watermark(topic, key.index);
@@ -153,6 +162,7 @@ pub(crate) fn open<'a, S: Sys>(
             writeback: Writeback::new(FilePosition(machine.active().bytes)),
             unsynced: Unsynced::new(unsynced),
             sync_task: SyncTask::default(),
+            journaling: Journaling::new(options.journal),
             producer_snapshots: ProducerSnapshots::new(snapshots),
             due_logs: options.due_logs,
             is_housekeeping_due: Cell::new(true),
@@ -237,7 +247,15 @@ impl<S: Sys> PartitionLog<S> {
                 log => log?,
             };
             let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
+            if recovered.log_end < self.journaling.end() {
+                // Their writeback has failed too. The next start replays them.
+                let error = io::Error::other("the segment has lost records that only the journal has");
+                self.fence("recovery", &error);
+                return Err(error);
+            }
             recovered.durable = durable.min(recovered.log_end);
+            // A failed roll may have created the active segment.
+            self.unsynced.add_name();
             self.unsynced.add_files(unsynced_files(&recovered));
             // Order: the leadership may have changed during the recovery.
             let leadership = self.machine.borrow().leadership();

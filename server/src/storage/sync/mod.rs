@@ -67,8 +67,9 @@ impl<S: Sys> PartitionLog<S> {
                 }
                 this.sync_task.synced.raise();
                 let machine = this.machine.borrow();
+                let is_urgent = machine.sync_is_urgent() && this.journaling.end() < machine.written();
                 // Segments that ended meanwhile are synced too: retention and the cleaner wait for them.
-                if !machine.sync_is_urgent() && machine.durable_segment() >= machine.active().base {
+                if !is_urgent && machine.durable_segment() >= machine.active().base {
                     break;
                 }
             }

@@ -26,7 +26,7 @@ struct EndedLog<S: Sys> {
 
 /// The files and bytes that the next sync of a log must cover.
 pub(in crate::storage) struct Unsynced<S: Sys> {
-    /// Bytes that were appended since the last sync began.
+    /// Bytes that were appended since [`add_bytes`](Self::add_bytes) last asked for a producer snapshot.
     bytes: Cell<u64>,
     /// When the first record was written that no sync covers yet.
     since: Cell<Option<Monotonic>>,
@@ -110,7 +110,6 @@ impl<S: Sys> Unsynced<S> {
 
     /// Begins a sync of the segments from `first` to `last`. Returns their logs.
     pub(in crate::storage) fn begin_sync(&self, first: Offset, last: Offset, files: &LogFiles<S>) -> Vec<S::File> {
-        self.bytes.set(0);
         self.syncing.set((self.appended_bytes.get(), self.since.take()));
         let ended = self.ended_logs.borrow();
         let last_log = if ended.contains_key(&last) { None } else { files.log(last) };
@@ -121,13 +120,16 @@ impl<S: Sys> Unsynced<S> {
     /// Notes that the sync in flight has succeeded.
     pub(in crate::storage) fn end_sync(&self) {
         let (bytes, _) = self.syncing.take();
-        // Meanwhile more may have been written past the page cache.
-        self.durable_bytes.set(self.durable_bytes.get().max(bytes));
+        self.note_on_device(bytes);
     }
 
-    /// Everything that was appended is on the device without a sync.
-    pub(in crate::storage) fn note_durable(&self) {
-        self.durable_bytes.set(self.appended_bytes.get());
+    pub(in crate::storage) fn appended_bytes(&self) -> u64 {
+        self.appended_bytes.get()
+    }
+
+    /// That many of the appended bytes are on the device. Syncs, direct writes and the journal overtake each other.
+    pub(in crate::storage) fn note_on_device(&self, bytes: u64) {
+        self.durable_bytes.update(|before| before.max(bytes));
     }
 
     /// The amount and age of the data that a loss of power would lose.
