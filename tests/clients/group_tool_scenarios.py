@@ -9,6 +9,7 @@ from uuid import UUID
 from confluent_kafka import Producer
 
 from clients.tool_scenarios import START_MS, file_of
+from harness.barrier import await_metadata
 from harness.batch import small
 from harness.broker import Broker
 from harness.drivers import Confluent
@@ -16,7 +17,7 @@ from harness.newest_kafka import tool
 from harness.records import numbered
 from harness.session import Session
 from harness.share_group import ShareGroup
-from harness.streams_group import StreamsGroup, subtopology
+from harness.streams_group import StreamsGroup, StreamsMember, subtopology
 from harness.topics import create_topic
 from harness.waiting import NotYet, until
 
@@ -207,20 +208,22 @@ def transactions(t: Terminal) -> None:
         t.await_no_lag(level)
 
 
-def counting_group(session: Session, name: str) -> StreamsGroup:
-    """An application that repartitions the topic NAME-in, and counts its records."""
+def counting_member(broker: Broker, session: Session, name: str) -> StreamsMember:
+    """The only member of an application that repartitions the topic NAME-in, and counts its records."""
     keyed = [f"{name}-keys-repartition"]
     counting = subtopology(reads=keyed, logs=[f"{name}-counts-changelog"])
-    return StreamsGroup(session, name, subtopology(f"{name}-in", writes=keyed), counting)
+    member = StreamsGroup(session, name, subtopology(f"{name}-in", writes=keyed), counting).join("only")
+    member.group.settle(member)
+    # The coordinator's shard may know the internal topics before the others do.
+    await_metadata(broker.address, [broker.address])
+    return member
 
 
 def streams_members(t: Terminal) -> None:
     t.topic("busy-in", 2, 10)
     group = "streams-groups --group busy"
     with Session(t.broker.address) as session:
-        busy = counting_group(session, "busy")
-        member = busy.join("only")
-        busy.settle(member)
+        member = counting_member(t.broker, session, "busy")
         assert member.commit("busy-in", offset=2) == 0
         assert column(t(f"{group} --describe"), -1) == ["3", "5", "0", "0"]
         assert t(f"{group} --describe --members")[1][-3:] == ["ACTIVE:", "0:[0,1];", "1:[0,1];"]
@@ -247,11 +250,10 @@ def streams_offsets(t: Terminal) -> None:
     t.topic("idle-in", 2, 10)
     t.topic("unrelated", 1, 1)
     with Session(t.broker.address) as session:
-        idle = counting_group(session, "idle")
-        member = idle.join("only")
-        idle.settle(member)
+        member = counting_member(t.broker, session, "idle")
         for topic in ("idle-in", "idle-keys-repartition"):
-            assert member.commit(topic, 0) == member.commit(topic, 1) == 0
+            errors = [member.commit(topic, index) for index in range(2)]
+            assert errors == [0, 0], f"the commits of {topic} got the errors {errors}"
         member.leave()
     group = "streams-groups --group idle"
     reset = f"{group} --reset-offsets"

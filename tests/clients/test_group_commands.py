@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from clients.group_tool_scenarios import DELIVERY, Terminal, counting_group
+from clients.group_tool_scenarios import DELIVERY, Terminal, counting_member
 from clients.test_command_line import Ours
 from harness.broker import Corelane
 from harness.newest_kafka import QUICK_GROUPS
@@ -72,9 +72,7 @@ def test_a_share_group(broker, terminal):
 def test_a_streams_group(broker, terminal):
     terminal.topic("app-in", 1, 5)
     with Session(broker.address) as session:
-        group = counting_group(session, "app")
-        member = group.join("only")
-        group.settle(member)
+        member = counting_member(broker, session, "app")
         assert member.commit("app-in", offset=2) == 0
         assert rows(broker, "groups list --type streams", "group", "state") == [("app", "Stable")]
         assert rows(broker, "groups describe app", "lag", "member") == [(3, "only"), (None, "only")]

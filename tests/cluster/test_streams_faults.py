@@ -59,6 +59,7 @@ def test_the_controller_creates_the_topics_and_members_outlive_their_coordinator
         group = StreamsGroup(session, GROUP, subtopology("in", logs=[{"name": "log", "replication_factor": 3}]))
         members = group.join("a"), group.join("b", instance_id="i")
         group.settle(*members)
+    cluster.settle()
     before = [member.active for member in members]
     cluster.kill(2)
     until("another broker coordinates", lambda: coordinator(cluster) != 2)
