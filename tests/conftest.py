@@ -24,6 +24,9 @@ from harness.tiers import (
 )
 from harness.toolbox import Toolbox
 
+# Their failed assertions then show the values.
+pytest.register_assert_rewrite("clients.group_tool_scenarios", "crash.power_load")
+
 
 def pytest_addoption(parser):
     parser.addoption("--full", action="store_true", help="every cycle and combination, not only the default ones")

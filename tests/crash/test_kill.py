@@ -102,11 +102,11 @@ def create_topics(broker, **configs) -> dict[str, int]:
     return topics
 
 
-@pytest.mark.parametrize("way", ["default", "strict", "strict inline"])
-@pytest.mark.default_cases(way=["default", "strict"])
+@pytest.mark.parametrize("way", ["default", "strict", "strict direct", "strict inline"])
+@pytest.mark.default_cases(way=["default", "strict", "strict direct"])
 @pytest.mark.smoke(way=["default"])
 def test_kills_under_load(brokers, broker_kind, loads, tmp_path, full, way, capsys):
-    settings = {"corelane.append.engine": "inline"} if "inline" in way else {}
+    settings = {"corelane.append.engine": way.split()[1]} if " " in way else {}
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
     print(f"seed {seed}")

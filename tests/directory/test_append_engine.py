@@ -21,7 +21,7 @@ def zeros_behind(broker, topic) -> int:
     return len(log) - len(log.rstrip(b"\0"))
 
 
-@pytest.mark.parametrize("engine", ["auto", "inline", "ring", "direct"])
+@pytest.mark.parametrize("engine", ["auto", "journal", "inline", "ring", "direct"])
 def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients, engine):
     if broker_kind == "kafka":
         pytest.skip("the setting is Corelane's own")
@@ -35,7 +35,7 @@ def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients, engine):
         assert_same(by_partition(records, acknowledged)[0], client.consume(broker.address, topic, 0))
     # Only what is written past the page cache has zeros ahead.
     assert zeros_behind(broker, "ordinary") < BLOCK_BYTES
-    assert (zeros_behind(broker, "strict") >= BLOCK_BYTES) == (engine in ("auto", "direct"))
+    assert (zeros_behind(broker, "strict") >= BLOCK_BYTES) == (engine == "direct")
     broker.stop()
     assert zeros_behind(broker, "strict") < BLOCK_BYTES, "a clean stop leaves none"
     # `ring` acts as `inline`, and the start says so.
@@ -44,7 +44,7 @@ def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients, engine):
 
 @pytest.mark.only_on("corelane-1", reason="told on one shard; Apache Kafka puts no zeros ahead")
 def test_apache_kafka_cuts_off_the_zeros_that_a_kill_has_left(brokers, broker_kind, tmp_path, clients):
-    broker = brokers.create(broker_kind).start()
+    broker = brokers.create(broker_kind, **{"corelane.append.engine": "direct"}).start()
     create_topic(broker, "strict", flush_messages=1)
     records = numbered(300)
     acknowledged = clients["confluent-kafka"].produce(broker.address, "strict", records, idempotent=True)

@@ -93,6 +93,10 @@ def stopped(module_brokers, broker_kind, clients):
     write("strict", numbered(100))
     read_as_member(broker, 30)
     broker.stop()
+    start("journal")
+    for _ in range(3):
+        write("strict", numbered(30))
+    broker.stop()
     start("inline")
     write("strict", numbered(100))
     broker.stop()

@@ -75,13 +75,14 @@ def own_mounts() -> list[str]:
     pytest.skip(f"a mount namespace cannot be made here: {'; '.join(reasons)}")
 
 
-def ext4_image(path: Path, size_bytes: int) -> Path:
+def disk_image(path: Path, size_bytes: int, file_system: str) -> Path:
     """Makes a file system in a file. Skips the test where that cannot be mounted."""
-    if shutil.which("mkfs.ext4") is None:
-        pytest.skip("there is no mkfs.ext4 here")
+    if shutil.which(f"mkfs.{file_system}") is None:
+        pytest.skip(f"there is no mkfs.{file_system} here")
     path.touch()
     os.truncate(path, size_bytes)
-    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", "-m", "0", path], check=True)
+    options = ["-b", "4096", "-m", "0"] if file_system == "ext4" else []
+    subprocess.run([f"mkfs.{file_system}", "-q", *options, path], check=True)
     tried = subprocess.run([*own_mounts(), "mount", "-o", "loop", path, path.parent], capture_output=True, text=True)
     if tried.returncode != 0:
         pytest.skip(f"a loop device cannot be mounted here: {tried.stderr.strip()}")
@@ -89,7 +90,7 @@ def ext4_image(path: Path, size_bytes: int) -> Path:
 
 
 class SmallDisk:
-    """A tmpfs or an ext4 of a given size, in a mount namespace of its own, which lives as long as this object.
+    """A tmpfs, an ext4 or an XFS of a given size, in a mount namespace of its own, which lives as long as this object.
 
     `inside` goes before a command that is to see it; `outside` is how this process gets at the same files.
     """
@@ -99,8 +100,9 @@ class SmallDisk:
         self.mount_point = mount_point
         self.filled = mount_point / "ballast"
         source = ["-t", "tmpfs", "-o", f"size={size_bytes},mode=0755", "none"]
-        if file_system == "ext4":
-            source = ["-o", "loop", str(ext4_image(mount_point.with_suffix(".image"), size_bytes))]
+        if file_system != "tmpfs":
+            self.image = disk_image(mount_point.with_suffix(".image"), size_bytes, file_system)
+            source = ["-o", "loop", str(self.image)]
         script = 'mount "$@" && echo mounted && exec sleep infinity'
         self.holder = subprocess.Popen(
             [*own_mounts(), "sh", "-c", script, "sh", *source, str(mount_point)],

@@ -136,8 +136,12 @@ def test_full_at_a_later_start(disk, broker_on, kind, end, spare_bytes):
 
 @CORELANE
 @pytest.mark.parametrize("ends", ["serves on", "stopped", "killed"])
-def test_it_fills_up_while_it_is_written_to(disk, broker_on, kind, ends):
-    broker = broker_on(kind).start()
+@pytest.mark.parametrize("engine", ["journal", "direct"])
+@pytest.mark.one_of("engine")
+def test_it_fills_up_while_it_is_written_to(disk, broker_on, kind, ends, engine):
+    broker = broker_on(kind)
+    broker.settings["corelane.append.engine"] = engine
+    broker.start()
     partitions = [("plain", 0), ("plain", 1), ("rolling", 0), ("strict", 0)]
     create_topic(broker, "plain", partitions=2)
     create_topic(broker, "rolling", segment_bytes=1 << 20)

@@ -1,0 +1,128 @@
+"""Nodes that lose their unsynced data for real, on ext4 or XFS on a loop device.
+
+The page cache and the uncommitted part of the file system's log are lost. The device keeps each write that has reached
+it, so only the simulation finds a missing flush of a device's own cache.
+"""
+
+import fcntl
+import os
+import struct
+import subprocess
+import uuid
+from contextlib import ExitStack
+from pathlib import Path
+
+from harness.broker import Broker, Corelane
+from harness.default_cluster import DefaultCluster
+from harness.machine import SmallDisk
+from harness.toolbox import Toolbox
+from harness.topics import create_topic
+from harness.voting_cluster import BROKERS, CorelaneMember
+from harness.waiting import until
+
+# EXT4_IOC_SHUTDOWN and XFS_IOC_GOINGDOWN have the same number and flags.
+SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
+# The image is sparse.
+DISK_BYTES = 1 << 30
+
+
+class Machine(SmallDisk):
+    """A disk and a boot id, which only the processes `inside` see."""
+
+    def __init__(self, mount_point: Path, file_system: str):
+        super().__init__(mount_point, DISK_BYTES, file_system)
+        self.data = self.outside(mount_point / "data")
+
+    def shut_down(self) -> None:
+        descriptor = os.open(self.outside(self.mount_point), os.O_RDONLY)
+        try:
+            fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+        finally:
+            os.close(descriptor)
+
+    def boot(self) -> None:
+        def is_unmounted() -> bool:
+            return subprocess.run([*self.inside, "umount", self.mount_point], check=False).returncode == 0
+
+        # The kernel closes the files of an io_uring after its process has ended.
+        until("the disk is unmounted", is_unmounted)
+        boot_id = self.mount_point.with_suffix(".boot")
+        if not boot_id.exists():
+            boot_id.touch()
+            subprocess.run([*self.inside, "mount", "--bind", boot_id, "/proc/sys/kernel/random/boot_id"], check=True)
+        boot_id.write_text(f"{uuid.uuid4()}\n")
+        subprocess.run([*self.inside, "mount", "-o", "loop", self.image, self.mount_point], check=True)
+
+
+class Rack(ExitStack):
+    """A single node or a cluster of three, with two shards each. All lose their power together."""
+
+    def __init__(self, directory: Path, file_system: str):
+        super().__init__()
+        self.directory, self.file_system = directory, file_system
+        self.machines: list[Machine] = []
+        self.nodes: list[Broker] = []
+        self.cluster: DefaultCluster | None = None
+
+    @property
+    def address(self) -> str:
+        return self.nodes[0].address
+
+    def start_single(self, settings: dict[str, object]) -> None:
+        self.nodes = [self.place(Corelane(self.directory / "node", 2, settings), self._new_machine())]
+        self.start()
+
+    def start_cluster(self, settings: dict[str, object], toolbox: Toolbox) -> None:
+        self.cluster = DefaultCluster(self.directory, "corelane", toolbox)
+        for node in self.cluster.nodes.values():
+            assert isinstance(node, CorelaneMember)
+            node.cores, node.start_options = node.cores[:2], ["--shards", "2"]
+            node.settings |= settings
+            self.nodes.append(self.place(node, self._new_machine()))
+        self.cluster.start()
+
+    def _new_machine(self) -> Machine:
+        machine = Machine(self.directory / f"disk-{len(self.machines)}", self.file_system)
+        self.machines.append(machine)
+        self.callback(machine.unmount)
+        return machine
+
+    def place(self, node: Broker, machine: Machine) -> Broker:
+        """Gives a node the machine's data directory. Its output stays outside."""
+        node.directory, node.before = machine.mount_point / "data", [*machine.inside, *node.before]
+        self.callback(lambda: node.kill() if node.is_alive() else None)
+        return node
+
+    def create_topic(self, name: str, partitions: int, **settings: object) -> uuid.UUID:
+        if self.cluster is None:
+            return create_topic(self.nodes[0], name, partitions, **settings)
+        configs = [{"name": key.replace("_", "."), "value": str(value)} for key, value in settings.items()]
+        topic = {"name": name, "num_partitions": partitions, "replication_factor": len(BROKERS), "configs": configs}
+        [created] = self.cluster.change("CreateTopics", 7, topics=[topic]).topics
+        assert created.error == 0, created
+        topic_id: uuid.UUID = created.topic_id
+        return topic_id
+
+    def lose_power(self) -> None:
+        """Afterwards the disks are mounted again, and no node runs."""
+        # The signal comes first, so that no node reacts to errors of its disk. Its writes are still under way.
+        for node in self.nodes:
+            assert node.process is not None and node.is_alive(), node.output_tail()
+            node.process.kill()
+        for machine in self.machines:
+            machine.shut_down()
+        for node in self.nodes:
+            node.kill()
+        for machine in self.machines:
+            machine.boot()
+
+    def stop(self) -> None:
+        for node in self.nodes:
+            node.stop()
+
+    def start(self) -> None:
+        if self.cluster is None:
+            self.nodes[0].start()
+        else:
+            self.cluster.repair()
+            self.cluster.elect_preferred_leaders()
