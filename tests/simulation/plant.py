@@ -2,10 +2,10 @@
 
     python3 tests/simulation/plant.py [--work FOLDER] [--edits-only] [GROUP] [NUMBER...]
 
-The groups are `replication`, `quorum`, `decisions`, `failover`, `groups`, `bad-days` and `tail-cache`. Numbers without
-a group are those of the first; without either, all mistakes are made. The working tree is copied and compiled once,
-with every mistake behind a switch that an environment variable sets. Each mistake names the checks that look for it.
-Those of `decisions` need Kafka and the Python environment that `tests/run --wide` installs.
+The groups are `replication`, `quorum`, `decisions`, `failover`, `groups`, `bad-days`, `tail-cache` and `journal`.
+Numbers without a group are those of the first; without either, all mistakes are made. The working tree is copied and
+compiled once, with every mistake behind a switch that an environment variable sets. Each mistake names the checks that
+look for it. Those of `decisions` need Kafka and the Python environment that `tests/run --wide` installs.
 
 Each check is also run without a mistake, and has to pass then. Ends with status 1 if it does not, or if a mistake is
 not found. Takes some minutes to compile, and seconds for each mistake.
@@ -15,7 +15,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from planting import bad_days, decisions, failover, groups, quorum, replication, tail_cache
+from planting import bad_days, decisions, failover, groups, journal, quorum, replication, tail_cache
 from planting.checks import Checks
 from planting.mistake import Mistake
 from planting.tree import REPOSITORY, PlantedTree, planted_files
@@ -28,6 +28,7 @@ GROUPS = {
     "groups": groups.MISTAKES,
     "bad-days": bad_days.MISTAKES,
     "tail-cache": tail_cache.MISTAKES,
+    "journal": journal.MISTAKES,
 }
 # By the value of the switch that makes them.
 MISTAKES = {f"{group} {number}": mistake for group, table in GROUPS.items() for number, mistake in table.items()}

@@ -20,6 +20,7 @@ use corelane_server::sys::Sys as _;
 use corelane_server::tls::TlsListeners;
 
 use crate::broker;
+use crate::disk::journals::JournalUse;
 use crate::disk::{Crash, Faults, Planted};
 use crate::executor::Stuck;
 use crate::machine::{Ended, Machine, Process, Simulation};
@@ -88,6 +89,7 @@ pub struct Report {
     pub failed_at: Option<u64>,
     /// Names in the folder of the metadata log at the end.
     pub metadata_files: Vec<String>,
+    pub journal: JournalUse,
     tail: String,
 }
 
@@ -116,6 +118,13 @@ impl fmt::Display for Report {
 }
 
 impl Case {
+    /// The same case with one more setting of the broker.
+    #[must_use]
+    pub fn with(mut self, setting: (&'static str, &'static str)) -> Self {
+        self.settings.push(setting);
+        self
+    }
+
     #[must_use]
     pub fn run(&self) -> Report {
         let simulation = Simulation::new(self.seed);
@@ -133,6 +142,7 @@ impl Case {
             reads: broker.reads.take(),
             failed_at: broker.machine.failed_at(),
             metadata_files: broker.machine.names("/data/corelane/__cluster_metadata-0"),
+            journal: broker.machine.journal_use(),
             tail,
         };
         match course {
@@ -158,6 +168,7 @@ pub struct Outcome {
     pub records: usize,
     /// Crashes that were reached.
     pub crashes: u64,
+    pub journal: JournalUse,
     /// A description of each failed case, by its index.
     pub failures: BTreeMap<usize, String>,
 }
@@ -188,6 +199,7 @@ pub fn run_all(cases: &[Case]) -> Outcome {
             let report = case.run();
             let mut outcome = outcome.lock().expect("no panic while it is held");
             outcome.records += report.records;
+            outcome.journal += report.journal;
             outcome.crashes += report.processes.saturating_sub(1);
             if !report.violations.is_empty() {
                 outcome.failures.insert(number, format!("{case}:\n{report}"));

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use corelane_core::base::{ShardId, Timestamp};
 use corelane_server::shard::calls;
 
+use crate::disk::journals::JournalUse;
 use crate::disk::names::Inode;
-use crate::disk::{AfterTruncation, Crash, Disk, Faults, Planted};
+use crate::disk::{AfterTruncation, Crash, Disk, Faults, FileFault, Planted};
 use crate::executor::{Executor, Group, Slot, Stuck};
 use crate::mailbox::Mailboxes;
 use crate::network::{End, Network};
@@ -67,6 +68,7 @@ impl Simulation {
             slow_sync_ms_max: Cell::new(0),
             sync_delay_ms: Cell::new(0),
             syncs_hang_until_ns: Cell::new(0),
+            sync_queue_end_ns: Cell::new(None),
             name: name.into(),
             address: Cell::new(Ipv4Addr::new(10, 0, 0, number)),
         }));
@@ -119,6 +121,7 @@ pub(crate) struct MachineInner {
     pub(crate) slow_sync_ms_max: Cell<u64>,
     pub(crate) sync_delay_ms: Cell<u64>,
     pub(crate) syncs_hang_until_ns: Cell<u64>,
+    pub(crate) sync_queue_end_ns: Cell<Option<u64>>,
     name: String,
     address: Cell<Ipv4Addr>,
 }
@@ -232,6 +235,33 @@ impl Machine {
     /// Lets no new sync end for a time.
     pub fn hang_syncs(&self, ms: u64) {
         self.0.syncs_hang_until_ns.set(self.0.executor.now().plus_ms(ms).0);
+    }
+
+    /// Makes its device do one sync or direct write at a time, in half a millisecond each.
+    pub fn queue_syncs(&self) {
+        self.0.sync_queue_end_ns.set(Some(0));
+    }
+
+    /// Makes each loss of power take everything that was not synced.
+    pub fn lose_all_unsynced(&self) {
+        self.0.disk.borrow_mut().loses_all_unsynced = true;
+    }
+
+    /// Sets or ends the fault of an existing file.
+    pub fn set_file_fault(&self, path: impl AsRef<std::path::Path>, fault: Option<FileFault>) {
+        self.0.disk.borrow_mut().set_file_fault(path.as_ref(), fault);
+    }
+
+    #[must_use]
+    pub fn journal_use(&self) -> JournalUse {
+        self.0.disk.borrow().journal_use
+    }
+
+    /// The number of entries that a start would replay into a partition after a loss of power.
+    #[must_use]
+    pub fn journal_entries(&self, (topic, index): (&str, i32)) -> usize {
+        let name = format!("{topic}-{index}");
+        self.0.disk.borrow().journal_entries(|folder| folder == name).len()
     }
 
     /// Its name in the trace.

@@ -30,6 +30,25 @@ pub const RESTLESS_METADATA: [(&str, &str); 4] = [
     ("metadata.max.retention.ms", "0"),
 ];
 
+/// The smallest journal. It wraps after 16 writes at most.
+pub const SMALL_JOURNAL: (&str, &str) = ("corelane.journal.bytes", "65536");
+/// Strict topics write their segments past the page cache.
+pub const DIRECT: (&str, &str) = ("corelane.append.engine", "direct");
+/// Strict topics write their segments through the page cache, and sync them.
+pub const INLINE: (&str, &str) = ("corelane.append.engine", "inline");
+
+/// A setting for the appends to strict topics. Any five consecutive seeds have all of them.
+#[must_use]
+pub fn engine_of(seed: u64) -> (&'static str, &'static str) {
+    match seed % 5 {
+        0 => SMALL_JOURNAL,
+        1 => DIRECT,
+        2 => ("corelane.append.engine", "journal"),
+        3 => INLINE,
+        _ => ("corelane.journal.bytes", "300000"),
+    }
+}
+
 fn plain() -> TopicPlan {
     TopicPlan { name: "plain", partitions: 1, durability: Durability::Plain, configs: Vec::new() }
 }
@@ -84,13 +103,6 @@ pub fn short_life(seed: u64) -> Case {
     }
 }
 
-/// Makes strict topics append through the page cache and sync, instead of writing directly.
-#[must_use]
-pub fn through_the_cache(mut case: Case) -> Case {
-    case.settings.push(("corelane.append.engine", "inline"));
-    case
-}
-
 /// A short case with direct writes into segments of one block, so that an append after a restart nearly always
 /// continues an existing block.
 #[must_use]
@@ -99,7 +111,7 @@ pub fn life_in_blocks(seed: u64) -> Case {
     case.plan.topics = vec![TopicPlan { configs: vec![("internal.segment.bytes", "4096")], ..strict() }];
     case.plan.producers = vec![(("strict", 0), Way::Idempotent), (("strict", 0), Way::All)];
     case.plan.value_bytes_max = 100;
-    case
+    case.with(DIRECT)
 }
 
 /// A short life in which a topic comes, grows and goes, so that a crash at each of its points can be tried.
@@ -244,6 +256,10 @@ pub fn long_life(seed: u64) -> Case {
     if random.chance(300) {
         plan.pause_ms_max = LONG_PAUSE_MS_MAX;
         plan.fetch_wait_ms = 500;
+    } else if random.chance(600) {
+        // Without pauses, a producer's batches become a few large writes, which hardly use a journal.
+        plan.pause_ms_max = 10;
+        plan.batches += 20;
     }
     plan.fetch_sessions = random.chance(500);
     if random.chance(400) {
@@ -252,9 +268,7 @@ pub fn long_life(seed: u64) -> Case {
     if random.chance(300) {
         case.settings = RESTLESS_METADATA.to_vec();
     }
-    if random.chance(500) {
-        case = through_the_cache(case);
-    }
+    case.settings.push(engine_of(seed));
     let plan = &mut case.plan;
     case.crashes = (0..random.below(4))
         .map(|_| {

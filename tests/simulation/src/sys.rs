@@ -93,10 +93,17 @@ impl SimulatedSys {
     fn disk_delay_ns(&self, typical_ns: u64) -> u64 {
         let drawn_ns = self.latency_ns(typical_ns);
         match typical_ns {
-            SYNC_NS => drawn_ns + self.slow_sync_ns(),
+            SYNC_NS => self.queued_sync_ns().unwrap_or(drawn_ns) + self.slow_sync_ns(),
             STALLED_WRITE_NS if !self.machine().has_long_stalls.get() => drawn_ns.min(2 * STALLED_WRITE_NS),
             _ => drawn_ns,
         }
+    }
+
+    /// Queues a sync on a device that does one at a time, and returns the time until its end.
+    fn queued_sync_ns(&self) -> Option<u64> {
+        let end_ns = self.machine().sync_queue_end_ns.get()?.max(self.now().0) + SYNC_NS;
+        self.machine().sync_queue_end_ns.set(Some(end_ns));
+        Some(end_ns - self.now().0)
     }
 
     /// The time that a sync takes in addition to the usual.
@@ -129,6 +136,7 @@ impl SimulatedSys {
         self.while_alive().await;
         let machine = self.machine();
         machine.executor.trace(format_args!("shard {}: {operation}", self.shard));
+        let file_delay_ms = machine.disk.borrow().file_delay_ms(&operation);
         let begun = machine.disk.borrow_mut().begin(operation);
         let Some(id) = begun else { return self.die().await };
         let Some(typical_ns) = typical_ns else {
@@ -139,7 +147,7 @@ impl SimulatedSys {
             };
         };
         let slot = Slot::default();
-        let delay_ns = self.disk_delay_ns(typical_ns);
+        let delay_ns = self.disk_delay_ns(typical_ns) + file_delay_ms * 1_000_000;
         let (filled, completing) = (slot.clone(), self.clone());
         machine.executor.after(self.process.0.operations, delay_ns, move || {
             let completed = completing.machine().disk.borrow_mut().complete(id);

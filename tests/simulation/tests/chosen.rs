@@ -86,7 +86,7 @@ fn point_step() -> u64 {
     if is_exhaustive() { 1 } else { DEFAULT_STEP }
 }
 
-fn every_nth_point(count: u64, step: u64) -> impl Iterator<Item = u64> {
+pub(crate) fn every_nth_point(count: u64, step: u64) -> impl Iterator<Item = u64> {
     let only = number("CORELANE_SIMULATION_POINT");
     (0..count).filter(move |point| only.map_or(point % step == base_seed() % step, |only| only == *point))
 }

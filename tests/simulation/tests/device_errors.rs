@@ -2,7 +2,7 @@
 
 use corelane_simulation::case::{Case, CrashAt, run_all};
 use corelane_simulation::disk::{Crash, Faults};
-use corelane_simulation::plans::{changing_life, short_life};
+use corelane_simulation::plans::{DIRECT, changing_life, engine_of, short_life};
 use corelane_simulation::workload::Way;
 
 use crate::chosen;
@@ -22,7 +22,7 @@ fn check(cases: &[Case]) {
 fn a_start_that_cannot_read_a_log_loses_nothing_of_it() {
     let mut cases = Vec::new();
     for (seed, crash) in (SEED..SEED + 4).flat_map(|seed| [(seed, Crash::Kill), (seed, Crash::PowerLoss)]) {
-        let case = short_life(seed);
+        let case = short_life(seed).with(engine_of(seed));
         let points = case.run().points;
         for part in [75, 99] {
             let crashes = vec![CrashAt { point: points * part / 100, crash }];
@@ -50,7 +50,7 @@ fn what_readers_see_of_a_log_does_not_shrink_when_it_is_opened_again() {
     let mut cases = Vec::new();
     for seed in SEED..SEED + 40 {
         for failing in WRITES_BEFORE..WRITES_BEFORE + WRITES {
-            let mut case = short_life(seed);
+            let mut case = short_life(seed).with(engine_of(seed));
             case.plan.topics.retain(|topic| topic.name == "strict");
             case.plan.producers = vec![(("strict", 0), Way::Idempotent); 3];
             case.plan.batches = 8;
@@ -74,7 +74,7 @@ const WRITES: u64 = 6;
 #[ignore = "slow: tests/run --wide"]
 fn what_a_failed_sync_of_a_directory_left_open_is_not_promised() {
     let mut cases = Vec::new();
-    for life in [short_life(SEED), changing_life(SEED), changing_life(SEED + 1)] {
+    for life in [short_life(SEED), changing_life(SEED), changing_life(SEED + 1).with(DIRECT)] {
         for failing in 0.. {
             let mut case = life.clone();
             case.plan.disk_fails = true;

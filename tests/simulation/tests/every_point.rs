@@ -5,7 +5,7 @@ use corelane_simulation::case::{Case, CrashAt, run_all};
 use corelane_simulation::disk::{Crash, Planted};
 use corelane_simulation::machine::Machine;
 use corelane_simulation::plans::{
-    changing_life, compacted_life, life_in_blocks, short_life, through_the_cache, wide_life,
+    DIRECT, INLINE, changing_life, compacted_life, life_in_blocks, short_life, wide_life,
 };
 
 use crate::chosen::{base_seed, crash_at_every_nth_point, crash_at_every_point};
@@ -42,11 +42,18 @@ fn a_loss_of_power_at_every_point() {
     check(&short_life(SEED), Crash::PowerLoss);
 }
 
-/// In the other runs, appends to strict topics bypass the page cache.
+#[test]
+fn direct_appends_with_a_crash_at_every_point() {
+    let life = short_life(SEED).with(DIRECT);
+    assert_eq!(life.run().journal.frames, 0);
+    check(&life, Crash::Kill);
+    check(&life, Crash::PowerLoss);
+}
+
 #[test]
 #[ignore = "slow: tests/run --wide"]
 fn appends_into_the_page_cache_with_a_kill_at_every_point() {
-    let life = through_the_cache(short_life(SEED));
+    let life = short_life(SEED).with(INLINE);
     let report = life.run();
     assert!(report.violations.is_empty(), "{report}");
     assert_ne!(report.trace, short_life(SEED).run().trace, "nothing went another way");
@@ -60,7 +67,7 @@ fn appends_into_a_block_that_is_there_after_a_kill_at_every_point() {
 
 #[test]
 fn appends_into_the_page_cache_with_a_loss_of_power_at_every_point() {
-    check(&through_the_cache(short_life(SEED)), Crash::PowerLoss);
+    check(&short_life(SEED).with(INLINE), Crash::PowerLoss);
 }
 
 fn segments_of(machine: &Machine, folder: &str) -> usize {

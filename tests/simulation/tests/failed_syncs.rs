@@ -5,7 +5,7 @@
 
 use corelane_simulation::case::{Case, CrashAt, run_all};
 use corelane_simulation::disk::{Crash, Faults};
-use corelane_simulation::plans::short_life;
+use corelane_simulation::plans::{DIRECT, SMALL_JOURNAL, short_life};
 use corelane_simulation::promises::Durability;
 
 use crate::chosen;
@@ -32,13 +32,13 @@ fn life(sync: u64) -> Case {
 #[ignore = "slow: tests/run --wide"]
 fn what_a_failed_sync_left_in_the_cache_alone_is_written_again_before_it_is_shown() {
     let mut cases = Vec::new();
-    for sync in 0..SYNCS {
-        let points = life(sync).run().points;
+    for life in (0..SYNCS).flat_map(|sync| [DIRECT, SMALL_JOURNAL].map(|engine| life(sync).with(engine))) {
+        let points = life.run().points;
         for kill in KILLS {
             for power in chosen::sample(0..POWER_POINTS_MAX, 141, 47) {
                 let killed = CrashAt { point: points * kill / 100, crash: Crash::Kill };
                 let lost = CrashAt { point: power, crash: Crash::PowerLoss };
-                cases.push(Case { crashes: vec![killed, lost], ..life(sync) });
+                cases.push(Case { crashes: vec![killed, lost], ..life.clone() });
             }
         }
     }

@@ -4,7 +4,7 @@
 
 use corelane_simulation::case::{Case, CrashAt, run_all};
 use corelane_simulation::disk::Crash;
-use corelane_simulation::plans::{rolling, short_life};
+use corelane_simulation::plans::{engine_of, rolling, short_life};
 use corelane_simulation::promises::Durability;
 use corelane_simulation::workload::Way;
 
@@ -24,7 +24,7 @@ fn a_batch_that_is_repeated_after_a_kill_is_known_however_often_its_log_has_roll
     for (durability, name) in [(Durability::Plain, "rolling"), (Durability::Strict, "rolling-strict")] {
         let mut cases = Vec::new();
         for (seed, segment_ms) in (0..12).flat_map(|seed| [(seed, "5"), (seed, "15")]) {
-            let mut case = short_life(seed);
+            let mut case = short_life(seed).with(engine_of(seed));
             case.plan.topics = vec![rolling(durability, segment_ms)];
             case.plan.producers = vec![((name, 0), Way::Idempotent)];
             case.plan.batches = 20;
@@ -45,7 +45,7 @@ fn a_batch_that_is_repeated_after_a_kill_is_known_however_often_its_log_has_roll
 fn a_kill_while_a_start_recovers_from_a_loss_of_power() {
     let mut cases = Vec::new();
     for seed in 0..20 {
-        let mut case = short_life(seed);
+        let mut case = short_life(seed).with(engine_of(seed));
         case.plan.topics.push(rolling(Durability::Plain, "15"));
         case.plan.producers.push((("rolling", 0), Way::Leader));
         case.plan.batches = 8;

@@ -19,6 +19,7 @@ mod found;
 mod full_disk;
 mod groups;
 mod interrupted_cleaning;
+mod journal;
 mod links;
 mod members;
 mod metadata_snapshots;

@@ -7,7 +7,7 @@ use corelane_simulation::plans::long_life;
 use crate::chosen::seeds;
 
 /// Seeds of the default tier.
-const SEEDS: u64 = 6;
+const SEEDS: u64 = 10;
 
 #[test]
 fn lives_drawn_from_seeds() {
@@ -16,6 +16,6 @@ fn lives_drawn_from_seeds() {
     assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     // A run in which nothing happens proves nothing.
     let (records, crashes) = (outcome.records, outcome.crashes);
-    let has_substance = records > 1000 && crashes as usize > cases.len() / 2;
-    assert!(cases.len() == 1 || has_substance, "{records} records, {crashes} crashes");
+    let has_substance = records > 1000 && crashes as usize > cases.len() / 2 && outcome.journal.frames > 0;
+    assert!(cases.len() == 1 || has_substance, "{records} records, {crashes} crashes, {:?}", outcome.journal);
 }

@@ -55,7 +55,23 @@ pub(super) fn synced_prefix(machine: &Machine, partition: Partition) -> ReplicaL
     let follows = |(offset, (_, bytes)): &(i64, (i32, Bytes))| {
         next.replace(batch_of(bytes).header().last_offset().0 + 1) == Some(*offset)
     };
-    read_by(machine, partition, |path| machine.synced_file(path)).into_iter().take_while(follows).collect()
+    on_device(machine, partition).into_iter().take_while(follows).collect()
+}
+
+/// The batches that are synced in their segments, or that a start would replay from a journal.
+fn on_device(machine: &Machine, partition: Partition) -> ReplicaLog {
+    let name = format!("{}-{}", partition.0, partition.1);
+    let mut entries = machine.0.disk.borrow().journal_entries(|folder| folder == name);
+    entries.sort_by_key(|entry| entry.position);
+    read_by(machine, partition, |path| {
+        let mut file = Vec::from(machine.synced_file(&path).unwrap_or_default());
+        for entry in entries.iter().filter(|entry| entry.segment.as_os_str() == path.as_str()) {
+            let end = entry.position + entry.bytes.len();
+            file.resize(end.max(file.len()), 0);
+            file[entry.position..end].copy_from_slice(&entry.bytes);
+        }
+        Some(file.into())
+    })
 }
 
 /// The data directory that has a partition.
@@ -70,13 +86,14 @@ fn folder_of(machine: &Machine, partition: Partition) -> String {
 
 /// Finds a batch on the device that the replica has replaced. A loss of power could bring it back.
 pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
-    read_by(machine, partition, |path| machine.synced_file(path)).iter().find_map(|(offset, (old, _))| {
+    on_device(machine, partition).iter().find_map(|(offset, (old, _))| {
         let (new, _) = log.get(offset).filter(|(new, _)| new != old)?;
         Some(format!("offset {offset} has epoch {new}, and on the device still epoch {old}"))
     })
 }
 
 /// Finds a batch below the recovery point that the device lacks. Recovery after a loss of power would not check it.
+/// A copy in a journal does not count.
 pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
     let checkpoint = |name: &str| {
         let text = machine.synced_file(format!("{}/{name}-offset-checkpoint", directory_of(machine, partition)))?;

@@ -47,7 +47,7 @@ use corelane_core::metadata::MetadataImage;
 use crate::controller::{Conduct, Controller, DEFAULT_TIMERS, NO_FAST_FAILOVER};
 use crate::executor::{Executor, Stuck};
 use crate::machine::{Machine, Simulation};
-use crate::plans::RESTLESS_METADATA;
+use crate::plans::{RESTLESS_METADATA, engine_of};
 use crate::promises::{Durability, Partition};
 use crate::random::Random;
 use crate::signal::Signal;
@@ -178,6 +178,7 @@ impl ClusterCase {
         let mut random = Random::new(seed, "plan of the cluster");
         let mut case = Self::quiet(seed, software);
         case.controller_settings = [&[][..], &RESTLESS_METADATA, &REBALANCING][random.index(3)].to_vec();
+        case.settings.push(engine_of(seed));
         case.shards = crate::plans::draw_shards(&mut random);
         for _ in 0..random.between(3, 10) {
             // Many faults come together, others find a cluster that has recovered.
@@ -210,6 +211,7 @@ impl ClusterCase {
         ];
         (case.deletes_records, case.has_transactions) = (true, true);
         case.settings = vec![
+            engine_of(seed),
             ("log.cleaner.backoff.ms", "1000"),
             ("log.cleaner.dedupe.buffer.size", "1048576"),
             // Slow passes are in progress at most elections.
@@ -233,6 +235,7 @@ impl ClusterCase {
         let mut random = Random::new(seed, "false evidence");
         let mut case = Self { is_combined: seed % 4 != 3, rest_ms: 3000, ..Self::quiet(seed, Software::Corelane) };
         case.controller_settings = [&[][..], &RESTLESS_METADATA, &REBALANCING][random.index(3)].to_vec();
+        case.settings.push(engine_of(seed));
         case.shards = crate::plans::draw_shards(&mut random);
         case.has_transactions = random.chance(300);
         case.faults = (0..10).flat_map(|_| faults::draw_false_evidence(&mut random, case.brokers)).collect();

@@ -68,7 +68,9 @@ impl Script {
     /// Creates a topic with these replicas for each partition. The first one leads.
     pub async fn create(&self, name: &'static str, replicas: &[&[usize]], configs: &[(&'static str, &'static str)]) {
         self.0.clients.create_on(name, replicas, configs).await;
-        self.0.clients.history.borrow_mut().created(name, Durability::Plain);
+        let durability =
+            if configs.contains(&("flush.messages", "1")) { Durability::Strict } else { Durability::Plain };
+        self.0.clients.history.borrow_mut().created(name, durability);
     }
 
     /// Elects an in-sync replica, and waits until the brokers know.
@@ -81,6 +83,13 @@ impl Script {
     pub async fn appoint(&self, partition: Partition, broker: usize) {
         assert!(self.in_sync(partition).contains(&broker), "broker {} is not in sync", node_id(broker));
         self.0.clients.controller.appoint_leader(partition, node_id(broker)).await;
+    }
+
+    /// Moves a partition to these brokers, which are sorted, and waits until they are in sync.
+    pub async fn reassign(&self, partition: Partition, brokers: &[usize]) {
+        self.controller().reassign(partition, brokers.iter().map(|broker| node_id(*broker).0).collect()).await;
+        self.until("the reassignment ends", || self.in_sync(partition) == brokers).await;
+        self.settle().await;
     }
 
     /// The leader of a partition, as the controller knows it.

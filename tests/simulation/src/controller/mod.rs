@@ -247,21 +247,25 @@ impl Controller {
         self.call(ELECT_LEADERS_VERSION, &ElectLeadersRequest { topic_partitions: None, ..Default::default() }).await;
     }
 
-    /// Makes a replica the leader of a partition, by a reassignment and a preferred election.
-    ///
-    /// # Panics
-    /// If the controller refuses one of them.
-    pub async fn appoint_leader(&self, (name, index): (&'static str, i32), leader: NodeId) {
+    pub(crate) async fn reassign(&self, (name, index): (&'static str, i32), replicas: Vec<i32>) {
         use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-        self.executor().trace(format_args!("broker {leader} is to lead {name}-{index}"));
-        let state = |image: &MetadataImage| image.topic(name)?.partition(PartitionIndex(index)).cloned();
-        let mut replicas: Vec<i32> = state(&self.image()).expect("it exists").replicas.iter().map(|id| id.0).collect();
-        replicas.sort_by_key(|id| *id != leader.0);
         let partitions = vec![ReassignablePartition { partition_index: index, replicas: Some(replicas) }];
         let topics = vec![ReassignableTopic { name: name.into(), partitions }];
         let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
         let response = self.call(REASSIGNMENTS_VERSION, &request).await;
         assert!(response.responses[0].partitions[0].error_code.is_none(), "{response:?}");
+    }
+
+    /// Makes a replica the leader of a partition, by a reassignment and a preferred election.
+    ///
+    /// # Panics
+    /// If the controller refuses one of them.
+    pub async fn appoint_leader(&self, (name, index): (&'static str, i32), leader: NodeId) {
+        self.executor().trace(format_args!("broker {leader} is to lead {name}-{index}"));
+        let state = |image: &MetadataImage| image.topic(name)?.partition(PartitionIndex(index)).cloned();
+        let mut replicas: Vec<i32> = state(&self.image()).expect("it exists").replicas.iter().map(|id| id.0).collect();
+        replicas.sort_by_key(|id| *id != leader.0);
+        self.reassign((name, index), replicas).await;
 
         let topic = elect_leaders_request::TopicPartitions { topic: name.into(), partitions: vec![index] };
         let request = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };

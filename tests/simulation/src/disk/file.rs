@@ -292,6 +292,19 @@ mod tests {
     }
 
     #[test]
+    fn an_interrupted_direct_write_leaves_whole_sectors_in_any_order() {
+        let mut outcomes = std::collections::BTreeSet::new();
+        for seed in 0..200 {
+            let mut file = file_with(&[1; PAGE_BYTES], &[]);
+            file.tear_through(0, &Bytes::from_static(&[2; PAGE_BYTES]), &mut Random::new(seed, "test"));
+            let sectors = Vec::from_iter(file.durable().chunks(SECTOR_BYTES));
+            assert!(sectors.iter().all(|bytes| bytes.iter().all(|byte| *byte == bytes[0])));
+            outcomes.insert([sectors[0][0], sectors[1][0], sectors[7][0]]);
+        }
+        assert_eq!(outcomes.len(), 8);
+    }
+
+    #[test]
     fn a_truncated_and_regrown_file_shows_no_old_bytes() {
         for seed in 0..200 {
             let mut file = file_with(&[7; 5000], &[]);

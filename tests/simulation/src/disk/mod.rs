@@ -4,6 +4,8 @@
 //! crash, each operation in progress is randomly done, not done or, for a write, half done.
 
 pub mod file;
+mod file_faults;
+pub mod journals;
 pub mod names;
 mod space;
 mod trees;
@@ -20,6 +22,8 @@ use corelane_server::sys::{DirectoryEntry, OpenMode};
 
 use crate::random::Random;
 use file::{File, Loss};
+pub use file_faults::FileFault;
+use journals::JournalUse;
 use names::{Inode, Names};
 use trees::FailedDirectory;
 pub use trees::TreeCopy;
@@ -125,6 +129,9 @@ pub struct Disk {
     locks: BTreeMap<Inode, Weak<()>>,
     /// The end of each file's preallocated space.
     reserved: BTreeMap<Inode, usize>,
+    /// The last file of each journal.
+    journals: BTreeMap<PathBuf, Inode>,
+    pub(crate) journal_use: JournalUse,
 
     in_flight: BTreeMap<OperationId, Begun>,
     next_operation: OperationId,
@@ -144,6 +151,9 @@ pub struct Disk {
     dead: Option<Crash>,
 
     failed_directory: Option<FailedDirectory>,
+    file_faults: BTreeMap<Inode, FileFault>,
+    /// A loss of power leaves nothing that was not synced, instead of a random part.
+    pub(crate) loses_all_unsynced: bool,
     pub faults: Faults,
     pub planted: Planted,
     random: Random,
@@ -158,6 +168,8 @@ impl Disk {
             names: Names::default(),
             locks: BTreeMap::new(),
             reserved: BTreeMap::new(),
+            journals: BTreeMap::new(),
+            journal_use: JournalUse::default(),
             in_flight: BTreeMap::new(),
             next_operation: 0,
             writes: 0,
@@ -170,6 +182,8 @@ impl Disk {
             after_truncation: None,
             dead: None,
             failed_directory: None,
+            file_faults: BTreeMap::new(),
+            loses_all_unsynced: false,
             faults: Faults::default(),
             planted: Planted::default(),
             random,
@@ -271,6 +285,10 @@ impl Disk {
     /// Carries out the crash that was reached. Every handle of the dead process is void after this.
     pub fn crash(&mut self) -> Option<Crash> {
         let crash = self.dead.take()?;
+        if crash == Crash::PowerLoss && self.loses_all_unsynced {
+            self.in_flight.clear();
+            self.names.forget_unsynced();
+        }
         for begun in std::mem::take(&mut self.in_flight).into_values() {
             match (self.random.below(3), begun.operation) {
                 (0, _) => {}
@@ -290,7 +308,7 @@ impl Disk {
         }
         let loses_contents = crash == Crash::PowerLoss || self.planted == Planted::WriteStaysInProcess;
         if loses_contents {
-            let overall = self.random.below(4);
+            let overall = if self.loses_all_unsynced { 0 } else { self.random.below(4) };
             for file in self.files.values_mut() {
                 let loss = [Loss::All, Loss::Nothing, Loss::Some][match overall {
                     0 => 0,
@@ -302,7 +320,9 @@ impl Disk {
         }
         if crash == Crash::PowerLoss {
             self.names.lose_power(&mut self.random);
+            self.count_only_copies();
         }
+        self.file_faults.clear();
         self.locks.clear();
         Some(crash)
     }
@@ -311,6 +331,7 @@ impl Disk {
         match &begun.operation {
             Operation::Write(inode, position, bytes) => {
                 let fails = self.faults.failing_write == Some(begun.number)
+                    || self.has_fault(*inode, FileFault::FailWrites)
                     || self.random.chance(self.faults.write_errors_per_mille);
                 if fails {
                     let part = self.random.index(bytes.len().max(1));
@@ -332,6 +353,7 @@ impl Disk {
             }
             Operation::WriteBlocks(inode, position, bytes) => {
                 let fails = self.faults.failing_write == Some(begun.number)
+                    || self.has_fault(*inode, FileFault::FailWrites)
                     || self.random.chance(self.faults.write_errors_per_mille);
                 let is_full = self.fits(*inode, position + bytes.len()).is_some();
                 let file = self.files.entry(*inode).or_default();
@@ -347,6 +369,7 @@ impl Disk {
             }
             Operation::Sync(inode) => {
                 let fails = self.faults.failing_sync == Some(begun.number)
+                    || self.has_fault(*inode, FileFault::FailSyncs)
                     || self.random.chance(self.faults.sync_errors_per_mille);
                 fails.then(|| {
                     let file = self.files.entry(*inode).or_default();
@@ -380,7 +403,11 @@ impl Disk {
 
     fn perform(&mut self, begun: &Begun) -> io::Result<Outcome> {
         match &begun.operation {
-            Operation::Open(path, mode) => return Ok(Outcome::Opened(self.open(path, *mode)?, None)),
+            Operation::Open(path, mode) => {
+                let inode = self.open(path, *mode)?;
+                self.note_if_journal(path, inode);
+                return Ok(Outcome::Opened(inode, None));
+            }
             Operation::Lock(path) => {
                 let inode = self.open(path, OpenMode::Create)?;
                 if self.locks.get(&inode).is_some_and(|lock| lock.strong_count() > 0) {
@@ -393,7 +420,10 @@ impl Disk {
             Operation::Write(inode, position, bytes) => self.file(*inode).write(*position, bytes),
             Operation::WriteBlocks(inode, position, bytes) => match self.planted {
                 Planted::SyncDoesNothing => self.file(*inode).write(*position, bytes),
-                _ => self.file(*inode).write_through(*position, bytes),
+                _ => {
+                    self.count_if_frame(*inode, *position, bytes);
+                    self.file(*inode).write_through(*position, bytes);
+                }
             },
             Operation::Sync(inode) => {
                 if self.planted != Planted::SyncDoesNothing {

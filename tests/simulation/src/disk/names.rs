@@ -191,6 +191,11 @@ impl Names {
         self.unsynced = rest;
     }
 
+    /// Lets the next loss of power undo all changes so far that are not synced.
+    pub(super) fn forget_unsynced(&mut self) {
+        self.unsynced.clear();
+    }
+
     /// Simulates a loss of power: the durable names remain, and a random part of the others.
     pub fn lose_power(&mut self, random: &mut Random) {
         let journal = random.chance(500);

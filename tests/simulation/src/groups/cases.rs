@@ -5,7 +5,7 @@ use crate::case::Case;
 use crate::cluster::faults::Fault;
 use crate::cluster::{ClusterCase, Report, Script, Software};
 use crate::disk::Crash;
-use crate::plans::{draw_shards, life_of_members};
+use crate::plans::{draw_shards, engine_of, life_of_members};
 use crate::random::Random;
 
 /// Few coordinators, short locks, frequent snapshots of share state, and one standby.
@@ -38,7 +38,7 @@ pub fn long_life(kind: Kind, seed: u64) -> Case {
     let crash = if seed % 3 == 2 { Crash::PowerLoss } else { Crash::Kill };
     case.settings.extend((crash == Crash::PowerLoss).then_some(("log.flush.interval.messages", "1")));
     case.plan.groups = Some(GroupsPlan { crash: Some(crash), ..draw_plan(kind, &mut random, 12_000) });
-    case
+    case.with(engine_of(seed))
 }
 
 /// Runs a workload on three brokers that are killed or restarted one at a time.
