@@ -3,6 +3,7 @@
 use corelane_simulation::cluster::incidents::{Damage, Incident};
 use corelane_simulation::cluster::{ClusterCase, Script, Software, run_all};
 use corelane_simulation::disk::Crash;
+use corelane_simulation::plans::DIRECT;
 
 use crate::chosen::{self, seeds};
 use crate::cluster::{assert_good, run_drawn};
@@ -94,7 +95,10 @@ fn one_disk_is_full() {
 #[test]
 #[ignore = "slow: tests/run --wide"]
 fn all_nodes_restart_on_full_disks() {
-    withstands(Incident::AllDisksFull { ms: 10_000, end: Some(KILL) });
+    let incident = Incident::AllDisksFull { ms: 10_000, end: Some(KILL) };
+    withstands(incident);
+    // The removal of a journal frees space, so only a node without one is sure to need its reserve.
+    withstands_in(|case| ClusterCase { settings: vec![DIRECT], ..case }, incident);
 }
 
 #[test]
