@@ -22,7 +22,7 @@ pub enum JournalError {
     Shortened(u64),
 }
 
-/// What a journal holds.
+/// A journal's contents.
 #[derive(Debug, Default)]
 pub struct JournalContents<'a> {
     /// Sorted by destination.

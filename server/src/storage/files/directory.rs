@@ -20,7 +20,7 @@ use crate::task_sync::GroupCommit;
 
 const LOGGER: &str = "corelane_server::storage::directory";
 
-const PARTITION_METADATA: &str = "partition.metadata";
+pub(in crate::storage) const PARTITION_METADATA: &str = "partition.metadata";
 
 /// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name
 /// is renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened

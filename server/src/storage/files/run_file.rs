@@ -28,7 +28,7 @@ const RELOCATED: &str = "coordinators=kafka";
 /// The line of a broker of a cluster.
 const OF_CLUSTER: &str = "roles=broker";
 
-/// What `corelane.append.engine=auto` selects.
+/// The choice of `corelane.append.engine=auto`.
 const JOURNAL: &str = "append.engine=journal";
 
 /// Precedes the number of other data directories.

@@ -13,7 +13,8 @@ use corelane_core::limits::FILES_AT_ONCE_MAX;
 use corelane_core::log::SegmentFileKind;
 use corelane_core::log::journal::{self, Destination, JournalContents};
 
-use super::LOGGER;
+use super::{LOGGER, is_missing};
+use crate::storage::files::directory::PARTITION_METADATA;
 use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::segments::path_of;
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
@@ -47,7 +48,10 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<()> {
         }
     };
     for_each_at_most(FILES_AT_ONCE_MAX, segments, &replay_one).await;
-    failure.take().map_or(Ok(()), Err)?;
+    if let Some(error) = failure.take() {
+        let message = format!("{error}. Keep this journal, which has acknowledged records, and repair the cause");
+        return Err(io::Error::new(error.kind(), message));
+    }
     if let Some(error) = error {
         return Err(io::Error::other(format!(
             "{error}. After a loss of power, strict topics may lack acknowledged records that only this file had. \
@@ -65,6 +69,10 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<()> {
 async fn replay_segment<S: Sys>(sys: &S, root: &Path, journal: &Bytes, entries: &[Entry<'_>]) -> io::Result<usize> {
     let Destination { folder, token, segment, .. } = entries[0].0;
     let folder = root.join(folder);
+    if is_missing(sys, folder.join(PARTITION_METADATA)).await {
+        tracing::warn!(target: LOGGER, folder = %folder.display(),
+            "the journal has records of a log that is gone; if it was moved and not deleted, it may lack them");
+    }
     let opened = async {
         sys.open(folder.join(token.file().name()), OpenMode::Read).await?;
         sys.open(path_of(&folder, segment, SegmentFileKind::Log), OpenMode::Write).await
