@@ -35,6 +35,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "std::fs",
         "reads the kernel's boot id, keys and certificates before there are shards",
     ),
+    ("server/src/sys/mod.rs", "glommio::Registration>", "a field that only that runtime fills"),
     ("server/src/sys/runtime.rs", "glommio::", "forwards to the chosen runtime"),
     ("server/src/sys/runtime.rs", "tokio::", "forwards to the chosen runtime"),
     ("server/src/storage/files/leader_epoch_file.rs", "tokio::", "in its tests"),
@@ -81,6 +82,20 @@ fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     lines.take_while(|(_, line)| !line.starts_with("#[cfg(test)]")).filter(|(_, line)| !line.trim().starts_with("//"))
 }
 
+/// The first name in a line that its file may not use.
+fn forbidden(path: &str, line: &str) -> Option<&'static str> {
+    let exceptions = EXCEPTIONS.iter().filter(|(file, ..)| *file == path);
+    let rest = exceptions.fold(line.to_owned(), |rest, (_, name, _)| rest.replace(name, " "));
+    OUTSIDE.iter().copied().find(|name| rest.contains(name))
+}
+
+#[test]
+fn an_exception_covers_only_its_name_in_its_file() {
+    assert_eq!(forbidden("server/src/sys/mod.rs", "Option<glommio::Registration>"), None);
+    assert_eq!(forbidden("server/src/sys/mod.rs", "glommio::Registration::new()"), Some("glommio::"));
+    assert_eq!(forbidden("server/src/lib.rs", "Option<glommio::Registration>"), Some("glommio::"));
+}
+
 #[test]
 fn nothing_but_sys_reaches_the_outside_world() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -92,12 +107,7 @@ fn nothing_but_sys_reaches_the_outside_world() {
             continue;
         }
         for (number, line) in code(&text) {
-            for &name in OUTSIDE.iter().filter(|name| line.contains(**name)) {
-                let excepted = EXCEPTIONS.iter().any(|(file, what, _)| *file == path && *what == name);
-                if !excepted {
-                    offences.push(format!("{path}:{number}: {name}: {}", line.trim()));
-                }
-            }
+            offences.extend(forbidden(&path, line).map(|name| format!("{path}:{number}: {name}: {}", line.trim())));
         }
     }
     assert!(offences.is_empty(), "past the one door:\n{}", offences.join("\n"));
