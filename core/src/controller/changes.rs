@@ -71,6 +71,10 @@ impl<'a> Changes<'a> {
         self.context.image.feature_level(ELR_VERSION) > 0
     }
 
+    pub(super) fn min_isr(&self, topic: &Topic) -> usize {
+        self.topic_setting(topic, MIN_ISR).unwrap_or(self.default_min_isr)
+    }
+
     pub(super) fn allows_unclean(&self, topic: &Topic) -> bool {
         self.topic_setting(topic, UNCLEAN_ELECTIONS).unwrap_or(self.default_allows_unclean)
     }
@@ -110,7 +114,7 @@ impl<'a> Changes<'a> {
         // Kafka caps the minimum of all partitions by the replicas of the first. A leader caps it by those of its own
         // partition, so complete replicas would miss the ELR of a partition that has more.
         let replicas = topic.partition(PartitionIndex(0)).unwrap_or(before).replicas.len().max(before.replicas.len());
-        let min_isr = || self.topic_setting(topic, MIN_ISR).unwrap_or(self.default_min_isr).min(replicas);
+        let min_isr = || self.min_isr(topic).min(replicas);
         PartitionChange::new(topic.id, index, before, self.has_elr().then(min_isr))
     }
 

@@ -7,6 +7,7 @@
 use super::changes::Cause;
 use super::directories::is_online;
 use super::log_reports::are_compared;
+use super::maintenance::avoids_leading;
 use crate::base::{NodeId, PartitionIndex, TopicId, Uuid};
 use crate::compact::CompactSort;
 use crate::metadata::{MetadataImage, Partition, directory};
@@ -46,7 +47,7 @@ pub(super) struct PartitionChange<'a> {
     pub(super) directory: Option<(NodeId, Uuid)>,
     pub(super) election: Election,
     pub(super) cause: Option<Cause>,
-    /// The winner of a [comparison](super::best_copy) of the logs.
+    /// The winner of a [comparison](super::best_copy) of the logs, or the [replica with room](super::floor).
     pub(super) best_copy: Option<NodeId>,
     /// Replicas that no longer have the log by which they were in sync, eligible or the last known leader.
     pub(super) lost: Vec<NodeId>,
@@ -219,10 +220,12 @@ impl<'a> PartitionChange<'a> {
         }
         let complete = if self.isr.is_empty() { &self.elr } else { &self.isr };
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
-        let mut candidates = preferred.into_iter().chain(&self.before.leader).chain(&self.replicas).copied();
-        candidates.find(|id| {
+        let candidates = preferred.into_iter().chain(&self.before.leader).chain(&self.replicas).copied();
+        let mut able = candidates.filter(|id| {
             complete.contains(id) && self.best_copy.is_none_or(|best| best == *id) && self.can_lead(image, *id)
-        })
+        });
+        let stays = |id: NodeId| self.before.leader == Some(id) && self.election != Election::Preferred;
+        able.clone().find(|id| stays(*id) || !avoids_leading(image, *id)).or_else(|| able.next())
     }
 
     /// Where logs are not compared, the last known leader needs no permission once no replica is known to be complete.

@@ -3,11 +3,14 @@
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::LogLevelChange;
 use corelane_core::controller::ConfigOperation;
+use corelane_core::controller::maintenance::FAILURE;
 use corelane_core::metadata::ConfigResourceKind;
-use corelane_core::protocol::ErrorCode;
+use corelane_core::metadata::operations::{PREFIX, parse_node_key};
 use corelane_core::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use corelane_core::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use corelane_core::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::security::acl::Operation;
 
 use super::k33_alter_configs::{denied, in_order, log_idle, name_node, outcomes};
 use super::{HandlerResult, forwarded, renewal};
@@ -22,6 +25,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let shard = &services.shard;
     let mut denied =
         denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name))).await;
+    for (resource, denied) in body.resources.iter().zip(&mut denied) {
+        check_operation_rights(services, request, resource, denied);
+    }
     let mut slice = TimeSlice::begin(&shard.sys);
     for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
         slice.renew(&shard.sys).await;
@@ -30,7 +36,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         });
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
-        *denied = renewal::change_error(shard, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
+        let changes: Vec<_> = changes.collect();
+        *denied = renewal::change_error(shard, request, resource.resource_type, &name, &changes, true).await;
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
@@ -86,6 +93,27 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         }
     });
     request.respond(&IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() })
+}
+
+/// Operations stop nodes and move replicas, so they also need Alter. A node needs only ClusterAction to report its
+/// failure.
+fn check_operation_rights<S: ShardSys>(
+    services: &Services<S>,
+    request: &Request,
+    resource: &AlterConfigsResource,
+    denied: &mut Option<(ErrorCode, Option<KafkaString>)>,
+) {
+    let is_of_brokers = ConfigResourceKind(resource.resource_type) == ConfigResourceKind::BROKER;
+    if !is_of_brokers || !resource.configs.iter().any(|it| it.name.starts_with(PREFIX)) {
+        return;
+    }
+    let access = services.security.access(request);
+    let is_report = resource.configs.iter().all(|it| matches!(parse_node_key(&it.name), Some((_, FAILURE))));
+    if is_report && access.has_cluster(Operation::CLUSTER_ACTION) {
+        *denied = None;
+    } else if let Err(code) = access.cluster(Operation::ALTER) {
+        *denied = Some((code, Some("this needs the rights Alter and AlterConfigs on the cluster".into())));
+    }
 }
 
 /// A BROKER_LOGGER resource does not name this node exactly once. The messages are Kafka's.

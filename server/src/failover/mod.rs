@@ -20,6 +20,7 @@ use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
 use corelane_core::compact::CompactCollect;
+use corelane_core::controller::maintenance::Presence;
 use corelane_core::failover::{Detector, Evidence, Suspicion, is_fast_broker, is_fast_controller};
 use corelane_core::metadata::BrokerRegistration;
 
@@ -180,6 +181,17 @@ impl<S: ShardSys> Failover<S> {
         while pings.iter().any(|is_expected| is_expected()) && sys.now() < deadline {
             first_of(self.pinged.next(), sys.sleep_until(deadline)).await;
         }
+    }
+
+    /// The nodes that work, as far as this one knows. Only the leader knows which of them follow the metadata log.
+    pub(crate) fn presence(&self) -> Presence {
+        let (members, lost) = (self.quorum.members(), self.logged.borrow());
+        let voters = self.quorum.voter_ids();
+        let follows = |id| {
+            let mut replicas = members.iter().filter(|it| it.id == id && it.is_voter == voters.contains(&id));
+            members.is_empty() || replicas.any(|it| it.is_live)
+        };
+        Presence::new(&self.quorum.committed(), voters.clone(), &|id| !lost.contains(&id) && follows(id))
     }
 
     /// A broker that the active controller should fence.

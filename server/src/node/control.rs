@@ -37,8 +37,10 @@ pub(super) async fn join<S: ShardSys>(
     if config.cluster.has_fast_failover {
         shard.sys.spawn("failure detector", Rc::clone(&control.failover).run());
     }
+    let mut process = shard.catalog().start.incarnation_id;
     if shard.has_controller() {
         let incarnation = Incarnation { id: Uuid::from_random(shard.random_bits()), endpoints };
+        process.get_or_insert(incarnation.id);
         start_controller(connections, incarnation, listeners).await?;
     }
     // A broker that decides alone registers first.
@@ -50,6 +52,7 @@ pub(super) async fn join<S: ShardSys>(
     } else if let Either::Second(why) = first_of(quorum.published_beyond(Offset(0)), quorum.failure()).await {
         return Err(StartError(why));
     }
+    super::restart::watch(&connections.services, process);
     Ok((listening, quorum.active_epoch().is_some()))
 }
 

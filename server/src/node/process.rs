@@ -44,8 +44,19 @@ pub fn run(
     ready: OnReady,
 ) -> Result<(), StartError> {
     raise_open_files().map_err(|problem| StartError(problem.to_string()))?;
+    let settings = Arc::new(open_settings(config, cores.len(), log)?);
+    let node = Arc::new(Node { settings, queries, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });
+    run_shards(cores, is_unpinned, &node)?;
+    node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
+}
+
+/// Resolves the hosts and reads the files that the settings name. It changes nothing.
+///
+/// # Errors
+/// A node could not start with these settings.
+pub fn open_settings(config: BrokerConfig, shards: usize, log: Logging) -> Result<Settings, StartError> {
     let addresses = config.listeners.iter().map(resolve).collect::<Result<_, _>>()?;
-    let settings = Arc::new(Settings {
+    Ok(Settings {
         data_directory: absolute(config.metadata_log_dir())?,
         log_directories: config.log_dirs.iter().map(|directory| absolute(directory)).collect::<Result<_, _>>()?,
         addresses,
@@ -55,14 +66,11 @@ pub fn run(
         token_keys: TokenKeys::open(&config, |path| std::fs::read(path), download)
             .map_err(|error| StartError(error.to_string()))?,
         request_memory_bytes_max: request_memory_bytes_max(&config)?,
-        answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX.max(cores.len() * SHARD_ANSWER_MEMORY_BYTES_MIN),
+        answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX.max(shards * SHARD_ANSWER_MEMORY_BYTES_MIN),
         log: Arc::new(log),
         boot_id: boot_id(),
         config,
-    });
-    let node = Arc::new(Node { settings, queries, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });
-    run_shards(cores, is_unpinned, &node)?;
-    node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
+    })
 }
 
 /// The inputs that all shards share, and the outcome of the node.
@@ -136,6 +144,8 @@ where
             }
             Err(error) => tracing::error!(target: loggers::PROCESS, %error, "signals cannot be received; stopping"),
         }
+        // No restart may follow this stop.
+        node::request_stop();
         if let Err(error) = let_stop_signals_end_the_process() {
             tracing::warn!(target: loggers::PROCESS, %error, "another signal will not end the broker at once");
         }

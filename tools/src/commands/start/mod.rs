@@ -19,6 +19,7 @@ use self::dev::{Dev, DevFiles, ReadyFile};
 use self::forming::{FirstJoin, Forming, Joining, Startup};
 use self::protection::Protection;
 use self::recovery::Recovery;
+use self::restart::Program;
 use crate::support::broker_settings::BrokerSettings;
 use crate::support::failure::Failure;
 use crate::support::output::{counted, note};
@@ -33,6 +34,7 @@ mod http;
 mod parent;
 mod protection;
 mod recovery;
+mod restart;
 mod service;
 
 /// Arguments of `corelane start`.
@@ -56,6 +58,9 @@ pub(crate) struct Start {
     /// Print the settings as a properties file instead of starting. The image's `configure` script uses it.
     #[arg(long, hide = true, requires = "from_environment", conflicts_with = "mode")]
     print_settings: bool,
+    /// Check the settings, and print which node they describe instead of starting it. The node may be running.
+    #[arg(long, hide = true, conflicts_with_all = ["mode", "recover_quorum"])]
+    check_settings: bool,
     /// Make this controller the only voter, because a majority of the voters is gone for good. Changes that only they
     /// had are lost. Use it for one start, on the survivor with the longest metadata log.
     #[arg(long)]
@@ -72,6 +77,7 @@ pub(crate) struct Start {
 impl Start {
     /// Runs a broker until it receives a stop signal.
     pub(crate) fn run(&self, log: Logging) -> Result<(), Failure> {
+        let program = Program::remember();
         if self.stop_with_parent {
             parent::stop_with_parent()?;
         }
@@ -85,6 +91,9 @@ impl Start {
             return Ok(write!(std::io::stdout().lock(), "{}", to_properties(&container.settings(&self.settings)?))?);
         }
         let protection = Protection::check(&config, &given, self.settings.names_file())?;
+        if self.check_settings {
+            return self.check(config, log);
+        }
         let recovery = Recovery::prepare(&mut config, self.recover_quorum)?;
         if let Some(container) = &container {
             container.prepare(&config)?;
@@ -96,11 +105,23 @@ impl Start {
         if let Some(notice) = &protection.notice {
             note(format!("corelane: {notice}"));
         }
+        program.allow_restarts(&config);
         let joining = first_join.map(FirstJoin::spawn).transpose()?;
         let ready_file = dev_files.ready_file.as_ref();
         self.serve(config, log, joining.clone(), recovery, protection, ready_file)?;
         ready_file.map_or(Ok(()), ReadyFile::check)?;
+        program.restart_if_due()?;
         joining.map_or(Ok(()), |joining| joining.restart_if_id_is_lost())
+    }
+
+    /// The rest of a start's checks, as far as they need neither a port nor the lock of a directory.
+    fn check(&self, mut config: BrokerConfig, log: Logging) -> Result<(), Failure> {
+        if config.advertises_machine() {
+            name_machine(&mut config, &mut Vec::new())?;
+        }
+        let (node, cores) = (restart::describe(&config)?, self.shard_cores(&config, &allowed_cores()?)?);
+        process::open_settings(config, cores.len(), log).map_err(|error| Failure::new(error.to_string()))?;
+        Ok(writeln!(std::io::stdout().lock(), "{node}")?)
     }
 
     /// The core of each shard.
@@ -197,12 +218,16 @@ fn print_introduction(config: &BrokerConfig, invitation: Option<String>, notices
     for notice in notices {
         writeln!(notes, "corelane: {notice}")?;
     }
+    note_open_listeners(config);
+    Ok(())
+}
+
+pub(crate) fn note_open_listeners(config: &BrokerConfig) {
     let open: Vec<String> = config.open_to_everybody().map(ToString::to_string).collect();
     if !open.is_empty() {
         let listeners = open.join(" and ");
-        writeln!(notes, "corelane: other machines can use {listeners} without a login (see docs/operate/security.md)")?;
+        note(format!("corelane: other machines can use {listeners} without a login (see docs/operate/security.md)"));
     }
-    Ok(())
 }
 
 fn print_ready(ready: &Ready, started: Instant, is_broker: bool) {

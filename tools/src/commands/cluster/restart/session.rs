@@ -1,0 +1,128 @@
+//! A client that outlasts the restarts of its brokers, and says why it waits.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use corelane_client::Destination;
+use corelane_core::base::NodeId;
+use corelane_core::protocol::messages::MetadataRequest;
+
+use crate::commands::cluster::operations;
+use crate::support::admin::Admin;
+use crate::support::arguments::ClusterArguments;
+use crate::support::failure::Failure;
+use crate::support::output::{line, note};
+
+const POLL: Duration = Duration::from_millis(200);
+/// Shorter waits are not mentioned.
+const QUIET: Duration = Duration::from_secs(2);
+const PING_TIMEOUT_MS: u64 = 5_000;
+
+#[derive(Args, Debug)]
+pub(super) struct SessionArguments {
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Fail after this long without progress.
+    #[arg(long, value_name = "MS", default_value_t = 1_800_000)]
+    timeout: u64,
+}
+
+impl SessionArguments {
+    pub(super) fn open(&self) -> Result<Session, Failure> {
+        let mut admin = self.cluster.admin()?;
+        // The first broker may be stopping.
+        admin.brokers().or_else(|_| admin.brokers())?;
+        Ok(Session { admin, timeout: Duration::from_millis(self.timeout) })
+    }
+}
+
+pub(super) enum Progress<T> {
+    Done(T),
+    /// The text follows "waiting for".
+    Waiting(String),
+}
+
+pub(super) struct Session {
+    admin: Admin,
+    timeout: Duration,
+}
+
+impl Session {
+    /// Repeats `look` until it is done, or a broker refuses it for good. `remedy` is for the timeout.
+    pub(super) fn until<T>(
+        &mut self,
+        remedy: &str,
+        mut look: impl FnMut(&mut Admin) -> Result<Progress<T>, Failure>,
+    ) -> Result<T, Failure> {
+        let mut wait = Wait { what: String::new(), since: Instant::now(), is_told: false };
+        loop {
+            let (what, detail) = match look(&mut self.admin) {
+                Ok(Progress::Done(found)) => return Ok(found),
+                Ok(Progress::Waiting(what)) => (what, String::new()),
+                Err(failure) => ("an answer: ".to_owned(), self.recover(failure)?),
+            };
+            wait.pause(what, &detail, self.timeout).map_err(|failure| failure.remedy(remedy))?;
+        }
+    }
+
+    pub(super) fn retry<T>(&mut self, mut call: impl FnMut(&mut Admin) -> Result<T, Failure>) -> Result<T, Failure> {
+        self.until("`corelane cluster status` shows the nodes.", |admin| call(admin).map(Progress::Done))
+    }
+
+    /// The settings of running operations. Older brokers have none.
+    pub(super) fn operations(&mut self) -> Result<BTreeMap<String, String>, Failure> {
+        self.retry(|admin| match operations::read(admin) {
+            Err(failure) if failure.to_string().starts_with(operations::ALL_ARE_OLDER) => Ok(BTreeMap::new()),
+            read => read,
+        })
+    }
+
+    pub(super) fn delete(&mut self, names: &[String]) -> Result<(), Failure> {
+        let changes: Vec<_> = names.iter().map(|name| (name.as_str(), None)).collect();
+        if changes.is_empty() { Ok(()) } else { self.retry(|admin| operations::write(admin, &changes, false)) }
+    }
+
+    /// Returns the text of a failure that may pass.
+    fn recover(&mut self, failure: Failure) -> Result<String, Failure> {
+        if failure.code().is_some_and(|code| !code.is_retriable()) {
+            return Err(failure);
+        }
+        self.admin.reconnect();
+        Ok(failure.to_string().lines().next().unwrap_or_default().to_owned())
+    }
+}
+
+struct Wait {
+    what: String,
+    since: Instant,
+    is_told: bool,
+}
+
+impl Wait {
+    /// A new `detail` is no progress.
+    fn pause(&mut self, what: String, detail: &str, timeout: Duration) -> Result<(), Failure> {
+        if what != self.what {
+            *self = Self { what, since: Instant::now(), is_told: false };
+        }
+        if self.since.elapsed() >= timeout {
+            return Err(Failure::new(format!("timed out waiting for {}{detail}", self.what)));
+        }
+        if self.since.elapsed() >= QUIET && !std::mem::replace(&mut self.is_told, true) {
+            note(format!("Waiting for {}{detail}", self.what));
+        }
+        sleep(POLL);
+        Ok(())
+    }
+}
+
+pub(super) fn answers(admin: &mut Admin, id: NodeId) -> bool {
+    let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+    admin.within(PING_TIMEOUT_MS, |admin| admin.call(Destination::Node(id), request)).is_ok()
+}
+
+/// Prints a line. A closed output must not end the command early with success.
+pub(super) fn say(text: &str) {
+    let _ = line(text);
+}
