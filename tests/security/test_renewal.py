@@ -114,12 +114,8 @@ def test_a_renewed_certificate_is_there_and_nobody_is_disconnected(renewals, aut
         until("the load runs", lambda: load.sent > 100 and load.connects)
         connects = load.connects
         for number in range(3):
-            # A changed file alone does nothing.
-            before = shown(tls.address)
             renewed = authority.issue(f"renewed-{number}", SUBJECT, hosts=HOSTS)
             shutil.copy(renewed.pem, renewals.path)
-            # Kafka may still be acting on the last change, and read the file then.
-            assert shown(tls.address) == before or tls.broker.is_reference
             assert renewals.alter(LOCATION) == ""
             until("new clients meet it", lambda new=renewed: shown(tls.address) == der(new))
             assert session.produce(f"{topic}-own", small(b"after")).error == 0

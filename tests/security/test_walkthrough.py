@@ -9,6 +9,7 @@ from harness.broker import Corelane, free_port
 from harness.paths import REPOSITORY
 from harness.waiting import until
 from harness.web import Registry, console_login
+from security.test_renewal import shown
 
 
 def test_from_nothing_to_tls_users_and_acls(tmp_path):
@@ -43,14 +44,13 @@ def test_from_nothing_to_tls_users_and_acls(tmp_path):
         pages = Registry(f"http://{console}")
         assert b"orders" in pages.send("GET /topics", **console_login(pages, "alice", "alice-secret"))[1]
 
-        # The console accepts a renewed certificate, but none that its key store does not hold.
+        # The console accepts its own broker's new certificate, although it has no trust store.
         renew = f"kafka/bin/kafka-configs.sh --bootstrap-server localhost:{port} --command-config admin.properties"
         renew += " --alter --broker 1 --add-config listener.name.sasl_ssl.ssl.keystore.location=new/broker.pem"
         shell("corelane kafka-home kafka")
+        before = shown(f"localhost:{port}")
         shell(f"cp -r tls new; rm new/broker.pem; corelane certificates --host localhost new; {renew}")
-        form = b"user=alice&password=alice-secret"
-        until("it is refused", lambda: b"trust store" in pages.send("POST /login", form, Origin=pages.url)[1])
-        shell("cp new/broker.pem tls")
+        until("it is served", lambda: shown(f"localhost:{port}") != before)
         console_login(pages, "alice", "alice-secret")
         assert "-secret" not in log.read_text()
     finally:

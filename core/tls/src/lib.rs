@@ -4,10 +4,10 @@
 
 mod client;
 mod explain;
-mod own_certificate;
 mod own_key;
 mod parts;
 mod refusal;
+mod renewal;
 mod session;
 mod stores;
 mod trust;
@@ -15,7 +15,8 @@ mod verifier;
 mod version_1;
 
 pub use client::{PUBLIC_AUTHORITIES, TlsConnector};
-pub use parts::{Parts, key_setting};
+pub use parts::Parts;
+pub use renewal::{Build, Certificates, Expiry, Purpose, Renewable, STORE_LOCATIONS, expiries, renew_changed};
 pub use session::{ClientSide, Engine, ServerSide, Session, TlsError};
 pub use stores::{ReadFile, trusted};
 pub use trust::TrustStore;

@@ -64,8 +64,7 @@ impl Parts {
 }
 
 /// The setting that says where the key is.
-#[must_use]
-pub fn key_setting(security: &ListenerSecurity) -> &'static str {
+pub(crate) fn key_setting(security: &ListenerSecurity) -> &'static str {
     if security.set(LOCATION).is_some() { LOCATION } else { "ssl.keystore.key" }
 }
 

@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-use super::own_certificate::OwnCertificate;
+use super::renewal::is_own;
 use super::trust::TrustStore;
 use super::version_1;
 
@@ -18,8 +18,9 @@ pub struct ServerVerifier {
     store: TrustStore,
     /// Whether the certificate must name the host.
     checks_host: bool,
-    /// It is accepted without the trust store and for any host. The handshake proves that the server has its key.
-    pub(crate) own: Option<OwnCertificate>,
+    /// Whether the certificates of this process's listeners are accepted without the trust store and for any host. The
+    /// handshake proves that the server has the key.
+    pub(crate) accepts_own: bool,
 }
 
 /// No entry of a trust store can be parsed.
@@ -43,7 +44,7 @@ impl ServerVerifier {
         if store.authorities.is_empty() && !store.entries.iter().any(is_leaf) {
             return Err(NoUsableCertificate);
         }
-        Ok(Self { store, checks_host, own: None })
+        Ok(Self { store, checks_host, accepts_own: false })
     }
 
     fn verify_by_store(
@@ -78,7 +79,7 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self.verify_by_store(end_entity, intermediates, server_name, now) {
-            Err(error) if !self.own.as_ref().is_some_and(|own| own.is(end_entity)) => Err(error),
+            Err(error) if !(self.accepts_own && is_own(end_entity)) => Err(error),
             _ => Ok(ServerCertVerified::assertion()),
         }
     }

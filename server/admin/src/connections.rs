@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::{from_fn, from_fn_with_state};
 use corelane_core::limits::{ADMIN_CONNECTION_MS_MAX, ADMIN_REQUEST_MS_MAX, SCRAPE_MS_MAX};
+use corelane_tls::Renewable;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -20,6 +21,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 
 use crate::responses::{ErrorForm, Responses, plain_error, respond};
 use crate::{host, test_panics};
@@ -33,7 +35,7 @@ pub(crate) struct Endpoint {
     permits: Arc<Semaphore>,
     /// The first of the addresses that it listens on.
     pub(crate) address: SocketAddr,
-    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) tls: Option<Arc<Renewable<ServerConfig>>>,
     pub(crate) has_login: bool,
     pub(crate) error: ErrorForm,
     /// Time that the last response of a connection may take.
@@ -94,6 +96,7 @@ impl Endpoint {
         // This fails only for a client that has gone.
         let _ = stream.set_nodelay(true);
         let Some(tls) = &self.tls else { return self.serve_requests(stream, peer, router).await };
+        let tls = TlsAcceptor::from(tls.config());
         let handshake = timeout(Duration::from_millis(ADMIN_REQUEST_MS_MAX), tls.accept(stream)).await;
         match handshake.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(stream) => self.serve_requests(stream, peer, router).await,

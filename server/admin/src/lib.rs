@@ -14,6 +14,7 @@ mod host;
 mod metrics;
 mod panics;
 mod responses;
+mod stores;
 mod telemetry;
 mod test_panics;
 mod web;
@@ -28,6 +29,7 @@ use corelane_server::metrics::queries::{ClientPush, MetricsClient};
 use self::connections::Endpoint;
 use self::health::Watch;
 pub use self::panics::install_panic_hook;
+pub use self::stores::watch_stores;
 pub use self::web::{Web, WebEndpoints, WebOptions};
 
 /// Serves at `address` what the shards answer, and the metrics that clients push.

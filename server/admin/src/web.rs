@@ -9,24 +9,21 @@ use std::time::Duration;
 use std::{fs, io};
 
 use axum::Router;
-use corelane_console::{
-    CallError, ConnectClusters, LagSources, LoadSource, LocalBroker, Login, Registry, Shards, random_password,
-};
+use corelane_console::{CallError, ConnectClusters, LagSources, LocalBroker, Login, Registry, Shards, random_password};
 use corelane_core::config::{ConfigError, ListenerSecurity, Setting};
 use corelane_server::metrics::queries::MetricsClient;
-use corelane_tls::Parts;
+use corelane_tls::{Certificates, Parts, Purpose, ReadFile, Renewable};
 use corelane_tokio_client::{Attempts, Cluster};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use crate::connections::Endpoint;
-use crate::metrics::{Positions, shard_loads, shard_totals};
+use crate::metrics::{Positions, load_source, shard_totals};
 use crate::panics;
 use crate::responses::{ErrorForm, PANICKED, plain_error};
 
@@ -96,12 +93,13 @@ impl Web {
     /// # Errors
     /// An address cannot be listened on, the key store cannot be used, or a setting for Connect is invalid.
     pub fn listen(options: WebOptions) -> io::Result<Self> {
-        let tls = options.https.as_ref().map(acceptor).transpose().map_err(io::Error::other)?;
+        let open = |security| Renewable::open(Purpose::Https, security, &|path| fs::read(path), configure_https);
+        let tls = options.https.as_ref().map(open).transpose().map_err(io::Error::other)?;
         let of_console = if options.console_address.is_some() { &options.kafka_connect[..] } else { &[] };
         let kafka_connect = ConnectClusters::open(of_console).map_err(io::Error::other)?;
         let start = |name, address, connections_max, has_login, error: ErrorForm| {
             let mut endpoint = Endpoint::bind(&format!("the {name}'s address "), address, connections_max)?;
-            endpoint.tls = tls.clone();
+            endpoint.tls.clone_from(&tls);
             endpoint.has_login = has_login;
             endpoint.error = error;
             endpoint.response_time_max = RESPONSE_TIME_MAX;
@@ -187,9 +185,7 @@ impl Web {
                 attempts,
                 registry,
                 lag: LagSources { broker, is_single_node: self.options.is_single_node, inter_broker },
-                load: shards
-                    .clone()
-                    .map(|client| -> LoadSource { Arc::new(move || Box::pin(shard_loads(client.clone()))) }),
+                load: shards.clone().map(load_source),
                 shards: shards.map(|metrics_client| -> Shards {
                     Arc::new(move || Box::pin(shard_totals(metrics_client.clone())))
                 }),
@@ -248,11 +244,15 @@ fn calls_on(runtime: Handle, router: Router) -> Registry {
     })
 }
 
-fn acceptor(security: &ListenerSecurity) -> Result<TlsAcceptor, ConfigError> {
-    let Parts { provider, versions, key } = Parts::read(security, &|path| fs::read(path))?;
+fn configure_https(
+    security: &ListenerSecurity,
+    read_file: ReadFile<'_>,
+) -> Result<(ServerConfig, Certificates), ConfigError> {
+    let Parts { provider, versions, key } = Parts::read(security, read_file)?;
     let missing = "HTTPS needs a key and a certificate; name a PEM, PKCS#12 or JKS file here";
     let key = key.ok_or_else(|| security.error("ssl.keystore.location", missing))?;
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
     let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
-    Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(key)))).into())
+    let certificates = Certificates::new(security, Some(&key), None);
+    Ok((builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(key))), certificates))
 }

@@ -35,7 +35,7 @@ pub(crate) struct ControllerChannel<S: Sys> {
     sys: S,
     client_id: KafkaString,
     leader: Rc<QuorumLeader>,
-    access: Rc<RefCell<NodeAccess>>,
+    access: NodeAccess,
     /// The connection and its controller.
     open: RefCell<Option<(ActiveController, Channel<S>)>>,
     /// One request at a time.
@@ -53,12 +53,12 @@ pub(super) struct Sent {
 }
 
 impl<S: Sys> ControllerChannel<S> {
-    pub(crate) fn new(sys: &S, node: NodeId, leader: &Rc<QuorumLeader>, access: &Rc<RefCell<NodeAccess>>) -> Self {
+    pub(crate) fn new(sys: &S, node: NodeId, leader: &Rc<QuorumLeader>, access: &NodeAccess) -> Self {
         Self {
             sys: sys.clone(),
             client_id: node.to_string().into(),
             leader: Rc::clone(leader),
-            access: Rc::clone(access),
+            access: access.clone(),
             open: RefCell::default(),
             mutex: Mutex::default(),
             sent: Cell::new(None),
@@ -109,7 +109,7 @@ impl<S: Sys> ControllerChannel<S> {
             self.sent.set(None);
             let left_ms = deadline.since_ns(self.sys.now()) / 1_000_000;
             // A heartbeat's timeout may be too short for a TLS handshake and a login, so that it would never connect.
-            let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
+            let begins_session = self.access.is_secured() && self.open.borrow().is_none();
             let least_ms = if begins_session { CONTROLLER_LOGIN_MS_MIN } else { 1 };
             let failure = match attempt(left_ms.clamp(least_ms, CONTROLLER_TIMEOUT_MS)).await {
                 Ok(response) if error_of(&response) == ErrorCode::NOT_CONTROLLER => {
@@ -168,8 +168,7 @@ impl<S: Sys> ControllerChannel<S> {
             Some((_, channel)) => channel,
             None => {
                 let client_id = self.client_id.clone();
-                let access = self.access.borrow().clone();
-                let mut channel = Channel::open(&self.sys, &leader.host, leader.port, client_id, &access).await?;
+                let mut channel = Channel::open(&self.sys, &leader.host, leader.port, client_id, &self.access).await?;
                 channel.negotiate().await?;
                 channel
             }
@@ -231,7 +230,7 @@ mod tests {
     const HOUR_MS: u64 = 3_600_000;
 
     fn channel(sys: &TokioSys<()>) -> ControllerChannel<TokioSys<()>> {
-        ControllerChannel::new(sys, NodeId(1), &Rc::default(), &Rc::default())
+        ControllerChannel::new(sys, NodeId(1), &Rc::default(), &NodeAccess::default())
     }
 
     /// A controller that accepts connections and never answers.

@@ -26,7 +26,7 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
     let node = shard.settings.config.node_id;
     let quorum = &cluster.quorum;
     // A forwarded election may wait for these reports, so they cannot share its connection.
-    let channel = ControllerChannel::new(&shard.sys, node, &quorum.leader, &quorum.access);
+    let channel = ControllerChannel::new(&shard.sys, node, &quorum.leader, &shard.settings.access.controllers);
     while !shard.stopping.get() {
         let published = quorum.published.next();
         let leaderless = Vec::from_iter(cluster.leaderless.borrow().iter().copied());

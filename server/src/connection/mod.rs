@@ -113,7 +113,7 @@ async fn begin_tls<S: ShardSys>(
     origin: Origin,
     principal: Arc<Principal>,
 ) -> Result<Arc<Principal>, End<S>> {
-    match shard.catalog().tls.get(origin.listener) {
+    match shard.settings.tls.get(origin.listener) {
         Some(listener) if !transport.has_tls() => {
             Box::pin(transport.begin_tls(listener)).await.map(Arc::new).map_err(|error| End::Broker(error.to_string()))
         }

@@ -101,8 +101,8 @@ impl<S: ShardSys> Watch<S> {
     async fn connect(&mut self, is_probe: bool) -> io::Result<Channel<S>> {
         let (shard, (address, login)) = (&self.failover.shard, &self.route);
         let access = match login {
-            Login::AsToControllers => self.failover.quorum.access.borrow().clone(),
-            Login::AsToBrokers => shard.catalog().access.brokers.clone(),
+            Login::AsToControllers => shard.settings.access.controllers.clone(),
+            Login::AsToBrokers => shard.settings.access.brokers.clone(),
         };
         let (client_id, begun) = (format!("node-{}-watch", shard.settings.config.node_id).into(), shard.sys.now());
         let probe_ms = self.connect_ms.filter(|_| is_probe).map(|ms| ms * PROBE_PATIENCE);

@@ -4,16 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use corelane_core::config::{Access, BrokerConfig, ConfigError, ListenerSecurity};
+use corelane_core::config::{Access, BrokerConfig, ConfigError};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::security::client::Credentials;
-use corelane_tls::{ClientSide, TlsConnector, TlsError};
+use corelane_tls::{ClientSide, Purpose, TlsConnector, TlsError};
 
 use crate::sys::Sys;
-use crate::tls::with_stores;
+use crate::tls::follow;
 use crate::transport::encrypted::Encrypted;
-
-const LOGGER: &str = "corelane_server::cluster::access";
 
 /// The remedy for an authorization error of this node's user.
 pub(crate) const RIGHTS: &str = "allow this node's user ClusterAction on the cluster, and Describe on all topics: \
@@ -42,24 +40,28 @@ impl ClusterAccess {
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
     ) -> Result<Self, ConfigError> {
         let cluster = &config.cluster;
-        let open = |Access { security, credentials }: &Access| -> Result<NodeAccess, ConfigError> {
-            let tls = security.protocol.has_tls().then(|| TlsConnector::open(security, &read_file)).transpose()?;
-            Ok(NodeAccess { tls, credentials: credentials.clone() })
+        let open = |Access { security, credentials }: &Access, listener: &str| -> Result<NodeAccess, ConfigError> {
+            let purpose = Purpose::Listener { name: listener.to_owned(), is_between_nodes: config.takes_members() };
+            let tls = security.protocol.has_tls().then(|| TlsConnector::open_for(purpose, security, &read_file));
+            Ok(NodeAccess { tls: tls.transpose()?, credentials: credentials.clone() })
         };
         // The only controller connects to none until it gets company.
         let is_alone = config.controller.as_ref().is_some_and(|controller| !controller.names_others);
-        let controllers =
-            if is_alone { open(&cluster.controllers).unwrap_or_default() } else { open(&cluster.controllers)? };
-        Ok(Self { controllers, brokers: open(&cluster.brokers)? })
+        let controllers = open(&cluster.controllers, &cluster.controller_listener);
+        let controllers = if is_alone { controllers.unwrap_or_default() } else { controllers? };
+        let inter_broker = config.listeners.get(cluster.inter_broker_listener).map_or("", |it| it.name.as_str());
+        Ok(Self { controllers, brokers: open(&cluster.brokers, inter_broker)? })
     }
 
-    /// Reads the stores again. Open connections keep their sessions.
-    pub(crate) async fn renew<S: Sys>(&mut self, sys: &S, config: &BrokerConfig) {
+    /// Takes the stores that `config` names now. Open connections keep their sessions.
+    pub(crate) async fn renew<S: Sys>(&self, sys: &S, config: &BrokerConfig, is_start: bool) {
         let cluster = &config.cluster;
-        let security = config.with_renewed_stores(&cluster.controllers.security, &cluster.controller_listener);
-        self.controllers.renew(sys, security).await;
-        if let Some(security) = config.renewed_security(cluster.inter_broker_listener) {
-            self.brokers.renew(sys, security).await;
+        let to_controllers = config.with_renewed_stores(&cluster.controllers.security, &cluster.controller_listener);
+        let to_brokers = config.renewed_security(cluster.inter_broker_listener);
+        for (access, security) in [(&self.controllers, Some(to_controllers)), (&self.brokers, to_brokers)] {
+            if let Some((connector, security)) = access.tls.as_ref().zip(security) {
+                follow(sys, connector.stores(), security, is_start).await;
+            }
         }
     }
 }
@@ -72,16 +74,6 @@ pub(crate) struct NodeAccess {
 }
 
 impl NodeAccess {
-    async fn renew<S: Sys>(&mut self, sys: &S, security: ListenerSecurity) {
-        let Some(connector) = &mut self.tls else { return };
-        match with_stores(sys, security, TlsConnector::open).await {
-            Ok(renewed) => *connector = renewed,
-            Err(error) => {
-                tracing::error!(target: LOGGER, why = %error.message, "connections to other nodes keep the old stores")
-            }
-        }
-    }
-
     /// Whether a connection needs a TLS handshake or a login.
     pub(crate) fn is_secured(&self) -> bool {
         self.tls.is_some() || self.credentials.is_some()

@@ -69,7 +69,7 @@ struct Peer<S: Sys, R: Merge> {
     broker_epoch: BrokerEpoch,
     address: Address,
     client_id: KafkaString,
-    access: RefCell<NodeAccess>,
+    access: NodeAccess,
     queue: RefCell<PeerQueue<Queued<R>>>,
     /// A task is about to dispatch the queue.
     is_dispatch_due: Cell<bool>,
@@ -108,7 +108,7 @@ impl<S: Sys, R: Merge> Peers<S, R> {
                 broker_epoch: route.broker_epoch,
                 address: route.address,
                 client_id: format!("broker-{}", route.from).into(),
-                access: RefCell::new(route.access.clone()),
+                access: route.access,
                 queue: RefCell::default(),
                 is_dispatch_due: Cell::new(false),
                 idle: RefCell::default(),
@@ -116,8 +116,6 @@ impl<S: Sys, R: Merge> Peers<S, R> {
                 interrupts: RefCell::default(),
             })
         });
-        // Certificates may have been renewed.
-        peer.access.replace(route.access);
         Rc::clone(peer)
     }
 
@@ -192,8 +190,8 @@ impl<S: Sys, R: Merge> Peer<S, R> {
         let mut channel = match idle {
             Some((_, channel)) => channel,
             None => {
-                let ((host, port), access) = (&self.address, self.access.borrow().clone());
-                let mut channel = Channel::open(&self.sys, host, *port, self.client_id.clone(), &access).await?;
+                let (host, port) = &self.address;
+                let mut channel = Channel::open(&self.sys, host, *port, self.client_id.clone(), &self.access).await?;
                 channel.negotiate().await?;
                 channel
             }

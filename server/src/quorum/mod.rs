@@ -53,7 +53,7 @@ use std::sync::atomic::Ordering;
 use corelane_core::base::{LeaderEpoch, NodeId, Offset};
 use corelane_core::config::QuorumConfig;
 use corelane_core::metadata::MetadataImage;
-use corelane_core::quorum::{Address, QuorumStatus, Replica, RoleName};
+use corelane_core::quorum::{Address, Member, QuorumStatus, Replica, RoleName};
 
 pub(crate) use self::active::{ActiveController, QuorumLeader};
 use self::disks::Disks;
@@ -62,7 +62,6 @@ use self::sender::Peers;
 use self::store::MetadataStore;
 pub(crate) use self::waiters::CommitError;
 use self::waiters::Waiters;
-use crate::inter_node::access::NodeAccess;
 use crate::metadata::snapshots::Contents;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::CheckpointOffsets;
@@ -77,8 +76,6 @@ pub(crate) type Commit = LocalBoxFuture<'static, Result<Offset, CommitError>>;
 pub(crate) struct Quorum<S: ShardSys> {
     shard: Rc<Shard<S>>,
     pub(crate) leader: Rc<QuorumLeader>,
-    /// The certificates and the login for new connections to the controllers.
-    pub(crate) access: Rc<RefCell<NodeAccess>>,
     opened: OnceCell<(RefCell<Replica>, MetadataStore<S>)>,
     /// The state after the last call of the replica.
     seen: Cell<Summary>,
@@ -120,7 +117,6 @@ impl<S: ShardSys> Quorum<S> {
         Rc::new(Self {
             shard: Rc::clone(shard),
             leader: Rc::default(),
-            access: Rc::new(RefCell::new(shard.settings.access.controllers.clone())),
             opened: OnceCell::new(),
             seen: Cell::default(),
             peers: Peers::default(),
@@ -256,6 +252,15 @@ impl<S: ShardSys> Quorum<S> {
     pub(crate) fn has_lost_majority(&self) -> bool {
         let QuorumConfig { fetch_timeout_ms, election_timeout_ms, .. } = self.config();
         self.replica().leaderless_ms() >= fetch_timeout_ms + 3 * election_timeout_ms
+    }
+
+    /// Empty unless this node leads.
+    pub(crate) fn members(&self) -> Vec<Member> {
+        self.replica().members()
+    }
+
+    pub(crate) fn voter_ids(&self) -> Vec<NodeId> {
+        self.replica().voters().iter().map(|voter| voter.id).collect()
     }
 
     pub(crate) fn voter_addresses(&self) -> Vec<(NodeId, Address)> {

@@ -83,6 +83,10 @@ impl<S: ShardSys> Quorum<S> {
         if is_first_of_broker && self.replica().voters().iter().any(|voter| voter.id == node) {
             return Err(StartError(QuorumFault::IdOfController(node).to_string()));
         }
+        // The first publication would take the logs of a removed node for strays.
+        if publication::is_first(&self.shard) && self.shard.is_removed_in(&self.committed()) {
+            return Err(StartError::of_removed_node(node));
+        }
         let (end, news) = (self.committed().position.end_offset, self.without_effects(Replica::publish));
         if let Some((image, delta)) = news {
             let delta = Arc::new(delta);
@@ -107,7 +111,6 @@ impl<S: ShardSys> Quorum<S> {
             forget_clean_stop(shard).await?;
         }
         let catalog = publication::next_catalog(shard, image, delta).await;
-        self.access.replace(catalog.access.controllers.clone());
         shard.call(shard.sys.control(), Publish(Arc::clone(&catalog), Arc::clone(delta))).await;
         Ok(catalog)
     }

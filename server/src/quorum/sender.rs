@@ -146,10 +146,10 @@ impl<S: ShardSys> Quorum<S> {
 
     /// Opens a connection to a controller listener.
     pub(super) async fn connect(&self, to: &Address) -> io::Result<Channel<S>> {
-        let (sys, access) = (&self.shard.sys, self.access.borrow().clone());
+        let (sys, access) = (&self.shard.sys, &self.shard.settings.access.controllers);
         let client_id = format!("raft-client-{}", self.shard.settings.config.node_id).into();
         let open = async {
-            let mut channel = Channel::open(sys, &to.host, to.port, client_id, &access).await?;
+            let mut channel = Channel::open(sys, &to.host, to.port, client_id, access).await?;
             channel.negotiate().await?;
             if !channel.versions().contains_key(&(ApiKey::BrokerHeartbeat as i16)) {
                 return Err(io::Error::other(

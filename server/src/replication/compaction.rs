@@ -61,7 +61,7 @@ async fn ask<S: ShardSys>(
     let topics = vec![ListOffsetsTopic { name: KafkaString::copied(&log.topic), partitions: vec![wanted] }];
     let request = ListOffsetsRequest { replica_id: log.node.0, topics, ..Default::default() };
     let (host, port) = shard.inter_broker_address(replica)?;
-    let access = shard.catalog().access.brokers.clone();
+    let access = shard.settings.access.brokers.clone();
     let client_id = format!("broker-{}-cleaner", log.node).into();
     let mut channel = Channel::open(&shard.sys, &host, port, client_id, &access).await?;
     let response = channel.call_with_version(LIST_OFFSETS_VERSION, &request).await?;

@@ -21,7 +21,7 @@ use corelane_core::replication::{
 
 use super::roles::{Following, Leader};
 use super::steps::{self, state_of};
-use super::throttling::held_back_from;
+use super::throttling::{copies_held_back, held_back_from};
 use crate::inter_node::channel::{Channel, within};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
@@ -170,7 +170,7 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
             Some(open) => open,
             None => {
                 let (host, port) = shard.inter_broker_address(leader.id)?;
-                let access = shard.catalog().access.brokers.clone();
+                let access = shard.settings.access.brokers.clone();
                 Channel::open(&shard.sys, &host, port, self.client_id.clone(), &access).await?
             }
         };
@@ -203,7 +203,7 @@ async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<
         leader.fetcher.borrow_mut().set_without_room(without_room);
         let offline = (!offline.is_empty()).then(|| (offline, shard.sys.now().plus_ms(RESUME_INTERVAL_MS)));
         let (held_back, held_until): (Vec<_>, Vec<_>) =
-            held_back_from(shard, leader).into_iter().chain(offline).unzip();
+            held_back_from(shard, leader).into_iter().chain(copies_held_back(shard, leader)).chain(offline).unzip();
         leader.fetcher.borrow_mut().hold_back(held_back.into_iter().flatten().collect_set());
         let request = leader.fetcher.borrow_mut().next_request(shard.sys.now());
         if request.is_some() {

@@ -1,6 +1,5 @@
 //! The TLS configuration of one listener: its certificate and its client authentication.
 
-use std::io;
 use std::sync::Arc;
 
 use corelane_core::config::{ConfigError, ListenerSecurity, SecurityProtocol};
@@ -8,8 +7,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::security::Principal;
 use corelane_core::security::certificates::subject_name;
 use corelane_core::security::mapping::MappingRules;
-use corelane_core::security::stores::{AllowedChanges, check_renewal};
-use corelane_tls::{Parts, Session, key_setting, trusted};
+use corelane_tls::{Certificates, Parts, Purpose, ReadFile, Renewable, Session, trusted};
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{NoClientAuth, danger::ClientCertVerifier};
@@ -19,10 +17,9 @@ use super::verifier::TrustStoreVerifier;
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
-const TRUST_STORES: [&str; 2] = ["ssl.truststore.location", "ssl.truststore.certificates"];
 
 /// In DER.
-type Certificates = Vec<Vec<u8>>;
+type Trusted = Vec<Vec<u8>>;
 
 /// The reason why a client's certificate maps to no principal.
 #[derive(Debug, thiserror::Error)]
@@ -36,32 +33,18 @@ pub(crate) enum PrincipalError {
 /// The TLS side of a listener.
 #[derive(Debug)]
 pub(crate) struct TlsListener {
-    config: Arc<ServerConfig>,
+    pub(super) stores: Arc<Renewable<ServerConfig>>,
     /// Maps certificates to principals. `None` if clients log in by SASL.
     names: Option<MappingRules>,
-    /// The listener's certificate chain.
-    chain: Certificates,
-    /// The trust store. `None` if the listener requests no client certificate.
-    trusted: Option<Certificates>,
-    security: ListenerSecurity,
 }
 
 impl TlsListener {
     pub(super) fn open(
+        purpose: Purpose,
         security: &ListenerSecurity,
-        read_file: &dyn Fn(&str) -> io::Result<Vec<u8>>,
+        read_file: ReadFile<'_>,
     ) -> Result<Self, ConfigError> {
-        let Parts { provider, versions, key } = Parts::of_listener(security, read_file)?;
-        let key = key.ok_or_else(|| {
-            let message = "a listener with TLS needs a key and a certificate; name a PEM, PKCS#12 or JKS file here";
-            security.error("ssl.keystore.location", message)
-        })?;
-        let chain = key.cert.iter().map(|certificate| certificate.to_vec()).collect();
-        let (verifier, trusted) = client_verifier(security, &provider, read_file)?;
-        let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
-        let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
-        let config =
-            builder.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        let stores = Renewable::open(purpose, security, read_file, configure)?;
         let names = match security.protocol {
             SecurityProtocol::Ssl => {
                 let rules = security.value(MAPPING_RULES).unwrap_or_default();
@@ -69,45 +52,11 @@ impl TlsListener {
             }
             _ => None,
         };
-        Ok(Self { config: Arc::new(config), names, chain, trusted, security: security.clone() })
-    }
-
-    /// Whether both listeners have the same key store and trust store contents.
-    pub(super) fn has_same_stores(&self, other: &Self) -> bool {
-        self.chain == other.chain && self.trusted == other.trusted
-    }
-
-    /// Checks that `next` is a valid replacement for this listener's stores.
-    pub(super) fn check_next(&self, next: &Self) -> Result<(), ConfigError> {
-        let error = |name, why: &str| Err(next.security.error(name, why));
-        let has_trust_store =
-            |security: &ListenerSecurity| TRUST_STORES.iter().any(|name| security.set(name).is_some());
-        match (has_trust_store(&self.security), has_trust_store(&next.security)) {
-            (false, true) => {
-                return error(
-                    TRUST_STORES[0],
-                    "Cannot add SSL truststore to an existing listener for which no truststore was configured; set it in \
-                     the broker's file and restart",
-                );
-            }
-            (true, false) => {
-                return error(
-                    TRUST_STORES[0],
-                    "Cannot remove the SSL truststore from an existing listener for which a truststore was configured; \
-                     remove it from the broker's file and restart",
-                );
-            }
-            _ => {}
-        }
-        let is_allowed = |name| next.security.value(name) == Some("true");
-        let allowed =
-            AllowedChanges { subject: is_allowed("ssl.allow.dn.changes"), hosts: is_allowed("ssl.allow.san.changes") };
-        let (Some(old), Some(new)) = (self.chain.first(), next.chain.first()) else { return Ok(()) };
-        check_renewal(old, new, allowed).or_else(|why| error(key_setting(&next.security), &why.to_string()))
+        Ok(Self { stores, names })
     }
 
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.config)
+        self.stores.config()
     }
 
     /// The principal of a client, by its certificate or anonymous. After an error, the connection must be closed.
@@ -122,17 +71,35 @@ impl TlsListener {
     }
 }
 
-/// Builds the verifier of client certificates. Also returns the trusted certificates, if client authentication is on.
+fn configure(
+    security: &ListenerSecurity,
+    read_file: ReadFile<'_>,
+) -> Result<(ServerConfig, Certificates), ConfigError> {
+    let Parts { provider, versions, key } = Parts::of_listener(security, read_file)?;
+    let key = key.ok_or_else(|| {
+        let message = "a listener with TLS needs a key and a certificate; name a PEM, PKCS#12 or JKS file here";
+        security.error("ssl.keystore.location", message)
+    })?;
+    let (verifier, trusted) = client_verifier(security, &provider, read_file)?;
+    let certificates = Certificates::new(security, Some(&key), trusted);
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+    let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
+    let config = builder.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+    Ok((config, certificates))
+}
+
+/// Builds the verifier of client certificates. Also returns the trusted certificates.
 fn client_verifier(
     security: &ListenerSecurity,
     provider: &Arc<CryptoProvider>,
-    read_file: &dyn Fn(&str) -> io::Result<Vec<u8>>,
-) -> Result<(Arc<dyn ClientCertVerifier>, Option<Certificates>), ConfigError> {
+    read_file: ReadFile<'_>,
+) -> Result<(Arc<dyn ClientCertVerifier>, Option<Trusted>), ConfigError> {
     let is_required = match security.client_auth().map(|client_auth| client_auth.trim().to_ascii_lowercase()).as_deref()
     {
         Some("required") => true,
         Some("requested") => false,
-        _ => return Ok((Arc::new(NoClientAuth {}), None)),
+        // This listener needs no trust store, but its own authority may be in one.
+        _ => return Ok((Arc::new(NoClientAuth {}), trusted(security, read_file).unwrap_or_default())),
     };
     let trusted = trusted(security, read_file)?.ok_or_else(|| {
         let message = "it needs a trust store with the authorities that sign your clients; set ssl.truststore.location";

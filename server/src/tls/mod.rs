@@ -3,7 +3,7 @@
 //! The TLS engine of a connection is in `corelane_tls`. Only this module, `transport` and the downloads of `sys` name
 //! rustls. `transport` moves the bytes. The start of the node and `renewal` read the files.
 //!
-//! A renewal that fails leaves the old certificates in use.
+//! `corelane_tls` renews the stores in place when their files change. `renewal` covers changes of their settings.
 
 mod listener;
 mod renewal;
@@ -13,10 +13,12 @@ use std::io;
 use std::sync::Arc;
 
 use corelane_core::config::{BrokerConfig, ConfigError};
+use corelane_tls::Purpose;
+pub use corelane_tls::{Expiry, expiries};
 
 pub(crate) use self::listener::PrincipalError;
 pub(crate) use self::listener::TlsListener;
-pub(crate) use self::renewal::with_stores;
+pub(crate) use self::renewal::follow;
 
 /// The listeners with TLS, in the order of the configuration; `None` for one without.
 #[derive(Clone, Debug, Default)]
@@ -31,9 +33,13 @@ impl TlsListeners {
         config: &BrokerConfig,
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
     ) -> Result<Self, ConfigError> {
-        let open = |security| TlsListener::open(security, &read_file).map(Arc::new);
-        let all =
-            config.security.iter().map(|security| security.protocol.has_tls().then(|| open(security)).transpose());
+        let open = |index: usize| {
+            let is_internal = index == config.cluster.inter_broker_listener || config.is_controller_listener(index);
+            let name = config.listeners[index].name.clone();
+            let purpose = Purpose::Listener { name, is_between_nodes: is_internal && config.takes_members() };
+            TlsListener::open(purpose, &config.security[index], &read_file).map(Arc::new)
+        };
+        let all = (0..config.listeners.len()).map(|index| config.has_tls(index).then(|| open(index)).transpose());
         all.collect::<Result<_, _>>().map(Self)
     }
 

@@ -1,4 +1,4 @@
-//! Reads the key store and the trust store of a listener again while the broker runs.
+//! Applies the settings of key stores and trust stores that change while the broker runs.
 //!
 //! Open connections keep their sessions. New connections use the new stores.
 
@@ -11,86 +11,63 @@ use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::config::{BrokerConfig, ConfigError, ListenerSecurity};
 use corelane_core::limits::STORE_BYTES_MAX;
-use corelane_tls::{PUBLIC_AUTHORITIES, ReadFile};
+use corelane_tls::{PUBLIC_AUTHORITIES, ReadFile, Renewable, STORE_LOCATIONS};
 
-use super::{TlsListener, TlsListeners};
+use super::TlsListeners;
 use crate::sys::{OpenMode, Sys};
-
-/// The settings that name files.
-const LOCATIONS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
 
 /// The contents of the store files, by path.
 type Files = BTreeMap<String, io::Result<Bytes>>;
 
 impl TlsListeners {
-    /// Opens the stores of a listener that `config` names now, and checks that they may replace the current ones.
-    /// Returns `None` if they are unchanged.
+    /// Checks that the stores which `config` names may replace those of a listener.
     ///
     /// # Errors
     /// A setting or file is invalid. The error names it and the remedy.
-    pub(crate) async fn reopen<S: Sys>(
+    pub(crate) async fn check<S: Sys>(
         &self,
         sys: &S,
         config: &BrokerConfig,
         listener: usize,
-    ) -> Result<Option<Arc<TlsListener>>, ConfigError> {
+    ) -> Result<(), ConfigError> {
         let Some((present, security)) = self.get(listener).zip(config.renewed_security(listener)) else {
-            return Ok(None);
+            return Ok(());
         };
-        let next = open(sys, security).await?;
-        present.check_next(&next)?;
-        Ok(Some(next).filter(|next| !present.has_same_stores(next)).map(Arc::new))
+        let (stores, now) = (Arc::clone(&present.stores), sys.wall());
+        with_stores(sys, security, move |security, read_file| stores.check(security, read_file, now)).await
     }
 
-    /// Returns the listeners with the stores that `config` names now, and whether all of them accepted their stores. A
-    /// listener whose new stores cannot be used keeps the old ones.
-    ///
-    /// With `is_start`, the stores are not compared with the old ones, because no client has seen those.
-    pub(crate) async fn renewed<S: Sys>(&self, sys: &S, config: &BrokerConfig, is_start: bool) -> (Self, bool) {
-        let (mut all, mut is_accepted) = (self.clone(), true);
-        for (listener, slot) in all.0.iter_mut().enumerate() {
-            let Some(name) = config.listeners.get(listener).map(|listener| &listener.name) else { continue };
-            let reopened = if is_start {
-                match config.renewed_security(listener).filter(|_| slot.is_some()) {
-                    Some(security) => open(sys, security).await.map(|next| Some(Arc::new(next))),
-                    None => Ok(None),
-                }
-            } else {
-                self.reopen(sys, config, listener).await
-            };
-            match reopened {
-                Ok(None) => {}
-                Ok(Some(next)) => {
-                    if !is_start {
-                        tracing::info!(listener = %name, "new connections get the renewed certificate and trust store");
-                    }
-                    *slot = Some(next);
-                }
-                Err(error) => {
-                    is_accepted = false;
-                    let why = error.message;
-                    tracing::error!(listener = %name, %why, "the stores cannot be renewed; the listener keeps those that it has");
-                }
+    /// Gives each listener the stores that `config` names now.
+    pub(crate) async fn renew<S: Sys>(&self, sys: &S, config: &BrokerConfig, is_start: bool) {
+        for listener in 0..self.0.len() {
+            if let Some((present, security)) = self.get(listener).zip(config.renewed_security(listener)) {
+                follow(sys, &present.stores, security, is_start).await;
             }
         }
-        (all, is_accepted)
     }
 }
 
-async fn open<S: Sys>(sys: &S, security: ListenerSecurity) -> Result<TlsListener, ConfigError> {
-    with_stores(sys, security, TlsListener::open).await
+/// With `is_start`, the stores of `security` are not compared with the old ones, because no client has seen those.
+pub(crate) async fn follow<S: Sys, T: Send + Sync + 'static>(
+    sys: &S,
+    stores: &Arc<Renewable<T>>,
+    security: ListenerSecurity,
+    is_start: bool,
+) {
+    let (stores, now) = (Arc::clone(stores), (!is_start).then(|| sys.wall()));
+    with_stores(sys, security, move |security, read_file| stores.follow(security, read_file, now)).await;
 }
 
 /// Reads the files that `security` names, and calls `open` with them on a helper thread.
-pub(crate) async fn with_stores<S: Sys, T: Send + 'static>(
+async fn with_stores<S: Sys, T: Send + 'static>(
     sys: &S,
     security: ListenerSecurity,
-    open: fn(&ListenerSecurity, ReadFile<'_>) -> Result<T, ConfigError>,
-) -> Result<T, ConfigError> {
+    open: impl FnOnce(&ListenerSecurity, ReadFile<'_>) -> T + Send + 'static,
+) -> T {
     let mut files = Files::new();
     // A node that connects without a trust store trusts the authorities of the system.
-    let public = PUBLIC_AUTHORITIES.iter().copied().filter(|_| security.set(LOCATIONS[1]).is_none());
-    for path in LOCATIONS.iter().filter_map(|name| security.set(name)).chain(public) {
+    let public = PUBLIC_AUTHORITIES.iter().copied().filter(|_| security.set(STORE_LOCATIONS[1]).is_none());
+    for path in STORE_LOCATIONS.iter().filter_map(|name| security.set(name)).chain(public) {
         files.insert(path.to_owned(), read(sys, path).await);
     }
     sys.spawn_blocking(move || {

@@ -102,6 +102,7 @@ impl ServerArguments {
         let (cluster, mechanisms) = reach(properties, &self.cluster)?;
         let https = self.https_config.as_deref().map(read_https_config).transpose()?;
         let web = listen(WebOptions { mechanisms, https, ..options }, PASSWORD_VARIABLE)?;
+        corelane_admin::watch_stores()?;
         writeln!(std::io::stdout().lock(), "ready: {}", web.locations())?;
         web.serve(cluster, None);
         stop.forever().next();

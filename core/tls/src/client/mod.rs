@@ -10,8 +10,8 @@ use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 
 use super::explain::explain;
-use super::own_certificate::OwnCertificate;
 use super::parts::Parts;
+use super::renewal::{Build, Certificates, Purpose, Renewable};
 use super::session::{ClientSide, Session, TlsError};
 use super::stores::{ReadFile, trusted};
 use super::verifier::ServerVerifier;
@@ -29,11 +29,9 @@ pub const PUBLIC_AUTHORITIES: &[&str] = &[
 /// Begins TLS sessions with servers.
 #[derive(Clone, Debug)]
 pub struct TlsConnector {
-    config: Arc<ClientConfig>,
+    stores: Arc<Renewable<ClientConfig>>,
     /// Whether a server must be the host that was connected to.
     checks_host: bool,
-    /// Whether the client has a certificate for servers that request one.
-    has_certificate: bool,
 }
 
 impl TlsConnector {
@@ -42,13 +40,19 @@ impl TlsConnector {
     /// # Errors
     /// A setting or file is invalid. The error names it and the remedy.
     pub fn open(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Self, ConfigError> {
-        let parts = Parts::read(security, read_file)?;
-        let trusted = trusted(security, read_file)?.or_else(|| public_authorities(read_file)).ok_or_else(|| {
-            let message = "nobody is trusted: it is not set, and this machine has no list of public authorities; \
-                           name a file with the certificate of the authority that signs the brokers' certificates";
-            security.error(TRUST_STORE, message)
-        })?;
-        Self::new(security, parts, trusted, None)
+        Self::open_for(Purpose::Client, security, read_file)
+    }
+
+    /// As [`open`](Self::open). The purpose decides which renewals are refused.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn open_for(
+        purpose: Purpose,
+        security: &ListenerSecurity,
+        read_file: ReadFile<'_>,
+    ) -> Result<Self, ConfigError> {
+        Self::new(purpose, security, read_file, |security, read_file| configure(security, read_file, false))
     }
 
     /// For a client of one of this process's listeners. It also accepts the listener's own certificate, so a single
@@ -56,38 +60,23 @@ impl TlsConnector {
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    pub fn for_own_listener(
-        security: &ListenerSecurity,
-        read_file: fn(&str) -> io::Result<Vec<u8>>,
-    ) -> Result<Self, ConfigError> {
-        let parts = Parts::read(security, &read_file)?;
-        let Some(own) = parts.key.as_ref().and_then(|key| key.cert.first()).cloned() else {
-            return Self::open(security, &read_file);
-        };
-        let trusted = trusted(security, &read_file)?.or_else(|| public_authorities(&read_file));
-        let trusted = trusted.unwrap_or_else(|| vec![own.to_vec()]);
-        Self::new(security, parts, trusted, Some(OwnCertificate::new(own, security.clone(), read_file)))
+    pub fn for_own_listener(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Self, ConfigError> {
+        Self::new(Purpose::Client, security, read_file, |security, read_file| configure(security, read_file, true))
     }
 
     fn new(
+        purpose: Purpose,
         security: &ListenerSecurity,
-        Parts { provider, versions, key }: Parts,
-        trusted: Vec<Vec<u8>>,
-        own: Option<OwnCertificate>,
+        read_file: ReadFile<'_>,
+        build: Build<ClientConfig>,
     ) -> Result<Self, ConfigError> {
-        let checks_host = checks_host(security)?;
-        let mut verifier = ServerVerifier::new(trusted, checks_host, &provider)
-            .map_err(|why| security.error(TRUST_STORE, &why.to_string()))?;
-        verifier.own = own;
-        let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
-        let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-        let has_certificate = key.is_some();
-        let config = match key {
-            Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
-            None => builder.with_no_client_auth(),
-        };
-        Ok(Self { config: Arc::new(config), checks_host, has_certificate })
+        Ok(Self { stores: Renewable::open(purpose, security, read_file, build)?, checks_host: checks_host(security)? })
+    }
+
+    /// Its stores, which all clones share.
+    #[must_use]
+    pub fn stores(&self) -> &Arc<Renewable<ClientConfig>> {
+        &self.stores
     }
 
     /// A session with the host that was connected to. Its first records are to be sent at once.
@@ -101,7 +90,7 @@ impl TlsConnector {
     /// The configuration, for a caller that has its own way to run a session.
     #[must_use]
     pub fn config(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.config)
+        self.stores.config()
     }
 
     /// The name that the certificate of this host must have.
@@ -121,8 +110,35 @@ impl TlsConnector {
     /// Describes a session's failure and its remedy.
     #[must_use]
     pub fn explain(&self, error: &TlsError) -> String {
-        explain(error, self.has_certificate)
+        explain(error, self.stores.has_certificate())
     }
+}
+
+fn configure(
+    security: &ListenerSecurity,
+    read_file: ReadFile<'_>,
+    accepts_own: bool,
+) -> Result<(ClientConfig, Certificates), ConfigError> {
+    let Parts { provider, versions, key } = Parts::read(security, read_file)?;
+    let trusted = trusted(security, read_file)?;
+    let certificates = Certificates::new(security, key.as_ref(), trusted.clone());
+    let own = key.as_ref().and_then(|key| key.cert.first()).filter(|_| accepts_own).map(|own| vec![own.to_vec()]);
+    let trusted = trusted.or_else(|| public_authorities(read_file)).or(own).ok_or_else(|| {
+        let message = "nobody is trusted: it is not set, and this machine has no list of public authorities; \
+                       name a file with the certificate of the authority that signs the brokers' certificates";
+        security.error(TRUST_STORE, message)
+    })?;
+    let mut verifier = ServerVerifier::new(trusted, checks_host(security)?, &provider)
+        .map_err(|why| security.error(TRUST_STORE, &why.to_string()))?;
+    verifier.accepts_own = accepts_own;
+    let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+    let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let config = match key {
+        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+        None => builder.with_no_client_auth(),
+    };
+    Ok((config, certificates))
 }
 
 fn checks_host(security: &ListenerSecurity) -> Result<bool, ConfigError> {

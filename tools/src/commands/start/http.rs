@@ -1,4 +1,5 @@
 //! Starts a broker's HTTP services: health checks and metrics, the console, and the schema registry.
+//! The thread that renews certificates starts with them.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -7,7 +8,9 @@ use std::sync::Arc;
 
 use corelane_admin::{Web, WebEndpoints, WebOptions};
 use corelane_client::Address;
-use corelane_core::config::{BrokerConfig, Listener, ListenerSecurity, NodeKind, WebAccess, WebConfig};
+use corelane_core::config::{
+    BrokerConfig, Listener, ListenerSecurity, NodeKind, SecurityProtocol, WebAccess, WebConfig,
+};
 use corelane_server::metrics::queries::{MetricsClient, MetricsInbox, queries};
 use corelane_server::node::Ready;
 use corelane_server::sys::linux::block_signals;
@@ -34,11 +37,16 @@ pub(super) fn start(
     config: &BrokerConfig,
     shards: usize,
 ) -> Result<(Option<Arc<MetricsInbox>>, Option<OwnWeb>), Failure> {
-    if config.admin_address.is_none() && config.web.is_none() {
+    let mut all = config.security.iter().chain([&config.cluster.controllers.security]);
+    let may_have_stores = config.web.is_some() || all.any(|security| security.protocol.has_tls());
+    if config.admin_address.is_none() && !may_have_stores {
         return Ok((None, None));
     }
     // New threads inherit the mask. SIGTERM must reach the shards; on these threads it would kill the process.
     block_signals()?;
+    if may_have_stores {
+        corelane_admin::watch_stores()?;
+    }
     let (metrics_client, pushes, queries) = queries(shards);
     if let Some(address) = &config.admin_address {
         corelane_admin::start(address, metrics_client.clone(), pushes)?;
@@ -53,6 +61,9 @@ impl OwnWeb {
         let ((cluster, mechanisms), advertised) = match web.access {
             WebAccess::Listener(index) => {
                 let security = &config.security[index];
+                if web.registry_address.is_some() {
+                    note_registry_logins(config, index);
+                }
                 let tls = security.protocol.has_tls().then(|| own_connector(config, security)).transpose()?;
                 let cluster = Cluster { tls, ..Cluster::new(Vec::new()) };
                 ((cluster, security.password_mechanisms()), Some(config.advertised[index].clone()))
@@ -97,6 +108,20 @@ impl OwnWeb {
     }
 }
 
+/// A listener with logins that is added beside an open one changes the registry for its present clients.
+fn note_registry_logins(config: &BrokerConfig, chosen: usize) {
+    const SETTING: &str = "corelane.web.listener.name";
+    let open = config.broker_listeners().find(|it| config.security[*it].protocol == SecurityProtocol::Plaintext);
+    if let Some(open) = open.filter(|open| *open != chosen && config.value(SETTING).is_none_or(str::is_empty)) {
+        let [chosen, open] = [chosen, open].map(|index| &config.listeners[index].name);
+        note(format!(
+            "corelane: the registry's clients must log in, because it uses the listener {chosen}; set \
+             {SETTING}={open} until they have passwords, or {SETTING}={chosen} to confirm it (see \
+             docs/operate/add-logins.md)"
+        ));
+    }
+}
+
 fn own_connector(config: &BrokerConfig, security: &ListenerSecurity) -> Result<TlsConnector, Failure> {
     let is_set = |name| security.value(name).is_some_and(|value| !value.is_empty());
     if config.kind() != NodeKind::Single && !is_set("ssl.truststore.location") && !is_set("ssl.truststore.certificates")
@@ -106,7 +131,7 @@ fn own_connector(config: &BrokerConfig, security: &ListenerSecurity) -> Result<T
              if a public authority signed their certificates (set ssl.truststore.location)",
         );
     }
-    TlsConnector::for_own_listener(security, |path| std::fs::read(path))
+    TlsConnector::for_own_listener(security, &|path| std::fs::read(path))
         .map_err(|error| Failure::new(error.to_string()))
 }
 
