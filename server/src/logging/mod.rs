@@ -3,6 +3,7 @@
 //! A logger keeps its name when its code moves.
 
 mod printable;
+pub mod recent;
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};

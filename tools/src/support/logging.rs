@@ -1,11 +1,11 @@
 //! Logging to the standard error, with levels that can change while a broker runs.
 
 use corelane_core::config::{LogLevel, LogLevels, ROOT_LOGGER};
-use corelane_server::logging::{LOGGERS, Logging, Printable};
+use corelane_server::logging::{LOGGERS, Logging, Printable, recent};
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::debug_fn;
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -35,12 +35,22 @@ pub(crate) fn start() -> Logging {
     });
     tracing_subscriber::registry()
         .with(tracing_subscriber::fmt::layer().fmt_fields(fields.delimited(" ")).with_writer(std::io::stderr))
+        .with(RecentLines)
         .with(layer)
         .init();
     Logging::new(levels, move |levels| {
         // This fails only if the subscriber is gone, when the process is exiting.
         let _ = handle.reload(with_levels(&targets, levels));
     })
+}
+
+/// Keeps the last warnings and errors for `corelane bundle`.
+struct RecentLines;
+
+impl<S: tracing::Subscriber> Layer<S> for RecentLines {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        recent::remember(event, || format!("{:.3}", jiff::Timestamp::now()));
+    }
 }
 
 /// The effective level of each of the broker's loggers under this filter.
