@@ -147,7 +147,8 @@ fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Failure {
     match code {
         ErrorCode::SECURITY_DISABLED => failure.remedy(
             "ACLs are off on this broker. Set authorizer.class.name=org.apache.kafka.metadata.authorizer.\
-             StandardAuthorizer in its file, and super.users for yourself.",
+             StandardAuthorizer in its file, and super.users for yourself. docs/operate/add-logins.md does that \
+             without locking out running clients.",
         ),
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             failure.remedy("This takes the right Alter on the cluster, or Describe to list, or a super user.")
