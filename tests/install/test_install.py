@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness.broker import Corelane
+from harness.forming import Machines
 from harness.machine import own_mounts
 from harness.paths import REPOSITORY
 from install.release import assert_notices
@@ -111,6 +112,7 @@ def test_the_package(machine, brokers, tmp_path):
     # Small systems tell dpkg to omit documents, so this looks into the package.
     run("dpkg-deb", "--extract", package, tmp_path / "contents")
     assert_notices(lambda name: (tmp_path / "contents/usr/share/doc/corelane" / name).read_text())
+    assert (tmp_path / "contents/usr/share/doc/corelane/docs/start/setup.md").is_file()
     unit = run(*machine, "cat", "/lib/systemd/system/corelane.service")
     service = dict(line.split("=", 1) for line in unit.splitlines() if "=" in line)
     if shutil.which("systemd-analyze"):
@@ -135,12 +137,62 @@ def test_the_package(machine, brokers, tmp_path):
     assert run("kcat", "-b", broker.address, "-C", "-t", "greetings", "-o", "beginning", "-e", "-q") == "hello\n"
     broker.stop()
 
+    member = f"process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@localhost:{broker.port}\n"
+    settings = run(*machine, "cat", "/etc/corelane/server.properties") + member + "controller.listener.names=C\n"
+    put(machine, "/etc/corelane/server.properties", "644", settings.encode())
+    assert run(*line, "--check-settings").startswith("node 1 of cluster ")
+    assert "corelane cluster restart" in run(*machine, "dpkg", "--install", "/corelane.deb")
+    assert asked(machine) == ["start"], "a member of a cluster keeps running"
+
     assert "greetings-0" in run(*machine, "ls", "/var/lib/corelane")
     run(*machine, "dpkg", "--remove", "corelane")
     assert asked(machine) == ["stop"]
     run(*machine, "dpkg", "--purge", "corelane")
     left = run(*machine, "sh", "-c", "ls -d /usr/bin/corelane /etc/corelane /var/lib/corelane 2>/dev/null || true")
     assert left.split() == ["/var/lib/corelane"], "the records stay"
+
+
+def test_setup_makes_the_service_a_member(machine, tmp_path):
+    """The data directory is a mount point, and the test starts the node in systemd's place."""
+    debian, data, settings = REPOSITORY / "packaging/debian", "/var/lib/corelane", "/etc/corelane/server.properties"
+    run(*machine, "rm", "--force", "/usr/bin/systemctl")
+    run(*machine, "mkdir", "--parents", "/run/systemd/system", "/etc/corelane", "/lib/systemd/system", data)
+    run(*machine, "mount", "-t", "tmpfs", "none", data)
+    put(machine, "/usr/bin/systemctl", "755", SYSTEMCTL)
+    put(machine, "/usr/bin/corelane", "755", Corelane.binary.read_bytes())
+    put(machine, "/lib/systemd/system/corelane.service", "644", (debian / "corelane.service").read_bytes())
+    run(*machine, "adduser", "--system", "--group", "--no-create-home", "corelane")
+    setup = [*machine, "sh", "-c", 'umask 077 && exec /usr/bin/corelane setup "$@"', "sh"]
+    with Machines(tmp_path) as machines:
+        (first,), node = machines.form(1), machines.add()
+        put(machine, settings, "644", (debian / "server.properties").read_bytes().replace(b"9092", b"%d" % node.port))
+        put(machine, "/join.key", "600", first.join_file.read_bytes())
+        program = [*as_user(machine, "corelane"), "/usr/bin/corelane"]
+        node.command = lambda: [*program, "start", "--cores", "1", "--config", settings]
+        node.start().stop()
+        joining = ["--join", first.controller_address, "--join-file", "/join.key", "--host", node.host]
+        assert b"as root" in subprocess.run([*program, "setup", *joining], check=False, capture_output=True).stderr
+        run(*machine, "chown", "root", f"{data}/.lock")
+
+        assert "Node 2 runs" in run(*setup, *joining)
+        assert asked(machine)[-2:] == ["stop", "start"]
+        assert "meta.properties" in run(*machine, "ls", f"{data}.unused-1")
+        node.start()
+        assert f"PLAINTEXT on {node.address}" in node.output() and "sudo" not in node.output()
+        run(*setup, "--add-disk", "/disk 2")
+        assert "bind corelane.service /disk 2" in run(*machine, "cat", "/asked")
+        assert asked(machine) == []
+        drop_in = "/etc/systemd/system/corelane.service.d/corelane-setup.conf"
+        assert 'ReadWritePaths="-/disk 2"' in run(*machine, "cat", drop_in)
+        node.stop()
+        assert run(*machine, "find", data, "/disk 2", "!", "-user", "corelane") == ""
+
+        run(*machine, "rmdir", "/run/systemd/system")
+        printed = next(line for line in run(*setup, *joining).splitlines() if "corelane start" in line)
+        node.command = lambda: [*machine, "env", "PATH=/usr/bin", *printed.split()]
+        node.start().stop()
+        run(*machine, "umount", data)
+        assert b"--replace 2" in subprocess.run(node.command(), check=False, capture_output=True, timeout=120).stderr
 
 
 @pytest.mark.full_only

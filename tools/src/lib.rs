@@ -17,8 +17,8 @@ use clap_complete::Shell;
 
 use crate::command_line::completion;
 use crate::commands::{
-    acls, certificates, check, cluster, configs, consume, delete_records, format, groups, log_dump, offsets, perf,
-    produce, profile, quotas, schemas, start, topics, transactions, users, web,
+    acls, bundle, certificates, check, cluster, configs, consume, delete_records, format, groups, log_dump, offsets,
+    perf, produce, profile, quotas, schemas, setup, start, topics, transactions, users, web,
 };
 use crate::kafka_tools::ServerStart;
 use crate::support::failure::Failure;
@@ -39,6 +39,11 @@ struct CommandLine {
 enum Command {
     /// Start a broker.
     Start(start::Start),
+    /// Make this machine a member of a cluster, or give its node another disk.
+    ///
+    /// With the package, run it as root, and it starts the service. It deletes no data. Without --cluster, --join or
+    /// --add-disk, it only records the ids of a member beside its settings file.
+    Setup(setup::Setup),
     /// Prepare the data directories of a broker or controller of a cluster.
     Format(format::Format),
     /// Make the folders bin/ and config/ of Kafka's archive, so that Kafka's tutorials work as typed.
@@ -91,6 +96,11 @@ enum Command {
     /// Run it as the broker runs: as its user, in its container. The exit status is 0 if nothing costs latency, 1 if
     /// something does, and 2 if the arguments or settings are wrong.
     Check(check::Check),
+    /// Collect the facts for a bug report in one text file, without secrets or records.
+    ///
+    /// It has the cluster's health, and the settings, metrics and last warnings of each broker that answers. It needs
+    /// no quorum.
+    Bundle(bundle::Bundle),
     /// Put load on a broker and measure it.
     Perf(Box<perf::Perf>),
     /// Keep the address and the login of a cluster under a name.
@@ -108,6 +118,7 @@ enum Command {
 #[must_use]
 pub fn run(version: &'static str) -> ExitCode {
     corelane_admin::install_panic_hook();
+    corelane_server::settings::PROGRAM_VERSION.get_or_init(|| version);
     let levels = logging::start();
     let line = match ServerStart::of(std::env::args_os().collect()) {
         ServerStart::Background(outcome) => return exit_code(outcome, "kafka-server-start"),
@@ -122,6 +133,7 @@ pub fn run(version: &'static str) -> ExitCode {
     }
     let outcome = match command_line::parse(line, version).unwrap_or_else(|error| error.exit()).command {
         Command::Start(start) => start.run(levels),
+        Command::Setup(setup) => setup.run(),
         Command::Format(format) => format.run(),
         Command::KafkaHome(home) => home.run(),
         Command::Topics(topics) => topics.run(),
@@ -144,6 +156,7 @@ pub fn run(version: &'static str) -> ExitCode {
         Command::Registry(registry) => registry.run(),
         Command::Log(log) => log.run(),
         Command::Check(check) => return check.run(),
+        Command::Bundle(bundle) => bundle.run(version),
         Command::Perf(perf) => perf.run(),
         Command::Profile(profile) => profile.run(),
         Command::Completions { shell } => completion::print_script(shell),

@@ -1,6 +1,7 @@
 //! The subcommands of `corelane`, one module each.
 
 pub(crate) mod acls;
+pub(crate) mod bundle;
 pub(crate) mod certificates;
 pub(crate) mod check;
 pub(crate) mod cluster;
@@ -17,6 +18,7 @@ pub(crate) mod profile;
 pub(crate) mod quotas;
 pub(crate) mod reassignment;
 pub(crate) mod schemas;
+pub(crate) mod setup;
 pub(crate) mod start;
 pub(crate) mod topics;
 pub(crate) mod transactions;

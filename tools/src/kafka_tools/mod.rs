@@ -44,6 +44,7 @@ use advice::Advice;
 use failure_style::FailureStyle;
 pub(crate) use home::KafkaHome;
 use old_releases::Call;
+pub(crate) use old_releases::quoted;
 pub(crate) use server::ServerStart;
 
 /// The cluster that a tool works on.

@@ -248,7 +248,7 @@ fn without_secrets(word: &str) -> String {
 }
 
 /// Quotes a word for a POSIX shell, if it needs that.
-pub(super) fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_./:,=@+".contains(character);
     if !word.is_empty() && word.chars().all(is_plain) {
         return word.to_owned();

@@ -6,6 +6,7 @@ pub(crate) mod broker_settings;
 pub(crate) mod client_properties;
 pub(crate) mod client_settings;
 pub(crate) mod coordinator;
+pub(crate) mod draft;
 pub(crate) mod failure;
 pub(crate) mod jaas_file;
 pub(crate) mod java_options;

@@ -112,9 +112,18 @@ fn listeners(listeners: &str, protocols: &str) -> Vec<(Listener, String)> {
 }
 
 /// The user may choose the id of a dead broker. The new node then gets its replicas, which must have other leaders.
-pub(super) fn await_free_id(peers: &mut Peers, mut members: Members, config: &BrokerConfig) -> Result<(), Failure> {
+pub(super) fn await_free_id(
+    peers: &mut Peers,
+    mut members: Members,
+    config: &BrokerConfig,
+    replaces: bool,
+) -> Result<(), Failure> {
     let id = config.node_id;
-    check_no_voter(&members, config)?;
+    if replaces && !members.has_voter(id) && members.broker(id).is_none() {
+        return Err(Failure::new(format!("--replace {id}: the cluster has no such node"))
+            .remedy("`corelane cluster status` lists the nodes. A further node needs no --replace."));
+    }
+    check_no_voter(&members, config, replaces)?;
     let mut waiting_since = None;
     while let Some(obstacle) = obstacle(&mut members, id)? {
         let since = waiting_since.get_or_insert_with(|| {
@@ -127,28 +136,38 @@ pub(super) fn await_free_id(peers: &mut Peers, mut members: Members, config: &Br
         std::thread::sleep(POLL_INTERVAL);
         members = peers.await_members()?;
     }
+    if let Some(directory_id) = members.voter_directory(id).filter(|_| replaces) {
+        let removed = peers.find_leader().and_then(|mut leader| leader.remove_voter(id, directory_id));
+        removed.map_err(|failure| {
+            failure.during(&format!("--replace {id}")).remedy("Repeat this command while all other voters run.")
+        })?;
+        note(format!("corelane: the earlier node {id} is no longer a voter"));
+    }
     Ok(())
 }
 
-fn check_no_voter(members: &Members, config: &BrokerConfig) -> Result<(), Failure> {
+fn check_no_voter(members: &Members, config: &BrokerConfig, replaces: bool) -> Result<(), Failure> {
     let own = controller_listener(config).map(|it| (&it.host, it.port));
     let at_own_address = members.voter_addresses.iter().find(|(_, it)| Some((&it.host, it.port)) == own);
     let (id, what) = match at_own_address {
-        _ if members.has_voter(config.node_id) => (config.node_id, "is a voter of the cluster"),
-        Some((id, _)) => (*id, "is a voter at this address, and its data are not here"),
-        None => return Ok(()),
+        _ if !replaces && members.has_voter(config.node_id) => (config.node_id, "is a voter of the cluster"),
+        Some((id, _)) if *id != config.node_id => (*id, "is a voter at this address, and its data are not here"),
+        _ => return Ok(()),
     };
     Err(Failure::new(format!("node {id} {what}")).remedy(format!(
         "If it is gone for good, remove its entry first with `corelane cluster quorum remove-controller --id {id}`, \
-         and join with --override node.id={id}. A further node needs its own address and no node.id."
+         and join with --override node.id={id}. With `corelane setup`, --replace {id} does both. A further node needs \
+         its own address and no node.id."
     )))
 }
 
 /// A partition without a leader may elect the empty replica. The others would then delete their records.
 fn obstacle(members: &mut Members, id: NodeId) -> Result<Option<Failure>, Failure> {
-    if let Some(broker) = members.broker(id).filter(|broker| !broker.is_fenced) {
-        let failure = Failure::new(format!("node {id} runs on {}", broker.host));
-        return Ok(Some(failure.remedy("Leave node.id out, and this node takes an unused one.")));
+    // A voter is fenced while it recovers its logs.
+    let voter = members.voter_addresses.get(&id).filter(|_| members.is_running(id)).map(|it| it.host.clone());
+    if let Some(host) = members.broker(id).filter(|it| !it.is_fenced).map(|it| it.host.to_string()).or(voter) {
+        let failure = Failure::new(format!("node {id} runs on {host}"));
+        return Ok(Some(failure.remedy("Leave node.id and --replace out, and this node takes an unused one.")));
     }
     let topics = members.topics()?;
     let may_have_records = |other: &NodeId| *other != id && members.broker(*other).is_some();

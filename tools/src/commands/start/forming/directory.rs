@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | `.corelane_join` | the stage of the first join; it is removed when that has ended |
 //! | `meta.properties` and the other files of `corelane format` | the ids |
-//! | `join.key`, on the first node | the join file |
+//! | `join.key` | the join file |
 //! | `node.p12`, `ca.p12` | the key store and the trust store |
 //! | `cluster.properties` | the settings |
 //!
@@ -14,6 +14,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use corelane_core::config::{BrokerConfig, Setting};
@@ -71,11 +72,15 @@ impl Directory {
     /// Creates the directory, and keeps brokers out of it until the result is dropped.
     pub(super) fn lock(&self) -> Result<File, Failure> {
         fs::create_dir_all(&self.path).map_err(|error| self.failed(error))?;
+        if let (Ok(folder), Ok(new)) = (fs::metadata(&self.path), File::create_new(self.path.join(LOCK))) {
+            // A lock file of root would keep the service's user out. Other users cannot give a file away.
+            let _ = fchown(&new, Some(folder.uid()), Some(folder.gid()));
+        }
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(self.path.join(LOCK));
         let file = file.map_err(|error| self.failed(error))?;
         fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
             Failure::new(format!("the data directory {} is in use by another broker", self.path.display()))
-                .remedy("Stop that one, or name another directory with --override log.dirs=DIRECTORY.")
+                .remedy("Stop that one, or name another directory in log.dirs.")
         })?;
         Ok(file)
     }
@@ -155,7 +160,7 @@ pub(super) fn find_identity(config: &BrokerConfig) -> Result<Option<MetaProperti
 }
 
 /// Refuses to format a directory with other files than `expected` and those that an interrupted start leaves.
-pub(super) fn check_empty(directory: &Path, expected: &[&Path]) -> Result<(), Failure> {
+pub(crate) fn check_empty(directory: &Path, expected: &[&Path]) -> Result<(), Failure> {
     let Ok(entries) = fs::read_dir(directory) else { return Ok(()) };
     let expected: Vec<PathBuf> = expected.iter().filter_map(|path| path.canonicalize().ok()).collect();
     for entry in entries {
@@ -164,7 +169,7 @@ pub(super) fn check_empty(directory: &Path, expected: &[&Path]) -> Result<(), Fa
         let is_left = [LOCK, STAGE, "lost+found", "bootstrap.checkpoint"].contains(&&*name) || name.ends_with(".tmp");
         if !is_left && !entry.path().canonicalize().is_ok_and(|path| expected.contains(&path)) {
             let what = format!("{} has no meta.properties and is not empty (it holds {name})", directory.display());
-            return Err(Failure::new(what).remedy("Name an empty directory with --override log.dirs=DIRECTORY."));
+            return Err(Failure::new(what).remedy("Name an empty directory for log.dirs."));
         }
     }
     Ok(())

@@ -16,6 +16,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use corelane_client::Address;
 use corelane_core::base::{NodeId, Uuid};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
@@ -114,6 +115,13 @@ impl FirstJoin {
                 }
                 Err(RecvTimeoutError::Timeout) => {}
             }
+        }
+        if let Some(listener) = self.config.advertised.first() {
+            let address = Address { host: listener.host.clone(), port: listener.port };
+            note(format!(
+                "corelane: no data moves here by itself. A new cluster of three needs `corelane cluster grow`; a \
+                 further node gets its share by `corelane cluster balance -b {address}`"
+            ));
         }
         let (mut failures, mut reported) = (0_u32, String::new());
         let mut progress = Progress::default();

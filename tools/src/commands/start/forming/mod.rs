@@ -5,13 +5,15 @@
 
 mod admission;
 mod directory;
+pub(crate) mod enrolment;
 mod first_join;
+pub(crate) mod identity_file;
 mod inherited;
 mod join_file;
 mod new_member;
 mod own_address;
 mod peers;
-pub(super) mod settings;
+pub(crate) mod settings;
 pub(crate) mod stored;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
@@ -21,8 +23,10 @@ use clap::{ArgGroup, Args};
 use corelane_client::Address;
 use corelane_core::config::{BrokerConfig, Listener, Notice, Setting, SettingSource};
 
+pub(crate) use self::directory::check_empty;
 use self::directory::{Directory, JOIN_FILE, SETTINGS, Stage, find_identity, renumber};
 pub(super) use self::first_join::{FirstJoin, Joining};
+use self::identity_file::IdentityFile;
 use self::join_file::JoinFile;
 use self::new_member::{NewMember, of_other_cluster};
 use self::peers::Peers;
@@ -107,6 +111,11 @@ impl Forming {
         user.retain(|setting| setting.name != "listeners" || setting.location != SettingSource::BuiltIn);
         let Some(directory) = Directory::of(&user) else { return as_given() };
         let join_file = self.join_file.clone().unwrap_or_else(|| directory.path.join(JOIN_FILE));
+        let identity_file = IdentityFile::of(&user);
+        // A join has its own checks, and never begins a cluster.
+        if let Some(file) = identity_file.as_ref().filter(|_| self.join.is_none()) {
+            file.check()?;
+        }
         let is_stored = directory.settings()?.is_some();
         if !is_stored || self.moves {
             self.store_member(&directory, &user, &join_file)?;
@@ -118,10 +127,13 @@ impl Forming {
             self.check_repeated(&directory, &config, &user)?;
             own_address::check(&directory, &config, self.named_host().is_some())?;
         }
-        let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file));
+        let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file, "corelane start"));
         let mut startup = Startup { config, notices, given, first_join: None, invitation };
         if let Some(stage) = directory.stage()? {
             startup.resume_join(directory, stored, &user, stage)?;
+        }
+        if let Some(file) = identity_file {
+            file.record_or_advise();
         }
         Ok(startup)
     }
@@ -139,7 +151,7 @@ impl Forming {
                 return Err(Failure::new(format!("--move: {} has no {SETTINGS}", directory.path.display()))
                     .remedy("Name the member's directory with --override log.dirs=DIRECTORY, or leave --move out."));
             }
-            (None, Some(address)) => new.join(address)?,
+            (None, Some(address)) => new.join(address, &JoinFile::read(join_file)?, false)?,
             (None, None) => new.found()?,
         }
         own_address::record(directory, self.named_host().is_none().then_some(&new.place.host))
@@ -235,14 +247,14 @@ fn controller_listener(config: &BrokerConfig) -> Option<&Listener> {
     config.advertised.get(config.broker_listeners().end)
 }
 
-fn invitation(config: &BrokerConfig, join_file: &Path) -> Option<String> {
+fn invitation(config: &BrokerConfig, join_file: &Path, command: &str) -> Option<String> {
     let Listener { host, port, .. } = controller_listener(config)?.clone();
     let (address, name) = (Address { host, port }, Path::new(join_file.file_name()?).display());
     let path = join_file.display();
     join_file.exists().then(|| {
         format!(
             "To add a node, copy the secret file {path} to its machine, and run there:\n    \
-             corelane start --join {address} --join-file {name}\n\
+             {command} --join {address} --join-file {name}\n\
              With three nodes, `corelane cluster grow` replicates the topics."
         )
     })

@@ -9,10 +9,10 @@ use corelane_core::base::NodeId;
 use corelane_core::config::{BrokerConfig, Setting};
 
 use super::directory::{
-    Directory, Stage, check_empty, check_order, find_identity, has_metadata_log, has_run, metadata_folder,
+    Directory, JOIN_FILE, Stage, check_empty, check_order, find_identity, has_metadata_log, has_run, metadata_folder,
 };
 use super::join_file::JoinFile;
-use super::peers::Peers;
+use super::peers::{Members, Peers};
 use super::settings::{self, KEY_STORE, Place, TRUST_STORE};
 use super::{admission, inherited};
 use crate::commands::certificates::{ClusterAuthority, NodeStores};
@@ -72,15 +72,16 @@ impl NewMember<'_> {
     }
 
     /// Makes a new directory a member of the cluster that has a controller at `address`.
-    pub(super) fn join(&self, address: &Address) -> Result<(), Failure> {
-        let join_file = JoinFile::read(self.join_file)?;
+    ///
+    /// With `replaces`, the dead node with the chosen id loses its vote.
+    pub(super) fn join(&self, address: &Address, join_file: &JoinFile, replaces: bool) -> Result<(), Failure> {
         let (cluster_id, mut controllers) = (&join_file.cluster_id, vec![address.clone()]);
         let config = self.check(&controllers)?;
         let identity = find_identity(&config)?;
         if let Some(identity) = identity.as_ref().filter(|identity| identity.cluster_id != *cluster_id) {
             return Err(of_other_cluster(self.directory, &identity.cluster_id, cluster_id));
         }
-        let (stores, mut peers) = self.issue(&join_file, &config)?;
+        let (stores, mut peers) = self.issue(join_file, &config)?;
         // The election of a leader may need this member's vote.
         if let Some(identity) = identity.as_ref().filter(|_| has_metadata_log(&config))
             && let Ok(theirs) = peers.settings_of_any()
@@ -92,12 +93,7 @@ impl NewMember<'_> {
             scan(&self.read(&member)?, cluster_id, &[self.join_file])?;
             return self.store(&stores, member);
         }
-        let members = peers.await_members().map_err(|failure| {
-            failure.during(&format!("--join {address}")).remedy(
-                "Name the controller listener of a running node (port 9093 by default) by the host that this node was \
-                 given, and the join file of the same cluster.",
-            )
-        })?;
+        let members = members_at(address, &mut peers)?;
         let chosen = settings::chosen_id(self.user);
         let node_id = chosen.or(identity.as_ref().map(|it| it.node_id)).unwrap_or_else(|| members.lowest_unused_id());
         controllers.extend(members.voter_addresses.values().filter(|voter| *voter != address).cloned());
@@ -107,14 +103,26 @@ impl NewMember<'_> {
         let config = self.read(&member)?;
         let directories = scan(&config, cluster_id, &[self.join_file])?.without_voters();
         if identity.is_none() {
-            admission::await_free_id(&mut peers, members, &config)?;
+            admission::await_free_id(&mut peers, members, &config, replaces)?;
             self.directory.set_stage(Some(if chosen.is_some() { Stage::Vote } else { Stage::Register }))?;
         }
         directories.format_empty()?;
         for Setting { name, value, .. } in inherited {
             note(format!("corelane: this node takes {name}={value} from the cluster"));
         }
-        self.store(&stores, member)
+        self.store(&stores, member)?;
+        // The cluster must be able to admit nodes after its first one has left.
+        let copy = self.directory.path.join(JOIN_FILE);
+        if !copy.exists() {
+            join_file.write(&copy)?;
+            note(format!("corelane: {} is a copy of the secret join file; only joins need it", copy.display()));
+        }
+        Ok(())
+    }
+
+    /// Asks the cluster as a join does, and changes nothing.
+    pub(super) fn probe(&self, address: &Address, join_file: &JoinFile, config: &BrokerConfig) -> Result<(), Failure> {
+        members_at(address, &mut self.issue(join_file, config)?.1).map(drop)
     }
 
     /// Gives a member a certificate and listeners for its new place. It asks no other node.
@@ -133,10 +141,15 @@ impl NewMember<'_> {
         Ok(settings::read(&self.directory.path, member, self.user)?.0)
     }
 
+    /// The settings before the ids are known.
+    pub(super) fn provisional(&self, controllers: &[Address]) -> Result<BrokerConfig, Failure> {
+        let node_id = settings::chosen_id(self.user).unwrap_or(FIRST_ID);
+        self.read(&settings::of_member(&self.place, node_id, "", controllers))
+    }
+
     /// Checks the settings and addresses, for which the ids do not matter.
     fn check(&self, controllers: &[Address]) -> Result<BrokerConfig, Failure> {
-        let node_id = settings::chosen_id(self.user).unwrap_or(FIRST_ID);
-        let config = self.read(&settings::of_member(&self.place, node_id, "", controllers))?;
+        let config = self.provisional(controllers)?;
         check_order(&config)?;
         Protection::check(&config, self.user, false)?;
         for doubt in settings::check(&config, &self.place, self.user)? {
@@ -185,6 +198,15 @@ impl NewMember<'_> {
         self.directory.write(TRUST_STORE, &stores.trust)?;
         self.directory.store_settings(member)
     }
+}
+
+fn members_at(address: &Address, peers: &mut Peers) -> Result<Members, Failure> {
+    peers.await_members().map_err(|failure| {
+        failure.during(&format!("--join {address}")).remedy(
+            "Name the controller listener of a running node (port 9093 by default) by the host that this node was \
+             given, and the join file of the same cluster.",
+        )
+    })
 }
 
 /// Checks the directories that will be formatted. A node that has run gets none: its disk may not be mounted.

@@ -201,7 +201,11 @@ impl Members {
     }
 
     pub(super) fn has_voter(&self, id: NodeId) -> bool {
-        self.quorum.current_voters.iter().any(|voter| voter.replica_id == id)
+        self.voter_directory(id).is_some()
+    }
+
+    pub(super) fn voter_directory(&self, id: NodeId) -> Option<Uuid> {
+        self.quorum.current_voters.iter().find(|voter| voter.replica_id == id).map(|voter| voter.replica_directory_id)
     }
 
     /// Whether the node follows the metadata log. A dead broker stays unfenced for longer.
