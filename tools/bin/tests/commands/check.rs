@@ -59,7 +59,7 @@ fn the_exit_status_says_whether_something_costs_latency() {
     assert_eq!(status, Some(1), "{text}");
     assert!(text.contains("\nCOSTS    connection queue 128 places\n"), "{text}");
     assert!(text.contains("To change it: `sysctl net.core.somaxconn=4096`"), "{text}");
-    assert!(text.ends_with("\n1 of 16 checks found something that costs latency.\n"), "{text}");
+    assert!(text.ends_with("\n1 of 19 checks found something that costs latency.\n"), "{text}");
 
     let (status, text) = result(check(root.path(), &["--dir", directory, "--json"]));
     assert_eq!(status, Some(1), "{text}");
@@ -70,6 +70,27 @@ fn the_exit_status_says_whether_something_costs_latency() {
     assert!(costs[0]["why"].is_string() && costs[0]["fix"].is_string());
     let file_system = rows.iter().find(|row| row["check"] == "file system").unwrap();
     assert_eq!((&file_system["directory"], &file_system["found"]), (&directory.into(), &"ext4 at /".into()));
+}
+
+#[test]
+fn the_script_has_the_remedies_and_names_stay_text() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path().canonicalize().unwrap();
+    let (plain, broken) = (root.join("it's;$(exit)"), root.join("a\nexit 7"));
+    let mounts = format!("28 1 0:1 / / rw - tmpfs none rw\n30 28 0:2 / {} rw - ext4 /dev/b rw,sync\n", plain.display());
+    write(&root, QUIET);
+    write(&root, &[("proc/sys/net/core/somaxconn", "128\n"), ("proc/self/mountinfo", &mounts)]);
+    std::fs::create_dir(&plain).unwrap();
+    std::fs::create_dir(&broken).unwrap();
+    let arguments = ["--script", "--dir", plain.to_str().unwrap(), "--dir", broken.to_str().unwrap()];
+    let (status, script) = result(check(&root, &arguments));
+    assert_eq!(status, Some(1), "{script}");
+    assert!(script.contains("\n# By hand: set `log.dirs`"), "{script}");
+    // Functions stand in for both commands, so this machine does not change.
+    assert_eq!(script.matches(" || status=1\n").count(), 2, "{script}");
+    let script = format!("PATH=\nsysctl() {{ echo \"$1\"; false; }}\nmount() {{ echo \"$3\"; }}\n{script}");
+    let ran = result(std::process::Command::new("sh").args(["-c", &script]).output().unwrap());
+    assert_eq!(ran, (Some(1), format!("net.core.somaxconn=4096\n{}\n", plain.display())));
 }
 
 #[test]

@@ -15,6 +15,7 @@
 use super::finding::{Finding, Outcome};
 use super::machine::Machine;
 use super::mounts::Mount;
+use crate::kafka_tools::quoted;
 
 /// Network and user-space file systems.
 const REMOTE: &[&str] =
@@ -50,10 +51,11 @@ pub(super) fn file_system(machine: &Machine, mount: &Mount) -> Outcome {
         ));
     }
     if mount.has_option("sync") {
-        return Ok(Finding::costs(
+        return Ok(Finding::curable(
             option("sync"),
             "Every append waits for the device, even if the topic does not ask for it.",
-            format!("`mount -o remount,async {}`{}", mount.point.display(), in_fstab(machine, mount, "sync")),
+            &format!("mount -o remount,async {}", quoted(&mount.point.to_string_lossy())),
+            &in_fstab(machine, mount, "sync"),
         ));
     }
     if mount.has_option("data=journal") {

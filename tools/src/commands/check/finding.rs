@@ -8,7 +8,7 @@ use serde::Serialize;
 pub(super) enum Verdict {
     /// It costs latency.
     Costs,
-    /// It costs no latency, but the operator should know of it.
+    /// It is not known to cost latency, but the operator should know of it.
     Note,
     /// Nothing is wrong.
     Fine,
@@ -39,6 +39,9 @@ pub(super) struct Finding {
     /// The command or file that fixes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) fix: Option<String>,
+    /// The shell commands of a fix that needs no decision.
+    #[serde(skip)]
+    pub(super) commands: Vec<String>,
     /// Times that the check measured.
     #[serde(flatten)]
     pub(super) measured: Option<SyncTimes>,
@@ -66,8 +69,18 @@ impl Finding {
             found: found.into(),
             why: Some(why.into()),
             fix: Some(fix.into()),
+            commands: Vec::new(),
             measured: None,
         }
+    }
+
+    /// A cost that one shell command removes. `remark` ends the sentence of the fix.
+    pub(super) fn curable(found: impl Into<String>, why: &str, command: &str, remark: &str) -> Self {
+        Self::costs(found, why, format!("`{command}`{remark}")).with_command(command)
+    }
+
+    pub(super) fn with_command(self, command: &str) -> Self {
+        Self { commands: vec![command.to_owned()], ..self }
     }
 
     pub(super) fn note(found: impl Into<String>, why: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -75,7 +88,7 @@ impl Finding {
     }
 
     pub(super) fn fine(found: impl Into<String>) -> Self {
-        Self { verdict: Verdict::Fine, found: found.into(), why: None, fix: None, measured: None }
+        Self { verdict: Verdict::Fine, found: found.into(), why: None, fix: None, commands: Vec::new(), measured: None }
     }
 }
 

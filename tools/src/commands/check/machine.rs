@@ -71,17 +71,31 @@ impl Machine {
 
     /// The number of cores that this process may run on.
     pub(super) fn cores(&self) -> Result<usize, Unknown> {
+        self.allowed_cores().map(|cores| cores.len())
+    }
+
+    /// The cores that this process may run on.
+    pub(super) fn allowed_cores(&self) -> Result<BTreeSet<usize>, Unknown> {
         const STATUS: &str = "/proc/self/status";
         let status = self.read(STATUS)?;
         let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
-        let count = |part: &str| {
-            let (first, last) = part.split_once('-').unwrap_or((part, part));
-            let (first, last): (usize, usize) = (first.parse().ok()?, last.parse().ok()?);
-            Some((last + 1).saturating_sub(first))
-        };
-        let cores = list.and_then(|list| list.trim().split(',').map(count).sum::<Option<usize>>());
-        cores.filter(|cores| *cores > 0).ok_or_else(|| Unknown(format!("{STATUS} has no list of cores")))
+        let cores = list.and_then(parse_cores).filter(|cores| !cores.is_empty());
+        cores.ok_or_else(|| Unknown(format!("{STATUS} has no list of cores")))
     }
+
+    /// The cores in a file such as `0-3,8`. It may have none.
+    pub(super) fn core_list(&self, path: &str) -> Result<BTreeSet<usize>, Unknown> {
+        parse_cores(&self.read(path)?).ok_or_else(|| Unknown(format!("{path} has no list of cores")))
+    }
+}
+
+fn parse_cores(list: &str) -> Option<BTreeSet<usize>> {
+    let mut cores = BTreeSet::new();
+    for part in list.trim().split_terminator(',') {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        cores.extend((first.parse::<u16>().ok()?..=last.parse::<u16>().ok()?).map(usize::from));
+    }
+    Some(cores)
 }
 
 /// A machine made of sample files.

@@ -19,10 +19,11 @@ pub(super) fn swap(machine: &Machine) -> Outcome {
     if swappiness <= SWAPPINESS_MAX {
         return Ok(Finding::fine(found));
     }
-    Ok(Finding::costs(
+    Ok(Finding::curable(
         found,
         "The kernel moves memory of the broker to the disk to cache more of its files, and the broker waits to get it back.",
-        "`sysctl vm.swappiness=1`",
+        "sysctl vm.swappiness=1",
+        "",
     ))
 }
 
@@ -35,10 +36,11 @@ pub(super) fn huge_pages(machine: &Machine) -> Outcome {
     if enabled != "always" || defrag != "always" {
         return Ok(Finding::fine(found));
     }
-    Ok(Finding::costs(
+    Ok(Finding::curable(
         found,
         "A thread that needs memory waits while the kernel moves other memory to make a huge page.",
-        format!("`echo madvise > {DIRECTORY}/defrag`"),
+        &format!("echo madvise > {DIRECTORY}/defrag"),
+        "",
     ))
 }
 

@@ -11,6 +11,7 @@
 //! | huge pages | `admin-guide/mm/transhuge.rst`, about `defrag` |
 //! | connection queue | listen(2) |
 //! | packet queues, receive queues | `networking/scaling.rst` |
+//! | interrupts, NUMA, sibling threads | `networking/scaling.rst`, `admin-guide/sysctl/kernel.rst`; only notes |
 //! | file system | measured, see [`file_system`] |
 
 mod device;
@@ -23,6 +24,8 @@ mod network;
 mod process;
 mod processor;
 mod quota;
+mod script;
+mod topology;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -58,6 +61,9 @@ pub(crate) struct Check {
     /// Do not measure the disk. Otherwise 100 small writes go to a temporary file in each data directory.
     #[arg(long)]
     no_writes: bool,
+    /// Print the remedies as a shell script, to read and then run as root. This command changes nothing itself.
+    #[arg(long, conflicts_with = "json")]
+    script: bool,
     /// Where /proc and /sys are.
     #[arg(long, value_name = "DIRECTORY", default_value = "/", hide = true)]
     root: PathBuf,
@@ -84,6 +90,7 @@ impl Row {
 impl Check {
     pub(crate) fn run(self) -> ExitCode {
         let (json, is_measured) = (self.output.json, !self.no_writes);
+        let is_script = self.script;
         let machine = Machine::new(self.root.clone());
         let directories = match self.directories() {
             Ok(directories) => directories,
@@ -97,7 +104,13 @@ impl Check {
             rows.extend(check_directory(&machine, directory, is_measured));
         }
         let costs = rows.iter().filter(|row| row.finding.verdict == Verdict::Costs).count();
-        let printed = if json { print_json(&rows) } else { print(&rows, costs) };
+        let printed = if json {
+            print_json(&rows)
+        } else if is_script {
+            line(script::of(&rows))
+        } else {
+            print(&rows, costs)
+        };
         match printed {
             // The exit status carries the result even if the output was closed.
             Ok(()) | Err(Failure::OutputClosed) => {}
@@ -187,6 +200,9 @@ fn check_machine(machine: &Machine, directories: &[Directory]) -> Vec<Row> {
         Row::new("connection queue", network::connection_queue(machine)),
         Row::new("packet queues", network::packet_queues(machine)),
         Row::new("receive queues", network::receive_queues(machine)),
+        Row::new("interrupts", topology::interrupts(machine)),
+        Row::new("NUMA", topology::numa(machine)),
+        Row::new("sibling threads", topology::sibling_threads(machine)),
     ]
 }
 

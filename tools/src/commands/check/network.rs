@@ -4,7 +4,9 @@ use corelane_server::sys::linux::LISTEN_BACKLOG;
 
 use super::finding::{Finding, Outcome, Unknown};
 use super::machine::Machine;
+use crate::kafka_tools::quoted;
 
+pub(super) const DEVICES: &str = "/sys/class/net";
 /// From this many cores on, a core that receives all packets is clearly busier than the others.
 const CORES_FOR_QUEUES_MIN: usize = 4;
 /// One dropped packet in this many is tolerated.
@@ -17,10 +19,11 @@ pub(super) fn connection_queue(machine: &Machine) -> Outcome {
     if backlog >= u64::from(LISTEN_BACKLOG.unsigned_abs()) {
         return Ok(Finding::fine(found));
     }
-    Ok(Finding::costs(
+    Ok(Finding::curable(
         found,
         "When many clients connect at once and the queue is full, the others try again after a second.",
-        "`sysctl net.core.somaxconn=4096`, then restart the broker",
+        "sysctl net.core.somaxconn=4096",
+        ", then restart the broker",
     ))
 }
 
@@ -43,17 +46,16 @@ pub(super) fn packet_queues(machine: &Machine) -> Outcome {
         return Ok(Finding::fine(found));
     }
     let backlog = machine.number("/proc/sys/net/core/netdev_max_backlog").unwrap_or(1000);
-    Ok(Finding::costs(
+    Ok(Finding::curable(
         found,
         "The sender notices a lost packet late, and sends it again after up to 200 ms or more.",
-        format!("`sysctl net.core.netdev_max_backlog={}`", backlog.saturating_mul(4)),
+        &format!("sysctl net.core.netdev_max_backlog={}", backlog.saturating_mul(4)),
+        "",
     ))
 }
 
-/// Whether the packets of a network device are received by several cores.
-pub(super) fn receive_queues(machine: &Machine) -> Outcome {
-    const DEVICES: &str = "/sys/class/net";
-    let cores = machine.cores()?;
+/// The real network devices that are up.
+pub(super) fn devices(machine: &Machine) -> Result<Vec<String>, Unknown> {
     let is_up = |name: &String| machine.read(&format!("{DEVICES}/{name}/operstate")).is_ok_and(|state| state == "up");
     // Only real devices have this entry: no loopback, bridges or the inner end of a container's network.
     let is_real = |name: &String| machine.has(&format!("{DEVICES}/{name}/device"));
@@ -61,8 +63,14 @@ pub(super) fn receive_queues(machine: &Machine) -> Outcome {
     if devices.is_empty() {
         return Err(Unknown(format!("{DEVICES} has no device that is up; the host of a container has them")));
     }
+    Ok(devices)
+}
+
+/// Whether the packets of a network device are received by several cores.
+pub(super) fn receive_queues(machine: &Machine) -> Outcome {
+    let cores = machine.cores()?;
     let mut found = Vec::new();
-    for name in devices {
+    for name in devices(machine)? {
         let directory = format!("{DEVICES}/{name}/queues");
         let queues = machine.names(&directory, "rx-");
         let is_spread = queues.iter().any(|queue| {
@@ -70,15 +78,15 @@ pub(super) fn receive_queues(machine: &Machine) -> Outcome {
             cores.contains(|digit: char| digit.is_ascii_hexdigit() && digit != '0')
         });
         if queues.len() == 1 && !is_spread && cores >= CORES_FOR_QUEUES_MIN {
-            return Ok(Finding::costs(
+            let mask = (1_u128 << cores.min(32)) - 1;
+            let steer = format!("echo {mask:x} > {}", quoted(&format!("{directory}/rx-0/rps_cpus")));
+            let finding = Finding::costs(
                 format!("{name} has 1 for {cores} cores"),
                 "One core receives all packets, so what else runs on it waits.",
-                format!(
-                    "`ethtool -L {name} combined {cores}`, or if the device has no more queues \
-                     `echo {:x} > {directory}/rx-0/rps_cpus`",
-                    (1_u128 << cores.min(32)) - 1
-                ),
-            ));
+                format!("`ethtool -L {name} combined {cores}`, or if the device has no more queues `{steer}`"),
+            );
+            // Some drivers take the link down to change their queues, so a script only steers.
+            return Ok(finding.with_command(&steer));
         }
         found.push(format!("{name} has {}", queues.len()));
     }

@@ -2,6 +2,7 @@
 
 use super::finding::{Finding, Outcome, Unknown};
 use super::machine::Machine;
+use crate::kafka_tools::quoted;
 
 /// Clock sources that are read from a device. The others are read without a system call.
 const SLOW_CLOCK_SOURCES: &[&str] = &["hpet", "acpi_pm", "jiffies", "refined-jiffies", "hyperv_clocksource_msr"];
@@ -21,11 +22,12 @@ pub(super) fn clock_source(machine: &Machine) -> Outcome {
     }
     let available = machine.read(&format!("{DIRECTORY}/available_clocksource")).unwrap_or_default();
     let better = available.split_whitespace().find(|name| !SLOW_CLOCK_SOURCES.contains(name));
-    let fix = match better {
-        Some(name) => format!("`echo {name} > {DIRECTORY}/current_clocksource`"),
-        None => "`dmesg | grep -i -e tsc -e clocksource` says why the kernel does not use a faster one".to_owned(),
+    let why = "Each look at the clock waits for a device, several times for each request.";
+    let Some(name) = better else {
+        let fix = "`dmesg | grep -i -e tsc -e clocksource` says why the kernel does not use a faster one";
+        return Ok(Finding::costs(current, why, fix));
     };
-    Ok(Finding::costs(current, "Each look at the clock waits for a device, several times for each request.", fix))
+    Ok(Finding::curable(current, why, &format!("echo {} > {DIRECTORY}/current_clocksource", quoted(name)), ""))
 }
 
 /// Checks that cores run at full frequency as soon as they have work.
@@ -39,10 +41,11 @@ pub(super) fn frequency_governor(machine: &Machine) -> Outcome {
     let governors = governors.collect::<Result<Vec<String>, Unknown>>()?;
     match governors.iter().find(|governor| *governor != "performance") {
         None => Ok(Finding::fine("performance")),
-        Some(governor) => Ok(Finding::costs(
+        Some(governor) => Ok(Finding::curable(
             governor,
             "A core that was idle begins at a low frequency.",
-            format!("`echo performance | tee {directory}/policy*/scaling_governor`"),
+            &format!("echo performance | tee {directory}/policy*/scaling_governor"),
+            "",
         )),
     }
 }
@@ -67,11 +70,12 @@ pub(super) fn idle_states(machine: &Machine) -> Outcome {
     let Some((slowest_us, _)) = deep.iter().max() else {
         return Ok(Finding::fine(format!("cores wake up in less than {DEEP_IDLE_US_MIN} µs")));
     };
-    let numbers: String = deep.iter().map(|(_, state)| state.trim_start_matches("state")).collect();
-    Ok(Finding::costs(
+    let numbers: String = deep.iter().map(|(_, state)| state.replace(|it: char| !it.is_ascii_digit(), "")).collect();
+    Ok(Finding::curable(
         format!("cores may take {slowest_us} µs to wake up"),
         "A request that finds its core asleep waits for that long.",
-        format!("`echo 1 | tee {CPUS}/cpu*/cpuidle/state[{numbers}]/disable`, which uses more power"),
+        &format!("echo 1 | tee {CPUS}/cpu*/cpuidle/state[{numbers}]/disable"),
+        ", which uses more power",
     ))
 }
 
