@@ -20,4 +20,4 @@ USER 1000
 EXPOSE 9092
 VOLUME ["/var/lib/kafka/data"]
 STOPSIGNAL SIGTERM
-CMD ["corelane", "start", "--from-environment"]
+CMD ["/usr/lib/kafka/corelane", "start", "--from-environment"]

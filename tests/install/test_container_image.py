@@ -41,6 +41,7 @@ def test_a_record_survives_the_container(containers):
         (users,) = (line.split()[1:] for line in status if line.startswith("Uid:"))
     assert "0" not in users, "the broker has rights outside of its container"
     assert container.run("id", "-u") == "1000\n"
+    assert str(broker.pid) in container.run("pgrep", "-f", "kafka").split()
     produce(container, "greetings", "hello\nagain\n")
     assert container.stop(broker) == 0
     broker = container.start()
@@ -66,6 +67,29 @@ def test_people_find_what_they_expect(containers, image):
     made = container.run("sh", "-c", "cd /var/lib/kafka && corelane kafka-home made >/dev/null && ls made/bin")
     assert {"kafka-transactions", "zookeeper-server-start.sh"} < set(made.split())
     assert container.run("ls", "/opt/kafka/bin") == made
+
+
+STARTS = [
+    "exec /opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh",
+    "/opt/bitnami/scripts/kafka/setup.sh; exec /entrypoint.sh /run.sh",
+    "exec /__cacert_entrypoint.sh /etc/kafka/docker/run",
+    "for step in bash-config configureDefaults configure launch; do . /etc/kafka/docker/$step; done",
+    "exec /etc/confluent/docker/run",
+]
+
+
+def test_the_entry_points_and_probes_of_other_images(containers, image, monkeypatch):
+    container = containers()
+    ready = "cub kafka-ready -b localhost:9092"
+    for script in STARTS:
+        monkeypatch.setitem(image.run, "Cmd", ["bash", "-ec", f"export KAFKA_NODE_ID=4; {script}"])
+        broker = container.start()
+        container.wait_for("ready in", broker)
+        assert "(id: 4 " in container.run("/usr/bin/kafka-broker-api-versions", *BOOTSTRAP)
+        assert str(broker.pid) in container.run("pgrep", "-f", "kafka").split()
+        container.run("sh", "-c", f"{ready} 1 60 && ! {ready} 2 0")
+        assert container.stop(broker) == 0
+    assert container.run("sh", "-c", f"{ready} 1 0; echo $?; pgrep -f 'no[n]e-such'; echo $?") == "1\n1\n"
 
 
 APACHE = {
