@@ -9,6 +9,7 @@ from crash.load import CODECS
 from crash.test_kill import Load
 from harness.batch import small
 from harness.errors import KAFKA_STORAGE_ERROR
+from harness.machine import NO_FLOOR
 from harness.nodes import ClusterBroker
 from harness.session import Session
 from harness.waiting import until
@@ -21,6 +22,14 @@ PARTITIONS = 4
 IDLE = "idle"
 # Several heartbeats and fetches.
 WATCH_SECONDS = 1.5
+
+
+def add_broker(cluster, place, disk):
+    def prepare(broker):
+        place(broker, disk)
+        broker.settings |= NO_FLOOR
+
+    cluster.add_broker(NEW, "corelane", prepare)
 
 
 def assert_stays_out_of_sync(cluster, index):
@@ -38,10 +47,12 @@ def assert_stays_out_of_sync(cluster, index):
 @pytest.mark.default_cases(place=[ClusterBroker.live_also_on])
 def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
     disk = small_disk(DISK_BYTES)
-    cluster.add_broker(NEW, "corelane", lambda broker: place(broker, disk))
+    add_broker(cluster, place, disk)
+    disk.level_with(tmp_path)
     # Each shard puts its partitions into both directories, if there are two.
     cluster.create_topic(TOPIC, *[[NEW, 1, 2]] * PARTITIONS, min_insync_replicas=2, segment_bytes=1 << 20)
     cluster.create_topic(IDLE, *[[2, NEW]] * PARTITIONS)
+    disk.free()
     on_disk = disk.outside(disk.mount_point / "data")
     struck = {index for index in range(PARTITIONS) if (on_disk / f"{TOPIC}-{index}").exists()}
     spared = set(range(PARTITIONS)) - struck
@@ -88,7 +99,7 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
 def test_a_broker_that_is_elected_on_a_full_disk_hands_over(cluster, small_disk):
     """An election writes nothing, so the first record finds the disk full."""
     disk = small_disk(DISK_BYTES)
-    cluster.add_broker(NEW, "corelane", lambda broker: broker.live_on(disk))
+    add_broker(cluster, ClusterBroker.live_on, disk)
     try:
         cluster.create_topic(IDLE, [NEW, 1, 2])
         cluster.brokers[NEW].stop()

@@ -16,7 +16,7 @@ from cluster.test_forming import corelane
 from harness.batch import decode_all, small
 from harness.default_cluster import DefaultCluster
 from harness.errors import KAFKA_STORAGE_ERROR
-from harness.machine import SmallDisk
+from harness.machine import NO_FLOOR, SmallDisk
 from harness.session import Session, produce_values
 from harness.voting_cluster import BROKERS
 from harness.waiting import NotYet, until
@@ -38,6 +38,7 @@ class FullCluster(DefaultCluster):
         self.acknowledged = {(topic, index): {} for topic in (LARGE, KEPT) for index in INDEXES}
         for node, disk in zip(self.nodes.values(), disks, strict=True):
             node.live_on(disk)
+            node.settings |= NO_FLOOR
 
     def session(self, topic, index):
         if (leader := self.leader(topic, index)) is None:
@@ -109,7 +110,7 @@ def producing(cluster, topic, size):
 
 
 @pytest.fixture
-def filled(tmp_path, cluster_toolbox, file_system):
+def unstarted(tmp_path, cluster_toolbox, file_system):
     with ExitStack() as stack:
         disks = []
         for number in BROKERS:
@@ -117,15 +118,25 @@ def filled(tmp_path, cluster_toolbox, file_system):
             stack.callback(disks[-1].unmount)
         cluster = FullCluster(tmp_path, cluster_toolbox, disks)
         stack.callback(cluster.end)
-        cluster.start()
-        for topic in (LARGE, KEPT):
-            cluster.create_spread_topic(topic, len(INDEXES))
-            cluster.await_records_taken(topic)
-        with producing(cluster, LARGE, RECORD_BYTES):
-            until("the disks fill up", lambda: max(disk.room() for disk in disks) < 1 << 20)
-            until("the replicas drop out", lambda: all(len(each.isr) < 2 for each in cluster.all_partitions(LARGE)))
-        cluster.take_last_blocks()
         yield cluster
+
+
+def start_with_topics(cluster):
+    cluster.start()
+    for topic in (LARGE, KEPT):
+        cluster.create_spread_topic(topic, len(INDEXES))
+        cluster.await_records_taken(topic)
+    return cluster
+
+
+@pytest.fixture
+def filled(unstarted):
+    cluster = start_with_topics(unstarted)
+    with producing(cluster, LARGE, RECORD_BYTES):
+        until("the disks fill up", lambda: max(disk.room() for disk in cluster.disks) < 1 << 20)
+        until("the replicas drop out", lambda: all(len(each.isr) < 2 for each in cluster.all_partitions(LARGE)))
+    cluster.take_last_blocks()
+    return cluster
 
 
 def kill_leader(cluster):
@@ -191,6 +202,24 @@ def test_deleting_heals_after_a_restart(filled, end, remedy):
     with producing(filled, LARGE, 1_000):
         remedy(filled)
         filled.assert_healed()
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("file_system", ["tmpfs", "ext4"])
+def test_equal_disks_stop_at_their_floor_and_stay_in_sync(unstarted):
+    nodes = unstarted.nodes.values()
+    for node in nodes:
+        node.settings["corelane.log.dir.min.free.bytes"] = 4 << 20
+    cluster = start_with_topics(unstarted)
+    with producing(cluster, LARGE, RECORD_BYTES):
+        until("all reach the floor", lambda: all("nearly full" in node.log_path.read_text() for node in nodes))
+    kill_all(cluster)
+    cluster.repair()
+    cluster.await_full_isrs()
+    cluster.assert_readable(LARGE, KEPT)
+    assert min(disk.room() for disk in cluster.disks) > 2 << 20
+    delete_topic(cluster)
+    cluster.assert_healed()
 
 
 @pytest.mark.parametrize("file_system", ["tmpfs"])

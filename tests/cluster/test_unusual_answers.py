@@ -20,7 +20,7 @@ from harness.errors import (
     PRODUCER_FENCED,
 )
 from harness.links import Links, NoLinks
-from harness.machine import SmallDisk
+from harness.machine import NO_FLOOR, SmallDisk
 from harness.members import Group
 from harness.session import Session, until_ready
 from harness.transactor import END_KEEPING, Transactor
@@ -48,6 +48,7 @@ def start(quorum_with, library, monkeypatch):
             if disk:
                 scene.callback(disk.unmount)
                 cluster.brokers[1].live_on(disk)
+                cluster.brokers[1].settings |= NO_FLOOR
             scene.start(cluster, library, mode, api, **topic)
             return scene
 

@@ -21,6 +21,8 @@ LOAD_WORD, JUMP_IF_EQUAL, RETURN = 0x20, 0x15, 0x06
 UNAME26 = 0x0020000
 # The same on every architecture: system calls have had common numbers since before io_uring.
 SYS_IO_URING_SETUP, SYS_IO_URING_ENTER, SYS_IO_URING_REGISTER = 425, 426, 427
+# With this setting, producers can fill a disk to its last block.
+NO_FLOOR = {"corelane.log.dir.min.free.bytes": 0}
 
 
 def _filter(code: int, value: int, if_true: int = 0, if_false: int = 0) -> bytes:
@@ -131,6 +133,17 @@ class SmallDisk:
                         raise
                     block = block[: len(block) // 2]
         os.truncate(path, max(0, path.stat().st_size - spare_bytes))
+
+    def leave(self, spare_bytes: int) -> None:
+        """As `fill`, but the disk is at no moment fuller than that."""
+        with open(self.outside(self.filled), "ab") as ballast:
+            if (excess := self.room() - spare_bytes) > 0:
+                os.posix_fallocate(ballast.fileno(), ballast.tell(), excess)
+
+    def level_with(self, path: Path) -> None:
+        """Makes it about as full as the disk of `path`, so that a broker spreads new partitions over both."""
+        own, other = shutil.disk_usage(self.outside(self.mount_point)), shutil.disk_usage(path)
+        self.leave(int(own.total * max(0.08, other.free / other.total + 0.01)))
 
     def free(self) -> None:
         """Gives the room back that `fill` took."""

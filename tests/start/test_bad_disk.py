@@ -7,6 +7,7 @@ import pytest
 
 from harness.batch import Batch, decode_all
 from harness.errors import KAFKA_STORAGE_ERROR
+from harness.machine import NO_FLOOR
 from harness.session import Session
 from harness.slow_disk import stalling
 from harness.topics import create_topic
@@ -46,6 +47,10 @@ def format_and_start(broker):
 
 def create_filled(broker, topic, **configs):
     create_topic(broker, topic, PARTITIONS, **configs)
+    fill(broker, topic)
+
+
+def fill(broker, topic):
     with Session(broker.address) as session:
         for index in [*range(PARTITIONS)] * RECORDS:
             assert session.produce(topic, Batch([(b"key", bytes(600_000))]), partition=index).error == 0
@@ -89,10 +94,14 @@ def check_status(broker):
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
 
-def begin(broker, good):
+def begin(broker, good, when_placed=lambda: None):
     format_and_start(broker)
-    for topic in ["t", "keys", "again"]:
-        create_filled(broker, topic, segment_bytes=1 << 20)
+    topics = ["t", "keys", "again"]
+    for topic in topics:
+        create_topic(broker, topic, PARTITIONS, segment_bytes=1 << 20)
+    when_placed()
+    for topic in topics:
+        fill(broker, topic)
     # The checkpoints get entries that the next topic of this name must lower.
     assert delete_first_record(broker, "again", *range(PARTITIONS)) == [0] * PARTITIONS
     assert check_status(broker).returncode == 0
@@ -144,10 +153,20 @@ def test_the_good_disk_works_beside_a_failed_one(broker, good, bad):
     assert check_status(broker).returncode == 0
 
 
+def test_a_disk_that_is_nearly_full_is_a_warning(broker, bad, small_disk):
+    broker.before = small_disk(64 << 20).inside
+    format_and_start(broker)
+    subprocess.run([*broker.before, "fallocate", "--length", "58M", bad.with_name("other")], check=True)
+    status = check_status(broker)
+    assert status.returncode == 0 and f"WARNING: The data directory {bad} of broker 1 is 9" in status.stdout, status
+
+
 def test_the_good_disk_works_beside_a_full_one(broker, good, bad, small_disk):
     disk = small_disk(64 << 20)
     broker.before = disk.inside
-    begin(broker, good)
+    broker.settings |= NO_FLOOR
+    disk.level_with(good.parent)
+    begin(broker, good, disk.free)
     disk.fill()
     status = check_status(broker)
     assert status.returncode == DEGRADED and f"{bad} of broker 1 is full" in status.stderr

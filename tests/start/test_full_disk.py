@@ -8,6 +8,7 @@ import pytest
 from harness.batch import Batch, decode_all
 from harness.broker import Broker
 from harness.errors import KAFKA_STORAGE_ERROR
+from harness.machine import NO_FLOOR
 from harness.session import Session, until_ready
 from harness.topics import create_topic
 from harness.waiting import until
@@ -29,7 +30,7 @@ def broker_on(disk, brokers):
     """A broker, not yet started, whose folder is on the small disk."""
 
     def on(kind: str, **settings) -> Broker:
-        broker = brokers.create(kind, **settings)
+        broker = brokers.create(kind, **NO_FLOOR, **settings)
         broker.directory = disk.mount_point / "data"
         broker.log_path = disk.mount_point.with_name("output")
         broker.before = disk.inside

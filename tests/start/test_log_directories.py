@@ -1,5 +1,6 @@
 """A node with a data directory on each of two disks."""
 
+import json
 import shutil
 import subprocess
 from pathlib import Path
@@ -9,7 +10,10 @@ import pytest
 from harness.broker import Broker, Corelane
 from harness.cluster import Cluster
 from harness.connection import Connection
+from harness.errors import INVALID_REPLICATION_FACTOR, INVALID_REQUEST
 from harness.toolbox import Toolbox
+from harness.topics import create_topic
+from harness.waiting import until_equal
 
 pytestmark = pytest.mark.in_turn
 
@@ -36,7 +40,8 @@ def corelane(broker: Broker, *arguments: str, text: str = "") -> str:
 
 def form(broker: Corelane) -> None:
     directories = broker.settings["log.dirs"]
-    subprocess.run([broker.binary, "format", "-t", CLUSTER, "--override", f"log.dirs={directories}"], check=True)
+    command = [*broker.before, broker.binary, "format", "-t", CLUSTER, "--override", f"log.dirs={directories}"]
+    subprocess.run(command, check=True)
 
 
 def produce(broker: Corelane, records: range) -> None:
@@ -88,6 +93,80 @@ def test_partitions_are_spread_and_found_again(broker, disks):
     broker.start()
     assert consume(broker) == list(range(200))
     assert [partitions(disk) for disk in disks] == placed
+
+
+def place(broker: Broker, topic: str) -> list[int]:
+    """Creates a topic, and counts its partitions in each directory."""
+    create_topic(broker, topic, PARTITIONS)
+    with Connection(broker.address) as connection:
+        results = connection.call("DescribeLogDirs", 5, topics=None).results
+    return [sum(len(it.partitions) for it in result.topics if it.name == topic) for result in results]
+
+
+def test_a_cordoned_directory_gets_no_new_partitions(broker, disks):
+    def cordon(value, expected):
+        corelane(broker, "configs", "alter", "--broker", "1", "--add-config", f"cordoned.log.dirs={value}")
+        with Connection(broker.address) as connection:
+            assert [it.is_cordoned for it in connection.call("DescribeLogDirs", 5, topics=[]).results] == expected
+
+    def creation_error():
+        with Connection(broker.address) as connection:
+            topic = {"name": "tried", "num_partitions": 1, "replication_factor": 1}
+            return connection.call("CreateTopics", 7, topics=[topic], validate_only=True).topics[0].error
+
+    form(broker)
+    broker.settings["cordoned.log.dirs"] = "/no/such/disk"
+    assert "Missing entries : /no/such/disk" in refusal(broker)
+    broker.settings["cordoned.log.dirs"] = disks[0]
+    assert place(broker.start(), "spread") == [0, PARTITIONS]
+    cordon("*", [True, True])
+    until_equal(creation_error, INVALID_REPLICATION_FACTOR)
+    produce(broker, range(10))
+    broker.stop()
+    broker.start()
+    assert creation_error() == INVALID_REPLICATION_FACTOR
+    cordon(disks[1], [False, True])
+    until_equal(creation_error, 0)
+    assert place(broker, "later") == [PARTITIONS, 0]
+    assert consume(broker) == list(range(10))
+
+
+def test_new_partitions_prefer_the_emptiest_disk(broker, small_disk):
+    disk = small_disk(64 << 20)
+    other = disk.mount_point / "other"
+    disk.outside(other).mkdir()
+    subprocess.run([*disk.inside, "mount", "-t", "tmpfs", "-o", "size=32m", "none", other], check=True)
+    broker.before = disk.inside
+    broker.settings["log.dirs"] = f"{disk.mount_point}/data,{other}/data"
+    form(broker)
+    disk.leave(40 << 20)
+    assert place(broker.start(), "first") == [0, PARTITIONS]
+    assert place(broker, "second") == [0, PARTITIONS]
+    disk.free()
+    assert place(broker, "third") == [PARTITIONS, 0]
+
+
+def test_a_move_between_directories_is_refused(broker, disks, tmp_path):
+    def reassign(action, disk):
+        plan = [{"topic": "spread", "partition": 0, "replicas": [1], "log_dirs": [str(disk)]}]
+        (tmp_path / "plan").write_text(json.dumps({"version": 1, "partitions": plan}))
+        command = [tool, "--bootstrap-server", broker.address, action, "--reassignment-json-file", tmp_path / "plan"]
+        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+
+    tool = tmp_path / "kafka-reassign-partitions.sh"
+    tool.symlink_to(Path(broker.binary).resolve())
+    form(broker)
+    create_topic(broker.start(), "spread")
+    other, own = sorted(disks, key=lambda disk: len(partitions(disk)))
+    for action in ["--execute", "--verify"]:
+        assert [reassign(action, disk).returncode for disk in (own, "any")] == [0, 0]
+        refused = reassign(action, other)
+        assert refused.returncode == 1 and "do not move between directories" in refused.stdout + refused.stderr
+        assert "is completed" not in refused.stdout and "Successfully" not in refused.stdout
+    with Connection(broker.address) as connection:
+        dirs = [{"path": str(other), "topics": [{"name": "spread", "partitions": [0]}]}]
+        assert connection.call("AlterReplicaLogDirs", 2, dirs=dirs).topics[0].partitions[0].error == INVALID_REQUEST
+    until_equal(lambda: "a move between data directories was refused" in broker.log_path.read_text(), True)
 
 
 def test_a_disk_that_is_missing_is_not_taken_for_an_empty_one(broker, disks):

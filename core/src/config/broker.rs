@@ -7,6 +7,7 @@ use super::connections;
 use super::controller::ControllerConfig;
 use super::definition::{Effect, elements, find, normalize};
 use super::describe::{ConfigSource, SET_BY};
+use super::disks::{CORDONS_SETTING, check_cordons};
 use super::dynamic;
 use super::foreign;
 use super::listener::{Listener, parse_address};
@@ -285,7 +286,7 @@ impl BrokerConfig {
         changed.producer_id_expiration_ms =
             changed.value(PRODUCER_ID_EXPIRATION).and_then(|text| text.parse().ok()).unwrap_or_default();
         changed.verifies_transactions = changed.value(TRANSACTION_VERIFICATION) == Some("true");
-        changed.replication_rates = ReplicationRates::of(&changed);
+        changed.replication_rates = ReplicationRates::of(&changed, of_all);
         changed.connection_limits = connections::limits(&changed);
         changed
     }
@@ -630,6 +631,11 @@ impl Reader {
         let directories: Vec<String> = elements(self.text(name)).map(str::to_owned).collect();
         if directories.is_empty() {
             self.fail(name, "name a directory for the data".to_owned());
+        }
+        if self.kind != NodeKind::Controller
+            && let Err(error) = check_cordons(self.text(CORDONS_SETTING), &directories)
+        {
+            self.fail(CORDONS_SETTING, error.to_string());
         }
         directories
     }

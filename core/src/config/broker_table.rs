@@ -123,7 +123,7 @@ pub static BROKER: &[Definition] = &[
     int("controller.quota.window.num").default("11").at_least(1).acts(),
     int("controller.quota.window.size.seconds").default("1").at_least(1).acts(),
     int("controller.socket.timeout.ms").default("30000").idle(SINGLE_NODE).idle_in_cluster(FIXED),
-    list("cordoned.log.dirs").default("").per_broker(),
+    list("cordoned.log.dirs").default("").per_broker().acts(),
     string("corelane.admin.address").default("").acts(),
     string("corelane.append.engine").default("auto").one_of(&["auto", "inline", "ring", "direct", "journal"]).acts(),
     boolean("corelane.connections.move").default("true").acts(),
@@ -136,6 +136,7 @@ pub static BROKER: &[Definition] = &[
     string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).idle(FETCH_PATH),
     string("corelane.io.engine").default("auto").one_of(&["auto", "io_uring", "epoll"]).acts(),
     int("corelane.journal.bytes").default("67108864").between(65_536, 1_073_741_824).acts(),
+    long("corelane.log.dir.min.free.bytes").default("-1").at_least(-1).cluster_wide().acts(),
     int("corelane.metadata.limit.percent").default("100").at_least(1).cluster_wide().acts().of_controllers(Acts),
     list("corelane.oauthbearer.allowed.urls").default("").acts(),
     boolean("corelane.oauthbearer.unsigned.tokens").default("false").acts(),
@@ -548,6 +549,9 @@ pub static BROKER: &[Definition] = &[
     boolean("unstable.api.versions.enable").default("false").internal().idle(UNSTABLE),
     boolean("unstable.feature.versions.enable").default("false").internal().idle(UNSTABLE),
 ];
+
+/// Stands for all settings that hold the controller's operations.
+pub(super) static OPERATION: Definition = string(crate::metadata::operations::PREFIX).acts();
 
 /// Dynamic-only broker settings, sorted by name. kafka-reassign-partitions sets them while it moves replicas.
 pub(super) static THROTTLES: &[Definition] = &[

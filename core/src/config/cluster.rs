@@ -418,8 +418,8 @@ mod tests {
     #[test]
     fn what_a_whole_cluster_promises_is_not_dropped_on_one_node() {
         let everywhere = "run Apache Kafka on this node, or do without it in the whole cluster";
-        let expected = format!("f:5: cordoned.log.dirs: this version does not implement it; {everywhere}");
-        assert_eq!(read(&format!("{LEAST}cordoned.log.dirs=/a")).unwrap_err(), [expected]);
+        let expected = format!("f:5: max.decompressed.message.bytes: this version does not implement it; {everywhere}");
+        assert_eq!(read(&format!("{LEAST}max.decompressed.message.bytes=5")).unwrap_err(), [expected]);
         let direct = "listeners=PLAINTEXT://h:1,DIRECT://h:2\ncorelane.core.direct.listeners=DIRECT\n\
                       listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,DIRECT:PLAINTEXT";
         let [error] = &read(&format!("{LEAST}{direct}")).unwrap_err()[..] else { panic!("one error") };

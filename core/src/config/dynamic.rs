@@ -5,9 +5,10 @@
 //! data directory is used next.
 
 use super::broker::BrokerConfig;
-use super::broker_table::{BROKER, THROTTLES};
+use super::broker_table::{BROKER, OPERATION, THROTTLES};
 use super::connections::{self, InvalidHostLimit};
 use super::definition::{Definition, Dynamic, Effect, InvalidUpdate, find, normalize};
+use super::disks::{self, CORDONS_SETTING, InvalidCordon};
 use super::roles::NodeKind;
 use super::security::{SecurityProtocol, definition_of};
 use super::tls::{STORES, is_of_store};
@@ -30,8 +31,12 @@ pub enum InvalidBrokerConfig {
     NeedsRestart(String),
     #[error("{name} has no effect in this version; only its default {default} is accepted")]
     DefaultOnly { name: &'static str, default: &'static str },
+    #[error("the controllers run Kafka or an older Corelane, and would not carry this out")]
+    OlderControllers,
     #[error(transparent)]
     Value(#[from] InvalidUpdate),
+    #[error(transparent)]
+    Cordon(#[from] InvalidCordon),
     #[error("{name}: {0}", name = connections::OF_HOSTS)]
     HostLimit(#[from] InvalidHostLimit),
     #[error("{name} must be {comparison} than or equal to {limit}, which is {allowed}")]
@@ -50,7 +55,7 @@ pub(super) fn stored(name: &str, value: &str, for_all: bool) -> Option<String> {
     let Some(definition) = known(name) else { return Some(value.to_owned()) };
     let can_change = match definition.dynamic {
         Dynamic::No => false,
-        Dynamic::PerBroker => !for_all && definition.effect != Effect::Acts,
+        Dynamic::PerBroker => !for_all && (definition.effect != Effect::Acts || name == CORDONS_SETTING),
         Dynamic::ClusterWide => true,
     };
     definition.check(value).ok().filter(|_| can_change)
@@ -67,12 +72,21 @@ pub fn validate_node_config(
     name: &str,
     value: &str,
 ) -> Result<(), InvalidBrokerConfig> {
+    if name.starts_with(OPERATION.name) && !image.controllers().any(|it| image.knows_operations(it.controller_id)) {
+        return Err(InvalidBrokerConfig::OlderControllers);
+    }
     // This runs for each setting, and the id may have thousands of leading zeros.
     let id = if node.starts_with("00") || node.starts_with(['+', '-']) { None } else { node.parse().ok() };
     let other = id.map(NodeId).filter(|id| *id != own.node_id);
+    if name == CORDONS_SETTING && !value.trim().is_empty() {
+        disks::check_support(image, other.filter(|id| runs_corelane(image, *id)))?;
+    }
     match (validate_broker_config(own, name, value, node.is_empty()), other) {
-        // The bounds are in the other node's file.
-        (Err(InvalidBrokerConfig::OutOfBounds { .. }), Some(_)) => Ok(()),
+        // The bounds and the directories are in the other node's file.
+        (
+            Err(InvalidBrokerConfig::OutOfBounds { .. } | InvalidBrokerConfig::Cordon(InvalidCordon::Unknown { .. })),
+            Some(_),
+        ) => Ok(()),
         // Kafka may be able to apply the setting.
         (Err(InvalidBrokerConfig::NeedsRestart(_) | InvalidBrokerConfig::DefaultOnly { .. }), Some(id))
             if !runs_corelane(image, id) =>
@@ -110,7 +124,13 @@ pub fn validate_broker_config(
     if authorizer::reads(name) {
         return Err(InvalidBrokerConfig::NeedsRestart(name.to_owned()));
     }
-    let Some(definition) = known(name) else { return check_of_listener(broker, name, value, for_all) };
+    let Some(definition) = known(name) else {
+        // Kafka 4.3 stores the settings of later releases as unknown names. A file's checks hold for them too.
+        return match find(BROKER, name) {
+            Some(later) => check_value(broker, later, value),
+            None => check_of_listener(broker, name, value, for_all),
+        };
+    };
     if STORES.contains(&name) {
         return Err(InvalidBrokerConfig::NeedsListenerPrefix(name.to_owned()));
     }
@@ -119,9 +139,15 @@ pub fn validate_broker_config(
         Dynamic::PerBroker if for_all => return Err(InvalidBrokerConfig::NeedsBrokerId(name.to_owned())),
         Dynamic::PerBroker | Dynamic::ClusterWide => {}
     }
+    check_value(broker, definition, value)
+}
+
+fn check_value(broker: &BrokerConfig, definition: &Definition, value: &str) -> Result<(), InvalidBrokerConfig> {
+    let name = definition.name;
     let value = definition.check_new(value)?;
     let at_default = definition.default.is_some_and(|default| normalize(definition, default) == value);
     match definition.effect_on(kind_for_changes(broker)) {
+        Effect::Acts if name == CORDONS_SETTING => Ok(disks::check_cordons(&value, &broker.log_dirs)?),
         Effect::Acts if definition.dynamic == Dynamic::ClusterWide => check_bounds(broker, name, &value),
         Effect::Acts => Err(InvalidBrokerConfig::NeedsRestart(name.to_owned())),
         Effect::DefaultOnly if !at_default => Err(InvalidBrokerConfig::DefaultOnly {
@@ -159,7 +185,8 @@ fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
         {
             Err(InvalidBrokerConfig::NeedsRestart(name.to_owned()))
         }
-        _ => Ok(()),
+        Some(definition) => Ok(definition.check_new(value).map(drop)?),
+        None => Ok(()),
     }
 }
 
@@ -168,7 +195,7 @@ fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
 pub fn why_idle(table: &'static [Definition], name: &str, node: &BrokerConfig) -> Option<String> {
     let kind = kind_for_changes(node);
     match find(table, name).or_else(|| find(THROTTLES, name)).map(|definition| definition.effect_on(kind)) {
-        None if is_of_store(name) => None,
+        None if is_of_store(name) || name.starts_with(OPERATION.name) => None,
         None => Some(foreign::reason(name)),
         Some(Effect::Idle(reason)) => Some(reason.to_owned()),
         Some(Effect::Acts | Effect::DefaultOnly) => None,

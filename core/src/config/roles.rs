@@ -58,6 +58,7 @@ const OF_BROKERS: &[&str] = &[
     "cordoned.",
     "corelane.connections.",
     "corelane.console.",
+    "corelane.log.dir.",
     "corelane.registry.",
     "corelane.web.",
     "fetch.max.bytes",

@@ -251,7 +251,7 @@ impl ClusterControl {
             records = elections::elect_for_leaderless(context);
         }
         if let Some(preferred) = self.preferred_elections.as_mut().filter(|_| records.is_empty()) {
-            records = preferred.run(context, elections::elect_preferred);
+            records = preferred.run(context, |context| elections::elect_preferred(context, &self.sessions));
         }
         if records.is_empty() && context.now >= self.unclean_elections.due {
             self.logs.begin_round();
@@ -292,7 +292,11 @@ struct Periodic {
 }
 
 impl Periodic {
-    fn run(&mut self, context: &Context<'_>, elect: fn(&Context<'_>) -> Vec<MetadataRecord>) -> Vec<MetadataRecord> {
+    fn run(
+        &mut self,
+        context: &Context<'_>,
+        elect: impl FnOnce(&Context<'_>) -> Vec<MetadataRecord>,
+    ) -> Vec<MetadataRecord> {
         if context.now < self.due {
             return Vec::new();
         }

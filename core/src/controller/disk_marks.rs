@@ -13,3 +13,9 @@ pub const METADATA_DISK_FULL: Uuid = Uuid(*b"corelane:no-room");
 pub fn readable_mark(directory: Uuid) -> Uuid {
     Uuid(directory.0.map(|byte| !byte))
 }
+
+/// The mark of an online directory that is below its floor of free space. The mark of the mark is the directory.
+#[must_use]
+pub fn floor_mark(directory: Uuid) -> Uuid {
+    Uuid(directory.0.map(|byte| byte ^ 0xa5))
+}

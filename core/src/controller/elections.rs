@@ -2,10 +2,12 @@
 
 use super::best_copy::{Obstacle, Occasion, choose};
 use super::changes::Changes;
+use super::floor;
 use super::known_logs::KnownLogs;
 use super::log_reports::are_compared;
 use super::partition_change::Election;
 use super::requests::Context;
+use super::sessions::Sessions;
 use super::unclean;
 use crate::base::{NodeId, PartitionIndex};
 use crate::limits::PERIODIC_ELECTIONS_MAX;
@@ -122,26 +124,34 @@ fn refused(wanted: TopicPartitions, error_code: ErrorCode, message: &KafkaString
     ReplicaElectionResult { topic: wanted.topic, partition_result: wanted.partitions.into_iter().map(result).collect() }
 }
 
-/// Returns partitions to their preferred leaders.
-pub(super) fn elect_preferred(context: &Context<'_>) -> Vec<MetadataRecord> {
-    elect_where_needed(context, Election::Preferred, PERIODIC_ELECTIONS_MAX)
+/// Returns partitions to their preferred leaders, unless those would refuse producers.
+pub(super) fn elect_preferred(context: &Context<'_>, sessions: &Sessions) -> Vec<MetadataRecord> {
+    let has_room = |partition: &Partition| {
+        partition.replicas.first().and_then(|id| floor::is_below(context.image, sessions, partition, *id)) != Some(true)
+    };
+    elect_where_needed(context, Election::Preferred, PERIODIC_ELECTIONS_MAX, &has_room)
 }
 
 /// Elects any replica for the leaderless partitions whose topics allow that, and whose logs are not compared.
 pub(super) fn elect_unclean(context: &Context<'_>) -> Vec<MetadataRecord> {
-    elect_where_needed(context, Election::Unclean, PERIODIC_ELECTIONS_MAX)
+    elect_where_needed(context, Election::Unclean, PERIODIC_ELECTIONS_MAX, &|_| true)
 }
 
 /// Elects for leaderless partitions after a directory has come back. Kafka leaves that to the periodic elections,
 /// because a directory of its brokers comes back only with a restart.
 pub(super) fn elect_for_leaderless(context: &Context<'_>) -> Vec<MetadataRecord> {
-    elect_where_needed(context, Election::Clean, usize::MAX)
+    elect_where_needed(context, Election::Clean, usize::MAX, &|_| true)
 }
 
-fn elect_where_needed(context: &Context<'_>, election: Election, records_max: usize) -> Vec<MetadataRecord> {
+fn elect_where_needed(
+    context: &Context<'_>,
+    election: Election,
+    records_max: usize,
+    is_wanted: &dyn Fn(&Partition) -> bool,
+) -> Vec<MetadataRecord> {
     let mut changes = Changes::new(context);
     for topic in context.image.topics() {
-        for (index, partition) in topic.partitions().filter(|(_, partition)| is_needed(partition, election)) {
+        for (index, partition) in topic.partitions().filter(|(_, it)| is_needed(it, election) && is_wanted(it)) {
             if changes.record_count() >= records_max {
                 return changes.into_records();
             }

@@ -2,11 +2,13 @@
 
 use super::changes::{Cause, Changes};
 use super::directories;
-use super::disk_marks::METADATA_DISK_FULL;
+use super::disk_marks::{METADATA_DISK_FULL, floor_mark};
+use super::floor;
 use super::only_broker::is_only_broker;
 use super::requests::{Context, Sender};
 use super::sessions::{NOTHING_APPLIED, Sessions, offset_of_last, registered};
-use crate::base::{NodeId, Offset};
+use crate::base::{NodeId, Offset, Uuid};
+use crate::compact::CompactCollect;
 use crate::limits::REGISTRATION_ENTRIES_MAX;
 use crate::metadata::{BrokerRegistration, MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
@@ -34,7 +36,7 @@ enum Step {
 pub(super) fn heartbeat(
     context: &Context<'_>,
     sessions: &mut Sessions,
-    request: BrokerHeartbeatRequest,
+    mut request: BrokerHeartbeatRequest,
     sender: Sender,
 ) -> (Vec<MetadataRecord>, BrokerHeartbeatResponse) {
     let image = context.image;
@@ -45,6 +47,9 @@ pub(super) fn heartbeat(
     if request.cordoned_log_dirs.as_ref().is_some_and(|cordoned| cordoned.len() > REGISTRATION_ENTRIES_MAX) {
         return refused(ErrorCode::INVALID_REQUEST);
     }
+    let below_floor = take_floor_marks(broker, &mut request.offline_log_dirs);
+    let lacks_room = !below_floor.is_empty();
+    sessions.of(image, broker).below_floor = Some(below_floor);
     let applied = Offset(request.current_metadata_offset);
     let is_caught_up = applied >= sessions.of(image, broker).registered_at;
     // Nobody could take the partitions of the only broker. It keeps them when it stops, and when a directory fails.
@@ -70,6 +75,10 @@ pub(super) fn heartbeat(
             changes.settle();
         }
         directories::take_offline(&mut changes, broker, &request.offline_log_dirs);
+    }
+    // It reads the image, so it must be the only change of partitions.
+    if lacks_room && !is_alone && changes.record_count() == 0 {
+        floor::hand_over(&mut changes, sessions, broker.broker_id);
     }
     // A record that only says "none" would cost a single node a sync at each start.
     let is_news = |cordoned: &Vec<_>| !is_alone || !cordoned.is_empty() || broker.cordoned_log_dirs.is_some();
@@ -98,6 +107,12 @@ pub(super) fn heartbeat(
     };
     let should_shut_down = step == Step::Stop;
     (records, BrokerHeartbeatResponse { is_caught_up, is_fenced, should_shut_down, ..Default::default() })
+}
+
+/// Removes the marks of directories below the floor, and returns those directories.
+fn take_floor_marks(broker: &BrokerRegistration, reported: &mut Vec<Uuid>) -> Vec<Uuid> {
+    let mut marks = broker.log_dirs.iter().copied().map(floor_mark).collect_set();
+    reported.extract_if(.., |id| marks.remove(id)).map(floor_mark).collect()
 }
 
 fn next_step(

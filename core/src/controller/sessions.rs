@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::only_broker::is_own_broker;
 use super::requests::Context;
-use crate::base::{BrokerEpoch, Monotonic, NodeId, Offset};
+use crate::base::{BrokerEpoch, Monotonic, NodeId, Offset, Uuid};
 use crate::compact::CompactCollect;
 use crate::metadata::{BrokerRegistration, MetadataImage};
 
@@ -29,6 +29,8 @@ pub(super) struct Session {
     pub(super) has_caused_elections: bool,
     /// There has been evidence against the broker since its last heartbeat.
     pub(super) is_suspected: bool,
+    /// The directories that refuse producers, as of its last heartbeat.
+    pub(super) below_floor: Option<Vec<Uuid>>,
 }
 
 impl Session {
@@ -41,6 +43,7 @@ impl Session {
             handed_over_at: None,
             has_caused_elections: false,
             is_suspected: false,
+            below_floor: None,
         }
     }
 
@@ -98,6 +101,10 @@ impl Sessions {
     pub(super) fn is_alive(&self, broker: &BrokerRegistration, now: Monotonic) -> bool {
         let contact = self.get(broker).and_then(|session| session.contact);
         contact.is_some_and(|contact| now < end(contact, self.timeout_ms))
+    }
+
+    pub(super) fn below_floor(&self, broker: &BrokerRegistration) -> Option<&[Uuid]> {
+        self.get(broker)?.below_floor.as_deref()
     }
 
     pub(super) fn is_suspected(&self, broker: &BrokerRegistration) -> bool {

@@ -8,3 +8,7 @@ pub const LOSS_REPORT_MS_MAX: u64 = 30_000;
 
 /// Time between two writes of the checkpoint files.
 pub const CHECKPOINT_INTERVAL_MS: u64 = 60_000;
+
+/// Data directories count as equally empty for a new log if their free space differs by at most so many percentage
+/// points. New logs are empty, so the emptiest alone would get all partitions of a topic.
+pub const DIRECTORY_EVEN_PERCENT: u64 = 10;

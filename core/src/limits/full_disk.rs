@@ -33,5 +33,20 @@ pub const FULL_DISK_REPORT_MS_MAX: u64 = 10_000;
 /// Interval at which files that wait for `file.delete.delay.ms` check whether their disk has filled up.
 pub const DELETED_FILES_CHECK_INTERVAL_MS: u64 = 5_000;
 
+/// The default floor of free space is one such part of the file system.
+pub const FLOOR_DEFAULT_DISK_PARTS: u64 = 100;
+
+/// Size beyond which the default floor does not grow.
+pub const FLOOR_DEFAULT_BYTES_MAX: u64 = 128 * 1024 * 1024;
+
+/// Producers are served again at twice the floor, or at this much above it.
+pub const FLOOR_MARGIN_BYTES_MAX: u64 = 128 * 1024 * 1024;
+
+/// All shards together count at most one such part of that margin ahead of their appends.
+pub const FLOOR_CREDIT_PARTS: u64 = 4;
+
+/// Most bytes that one shard counts ahead.
+pub const FLOOR_CREDIT_BYTES_MAX: u64 = 1024 * 1024;
+
 const _: () = assert!(RESERVE_START_BYTES < RESERVE_QUORUM_BYTES && RESERVE_QUORUM_BYTES < RESERVE_FILE_BYTES_MIN);
 const _: () = assert!(RESERVE_PARTITION_BYTES << (RESERVE_RELEASES_MAX - 1) >= RESERVE_FILE_BYTES_MAX);

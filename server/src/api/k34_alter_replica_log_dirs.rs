@@ -1,5 +1,5 @@
 //! AlterReplicaLogDirs: moves replicas to another data directory. Moves are not implemented, so only a replica's
-//! current directory is accepted.
+//! current directory is accepted. The response has no field for a message, so the reason is logged.
 
 use std::path::Path;
 
@@ -25,12 +25,16 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
     // With one directory every replica is in it.
-    let has_choice = allowed.is_ok() && directories.0.len() > 1;
+    let has_choice = allowed.is_ok() && directories.of_partitions().count() > 1;
     let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
     let locations =
         checkpoint_offsets.iter().map(|log| ((log.topic.as_str(), log.index.0), log.directory)).collect_map();
-    let is_elsewhere =
-        |topic: &str, index: i32, target: usize| locations.get(&(topic, index)).is_some_and(|it| *it != target);
+    let outcome = |topic: &str, index: i32, target: usize| match locations.get(&(topic, index)) {
+        // As in Kafka. Its tool asks again until a reassignment has brought the replica.
+        None if has_choice => ErrorCode::REPLICA_NOT_AVAILABLE,
+        Some(present) if *present != target => ErrorCode::INVALID_REQUEST,
+        _ => ErrorCode::NONE,
+    };
     let mut results = Vec::new();
     for directory in &body.dirs {
         let wanted = Path::new(&*directory.path);
@@ -43,8 +47,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                     _ if allowed.is_err() => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
                     (None, _) => ErrorCode::LOG_DIR_NOT_FOUND,
                     (Some(_), None) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                    (Some(target), Some(_)) if is_elsewhere(&topic.name, *index, target) => ErrorCode::INVALID_REQUEST,
-                    (Some(_), Some(_)) => ErrorCode::NONE,
+                    (Some(target), Some(_)) => outcome(&topic.name, *index, target),
                 };
                 AlterReplicaLogDirPartitionResult { partition_index: *index, error_code: error }
             };
@@ -53,6 +56,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 partitions: topic.partitions.iter().map(result).collect(),
             });
         }
+    }
+    if results.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code == ErrorCode::INVALID_REQUEST) {
+        tracing::warn!(
+            "a move between data directories was refused, because this version has none; cordon the directory \
+             (cordoned.log.dirs), and move the replica to another broker and back"
+        );
     }
     request.respond(&AlterReplicaLogDirsResponse { results, ..Default::default() })
 }

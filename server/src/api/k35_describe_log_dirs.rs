@@ -74,6 +74,6 @@ async fn describe<S: ShardSys>(
             .collect(),
         total_bytes: space.as_ref().map_or(-1, |space| bytes(space.total_bytes)),
         usable_bytes: space.as_ref().map_or(-1, |space| bytes(space.usable_bytes)),
-        ..Default::default()
+        is_cordoned: directory.is_cordoned(),
     }
 }

@@ -3,14 +3,17 @@
 
 use std::sync::Arc;
 
+use corelane_core::base::NodeId;
 use corelane_core::config::{
-    BrokerConfig, ConfigError, InvalidBrokerConfig, validate_broker_config, validate_node_config,
+    BrokerConfig, CORDONS_SETTING, ConfigError, InvalidBrokerConfig, check_unseen_cordons, validate_broker_config,
+    validate_node_config,
 };
 use corelane_core::controller::ConfigOperation;
 use corelane_core::metadata::{ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataImage};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 
+use crate::request::Request;
 use crate::shard::{Shard, ShardSys};
 
 /// The prefix of per-listener settings.
@@ -31,6 +34,7 @@ enum RenewalError {
 /// request does not name keep their values.
 pub(super) async fn change_error<S: ShardSys>(
     shard: &Shard<S>,
+    request: &Request,
     kind: i8,
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
@@ -48,7 +52,25 @@ pub(super) async fn change_error<S: ShardSys>(
     if checked.is_ok() && shard.forwards_changes() {
         checked = check_values(&shard.catalog().image, &shard.settings.config, name, operations).map_err(Into::into);
     }
+    if checked.is_ok() && !request.is_forwarded {
+        checked = check_cordons(&shard.catalog().image, &shard.settings.config, name, operations).map_err(Into::into);
+    }
     checked.err().map(|why| (ErrorCode::INVALID_REQUEST, Some(why.to_string().into())))
+}
+
+/// The controller takes the paths of a forwarded cordon as checked by their broker.
+fn check_cordons(
+    image: &MetadataImage,
+    own: &BrokerConfig,
+    node: &str,
+    operations: &[(&str, ConfigOperation<'_>)],
+) -> Result<(), InvalidBrokerConfig> {
+    use ConfigOperation::{Append, Set};
+    let other = node.parse().ok().map(NodeId).filter(|id| *id != own.node_id && image.broker(*id).is_some());
+    match (other, operations.iter().find(|(key, _)| *key == CORDONS_SETTING)) {
+        (Some(id), Some((_, Set(Some(value)) | Append(Some(value))))) => Ok(check_unseen_cordons(image, id, value)?),
+        _ => Ok(()),
+    }
 }
 
 fn check_values(
@@ -58,12 +80,12 @@ fn check_values(
     operations: &[(&str, ConfigOperation<'_>)],
 ) -> Result<(), InvalidBrokerConfig> {
     use ConfigOperation::{Append, Set, Subtract};
-    use InvalidBrokerConfig::{DefaultOnly, Value};
+    use InvalidBrokerConfig::{Cordon, DefaultOnly, Value};
     for (key, operation) in operations {
         let (Set(Some(value)) | Append(Some(value)) | Subtract(Some(value))) = operation else { continue };
         match (operation, validate_node_config(image, own, node, key, value)) {
             // Only the controller knows the list that results.
-            (Append(_), Err(Value(_))) | (Subtract(_), Err(Value(_) | DefaultOnly { .. })) => {}
+            (Append(_), Err(Value(_))) | (Subtract(_), Err(Value(_) | Cordon(_) | DefaultOnly { .. })) => {}
             (_, checked) => checked?,
         }
     }
@@ -96,7 +118,7 @@ async fn check_stores<S: ShardSys>(
     let config = fixed.with_dynamic(&next, &Arc::default());
     let is_named = |listener| operations.iter().any(|(key, _)| fixed.listener_of_store(key) == Some(listener));
     for listener in (0..fixed.listeners.len()).filter(|listener| is_named(*listener)) {
-        catalog.tls.reopen(&shard.sys, &config, listener).await?;
+        shard.settings.tls.check(&shard.sys, &config, listener).await?;
     }
     Ok(())
 }

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::base::Uuid;
-use corelane_core::controller::{METADATA_DISK_FULL, readable_mark};
+use corelane_core::config::VERSION_WITH_CORDONS;
+use corelane_core::controller::{METADATA_DISK_FULL, floor_mark, readable_mark};
 use corelane_core::limits::{HEARTBEAT_URGENT_MS, LIVENESS_INTERVAL_MS};
 use corelane_core::metadata::METADATA_VERSION;
+use corelane_core::metadata::operations::NodeState;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 
@@ -16,15 +18,18 @@ use super::unusable_log;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::first_of;
 
-/// First `metadata.version` with log directories that get no new partitions (`cordoned.log.dirs`).
-const VERSION_WITH_CORDONS: i16 = 30;
-
 const UNREGISTERED: &str = "the controllers no longer know this registration: somebody has unregistered this broker, or \
                             another one has its node.id; start it again to register anew";
 
-/// Kafka's controllers expect an empty list if they know the field. Ours would only write a record for it.
-fn knows_cordons<S: ShardSys>(shard: &Shard<S>) -> bool {
-    !shard.decides_alone() && shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS
+/// The cordoned directories. Kafka's controllers expect an empty list if they know the field. Ours would only write a
+/// record for it.
+fn cordons<S: ShardSys>(shard: &Shard<S>) -> Option<Vec<Uuid>> {
+    let catalog = shard.catalog();
+    let cordoned = catalog.start.directories.online().filter(|(_, directory)| directory.is_cordoned());
+    let ids: Vec<Uuid> = cordoned.map(|(_, directory)| directory.id).collect();
+    let had_any = catalog.image.broker(shard.settings.config.node_id).is_some_and(|it| it.cordoned_log_dirs.is_some());
+    let is_wanted = !shard.decides_alone() || !ids.is_empty() || had_any;
+    (is_wanted && catalog.image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS).then_some(ids)
 }
 
 /// The offline directories, and the marks that tell our controllers more about them.
@@ -33,7 +38,15 @@ fn with_marks<S: ShardSys>(shard: &Shard<S>, offline: &BTreeSet<Uuid>) -> Vec<Uu
     let directories = &catalog.start.directories;
     let readable = directories.0.iter().filter(|directory| offline.contains(&directory.id) && !directory.is_broken());
     let full = (shard.has_controller() && directories.metadata().is_full()).then_some(METADATA_DISK_FULL);
-    offline.iter().copied().chain(readable.map(|directory| readable_mark(directory.id))).chain(full).collect()
+    let below_floor = directories.0.iter().filter(|directory| directory.is_below_floor());
+    let marks = readable.map(|it| readable_mark(it.id)).chain(below_floor.map(|it| floor_mark(it.id)));
+    offline.iter().copied().chain(marks).chain(full).collect()
+}
+
+/// A node that is being removed expects to lose its registration.
+fn is_leaving<S: ShardSys>(shard: &Shard<S>) -> bool {
+    let image = &shard.catalog().image;
+    image.operations().state(shard.settings.config.node_id) == NodeState::Leaving || shard.is_removed_in(image)
 }
 
 /// Sends heartbeats until the node stops.
@@ -67,7 +80,7 @@ pub(super) async fn send<S: ShardSys>(
             want_fence: desired == DesiredState::Fenced || is_stuck,
             want_shut_down: desired == DesiredState::ShutDown,
             offline_log_dirs: with_marks(&shard, &offline),
-            cordoned_log_dirs: knows_cordons(&shard).then(Vec::new),
+            cordoned_log_dirs: cordons(&shard),
         };
         match channel.decide(&shard, &request, interval_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
@@ -80,6 +93,7 @@ pub(super) async fn send<S: ShardSys>(
                 ErrorCode::STALE_BROKER_EPOCH if shard.decides_alone() && cluster.lifecycle.awaits_unfencing() => {
                     return cluster.quorum.fail(UNREGISTERED.to_owned());
                 }
+                ErrorCode::STALE_BROKER_EPOCH if is_leaving(&shard) => {}
                 ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => {
                     tracing::error!("{UNREGISTERED}");
                 }

@@ -3,16 +3,24 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use corelane_core::base::{BrokerEpoch, Uuid};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::CONTROLLER_TIMEOUT_MS;
-use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse};
+use corelane_core::metadata::ConfigResourceKind;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use corelane_core::protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+};
 
 use super::controllers::ControllerChannel;
 use super::forwarding::Forwarding;
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
+use crate::catalog::Catalog;
 use crate::failover::Failover;
 use crate::quorum::Quorum;
 use crate::shard::errors::Changed;
@@ -30,6 +38,8 @@ pub(crate) struct Cluster<S: ShardSys> {
     pub(super) lifecycle: Lifecycle,
     /// Failed data directories. The controllers elect no leader in them.
     pub(super) offline: RefCell<BTreeSet<Uuid>>,
+    /// The number of data directories below their floor, at the last check.
+    below_floor: Cell<usize>,
     /// The replicated partitions of this broker that have no leader.
     pub(super) leaderless: RefCell<BTreeSet<PartitionKey>>,
     pub(super) forwarding: Forwarding<S>,
@@ -47,14 +57,21 @@ pub(crate) struct Cluster<S: ShardSys> {
 
 impl<S: ShardSys> Cluster<S> {
     pub(crate) fn new(shard: &Shard<S>, quorum: &Rc<Quorum<S>>, failover: &Rc<Failover<S>>) -> Rc<Self> {
-        let channel =
-            || ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &quorum.leader, &quorum.access);
+        let channel = || {
+            ControllerChannel::new(
+                &shard.sys,
+                shard.settings.config.node_id,
+                &quorum.leader,
+                &shard.settings.access.controllers,
+            )
+        };
         Rc::new(Self {
             quorum: Rc::clone(quorum),
             failover: Rc::clone(failover),
             broker_epoch: Cell::new(BrokerEpoch::NONE),
             lifecycle: Lifecycle::default(),
             offline: RefCell::default(),
+            below_floor: Cell::new(0),
             leaderless: RefCell::default(),
             forwarding: Forwarding::new(&shard.sys, channel),
             requests: channel(),
@@ -78,8 +95,40 @@ impl<S: ShardSys> Cluster<S> {
         self.isr_changes.call(request, send).await
     }
 
-    /// Triggers an immediate heartbeat when a data directory has failed or recovered.
+    /// Applies `cordoned.log.dirs`, and triggers an immediate heartbeat if it has changed.
+    pub(crate) fn apply_cordons(&self, shard: &Shard<S>, catalog: &Catalog) {
+        for (_, directory) in catalog.start.directories.of_partitions().filter(|_| catalog.broker.is_broker) {
+            let mut cordons = shard.settings.log_directories.iter().zip(catalog.broker.cordons());
+            let is_cordoned = cordons.any(|(path, is_cordoned)| is_cordoned && *path == directory.path);
+            if directory.shared.is_cordoned.swap(is_cordoned, Ordering::Relaxed) != is_cordoned {
+                tracing::info!(path = %directory.path.display(), is_cordoned, "cordon of a data directory changed");
+                self.lifecycle.changed.raise();
+            }
+        }
+    }
+
+    /// Sets one setting of all brokers, and logs a failure.
+    pub(crate) async fn store_setting(&self, name: &str, value: &str) {
+        let value = Some(value.to_owned().into());
+        let configs = vec![AlterableConfig { name: name.to_owned().into(), value, ..Default::default() }];
+        let all = AlterConfigsResource { resource_type: ConfigResourceKind::BROKER.0, configs, ..Default::default() };
+        let request = IncrementalAlterConfigsRequest { resources: vec![all], validate_only: false };
+        let error_of =
+            |it: &IncrementalAlterConfigsResponse| it.responses.first().map_or(ErrorCode::NONE, |it| it.error_code);
+        let error = match self.requests.call(&request, CONTROLLER_TIMEOUT_MS, error_of).await {
+            Ok(response) if error_of(&response).is_none() => return,
+            Ok(response) => error_of(&response).to_string(),
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!(setting = name, error, "the controller has not stored a setting");
+    }
+
+    /// Triggers an immediate heartbeat when a data directory has failed, reached its floor or recovered.
     pub(crate) fn check_directories(&self, directories: &LogDirectories) {
+        let below_floor = directories.0.iter().filter(|directory| directory.is_below_floor()).count();
+        if self.below_floor.replace(below_floor) != below_floor {
+            self.lifecycle.changed.raise();
+        }
         let failing = directories.failing().map(|directory| directory.id).collect_set();
         if *self.offline.borrow() == failing {
             return;

@@ -41,6 +41,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         may_use_direct_io: false,
         journal: None,
         write_batcher: Rc::clone(&shard.write_batcher),
+        credit: Rc::default(),
         open_files: Rc::clone(&shard.open_files),
         tail_cache: Rc::clone(&shard.tail_cache),
         due_logs: Rc::default(),

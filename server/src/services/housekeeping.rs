@@ -36,7 +36,7 @@ pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: us
 async fn await_retention<S: ShardSys>(shard: &Shard<S>, directory: usize, ms: u64) {
     let due = shard.sys.now().plus_ms(ms);
     loop {
-        let was_full = shard.catalog().start.directories.0.get(directory).is_some_and(|it| it.is_full());
+        let was_full = shard.catalog().start.directories.0.get(directory).is_some_and(|it| it.needs_room());
         shard.sys.sleep_until(due.min(shard.sys.now().plus_ms(RESUME_INTERVAL_MS))).await;
         if was_full || shard.sys.now() >= due {
             return;

@@ -263,6 +263,8 @@ impl<S: ShardSys> Services<S> {
         }
         let log = self.open_in(catalog, key, topic, directory_index).await?;
         if exists {
+            // Otherwise a second restart soon after the first would forget the load.
+            log.load.add(catalog.start.recorded_loads.of(key));
             lost_logs::check(catalog, topic, key, directory_index, Some(log.machine.borrow().log_end()))?;
             lost_logs::warn_of_missing_start(&catalog.start.directories.0[directory_index], &log);
         }
@@ -311,6 +313,7 @@ impl<S: ShardSys> Services<S> {
             may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
             journal: directory.uses_journal.then(|| Rc::clone(&self.shard.journals[directory_index])),
             write_batcher: Rc::clone(&self.shard.write_batcher),
+            credit: self.shard.directories[directory_index].credit(directory, self.shard.sys.shards()),
             open_files: Rc::clone(&self.shard.open_files),
             tail_cache: Rc::clone(&self.shard.tail_cache),
             due_logs: Rc::clone(&self.shard.partitions.due_logs),

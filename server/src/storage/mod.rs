@@ -20,6 +20,7 @@
 //! | | `pending` | holds written appends until they are acknowledged |
 //! | | `write_batching` | combines consecutive appends into one write |
 //! | | `direct_io` | writes past the page cache |
+//! | | `floor` | refuses producers before the disk is full |
 //! | | `reserved_space` | reserves disk space after the log's end |
 //! | | `write_failure` | reopens a log after a failed write |
 //! | | `stall` | notices appends that wait for a hanging disk |
@@ -82,10 +83,12 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use corelane_core::base::NodeId;
+use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{LogSettings, Partition};
 pub(crate) use corelane_core::replication::PartitionKey;
 
 use self::append::direct_io::DirectIo;
+use self::append::floor::Credit;
 use self::append::pending::PendingAppends;
 use self::append::queue::AppendQueue;
 use self::append::reserved_space::ReservedSpace;
@@ -136,6 +139,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     stages: Rc<Stages>,
     /// Counters of the topic.
     pub(crate) traffic: Rc<TopicTraffic>,
+    pub(crate) load: LoadMeter,
     pub(crate) key: PartitionKey,
     /// This broker, which leads the partition.
     pub(crate) node: NodeId,
@@ -152,6 +156,7 @@ pub(crate) struct PartitionLog<S: Sys> {
 
     queue: AppendQueue,
     write_batcher: Rc<WriteBatcher<S>>,
+    credit: Rc<Credit>,
     verification: PendingVerifications,
     pending: PendingAppends,
     pub(crate) markers: MarkersInProgress,

@@ -367,7 +367,9 @@ pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]
     let forced = std::env::var("CORELANE_SIMULATION_SETTINGS").unwrap_or_default();
     let forced = forced.split(' ').filter_map(|setting| setting.split_once('='));
     let further = further.iter().copied().chain(forced).map(|(name, value)| Setting::built_in(name, value));
-    let all: Vec<Setting> = further.chain(listeners).collect();
+    // Disks fill up unless a case asks for a floor.
+    let no_floor = Setting::built_in(corelane_core::config::FLOOR_SETTING, "0");
+    let all: Vec<Setting> = std::iter::once(no_floor).chain(further).chain(listeners).collect();
     let (config, _notices) = BrokerConfig::from_settings(&all).expect("is a configuration");
     Settings {
         config,

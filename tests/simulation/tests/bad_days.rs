@@ -1,5 +1,6 @@
 //! The faults of operators and disks: each kind alone on default timers, and drawn among the other faults.
 
+use corelane_core::config::FLOOR_SETTING;
 use corelane_simulation::cluster::incidents::{Damage, Incident};
 use corelane_simulation::cluster::{ClusterCase, Script, Software, run_all};
 use corelane_simulation::disk::Crash;
@@ -90,6 +91,14 @@ fn voters_get_new_addresses() {
 #[ignore = "slow: tests/run --wide"]
 fn one_disk_is_full() {
     withstands(Incident::OneDiskFull { broker: 2, ms: 8000 });
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn disks_fall_below_their_floor() {
+    let with_floor = |case| ClusterCase { settings: vec![(FLOOR_SETTING, "1048576")], ..case };
+    withstands_in(with_floor, Incident::OneDiskFull { broker: 2, ms: 8000 });
+    withstands_in(with_floor, Incident::AllDisksFull { ms: 10_000, end: Some(KILL) });
 }
 
 #[test]

@@ -6,16 +6,18 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Parser, ValueEnum};
 use corelane_client::{Destination, ErrorCode};
+use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
-use corelane_core::protocol::messages::ElectLeadersRequest;
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
+use corelane_core::protocol::messages::{DescribeLogDirsRequest, ElectLeadersRequest};
 use serde::{Deserialize, Serialize};
 
 use super::failure_style::{exception, words};
 use super::{Bootstrap, BootstrapOrControllers};
+use crate::commands::reassignment::disks::Disks;
 use crate::commands::reassignment::throttle::{self, Move};
-use crate::commands::reassignment::{self, moving, stored};
+use crate::commands::reassignment::{self, moving};
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
 use crate::support::arguments::read_text;
 use crate::support::failure::Failure;
@@ -98,6 +100,62 @@ struct PartitionAssignment {
     log_dirs: Vec<String>,
 }
 
+impl PartitionAssignment {
+    /// The brokers for which a directory is named.
+    fn directories(&self) -> impl Iterator<Item = (i32, &str)> {
+        let all = self.replicas.iter().copied().zip(self.log_dirs.iter().map(String::as_str));
+        all.filter(|(_, path)| *path != "any")
+    }
+
+    fn directory_on(&self, broker: i32) -> Option<&str> {
+        self.directories().find(|(id, _)| *id == broker).map(|(_, path)| path)
+    }
+
+    /// A broker that has the replica in another directory, with that directory and the wanted one.
+    fn misplaced<'a>(&'a self, found: &'a Self) -> Option<(i32, &'a str, &'a str)> {
+        let mut both = self.directories().filter_map(|(broker, to)| Some((broker, found.directory_on(broker)?, to)));
+        both.find(|(_, from, to)| Path::new(from) != Path::new(to))
+    }
+}
+
+fn no_directory_moves(at: &TopicPartition, broker: i32, path: &str) -> Failure {
+    Failure::new(format!("{at} cannot be put into {path} of broker {broker}: replicas do not move between directories"))
+        .remedy(
+            "Write \"any\" in log_dirs. To empty a directory, add it to the broker's cordoned.log.dirs, and move its \
+             replicas to another broker and back. For a broker of Apache Kafka, use Kafka's own tool.",
+        )
+}
+
+/// Refuses a plan unless each replica is in the directory that it names, or can go nowhere else.
+fn check_directories(admin: &mut Admin, plan: &Plan, current: &Plan) -> Result<(), Failure> {
+    let mut certain = Vec::new();
+    for (wanted, found) in plan.partitions.iter().zip(&current.partitions) {
+        let at = TopicPartition::new(&wanted.topic, wanted.partition);
+        if ![0, wanted.replicas.len()].contains(&wanted.log_dirs.len()) {
+            return Err(Failure::new(format!("replicas and log_dirs of {at} differ in length"))
+                .remedy("Write one entry for each replica, or leave log_dirs out."));
+        }
+        if let Some((broker, _, to)) = wanted.misplaced(found) {
+            return Err(no_directory_moves(&at, broker, to));
+        }
+        for (broker, to) in wanted.directories() {
+            if found.directory_on(broker).is_some() || certain.contains(&(broker, to)) {
+                continue;
+            }
+            let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
+            let mut open = admin.call(Destination::Node(NodeId(broker)), request)?.results;
+            if open.len() > 1 {
+                open.retain(|directory| !directory.is_cordoned);
+            }
+            if !matches!(&open[..], [only] if Path::new(&*only.log_dir) == Path::new(to)) {
+                return Err(no_directory_moves(&at, broker, to));
+            }
+            certain.push((broker, to));
+        }
+    }
+    Ok(())
+}
+
 fn read_json<T: serde::de::DeserializeOwned>(path: Option<&Path>) -> Result<T, Failure> {
     let path = path.unwrap_or(Path::new(""));
     let wrong = |failure: Failure| failure.during(&path.display().to_string());
@@ -148,9 +206,10 @@ impl Reassign {
             line(format!("Error: {why}"))?;
             return Err(Failure::new("partitions are being moved already; --additional moves these too"));
         }
-        line("Current partition replica assignment\n")?;
         let partitions = plan_partitions(plan);
         let current = current(admin, &partitions)?;
+        check_directories(admin, plan, &current)?;
+        line("Current partition replica assignment\n")?;
         write_json(&current)?;
         line("\nSave this to use as the --reassignment-json-file option during rollback")?;
         if let Some(rate) = self.throttle.and_then(|rate| u64::try_from(rate).ok()) {
@@ -176,10 +235,14 @@ impl Reassign {
         line("Status of partition reassignment:")?;
         let moving = moving(admin)?;
         let now = current(admin, &plan_partitions(plan))?;
+        let mut outcome = Ok(());
         for (wanted, found) in plan.partitions.iter().zip(&now.partitions) {
             let at = TopicPartition::new(&wanted.topic, wanted.partition);
             if moving.contains_key(&at) {
                 line(format!("Reassignment of partition {at} is still in progress."))?;
+            } else if let Some((broker, from, to)) = wanted.misplaced(found) {
+                line(format!("Partition {at} on broker {broker} is in log dir {from} rather than {to}."))?;
+                outcome = Err(no_directory_moves(&at, broker, to));
             } else if wanted.replicas == found.replicas {
                 line(format!("Reassignment of partition {at} is completed."))?;
             } else {
@@ -189,7 +252,10 @@ impl Reassign {
                 ))?;
             }
         }
-        if moving.is_empty() && !self.preserve_throttles { clear_throttles(admin, plan) } else { Ok(()) }
+        if moving.is_empty() && !self.preserve_throttles {
+            clear_throttles(admin, plan)?;
+        }
+        outcome
     }
 
     fn cancel(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
@@ -243,7 +309,7 @@ fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Fai
             replicas.insert(TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes));
         }
     }
-    let stored = stored(admin)?;
+    let stored = Disks::read(admin)?.replicas;
     let assignment = |at: &TopicPartition| {
         let replicas = replicas.get(at).cloned().unwrap_or_default();
         let log_dir = |node: &i32| {

@@ -198,6 +198,32 @@ fn a_broker_without_a_working_directory_has_only_its_isrs_revised() {
 }
 
 #[test]
+fn a_leader_below_the_floor_hands_over_to_a_replica_with_room() {
+    let mut world = World::serving(true);
+    let report = |world: &mut World, id, number| {
+        let offline_log_dirs = vec![crate::controller::floor_mark(directory(id, number))];
+        world.ask(BrokerHeartbeatRequest { offline_log_dirs, ..world.heartbeat(id) });
+    };
+    // The partition is in directory 0 of each broker.
+    for (id, number, leader) in [(1, 1, 1), (2, 0, 1), (1, 0, 3), (3, 0, 3), (1, 0, 3), (2, 1, 3), (3, 0, 2)] {
+        report(&mut world, id, number);
+        assert_eq!(world.state(), format!("{leader} 123 - -"), "broker {id}, directory {number}");
+    }
+    for (number, leader) in [(0, 2), (1, 1)] {
+        for _ in 0..=ELECTION_INTERVAL_MS / 1_000 {
+            report(&mut world, 1, number);
+            world.pass(1_000, &[2, 3, 4]);
+            assert!(number == 1 || world.state() == "2 123 - -", "the periodic election waits for room");
+        }
+        assert_eq!(world.state(), format!("{leader} 123 - -"));
+    }
+    report(&mut world, 2, 0);
+    world.restart_controller();
+    report(&mut world, 1, 0);
+    assert_eq!(world.state(), "1 123 - -", "a new controller knows of no room yet");
+}
+
+#[test]
 fn cordons_are_recorded_when_they_change() {
     let mut world = World::serving(false);
     let (a, b) = (directory(1, 0), directory(1, 1));

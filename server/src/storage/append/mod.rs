@@ -13,6 +13,7 @@
 //! page cache have a table of their own ([`direct_io`]), and so has the [`journal`](super::journal).
 
 pub(crate) mod direct_io;
+pub(crate) mod floor;
 pub(crate) mod pending;
 pub(crate) mod queue;
 pub(crate) mod replica;

@@ -136,6 +136,12 @@ impl<S: Sys> PartitionLog<S> {
                 queued.refuse(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, BEHIND_REFUSAL));
                 return true;
             }
+            if !self.credit.spend(queued.batch.bytes() as u64)
+                && let Some(error) = self.floor_refusal(&machine, &queued.batch)
+            {
+                queued.refuse(error);
+                return true;
+            }
             let admission = match &queued.batch {
                 Incoming::Valid(valid) => machine.admit(valid, wall),
                 Incoming::Marker(valid, marker, raises_epoch) => {
@@ -197,6 +203,7 @@ impl<S: Sys> PartitionLog<S> {
         let is_much_unsynced = self.unsynced.add_bytes(bytes as u64);
         self.traffic.add(|it| &it.messages_in, client_records);
         self.traffic.add(|it| &it.bytes_in, client_bytes);
+        self.load.note_write(bytes as u64);
         if uses_journal {
             self.persist(LogWrite { after, position, batches, bytes }).await;
         } else if self.machine.borrow().sync_target().is_some() {

@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_core::base::{Monotonic, Offset, Timestamp};
 use corelane_core::limits::DELETED_FILES_CHECK_INTERVAL_MS;
@@ -108,7 +109,7 @@ impl<S: Sys> PartitionLog<S> {
             modified.insert(base, self.sys.modified(&file)?);
         }
         // Kafka keeps an active segment whose records are all deleted. It may be the one that fills the disk.
-        if self.wholly_deleted().is_some() && (self.lacks_space() || self.disk_is_full().await) {
+        if self.wholly_deleted().is_some() && (self.lacks_space() || self.disk_needs_room().await) {
             return Ok(self.wholly_deleted());
         }
         Ok(self.machine.borrow().expired(&modified, self.sys.wall()))
@@ -185,7 +186,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut was_full = self.lacks_space();
         loop {
             let Some(base) = self.machine.borrow().removable() else { return Ok(()) };
-            was_full = was_full || self.disk_is_full().await;
+            was_full = was_full || self.disk_needs_room().await;
             let deleted = {
                 let _write_guard = self.segment_lock.write().await;
                 self.files.close(base);
@@ -227,14 +228,15 @@ impl<S: Sys> PartitionLog<S> {
     /// any that are left.
     pub(in crate::storage) async fn remove_after_delay(&self, deleted: Vec<PathBuf>) -> io::Result<()> {
         let delay_ms = self.machine.borrow().settings().file_delete_delay_ms;
-        if delay_ms == 0 || self.disk_is_full().await {
+        if delay_ms == 0 || self.disk_needs_room().await {
             return remove_all(&self.sys, deleted).await;
         }
         let (sys, name) = (self.sys.clone(), self.name.clone());
         let directory = self.directory.clone();
+        let floor = Arc::clone(self.credit.floor());
         self.sys.spawn("remove segment", async move {
             let due = sys.now().plus_ms(delay_ms);
-            while sys.now() < due && !is_full(&sys, &directory).await {
+            while sys.now() < due && !floor.is_reached() && !is_full(&sys, &directory).await {
                 sys.sleep_until(due.min(sys.now().plus_ms(DELETED_FILES_CHECK_INTERVAL_MS))).await;
             }
             if let Err(error) = remove_all(&sys, deleted).await {
@@ -242,6 +244,11 @@ impl<S: Sys> PartitionLog<S> {
             }
         });
         Ok(())
+    }
+
+    /// Whether producers wait for free space.
+    async fn disk_needs_room(&self) -> bool {
+        self.credit.floor().is_reached() || self.disk_is_full().await
     }
 
     /// Whether the disk has less space than a log needs to accept appends.

@@ -320,6 +320,7 @@ mod tests {
             may_use_direct_io: false,
             journal: None,
             write_batcher: Rc::default(),
+            credit: Rc::default(),
             open_files: Rc::default(),
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             due_logs: Rc::default(),

@@ -3,15 +3,16 @@
 //! Most nodes have one; there may be one for each disk. Nothing moves between them. A directory is *failing* while it
 //! takes no records. It is *offline* if the start could not use it, and is then not touched until the next start.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fmt, io};
 
 use corelane_core::base::{Offset, PartitionIndex, ShardId, Uuid};
 use corelane_core::compact::CompactSort;
-use corelane_core::limits::{DIRECTORY_PROBE_MS_MAX, RESUME_FREE_BYTES};
+use corelane_core::limits::{DIRECTORY_EVEN_PERCENT, DIRECTORY_PROBE_MS_MAX};
 use corelane_core::log::PreviousRun;
 
 use super::checkpoints::{Availability, CheckpointOffsets, Checkpoints, LogName};
@@ -19,6 +20,7 @@ use super::run_file;
 use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionLog;
+use crate::storage::append::floor::{Credit, Floor};
 use crate::sys::{DiskSpace, OpenMode, Sys};
 use crate::task_sync::{Either, GroupCommit, all_of, first_of};
 
@@ -47,6 +49,9 @@ pub(crate) struct DirectoryState {
     pub(crate) stalled_folders: AtomicUsize,
     /// The file system has too little space for appends.
     pub(crate) is_full: AtomicBool,
+    pub(crate) floor: Arc<Floor>,
+    /// `cordoned.log.dirs` names it. Set by the control thread.
+    pub(crate) is_cordoned: AtomicBool,
     has_failed_probe: AtomicBool,
     is_offline: AtomicBool,
     /// Refused logs of another directory that have a copy here.
@@ -64,6 +69,23 @@ impl LogDirectory {
 
     pub(crate) fn is_full(&self) -> bool {
         self.shared.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether it refuses producers so that the disk does not fill up.
+    pub(crate) fn is_below_floor(&self) -> bool {
+        self.shared.floor.is_reached()
+    }
+
+    pub(crate) fn floor_bytes(&self) -> u64 {
+        self.shared.floor.bytes()
+    }
+
+    pub(crate) fn needs_room(&self) -> bool {
+        self.is_full() || self.is_below_floor()
+    }
+
+    pub(crate) fn is_cordoned(&self) -> bool {
+        self.shared.is_cordoned.load(Ordering::Relaxed)
     }
 
     /// Whether it fails for a cause that may keep it from serving readers too.
@@ -113,8 +135,13 @@ impl LogDirectory {
         }
     }
 
-    async fn takes_records<S: Sys>(&self, sys: &S) -> bool {
-        !self.is_failing() && self.space(sys).await.is_some_and(|space| space.usable_bytes >= RESUME_FREE_BYTES)
+    /// The free part of the disk; `None` if it takes no records.
+    async fn free_percent<S: Sys>(&self, sys: &S) -> Option<u64> {
+        if self.is_failing() {
+            return None;
+        }
+        let space = self.space(sys).await.filter(|space| !space.is_full())?;
+        Some(space.usable_bytes / (space.total_bytes / 100).max(1))
     }
 }
 
@@ -130,6 +157,7 @@ pub(crate) struct DirectoryUse {
     /// Logs that this shard has there.
     logs: Cell<usize>,
     failing_logs: Cell<FailingLogs>,
+    credit: OnceCell<Rc<Credit>>,
 }
 
 /// The logs of one shard and directory that take no records.
@@ -141,6 +169,10 @@ pub(crate) struct FailingLogs {
 }
 
 impl DirectoryUse {
+    pub(crate) fn credit(&self, directory: &LogDirectory, shards: u16) -> Rc<Credit> {
+        Rc::clone(self.credit.get_or_init(|| Rc::new(Credit::new(Arc::clone(&directory.shared.floor), shards))))
+    }
+
     pub(crate) fn logs(&self) -> usize {
         self.logs.get()
     }
@@ -212,23 +244,29 @@ impl LogDirectories {
         self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_broken)
     }
 
-    /// Chooses the directory for a new log. Prefers those that take records, then the `wanted` one, then the one in
-    /// which this shard has the fewest logs.
+    /// Chooses the directory for a new log. Prefers those without a cordon that take records, then the `wanted` one,
+    /// then the emptiest, then the one in which this shard has the fewest logs.
     pub(crate) async fn choose<S: Sys>(&self, sys: &S, uses: &[DirectoryUse], wanted: Option<Uuid>) -> usize {
         let candidates: Vec<_> = self.of_partitions().collect();
         if let [(only, _)] = *candidates {
             return only;
         }
-        let work = all_of(candidates.iter().map(|(_, directory)| directory.takes_records(sys)).collect()).await;
+        let free = all_of(candidates.iter().map(|(_, directory)| directory.free_percent(sys)).collect()).await;
+        let mut ranked = Vec::from_iter(candidates.into_iter().zip(free).map(|((index, it), free)| {
+            let has_failed = it.shared.has_failed_probe.load(Ordering::Relaxed);
+            let is_other = Some(it.id) != wanted;
+            let faults = [it.is_offline(), has_failed, it.is_cordoned(), free.is_none(), it.is_below_floor(), is_other];
+            (faults, free.unwrap_or(0), index)
+        }));
+        let best = ranked.iter().map(|(faults, ..)| *faults).min();
+        ranked.retain(|(faults, ..)| Some(*faults) == best);
+        let most_free = ranked.iter().map(|(_, free, _)| *free).max().unwrap_or(0);
+        ranked.retain(|(_, free, _)| most_free - free <= DIRECTORY_EVEN_PERCENT);
         // Shards begin at different directories, so that their first logs do not meet in one.
         let ShardId(shard) = sys.shard();
         let rotated = |index: usize| (index + usize::from(shard)) % self.0.len();
         let logs = |index: usize| uses.get(index).map_or(0, |of_shard| of_shard.logs.get());
-        let best = candidates.into_iter().zip(work).min_by_key(|((index, directory), works)| {
-            let has_failed = directory.shared.has_failed_probe.load(Ordering::Relaxed);
-            (directory.is_offline(), has_failed, !works, Some(directory.id) != wanted, logs(*index), rotated(*index))
-        });
-        best.map_or(0, |((index, _), _)| index)
+        ranked.into_iter().map(|(.., index)| index).min_by_key(|index| (logs(*index), rotated(*index))).unwrap_or(0)
     }
 
     /// Selects the logs of one directory. The second copy of a refused log keeps the offsets that the start found.

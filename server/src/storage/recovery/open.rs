@@ -9,6 +9,7 @@ use corelane_core::base::{FilePosition, NodeId};
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::log::recovery::CrashScope;
+use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
 use super::producer_recovery::restore_batches;
@@ -17,6 +18,7 @@ use super::{RecoveredLog, recover, rewrite_unsynced, unsynced_files};
 use crate::counters::latency::Stages;
 use crate::counters::traffic::TopicTraffic;
 use crate::storage::append::direct_io::DirectIo;
+use crate::storage::append::floor::Credit;
 use crate::storage::append::pending::PendingAppends;
 use crate::storage::append::queue::AppendQueue;
 use crate::storage::append::reserved_space::ReservedSpace;
@@ -75,6 +77,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) may_use_direct_io: bool,
     pub(crate) journal: Option<Rc<Journal<S>>>,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
+    pub(crate) credit: Rc<Credit>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) due_logs: Rc<DueLogs>,
@@ -137,6 +140,7 @@ pub(crate) fn open<'a, S: Sys>(
             sys: sys.clone(),
             stages: options.stages,
             traffic: options.traffic,
+            load: LoadMeter::default(),
             key,
             node: options.node,
             topic: topic.to_owned(),
@@ -146,6 +150,7 @@ pub(crate) fn open<'a, S: Sys>(
             is_refused: Cell::new(false),
             queue: AppendQueue::default(),
             write_batcher: options.write_batcher,
+            credit: options.credit,
             markers: MarkersInProgress::default(),
             verification: PendingVerifications::new(options.verify_with_coordinator),
             pending: PendingAppends::default(),
