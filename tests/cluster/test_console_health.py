@@ -76,7 +76,9 @@ def test_a_reassignment_and_a_killed_broker(pair):
         alter_configs(pair, (*throttle, None))
         tab.sees("No reassignments")
         tab.open("/")
-        expect(tab.page.locator(".finding")).to_have_count(0)
+        tab.sees("Brokers up2 of 2")
+        # The single voter and the topics with one replica remain as warnings.
+        expect(tab.page.locator(".finding.error").or_(moving)).to_have_count(0)
 
 
 @pytest.mark.full_only

@@ -268,8 +268,7 @@ def test_a_cluster_counts_the_records_of_other_brokers(toolbox, new_tab, tmp_pat
         await_samples(tab, "remote")
         send(address, "remote", 300)
         until_equal(lambda: [total(history(tab, it)["records"]) for it in ("remote", None)], about([300] * 2))
-        local = history(tab, "remote")["bytes"]
-        assert (local["scope"], total(local)) == ("broker 1 only", 0)
+        until_equal(lambda: [total(history(tab, it)["bytes"]) for it in ("remote", None)], about([300_000] * 2))
         cluster.pause(2)
         until_equal(lambda: values(history(tab, "remote")["records"])[-1], None)
     finally:

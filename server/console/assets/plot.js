@@ -134,7 +134,8 @@ export class Plot {
     const filter = (_, ticks) => ticks.map((tick) => (this.isBlank ? null : tick));
     const grid = { show: !this.isHeatMap, width: 1, stroke: () => this.color("line"), filter };
     const values = (_, ticks) => ticks.map((tick) => (tick == null ? "" : label(tick)));
-    const y = { ...style, size: 70, space: 24, grid, filter, values };
+    const size = Math.max(70, ...(this.isHeatMap ? this.names.map((name) => 12 + name.length * 6) : []));
+    const y = { ...style, size, space: 24, grid, filter, values };
     if (this.unit.isLogarithmic) y.splits = (_, axis, min, max) => decades(min, max);
     else y.incrs = this.isHeatMap ? BINARY_STEPS : this.unit.steps;
     return [x, y];

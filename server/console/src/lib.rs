@@ -45,7 +45,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 pub use self::connect::ConnectClusters;
 use self::failure::Failure;
-pub use self::history::{LoadSource, ShardLoad, Traffic};
+pub use self::history::{BrokerLoad, ClusterLoad, LoadSource, ShardLoad, Traffic};
 pub use self::lag::{GroupOffsets, LagSources, LocalBroker, LogRange, RecordKey, StoredOffset, Survey, TopicLogs};
 
 /// The configuration of a console.
@@ -62,7 +62,7 @@ pub struct Options {
     pub registry: Option<Registry>,
     /// The shards, if the console runs inside a broker.
     pub shards: Option<Shards>,
-    /// The same shards, for the history.
+    /// The shards of that broker and of all others, for the history.
     pub load: Option<LoadSource>,
     /// The sources for the history of lag.
     pub lag: LagSources,

@@ -68,10 +68,11 @@ impl<S: ShardSys> Coordination<S> {
         let summaries = self.share_state.summaries(&group.group, group.share_partitions.clone(), once).await;
         let catalog = self.shard.catalog();
         for (partition, summary) in group.share_partitions.iter().zip(summaries) {
-            if let (Some(topic), Ok(summary)) = (catalog.image.topic_by_id(partition.topic), summary)
-                && summary.start.0 >= 0
-            {
-                group.committed.push((KafkaString::copied(&topic.name), partition.index, summary.start));
+            if let (Some(topic), Ok(summary)) = (catalog.image.topic_by_id(partition.topic), summary) {
+                if summary.start.0 >= 0 {
+                    group.committed.push((KafkaString::copied(&topic.name), partition.index, summary.start));
+                }
+                // The metrics count a partition without this entry as left out.
                 group.completed.insert(*partition, summary.delivery_complete_count.max(0));
             }
         }

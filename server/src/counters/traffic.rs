@@ -11,6 +11,8 @@ use std::rc::Rc;
 use corelane_core::base::TopicId;
 use corelane_core::protocol::ErrorCode;
 
+use super::load::Throughput;
+
 /// Topics that one call of [`ShardTraffic::take_recent`] visits. That takes some microseconds.
 const TOPICS_PER_STEP: usize = 128;
 
@@ -85,6 +87,10 @@ pub(crate) struct TopicTraffic {
 }
 
 impl TopicTraffic {
+    fn throughput(&self) -> Throughput {
+        [&self.topic.messages_in, &self.topic.bytes_in, &self.topic.bytes_out].map(Cell::get)
+    }
+
     pub(crate) fn add(&self, counter: fn(&Traffic) -> &Cell<u64>, count: u64) {
         for traffic in [&self.topic, &*self.shard] {
             let counter = counter(traffic);
@@ -147,12 +153,23 @@ impl ShardTraffic {
         let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let mut last = None;
         for (&topic, traffic) in self.topics.borrow().range(rest).take(TOPICS_PER_STEP) {
-            let now = [&traffic.topic.messages_in, &traffic.topic.bytes_in, &traffic.topic.bytes_out].map(Cell::get);
+            let now = traffic.throughput();
             let before = traffic.taken.replace(now);
             if now != before {
                 let [messages_in, bytes_in, bytes_out] = std::array::from_fn(|index| now[index] - before[index]);
                 recent.push(RecentTraffic { topic, messages_in, bytes_in, bytes_out });
             }
+            last = Some(topic);
+        }
+        last
+    }
+
+    /// Lists the traffic of the next few topics since the start. It steps like [`take_recent`](Self::take_recent).
+    pub(crate) fn list(&self, after: Option<TopicId>, listed: &mut Vec<(TopicId, Throughput)>) -> Option<TopicId> {
+        let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let mut last = None;
+        for (&topic, traffic) in self.topics.borrow().range(rest).take(TOPICS_PER_STEP) {
+            listed.extend(Some((topic, traffic.throughput())).filter(|(_, counts)| *counts != [0; 3]));
             last = Some(topic);
         }
         last

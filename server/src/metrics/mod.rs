@@ -3,6 +3,7 @@
 //! The admin plane is a thread outside of the node. It sends [`queries`] to each shard, and gets a [`report`] with a
 //! copy of the shard's [counters](crate::counters).
 
+pub mod peer_format;
 pub mod queries;
 pub mod report;
 

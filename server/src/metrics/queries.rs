@@ -7,8 +7,11 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use corelane_core::base::{Offset, ShardId, Timestamp};
+use corelane_core::base::{NodeId, Offset, ShardId, Timestamp};
 use corelane_core::limits::{METRICS_QUERIES_MAX, TELEMETRY_PUSHES_MAX};
+use corelane_core::protocol::messages::{
+    DescribeConfigsRequest, DescribeConfigsResponse, ListOffsetsRequest, ListOffsetsResponse,
+};
 use corelane_core::record::Codec;
 use corelane_core::telemetry::TelemetryClient;
 
@@ -24,8 +27,12 @@ pub enum MetricsQuery {
     Report(Reply<Box<ShardReport>>),
     /// A report that visits no partition or group. It resets the recent traffic of topics, so only one task may ask.
     Load(Reply<Box<LoadReport>>),
-    /// The timestamps of the records at these offsets. The reply begins with the current time.
-    RecordTimes(Vec<(PartitionKey, Offset)>, Reply<(Timestamp, Vec<Option<Timestamp>>)>),
+    /// The timestamps of the records at these offsets.
+    RecordTimes(Vec<(PartitionKey, Offset)>, Reply<Vec<Option<Timestamp>>>),
+    /// Requests for other brokers. The reply has `None` for each that is not answered in time.
+    PeerOffsets(Vec<(NodeId, ListOffsetsRequest)>, Reply<Vec<Option<ListOffsetsResponse>>>),
+    /// Likewise, for the queries of [`peer_format`](super::peer_format).
+    PeerQueries(Vec<(NodeId, DescribeConfigsRequest)>, Reply<Vec<Option<DescribeConfigsResponse>>>),
 }
 
 /// The phase in the life of a node.

@@ -6,15 +6,18 @@ use std::sync::mpsc::Receiver;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::fetch_session::Wanted;
+use corelane_core::health::Quorum;
 use corelane_core::limits::{METRICS_POLL_MS, TASK_BUDGET_US};
 use corelane_core::protocol::ApiKey;
 use corelane_core::record::header::{HEADER_BYTES, MAGIC};
 use corelane_core::record::{BatchHeader, TimestampType};
 
+use super::ask_peers::ask_peers;
 use crate::connection::table::Connections;
+use crate::counters::load::ShardCounters;
 use crate::metrics::queries::{Health, MetricsQuery};
 use crate::metrics::report::{ControllerReport, DirectoryReport, LoadReport, ShardReport};
-use crate::services::Services;
+use crate::services::{Services, node_report};
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
@@ -23,6 +26,7 @@ use crate::storage::read::{self, ReadItem};
 /// Answers queries until the node has stopped.
 pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>, queries: Receiver<MetricsQuery>) {
     let shard = &connections.shard;
+    let (offset_peers, query_peers) = (Rc::default(), Rc::default());
     loop {
         while let Ok(query) = queries.try_recv() {
             let this = Rc::clone(&connections);
@@ -38,8 +42,14 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
                         times.push(record_time(&this.shard, partition, offset).await);
                         pauses.pause_if_due().await;
                     }
-                    reply((this.shard.sys.wall(), times));
+                    reply(times);
                 }),
+                MetricsQuery::PeerOffsets(requests, reply) => {
+                    shard.sys.spawn("peers", ask_peers(Rc::clone(shard), Rc::clone(&offset_peers), requests, reply));
+                }
+                MetricsQuery::PeerQueries(requests, reply) => {
+                    shard.sys.spawn("peers", ask_peers(Rc::clone(shard), Rc::clone(&query_peers), requests, reply));
+                }
             }
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(METRICS_POLL_MS)).await;
@@ -90,6 +100,22 @@ async fn load<S: ShardSys>(shard: &Shard<S>) -> Box<LoadReport> {
     })
 }
 
+/// The same for the console of another broker. It resets nothing, because many may ask.
+pub(super) async fn peer_counters<S: ShardSys>(shard: &Shard<S>) -> Box<ShardCounters> {
+    let (mut topics, mut after) = (Vec::new(), None);
+    while let Some(last) = shard.counters.traffic.list(after, &mut topics) {
+        after = Some(last);
+        shard.sys.yield_now().await;
+    }
+    let (activity, traffic) = (shard.sys.activity(), shard.counters.traffic.totals());
+    Box::new(ShardCounters {
+        work_ns: activity.cpu_ns.saturating_sub(activity.spun_ns),
+        produce_times: shard.counters.requests.times_of(ApiKey::Produce),
+        traffic: [traffic.messages_in, traffic.bytes_in, traffic.bytes_out],
+        topics,
+    })
+}
+
 async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
     let (shard, services) = (&connections.shard, &connections.services);
     let (catalog, mut pauses) = (shard.catalog(), Pauses { sys: &shard.sys, since: shard.sys.now() });
@@ -116,6 +142,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
             directories.push(DirectoryReport { path: path.display().to_string(), space, is_failing });
         }
     }
+    let spaces: Vec<_> = directories.iter().map(|directory| directory.space).collect();
     let (traffic, topics) = shard.counters.traffic.counts();
     Box::new(ShardReport {
         activity: shard.sys.activity(),
@@ -136,7 +163,22 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         catalog: Arc::clone(&catalog),
         directories,
         controller: controller_report(services),
+        node: (shard.sys.shard() == FIRST_SHARD).then(|| node_report::without_rates(shard, &spaces)),
+        quorum: quorum_health(services),
+        at: shard.sys.wall(),
     })
+}
+
+/// Only the leader knows which voters are away.
+fn quorum_health<S: ShardSys>(services: &Services<S>) -> Quorum {
+    match controller_report(services) {
+        Some(report) if report.is_active => {
+            let away = services.control().quorum.members().into_iter().filter(|it| it.is_voter && !it.is_live);
+            Quorum::Led { voters: report.voters, away: away.map(|member| member.id).collect() }
+        }
+        Some(report) if !report.has_leader => Quorum::Lost,
+        _ => Quorum::Unknown,
+    }
 }
 
 /// The state of the node's controller, if it has one and this is the control thread.
@@ -161,6 +203,23 @@ fn controller_report<S: ShardSys>(services: &Services<S>) -> Option<ControllerRe
         unclean_elections: counters.unclean_elections,
         elections_from_elr: counters.elections_from_elr,
     })
+}
+
+/// The timestamps of the first records at or after these offsets. A record that is yet to come has the latest time.
+pub(super) async fn next_record_times<S: ShardSys>(
+    shard: &Shard<S>,
+    records: Vec<(PartitionKey, Offset)>,
+) -> Vec<Option<Timestamp>> {
+    let (mut times, mut pauses) = (Vec::new(), Pauses { sys: &shard.sys, since: shard.sys.now() });
+    for (partition, offset) in records {
+        times.push(match shard.partitions.get(partition).map(|log| log.report(0)) {
+            Some(log) if offset.max(log.log_start) >= log.high_watermark => Some(Timestamp(i64::MAX)),
+            Some(log) => record_time(shard, partition, offset.max(log.log_start)).await,
+            None => None,
+        });
+        pauses.pause_if_due().await;
+    }
+    times
 }
 
 /// The timestamp of the batch that contains an offset. With CreateTime it is that of the batch's first record.

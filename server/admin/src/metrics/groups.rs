@@ -1,7 +1,6 @@
 //! Groups and their lag. The start offsets of a share group count as its committed offsets.
 //!
-//! Only its coordinator reports a group. Otherwise a sum over the brokers would multiply its lag. A broker knows the
-//! end offsets of its own replicas only, so it reports no lag for other partitions.
+//! Only its coordinator reports a group. Otherwise a sum over the brokers would multiply its lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +9,11 @@ use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::group::GroupProgress;
 use corelane_core::limits::{METRICS_GROUP_NAME_BYTES_MAX, METRICS_GROUP_PARTITIONS_MAX};
 use corelane_core::share::state::StatePartition;
+use corelane_server::metrics::PartitionKey;
 
 use super::names::{self as n, Metric};
 use super::page::Page;
-use super::scrape::{Reports, index_of, locate_partitions};
+use super::scrape::Reports;
 
 /// How far a group is in a partition.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ struct Position<'a> {
     index: PartitionIndex,
     /// None where it has committed nothing.
     committed: Option<Offset>,
-    /// None if it has committed nothing, or no replica is here.
+    /// None if it has committed nothing, or the end of the log is not known.
     lag: Option<i64>,
 }
 
@@ -35,8 +35,8 @@ const STATES: &[(&Metric, &[&str])] = &[
     (&n::GROUPS_DEAD, &["Dead"]),
 ];
 
-/// Gives the number of groups whose partitions have no series of their own.
-pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
+/// Returns the counts for `corelane_metrics_left_out`.
+pub(super) fn write(page: &mut Page, reports: &Reports) -> [(&'static str, usize); 4] {
     let groups: Vec<&GroupProgress> = reports.shards.iter().flat_map(|shard| &shard.groups).collect();
     write_counts(page, &groups);
     let named: Vec<&GroupProgress> = groups.iter().copied().filter(|group| has_short_name(&group.group)).collect();
@@ -69,6 +69,7 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
         *lag = it.lag.map(|more| more.saturating_add(lag.unwrap_or(0))).or(*lag);
         *offset = offset.saturating_add(it.committed.map_or(0, |offset| offset.0));
     }
+    let sum_count = sums.len();
     let sums = || sums.iter().take(METRICS_GROUP_PARTITIONS_MAX);
     let mut samples = page.metric(&n::GROUP_LAG_SUM);
     for ((group, topic), (lag, _)) in sums() {
@@ -80,13 +81,18 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     for ((group, topic), (_, offset)) in sums() {
         samples.add(&[("consumergroup", group), ("topic", topic)], offset);
     }
-    let lag_seconds = reports.lag_seconds.iter().filter(|((group, _), _)| has_short_name(group));
+    let lag_seconds = reports.lag.seconds.iter().filter(|((group, _), _)| has_short_name(group));
     let mut samples = page.metric(&n::GROUP_LAG_SECONDS);
     for ((group, topic), seconds) in lag_seconds.take(METRICS_GROUP_PARTITIONS_MAX) {
         samples.add(&[("consumergroup", group), ("topic", topic)], seconds);
     }
     write_members(page, &named);
-    left_out
+    [
+        ("groups", left_out),
+        ("group_topics", sum_count.saturating_sub(METRICS_GROUP_PARTITIONS_MAX)),
+        ("lags", reports.lag.unknown_lags),
+        ("lag_ages", reports.lag.unknown_ages),
+    ]
 }
 
 fn write_counts(page: &mut Page, groups: &[&GroupProgress]) {
@@ -127,13 +133,12 @@ fn has_short_name(group: &str) -> bool {
 /// How far each group is in the existing partitions for which it has committed an offset.
 fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> Vec<Vec<Position<'a>>> {
     let Some(first) = reports.shards.first() else { return Vec::new() };
-    let locations = locate_partitions(&reports.shards);
     let of_group = |group: &&'a GroupProgress| {
         let positions = group.committed.iter().filter_map(|(topic, index, offset)| {
             let known = first.catalog.image.topic(topic).filter(|known| known.partition(*index).is_some())?;
             let completed =
                 group.completed.get(&StatePartition { topic: known.id, index: *index }).copied().unwrap_or(0);
-            let end = index_of(&locations, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
+            let end = reports.lag.end(PartitionKey { topic: known.id, index: *index });
             // The commit may be newer than the report of the partition's shard.
             let lag = end.map(|end| end.0.saturating_sub(offset.0).saturating_sub(completed.into()).max(0));
             Some(Position { group: &group.group, topic, index: *index, committed: Some(*offset), lag })

@@ -50,7 +50,7 @@ impl LocalBroker for Positions {
         let answers = self.clone().ask_all(move |reply| MetricsQuery::RecordTimes(wanted.clone(), reply));
         Box::pin(async move {
             let answers = answers.await?;
-            Ok((0..records.len()).map(|index| answers.iter().find_map(|(_, times)| Some(times[index]?.0))).collect())
+            Ok((0..records.len()).map(|index| answers.iter().find_map(|times| Some(times[index]?.0))).collect())
         })
     }
 }

@@ -4,21 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use corelane_core::base::{Offset, PartitionIndex};
-use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
-use corelane_core::limits::{LAGGING_PARTITIONS_MAX, REPORT_AGE_MS_MAX, SCRAPE_MS_MAX};
-use corelane_core::protocol::KafkaString;
+use corelane_core::limits::{REPORT_AGE_MS_MAX, SCRAPE_MS_MAX};
 use corelane_server::metrics::PartitionKey;
 use corelane_server::metrics::queries::{MetricsClient, MetricsQuery, Reply};
 use corelane_server::metrics::report::{PartitionReport, ShardReport};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 
+use super::lag::Lag;
 use super::recent::{Recent, Times, Totals, Window};
-
-/// Age in seconds of the oldest record that a group has not read, by group and topic.
-pub(super) type LagSeconds = BTreeMap<(KafkaString, KafkaString), f64>;
 
 /// The reports of all shards and of the control thread.
 #[derive(Debug)]
@@ -28,7 +23,7 @@ pub(super) struct Reports {
     /// How long everything took, since the start and lately.
     pub(super) times: Times,
     pub(super) recent: Recent,
-    pub(super) lag_seconds: LagSeconds,
+    pub(super) lag: Lag,
 }
 
 impl Reports {
@@ -84,53 +79,15 @@ impl Scraper {
             shards.push(*report.await.map_err(NoAnswer::Shard)?);
         }
         let control = *control.await.map_err(|_| NoAnswer::Control)?;
-        let lag_seconds = self.lag_seconds(&shards).await.map_err(NoAnswer::Shard)?;
+        let collected_at = Instant::now();
+        let lag = Lag::measure(&self.client, &shards).await.map_err(NoAnswer::Shard)?;
         let serving = if control.catalog.broker.is_broker { &shards[..] } else { std::slice::from_ref(&control) };
-        let totals = Totals::new(Instant::now(), shards.iter().chain([&control]), serving);
+        let totals = Totals::new(collected_at, shards.iter().chain([&control]), serving);
         let (times, recent) = (totals.times().clone(), kept.window.recent(&totals));
         kept.window.keep(totals);
-        let reports = Arc::new(Reports { shards, control, times, recent, lag_seconds });
+        let reports = Arc::new(Reports { shards, control, times, recent, lag });
         kept.last = Some((Instant::now(), Arc::clone(&reports)));
         Ok(reports)
-    }
-
-    /// Queries the shards for the timestamp of each group's first unread record. If one timestamp is unknown, the lag
-    /// that depends on it is left out, because that record may be the oldest.
-    async fn lag_seconds(&self, shards: &[ShardReport]) -> Result<LagSeconds, usize> {
-        let locations = locate_partitions(shards);
-        let mut queries = vec![(Vec::new(), Vec::new()); shards.len()];
-        let mut seconds = BTreeMap::<_, Option<f64>>::new();
-        let groups = shards.iter().flat_map(|shard| &shard.groups);
-        let committed = groups.flat_map(|group| group.committed.iter().map(move |commit| (&group.group, commit)));
-        for (group, (topic, index, offset)) in committed {
-            let Some((shard, partition)) = index_of(&locations, shards, topic, *index) else { continue };
-            let pair = (group.clone(), topic.clone());
-            let known = seconds.entry(pair.clone()).or_insert(Some(0.0));
-            let (pairs, offsets): &mut (Vec<_>, Vec<(PartitionKey, Offset)>) = &mut queries[shard];
-            if *offset >= partition.high_watermark {
-                continue;
-            }
-            if offsets.len() == LAGGING_PARTITIONS_MAX {
-                *known = None;
-                continue;
-            }
-            pairs.push(pair);
-            offsets.push((partition.key, (*offset).max(partition.log_start)));
-        }
-        let queries = queries.into_iter().enumerate().filter(|(_, (pairs, _))| !pairs.is_empty());
-        let answers = queries.map(|(shard, (pairs, offsets))| {
-            (pairs, query_shard(&self.client, shard, |reply| MetricsQuery::RecordTimes(offsets, reply)))
-        });
-        for (pairs, answer) in answers.collect::<Vec<_>>() {
-            let (now, times) = answer.await?;
-            for (pair, time) in pairs.into_iter().zip(times) {
-                let age = time.map(|time| now.0.saturating_sub(time.0).max(0) as f64 / 1e3);
-                if let Some(known) = seconds.get_mut(&pair) {
-                    *known = known.zip(age).map(|(known, age)| known.max(age));
-                }
-            }
-        }
-        Ok(seconds.into_iter().filter_map(|(pair, seconds)| Some((pair, seconds?))).collect_map())
     }
 }
 
@@ -158,15 +115,4 @@ pub(super) fn locate_partitions(shards: &[ShardReport]) -> Locations<'_> {
         locations.extend(shard.partitions.iter().map(|partition| (partition.key, (shard_index, partition))));
     }
     locations
-}
-
-/// Where a partition is that a group names, if a replica is on this broker.
-pub(super) fn index_of<'a>(
-    locations: &Locations<'a>,
-    shards: &[ShardReport],
-    topic: &str,
-    index: PartitionIndex,
-) -> Option<(usize, &'a PartitionReport)> {
-    let topic = shards.first()?.catalog.image.topic_id(topic)?;
-    locations.get(&PartitionKey { topic, index }).copied()
 }

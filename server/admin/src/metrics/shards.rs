@@ -1,13 +1,11 @@
 //! The counters of each shard, for the console.
 
 use std::sync::Arc;
-use std::time::Instant;
 
-use corelane_console::{CallError, ShardLoad, ShardTotals};
-use corelane_server::metrics::queries::{MetricsClient, MetricsQuery, Reply};
-use corelane_server::metrics::report::{LoadReport, ShardReport};
+use corelane_console::{CallError, ShardTotals};
+use corelane_server::metrics::queries::{MetricsClient, MetricsQuery};
+use corelane_server::metrics::report::ShardReport;
 use corelane_server::sys::Activity;
-use tokio::spawn;
 
 use super::scrape::query_shard;
 
@@ -21,38 +19,7 @@ pub(crate) async fn shard_totals(client: MetricsClient) -> Result<Vec<ShardTotal
     Ok(shards)
 }
 
-/// Asks all shards for the counters of the history.
-pub(crate) async fn shard_loads(client: MetricsClient) -> Vec<Option<ShardLoad>> {
-    // The shard notes the time, because this thread may get its turn much later.
-    let query = |reply: Reply<_>| MetricsQuery::Load(Box::new(move |report| reply((Instant::now(), report))));
-    // As tasks, the time limits of silent shards run together.
-    let answers: Vec<_> = (0..client.shards()).map(|shard| spawn(query_shard(&client, shard, query))).collect();
-    let mut shards = Vec::new();
-    for answer in answers {
-        shards.push(answer.await.ok().and_then(Result::ok).map(|(at, report)| load(at, *report)));
-    }
-    shards
-}
-
-fn load(at: Instant, report: LoadReport) -> ShardLoad {
-    let LoadReport { activity, produce_times, traffic, topics, catalog } = report;
-    let node = catalog.broker.node_id;
-    let topics = topics.into_iter().filter_map(|it| {
-        let name = Arc::clone(&catalog.image.topic_by_id(it.topic)?.name);
-        Some((it.topic, name, [it.messages_in, it.bytes_in, it.bytes_out]))
-    });
-    ShardLoad {
-        at,
-        node,
-        is_only_broker: catalog.image.brokers.keys().all(|broker| *broker == node),
-        work_ns: work_ns(&activity),
-        produce_times,
-        traffic: [traffic.messages_in, traffic.bytes_in, traffic.bytes_out],
-        topics: topics.collect(),
-    }
-}
-
-fn work_ns(activity: &Activity) -> u64 {
+pub(super) fn work_ns(activity: &Activity) -> u64 {
     activity.cpu_ns.saturating_sub(activity.spun_ns)
 }
 

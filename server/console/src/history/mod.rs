@@ -1,4 +1,4 @@
-//! The last hour of the broker's load and of the topics' rates, in bounded memory.
+//! The last hour of the brokers' load and of the topics' rates, in bounded memory.
 //!
 //! The history knows no users. Each page that shows it checks the viewer's rights first.
 
@@ -20,7 +20,7 @@ use tokio::time::sleep;
 pub(crate) use self::chart::{Chart, Unit, charts};
 use self::ends::Ends;
 pub(crate) use self::load::Load;
-pub use self::load::{LoadSource, ShardLoad, Traffic};
+pub use self::load::{BrokerLoad, ClusterLoad, LoadSource, ShardLoad, Traffic};
 use self::names::Names;
 pub(crate) use self::ring::{Moment, Ring};
 pub(crate) use self::topics::{Selection, TopicKey};
@@ -73,11 +73,11 @@ pub(crate) async fn sample(console: Arc<Console>) {
 }
 
 async fn sample_load(console: Arc<Console>, source: LoadSource) -> Duration {
-    let shards = source().await;
-    let topics = shards.iter().flatten().flat_map(|shard| &shard.topics);
+    let cluster = source().await;
+    let topics = cluster.brokers.values().flat_map(BrokerLoad::shards).flatten().flat_map(|shard| &shard.topics);
     console.history.names().record(Moment::now(), topics.map(|(id, name, _)| (TopicKey::new(*id, name), &**name)));
     let mut load = console.history.load();
-    load.record(Moment::now(), shards);
+    load.record(Moment::now(), cluster);
     if load.samples.iter().len() < FIRST_SAMPLES { FIRST_INTERVAL } else { INTERVAL }
 }
 

@@ -12,6 +12,8 @@ pub(crate) const LOOKUP_TIME_MAX: Duration = Duration::from_secs(20);
 pub(crate) const GLANCE_TIME_MAX: Duration = Duration::from_millis(400);
 /// Brokers that the list of faults names one by one.
 pub(crate) const NAMED_BROKERS_MAX: usize = 5;
+/// Findings of one kind that it shows.
+pub(crate) const ALIKE_FINDINGS_MAX: usize = 5;
 /// Groups that it names one by one.
 pub(crate) const NAMED_GROUPS_MAX: usize = 3;
 /// Partitions whose producers one request reads.

@@ -1,7 +1,8 @@
 //! The bounds of the history and its charts.
 //!
 //! They add up to 45 MB, plus 32 KB for each shard: 15 MB for the topics of samples, 0.7 MB for end offsets, 18 MB for
-//! names, and 11 MB for watched charts.
+//! names, and 11 MB for watched charts. Each other broker adds about 100 KB, 6 KB for each of its shards, and 80
+//! bytes for each of its topics.
 
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ pub(crate) const NAMES_MAX: usize = 50_000;
 pub(crate) const REQUEST_NAMES_MAX: usize = 400;
 /// Charts that are sampled as their viewer. One more replaces the one that nobody has seen for longest.
 pub(crate) const WATCHED_MAX: usize = 16;
+/// Lines in the chart of the shards of a cluster. Beyond this, it shows the busiest shard of each broker.
+pub(crate) const SHARD_LINES_MAX: usize = 64;
 /// Values in the chart of the shards. Beyond this, a value is the peak of several samples.
 pub(crate) const SHARD_VALUES_MAX: usize = 20_000;
 /// Partitions in the table of the busiest.

@@ -1,5 +1,6 @@
 //! The charts of the first page and of a topic.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use askama::Template;
@@ -13,7 +14,7 @@ use crate::failure::Result;
 use crate::history::{Chart, Load, Moment, Selection, TopicKey, Unit, charts};
 use crate::input::Input;
 use crate::kafka::{LATEST, Topic, offsets};
-use crate::limits::history::{AGE_MAX, INTERVAL, SHARD_VALUES_MAX};
+use crate::limits::history::{AGE_MAX, INTERVAL, SHARD_LINES_MAX, SHARD_VALUES_MAX};
 use crate::text::Text;
 
 /// Samples that are further apart were interrupted.
@@ -66,7 +67,7 @@ pub(super) async fn of_cluster(context: Context) -> Result<Response> {
 }
 
 fn is_only_broker(context: &Context) -> bool {
-    context.console.history.load().latest().is_some_and(|shard| shard.is_only_broker)
+    context.console.history.load().is_only_broker
 }
 
 fn key(topic: &Topic) -> TopicKey {
@@ -79,14 +80,6 @@ fn span(input: &Input) -> Result<Duration> {
         "15" => Ok(Duration::from_secs(15 * 60)),
         "60" | "" => Ok(AGE_MAX),
         _ => Err(input.unknown("minutes", "5, 15 and 60")),
-    }
-}
-
-fn scope(load: &Load) -> String {
-    match load.latest() {
-        Some(shard) if shard.is_only_broker => format!("broker {}", shard.node.0),
-        Some(shard) => format!("broker {} only", shard.node.0),
-        None => "this broker".to_owned(),
     }
 }
 
@@ -106,8 +99,8 @@ impl View<'_> {
         if self.context.console.options.load.is_none() {
             return vec![("records", self.of_cluster().await)];
         }
-        // The broker's counters are finer than the samples of offsets.
-        let (records, bytes) = self.of_broker();
+        // Counters are finer than the samples of offsets, but only these cover brokers of any kind.
+        let (records, bytes) = self.of_counters();
         let records = if is_only_broker(self.context) { records } else { self.of_cluster().await };
         vec![("records", records), ("bytes", bytes)]
     }
@@ -120,12 +113,12 @@ impl View<'_> {
     }
 
     /// Records and bytes.
-    fn of_broker(&self) -> (Chart, Chart) {
+    fn of_counters(&self) -> (Chart, Chart) {
         let load = self.context.console.history.load();
         let samples = load.samples.recent(self.span);
         let sums: Vec<_> = samples.map(|(at, sample)| (*at, sample.traffic.sum(&self.selection))).collect();
         let [records_in, bytes_in, bytes_out] = columns(sums.iter().map(|(_, sum)| *sum));
-        let chart = |unit| Chart::new(unit, sums.iter().map(|(at, _)| *at), GAP).scope(&self.scope(&scope(&load)));
+        let chart = |unit| Chart::new(unit, sums.iter().map(|(at, _)| *at), GAP).scope(&self.scope(&load.scope));
         let records = chart(Unit::RecordsPerSecond).line("In", records_in);
         (records, chart(Unit::BytesPerSecond).line("In", bytes_in).line("Out", bytes_out))
     }
@@ -166,7 +159,7 @@ impl View<'_> {
 fn latency(load: &Load, span: Duration) -> Chart {
     let samples = load.samples.recent(span);
     let [p50, p99, p999] = columns(samples.clone().map(|(_, sample)| sample.produce_seconds));
-    let chart = Chart::new(Unit::Latency, samples.map(|(at, _)| *at), GAP).scope(&scope(load));
+    let chart = Chart::new(Unit::Latency, samples.map(|(at, _)| *at), GAP).scope(&load.scope);
     chart.line("p50", p50).line("p99", p99).line("p99.9", p999)
 }
 
@@ -176,16 +169,38 @@ fn columns(rows: impl Iterator<Item = Option<[f64; 3]>> + Clone) -> [Vec<Option<
 
 fn shards(load: &Load, span: Duration) -> Chart {
     let samples: Vec<_> = load.samples.recent(span).collect();
-    let count = samples.last().map_or(0, |(_, sample)| sample.busy_percent.len());
-    let merged = (samples.len() * count).div_ceil(SHARD_VALUES_MAX).max(1);
+    // A broker that has stopped keeps its lines.
+    let mut counts = BTreeMap::<_, usize>::new();
+    for (id, shards) in samples.iter().flat_map(|(_, sample)| &sample.busy_percent).filter(|it| !it.1.is_empty()) {
+        counts.insert(*id, shards.len());
+    }
+    let is_single = load.is_only_broker && counts.len() == 1;
+    let is_crowded = !is_single && counts.values().sum::<usize>() > SHARD_LINES_MAX;
+    let mut lines = Vec::new();
+    for (id, count) in counts {
+        if is_crowded {
+            lines.push((format!("Broker {id}, busiest"), id, 0..usize::MAX));
+            continue;
+        }
+        let name = |shard| if is_single { format!("Shard {shard}") } else { format!("Broker {id}, shard {shard}") };
+        lines.extend((0..count).map(|shard| (name(shard), id, shard..shard + 1)));
+    }
+    let merged = (samples.len() * lines.len()).div_ceil(SHARD_VALUES_MAX).max(1);
     let moments = samples.chunks(merged).filter_map(|chunk| Some(chunk.last()?.0));
-    let mut chart = Chart::new(Unit::Percent, moments, GAP + INTERVAL * (merged as u32 - 1)).scope(&scope(load));
-    for shard in 0..count {
+    let mut chart = Chart::new(Unit::Percent, moments, GAP + INTERVAL * (merged as u32 - 1)).scope(&load.scope);
+    for (name, id, shards) in lines {
         let peaks = samples.chunks(merged).map(|chunk| {
-            let mut values = chunk.iter().map(|(_, sample)| *sample.busy_percent.get(shard)?);
-            values.try_fold(0.0, |peak, value| Some(f64::from(value?).max(peak)))
+            let values = chunk.iter().map(|(_, sample)| {
+                peak(sample.busy_percent.get(&id)?.iter().take(shards.end).skip(shards.start).copied())
+            });
+            peak(values).map(f64::from)
         });
-        chart = chart.line(&format!("Shard {shard}"), peaks);
+        chart = chart.line(&name, peaks);
     }
     chart
+}
+
+/// The peak is unknown if a value is.
+fn peak(values: impl Iterator<Item = Option<f32>>) -> Option<f32> {
+    values.reduce(|peak, value| Some(peak?.max(value?)))?
 }

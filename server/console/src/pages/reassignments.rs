@@ -57,6 +57,10 @@ impl Reassignments {
         if topics.iter().any(is_behind) { Self::glance(client).await } else { Self::default() }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.values().all(BTreeMap::is_empty)
+    }
+
     pub(super) fn among<'a>(&'a self, topics: impl IntoIterator<Item = &'a Topic>) -> Vec<Reassignment<'a>> {
         let mut found = Vec::new();
         for Topic { name: topic, partitions, .. } in topics {

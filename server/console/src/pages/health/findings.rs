@@ -1,19 +1,20 @@
-//! The figures and the list of faults at the top of the first page.
-
-use std::collections::BTreeSet;
+//! The figures and the findings at the top of the first page. The rules are those of [`corelane_core::health`].
 
 use axum::http::StatusCode;
-use corelane_core::base::NodeId;
-use corelane_core::compact::CompactSort;
+use corelane_core::base::{NodeId, Timestamp};
+use corelane_core::health::{self as rules, BrokerState, Facts, Kind, Severity};
 
 use super::roster::State;
 use super::{Health, Part};
 use crate::format::{Count, UNKNOWN, counted};
-use crate::limits::health::NAMED_BROKERS_MAX;
+use crate::limits::health::{ALIKE_FINDINGS_MAX, NAMED_BROKERS_MAX};
 use crate::pages::reassignments::{self, Reassignment, Reassignments};
+use crate::text::Text;
 
 /// Stands for a value that the next refresh brings.
 const PENDING: &str = "…";
+const OFFLINE_PAGE: &str = "/partitions?state=offline";
+const BEHIND_PAGE: &str = "/partitions?state=under-replicated";
 
 pub(super) struct Figure {
     pub(super) name: &'static str,
@@ -22,39 +23,53 @@ pub(super) struct Figure {
     pub(super) class: &'static str,
 }
 
+#[derive(Default)]
 pub(super) struct Finding {
     pub(super) is_severe: bool,
-    pub(super) title: String,
+    pub(super) title: Text,
     pub(super) href: String,
-    pub(super) detail: String,
-    /// The brokers that cause it.
-    pub(super) brokers: Vec<NodeId>,
+    pub(super) cause: Text,
+    pub(super) remedy: Text,
+    pub(super) command: Text,
+    /// The brokers that a reassignment waits for.
+    pub(super) awaited: Vec<NodeId>,
 }
 
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) figures: Vec<Figure>,
     pub(super) findings: Vec<Finding>,
-}
-
-/// Partitions with the same fault, and the brokers that they lack.
-#[derive(Default)]
-struct Faulty {
-    count: usize,
-    brokers: BTreeSet<NodeId>,
+    /// Collected along with the figures.
+    facts: Facts,
 }
 
 impl Summary {
     pub(super) fn new(health: &Health) -> Self {
-        let mut summary = Self::default();
+        let facts = Facts { now: Timestamp(jiff::Timestamp::now().as_millisecond()), ..Facts::default() };
+        let mut summary = Self { facts, ..Self::default() };
         summary.add_brokers(health);
         summary.add_quorum(health);
         summary.figure("Topics", "/topics", (number(health.topics.len()), ""));
         let partitions = health.topics.iter().map(|topic| topic.partitions.len()).sum();
         summary.figure("Partitions", "/topics?sort=partitions", (number(partitions), ""));
         summary.add_partitions(health);
-        summary.add_reassignments(health);
-        summary.findings.compact_sort_by_key(|finding| !finding.is_severe);
+        let moves = summary.add_reassignments(health);
+        let found = rules::findings(&summary.facts);
+        summary.add_free_space(health, &found);
+        for alike in found.chunk_by(|a, b| a.kind == b.kind) {
+            summary.findings.extend(alike.iter().take(ALIKE_FINDINGS_MAX).map(|found| Finding::new(health, found)));
+            summary.findings.extend(alike.get(ALIKE_FINDINGS_MAX).map(|next| Finding {
+                is_severe: next.severity > Severity::Warning,
+                title: Text::new(&format!(
+                    "{} of this kind",
+                    counted(alike.len() - ALIKE_FINDINGS_MAX, "more finding")
+                )),
+                href: "#brokers".to_owned(),
+                command: Text::new("corelane cluster status"),
+                ..Finding::default()
+            }));
+        }
+        summary.findings.extend(moves);
         summary
     }
 
@@ -65,42 +80,37 @@ impl Summary {
     fn add_brokers(&mut self, health: &Health) {
         let brokers = &health.roster.brokers;
         let up = brokers.values().filter(|broker| matches!(broker.state, State::Up)).count();
-        let failed: Vec<_> = brokers.iter().filter(|(_, broker)| broker.state.has_failed()).collect();
-        let is_complete = up + failed.len() == brokers.len();
-        let class = match failed.len() {
+        let failed = brokers.values().filter(|broker| broker.state.has_failed()).count();
+        let is_complete = up + failed == brokers.len();
+        let class = match failed {
             0 if is_complete => "good",
             0 => "caution",
             _ => "bad",
         };
         let up = if is_complete { number(up) } else { PENDING.to_owned() };
         self.figure("Brokers up", "#brokers", (format!("{up} of {}", brokers.len()), class));
-        if failed.len() > NAMED_BROKERS_MAX {
-            let title = format!("{} brokers are down or do not answer", failed.len());
-            return self.findings.push(Finding::new(title, "#brokers", ""));
-        }
-        for (id, broker) in failed {
-            let (fault, detail) = match broker.state {
-                State::Down => ("is down", format!("It has {}.", counted(broker.replicas, "replica"))),
-                _ => ("does not answer", format!("It still leads {}.", counted(broker.leaders, "partition"))),
+        for (id, broker) in brokers {
+            let state = match broker.state {
+                State::Up | State::Pending => BrokerState::Up,
+                State::Silent(_) => BrokerState::Silent,
+                State::Down => BrokerState::Fenced,
             };
-            self.findings.push(Finding::new(format!("Broker {id} {fault}"), &format!("/broker?id={id}"), &detail));
+            let address = Some(broker.address.raw()).filter(|it| *it != UNKNOWN).unwrap_or_default().to_owned();
+            self.facts.brokers.insert(*id, rules::Broker { state, address, ..broker.facts.clone() });
         }
     }
 
     fn add_quorum(&mut self, health: &Health) {
         let value = match &health.quorum {
             Some(Ok(quorum)) => {
-                for voter in quorum.replicas.iter().take(quorum.voters).filter(|voter| voter.is_away) {
-                    let detail = format!("The quorum needs {} of its {} voters.", quorum.voters / 2 + 1, quorum.voters);
-                    let finding = Finding::new(format!("Voter {} is away", voter.id), "#quorum", &detail);
-                    self.findings.push(Finding { is_severe: quorum.voters_present <= quorum.voters / 2, ..finding });
-                }
+                let away = quorum.replicas.iter().take(quorum.voters).filter(|voter| voter.is_away);
+                let away = away.map(|voter| NodeId(voter.id)).collect();
+                self.facts.quorum = rules::Quorum::Led { voters: quorum.voters, away };
                 let class = if quorum.voters_present == quorum.voters { "good" } else { "caution" };
                 (format!("{} of {}", quorum.voters_present, quorum.voters), class)
             }
             _ if is_quorum_lost(health) => {
-                let detail = "Check that most of the voters run. Until they do, no partition gets a new leader.";
-                self.findings.insert(0, Finding::new("No controller answers".to_owned(), "#quorum", detail));
+                self.facts.quorum = rules::Quorum::Lost;
                 ("no leader".to_owned(), "bad")
             }
             other => unknown(other),
@@ -111,72 +121,98 @@ impl Summary {
     fn add_partitions(&mut self, health: &Health) {
         let none = Reassignments::default();
         let reassignments = health.reassignments.as_ref().and_then(|it| it.as_ref().ok()).unwrap_or(&none);
-        let (mut offline, mut behind) = (Faulty::default(), Faulty::default());
+        let (mut offline, mut behind) = (0, 0);
         for topic in &health.topics {
             for partition in topic.partitions.values() {
-                let (faulty, lacked) = match partition.leader_id {
+                let (count, lacked) = match partition.leader_id {
                     NodeId(0..) => (&mut behind, reassignments.out_of_sync(topic, partition)),
-                    _ if partition.offline_replicas.is_empty() => (&mut offline, partition.replica_nodes.clone()),
-                    _ => (&mut offline, partition.offline_replicas.clone()),
+                    _ => (&mut offline, partition.replica_nodes.clone()),
                 };
-                faulty.count += usize::from(!lacked.is_empty());
-                faulty.brokers.extend(lacked);
+                *count += usize::from(!lacked.is_empty());
+                self.facts.partitions.add(topic.name.raw(), partition.leader_id, &partition.replica_nodes, &lacked);
             }
         }
         // The metadata shows the loss of a broker only after a controller has fenced it.
         let is_current = !is_quorum_lost(health)
             && health.roster.brokers.values().all(|broker| matches!(broker.state, State::Up | State::Down));
-        for (faulty, is_severe, name, href, fault) in [
-            (offline, true, "Offline", "/partitions?state=offline", "without a leader"),
-            (behind, false, "Under-replicated", "/partitions?state=under-replicated", "out of sync"),
-        ] {
-            if faulty.count == 0 {
-                self.figure(name, href, if is_current { (number(0), "good") } else { (UNKNOWN.to_owned(), "hint") });
-                continue;
-            }
-            self.figure(name, href, (number(faulty.count), if is_severe { "bad" } else { "caution" }));
-            let title = format!("{} {fault}", counted(faulty.count, "partition"));
-            self.findings.push(Finding { is_severe, ..Finding::waiting(title, href, faulty.brokers) });
-        }
+        let value = |count, class| match count {
+            0 if is_current => (number(0), "good"),
+            0 => (UNKNOWN.to_owned(), "hint"),
+            _ => (number(count), class),
+        };
+        self.figure("Offline", OFFLINE_PAGE, value(offline, "bad"));
+        self.figure("Under-replicated", BEHIND_PAGE, value(behind, "caution"));
     }
 
-    fn add_reassignments(&mut self, health: &Health) {
-        let value = match &health.reassignments {
+    /// Returns the line that shows their progress.
+    fn add_reassignments(&mut self, health: &Health) -> Option<Finding> {
+        let (value, moving) = match &health.reassignments {
             Some(Ok(reassignments)) => {
+                self.facts.is_moving = Some(!reassignments.is_empty());
                 let moving = reassignments.among(&health.topics);
-                if !moving.is_empty() {
-                    self.findings.push(Finding { is_severe: false, ..Finding::of_moves(health, &moving) });
-                }
-                (number(moving.len()), if moving.is_empty() { "" } else { "caution" })
+                ((number(moving.len()), if moving.is_empty() { "" } else { "caution" }), moving)
             }
-            other => unknown(other),
+            other => (unknown(other), Vec::new()),
         };
         self.figure("Reassignments", "/reassignments", value);
+        (!moving.is_empty()).then(|| Finding::of_moves(health, &moving))
+    }
+
+    /// Shows the fullest disk, because a sum would hide it.
+    fn add_free_space(&mut self, health: &Health, found: &[rules::Finding]) {
+        let class = found.iter().find_map(|finding| match finding.kind {
+            Kind::DiskFull => Some("bad"),
+            Kind::DiskLow => Some("caution"),
+            _ => None,
+        });
+        let brokers = health.roster.brokers.values().filter(|broker| broker.used_percent().is_some());
+        let value = match brokers.max_by_key(|broker| broker.used_percent()) {
+            Some(fullest) => (fullest.free().to_string(), class.unwrap_or_default()),
+            None => (UNKNOWN.to_owned(), "hint"),
+        };
+        self.figure("Free space", "#brokers", value);
     }
 }
 
 impl Finding {
-    fn new(title: String, href: &str, detail: &str) -> Self {
-        Self { is_severe: true, title, href: href.to_owned(), detail: detail.to_owned(), brokers: Vec::new() }
-    }
-
-    fn waiting(title: String, href: &str, brokers: BTreeSet<NodeId>) -> Self {
-        let detail = match brokers.len() {
-            ..=NAMED_BROKERS_MAX => "Waiting for".to_owned(),
-            count => format!("Waiting for {count} brokers, such as"),
+    fn new(health: &Health, found: &rules::Finding) -> Self {
+        let href = match (&found.kind, found.brokers.as_slice()) {
+            (Kind::NoController | Kind::VoterAway | Kind::FewVoters, _) => "#quorum".to_owned(),
+            (Kind::PartitionsOffline, _) => OFFLINE_PAGE.to_owned(),
+            (Kind::PartitionsOutOfSync, _) => BEHIND_PAGE.to_owned(),
+            (Kind::SingleReplica, _) => "/topics".to_owned(),
+            (Kind::Balancing | Kind::Leaving | Kind::MovesStalled, _) => "/reassignments".to_owned(),
+            (_, [id]) if health.roster.brokers.contains_key(id) => format!("/broker?id={id}"),
+            _ => "#brokers".to_owned(),
         };
-        Self { brokers: brokers.into_iter().take(NAMED_BROKERS_MAX).collect(), ..Self::new(title, href, &detail) }
+        Self {
+            is_severe: found.severity > Severity::Warning,
+            title: Text::new(&found.title),
+            href,
+            cause: Text::new(&found.cause),
+            remedy: Text::new(&found.remedy),
+            command: Text::new(&found.command),
+            awaited: Vec::new(),
+        }
     }
 
     fn of_moves(health: &Health, moving: &[Reassignment<'_>]) -> Self {
-        let (title, href) = (format!("{} being reassigned", counted(moving.len(), "partition")), "/reassignments");
         let (progress, mut awaited) = reassignments::summarize(moving, &health.directories);
         // The sizes of a sound broker may only be late.
         awaited.retain(|id| health.roster.state(*id).has_failed() || health.directories.contains_key(id));
-        match progress {
-            _ if !awaited.is_empty() => Self::waiting(title, href, awaited),
-            Some(it) => Self::new(title, href, &format!("{} % copied, {} left.", it.percent(), it.left())),
-            None => Self::new(title, href, "The new replicas are not all in sync yet."),
+        let cause = match (awaited.len(), progress) {
+            (0, Some(it)) => format!("{} % copied, {} left.", it.percent(), it.left()),
+            (0, None) => "The new replicas are not all in sync yet.".to_owned(),
+            (1..=NAMED_BROKERS_MAX, _) => "Waiting for".to_owned(),
+            (count, _) => format!("Waiting for {count} brokers, such as"),
+        };
+        Self {
+            title: Text::new(&format!("{} being reassigned", counted(moving.len(), "partition"))),
+            href: "/reassignments".to_owned(),
+            cause: Text::new(&cause),
+            command: Text::new("corelane cluster moves"),
+            awaited: awaited.into_iter().take(NAMED_BROKERS_MAX).collect(),
+            ..Self::default()
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The first page: the health of the cluster, with a link to the cause of each fault.
+//! The first page: the health of the cluster, with the cause of each fault and a command for it.
 //!
 //! The page waits only briefly for single brokers and the controller, and marks late answers as pending. Its refreshes
 //! wait long enough to tell a slow node from a silent one.
@@ -14,7 +14,7 @@ use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
 use corelane_core::base::NodeId;
-use corelane_core::compact::CompactCollect;
+use corelane_core::protocol::messages::DescribeLogDirsResponse;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::security::acl::Operation;
 use corelane_tokio_client::Client;
@@ -51,10 +51,10 @@ impl Health {
         let mut roster = Roster::describe(client).await?;
         let (running, allowed) = (roster.running(), &roster.require(Operation::DESCRIBE));
         let directories_of = |id: NodeId| async move {
-            let directories = part(allowed, wait, kafka::directories(client, id.0)).await?.ok()?;
+            let directories = part(allowed, wait, kafka::directories(client, id.0)).await?;
             Some((id, directories))
         };
-        let ((), quorum, reassignments, directories, topics) = join5(
+        let ((), quorum, reassignments, answers, topics) = join5(
             roster.probe(client, wait),
             part(allowed, wait, Quorum::describe(client)),
             part(allowed, wait, Reassignments::list(client)),
@@ -64,11 +64,27 @@ impl Health {
         .await;
         let topics = topics?;
         roster.count(&topics);
-        Ok(Self { roster, topics, quorum, reassignments, directories: directories.into_iter().flatten().collect_map() })
+        let mut directories = BTreeMap::new();
+        for (id, results) in answers.into_iter().flatten() {
+            let Some(broker) = roster.brokers.get_mut(&id) else { continue };
+            match results {
+                Ok(results) => {
+                    let response = DescribeLogDirsResponse { results, ..Default::default() };
+                    broker.facts.take_directories(&response);
+                    directories.insert(id, response.results);
+                }
+                Err(failure) => broker.facts.has_silent_disks = failure.status == StatusCode::SERVICE_UNAVAILABLE,
+            }
+        }
+        Ok(Self { roster, topics, quorum, reassignments, directories })
     }
 
     fn may_describe(&self) -> bool {
         self.roster.require(Operation::DESCRIBE).is_ok()
+    }
+
+    fn may_read_reports(&self) -> bool {
+        self.roster.require(Operation::DESCRIBE_CONFIGS).is_ok()
     }
 
     fn size(&self, broker: &NodeId) -> Size {

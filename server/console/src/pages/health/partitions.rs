@@ -8,7 +8,7 @@ use corelane_core::protocol::messages::metadata_response::MetadataResponsePartit
 use corelane_tokio_client::Client;
 use futures_util::future::join3;
 
-use super::roster::{Roster, State};
+use super::roster::{Broker, Roster, State};
 use crate::context::Context;
 use crate::failure::Result;
 use crate::input::Input;
@@ -69,9 +69,10 @@ impl Placement {
     fn row<'a>(&self, topic: &'a Topic, partition: &'a MetadataResponsePartition) -> Option<Row<'a>> {
         let out_of_sync = self.reassignments.out_of_sync(topic, partition);
         let is_offline = partition.leader_id < NodeId(0);
+        let disk_or = |id: NodeId, other| self.roster.brokers.get(&id).and_then(Broker::disk_fault).unwrap_or(other);
         let cause = |&id: &NodeId| match self.roster.state(id) {
-            State::Up if partition.offline_replicas.contains(&id) => Some((id, "log offline")),
-            State::Up => (is_offline || out_of_sync.contains(&id)).then_some((id, "behind")),
+            State::Up if partition.offline_replicas.contains(&id) => Some((id, disk_or(id, "log offline"))),
+            State::Up => (is_offline || out_of_sync.contains(&id)).then(|| (id, disk_or(id, "behind"))),
             other => Some((id, other.name())),
         };
         let causes: Vec<_> = partition.replica_nodes.iter().filter_map(cause).collect();

@@ -6,15 +6,16 @@ use std::time::Duration;
 use corelane_client::{Destination, RequestError};
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
+use corelane_core::health;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::DescribeClusterRequest;
 use corelane_core::security::acl::Operation;
 use corelane_tokio_client::Client;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::time::timeout;
 
 use crate::failure::{Failure, Result, check};
-use crate::format::UNKNOWN;
+use crate::format::{Size, UNKNOWN};
 use crate::kafka::{Topic, ask, in_time};
 use crate::text::Text;
 
@@ -63,11 +64,33 @@ pub(crate) struct Broker {
     pub(crate) state: State,
     pub(crate) leaders: usize,
     pub(crate) replicas: usize,
+    /// Its own report, if it makes one and the user may read it.
+    pub(super) facts: health::Broker,
 }
 
 impl Broker {
     fn new(address: &str, rack: Option<&str>, state: State) -> Self {
-        Self { address: Text::new(address), rack: Text::new(rack.unwrap_or(UNKNOWN)), state, leaders: 0, replicas: 0 }
+        let (address, rack) = (Text::new(address), Text::new(rack.unwrap_or(UNKNOWN)));
+        Self { address, rack, state, leaders: 0, replicas: 0, facts: health::Broker::default() }
+    }
+
+    pub(crate) fn version(&self) -> Text {
+        Text::new(self.facts.version().unwrap_or(UNKNOWN))
+    }
+
+    /// The free space of its fullest disk.
+    pub(super) fn free(&self) -> Size {
+        Size(self.facts.fullest_disk().and_then(|disk| disk.usable_bytes?.try_into().ok()))
+    }
+
+    pub(super) fn used_percent(&self) -> Option<u64> {
+        self.facts.fullest_disk()?.used_percent()
+    }
+
+    /// The likely reason why its replicas are behind or offline.
+    pub(super) fn disk_fault(&self) -> Option<&'static str> {
+        let disk = self.facts.fullest_disk().filter(|disk| disk.is_full() || disk.has_failed())?;
+        Some(if disk.is_full() { "disk is full" } else { "disk has failed" })
     }
 }
 
@@ -116,13 +139,20 @@ impl Roster {
         self.brokers.get(&id).map_or(&State::Down, |broker| &broker.state)
     }
 
-    /// Finds out which of the running brokers answer.
+    /// Finds out which of the running brokers answer, and reads their reports.
     pub(crate) async fn probe(&mut self, client: &Client, wait: Duration) {
-        let ids = self.running();
-        let probe = |id| timeout(wait, State::probe(client, id));
-        for (answer, id) in join_all(ids.clone().into_iter().map(probe)).await.into_iter().zip(ids) {
-            if let (Ok(answer), Some(broker)) = (answer, self.brokers.get_mut(&id)) {
-                broker.state = answer;
+        let (ids, may_read) = (self.running(), self.require(Operation::DESCRIBE_CONFIGS).is_ok());
+        let report = |id| async move {
+            if may_read { ask(client, Destination::Node(id), health::request(id)).await.ok() } else { None }
+        };
+        let probe = |id| join(timeout(wait, State::probe(client, id)), timeout(wait, report(id)));
+        for ((state, report), id) in join_all(ids.clone().into_iter().map(probe)).await.into_iter().zip(ids) {
+            let Some(broker) = self.brokers.get_mut(&id) else { continue };
+            if let Ok(state) = state {
+                broker.state = state;
+            }
+            if let Ok(Some(report)) = report {
+                broker.facts.take_settings(&report);
             }
         }
     }
