@@ -10,6 +10,8 @@ import pytest
 from harness.broker import Corelane
 from harness.cluster import Cluster
 from harness.connection import Connection
+from harness.drivers import Confluent
+from harness.records import Record
 from harness.waiting import until
 
 
@@ -45,6 +47,20 @@ def refusal(cluster, *arguments):
 def registered(broker):
     with Connection(broker.address) as connection:
         return {it.node_id for it in connection.call("DescribeCluster", 2, include_fenced_brokers=True).brokers}
+
+
+@pytest.mark.full_only
+def test_a_drain_that_does_not_reach_its_goal_fails(own):
+    own.create_topic("slow", [3])
+    Confluent().produce(own.address, "slow", [Record(0, 0, None, bytes([it]) * 900_000) for it in range(4)])
+    with start(own, "move", "--from", "3", "--to", "1", "--topic", "slow", "--throttle", "1") as drain:
+        assert any("being moved" in line for line in drain.stdout)
+        own.kill(3)
+        own.repair()
+        own.corelane("moves", "--cancel")
+        status, _, errors = finish(drain)
+    assert status == 1 and "1 partition did not move: slow-0 is on 3" in errors, errors
+    own.delete_topic("slow")
 
 
 def test_a_broker_is_drained_and_unregistered(own, tmp_path):

@@ -7,6 +7,7 @@ mod group;
 mod log;
 mod metadata;
 mod partition;
+mod planner;
 mod record;
 mod ring;
 mod samples;
@@ -30,5 +31,6 @@ fn main() {
     ring::benches(&mut criterion);
     metadata::benches(&mut criterion);
     group::benches(&mut criterion);
+    planner::benches(&mut criterion);
     criterion.final_summary();
 }

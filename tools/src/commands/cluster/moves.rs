@@ -1,17 +1,18 @@
 //! `corelane cluster move` and `corelane cluster moves`: plan, execute and monitor reassignments.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
+use corelane_core::planner::{Change, Goal, Role};
 use serde::Serialize;
 
-use super::describe_registered_brokers;
-use crate::commands::reassignment::plan::{Layout, NoTargetBroker, Step};
+use crate::commands::reassignment::disks::Disks;
+use crate::commands::reassignment::plan::{Survey, in_mib};
 use crate::commands::reassignment::throttle::{self, Move};
-use crate::commands::reassignment::{ReassignmentError, StoredReplica, moving, racks, reassign, stored};
+use crate::commands::reassignment::{ReassignmentError, moving, reassign};
 use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note, print_json, table};
@@ -19,11 +20,16 @@ use crate::support::output::{counted, line, note, print_json, table};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two progress lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// A wait outlasts a cluster that does not answer for this long.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
+/// The time that brokers get to learn of the last move.
+const PROPAGATION_MAX: Duration = Duration::from_secs(10);
+const NAMED_MAX: usize = 10;
 
 /// Arguments of `corelane cluster move`.
 #[derive(Args, Debug)]
 pub(crate) struct MoveArguments {
-    /// Move every replica off these brokers. By default, replica counts are balanced instead.
+    /// Move every replica off these brokers. By default, topics and bytes are spread evenly instead.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     from: Vec<i32>,
     /// Brokers that receive replicas; by default, all that are up.
@@ -55,15 +61,6 @@ pub(crate) struct MovesArguments {
 }
 
 #[derive(Serialize)]
-struct StepRow<'a> {
-    topic: &'a str,
-    partition: i32,
-    from: i32,
-    to: i32,
-    bytes: u64,
-}
-
-#[derive(Serialize)]
 struct Moving {
     topic: String,
     partition: i32,
@@ -75,62 +72,33 @@ struct Moving {
 
 /// Plans moves and executes them.
 pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: bool) -> Result<(), Failure> {
-    let (before, after, steps) = plan(admin, arguments)?;
-    let stored = stored(admin)?;
-    let size = |at: &TopicPartition| largest(&stored, at, before.replicas.get(at).map_or(&[], Vec::as_slice));
-    let rows: Vec<StepRow<'_>> = steps
-        .iter()
-        .map(|Step { partition: at, from, to }| StepRow {
-            topic: &at.topic,
-            partition: at.partition,
-            from: *from,
-            to: *to,
-            bytes: size(at),
-        })
-        .collect();
-    let bytes: u64 = rows.iter().map(|row| row.bytes).sum();
-    if json {
-        print_json(&rows)?;
-    } else if !rows.is_empty() {
-        let cells = |row: &StepRow<'_>| {
-            let numbers = [row.partition.to_string(), row.from.to_string(), row.to.to_string()];
-            [vec![row.topic.to_owned()], numbers.to_vec(), vec![in_mib(row.bytes)]].concat()
-        };
-        let rows: Vec<Vec<String>> = rows.iter().map(cells).collect();
-        table(&["TOPIC", "PARTITION", "FROM", "TO", "SIZE"], &[], &rows).iter().try_for_each(line)?;
-    }
-    let replicas = if steps.len() == 1 { "replica" } else { "replicas" };
-    if steps.is_empty() {
-        note("Nothing has to move.");
-        return Ok(());
-    }
-    note(format!("{} {replicas} to move, {} to copy.", steps.len(), in_mib(bytes)));
+    let survey = survey(admin, arguments)?;
+    let mut changes = survey.plan(if arguments.from.is_empty() { Goal::Balance } else { Goal::Drain })?;
+    changes.retain(|change| survey.is_copy(change));
+    survey.print(&changes, json)?;
     if arguments.dry_run {
-        note("Nothing was changed. Leave out --dry-run to carry this out.");
+        if !changes.is_empty() {
+            note("Nothing was changed. Leave out --dry-run to carry this out.");
+        }
         return Ok(());
     }
-    carry_out(admin, &before, &after, &steps, arguments)
-}
-
-fn carry_out(
-    admin: &mut Admin,
-    before: &Layout,
-    after: &Layout,
-    steps: &[Step],
-    arguments: &MoveArguments,
-) -> Result<(), Failure> {
-    if !moving(admin)?.is_empty() {
+    // The survey counts these moves as done, so an empty plan would claim too much.
+    if moving(admin)?.keys().any(|at| !changes.is_empty() || survey.names.binary_search(at).is_ok()) {
         let failure = Failure::new("other partitions are being moved");
         return Err(failure.remedy("watch them with `corelane cluster moves --wait`, or end them with --cancel"));
     }
-    let moved = steps.iter().map(|step| &step.partition).collect_set();
-    let replicas = |layout: &Layout, at: &TopicPartition| layout.replicas.get(at).cloned().unwrap_or_default();
-    let moves: Vec<Move> = moved
-        .iter()
-        .map(|at| Move { partition: (*at).clone(), from: replicas(before, at), to: replicas(after, at) })
-        .collect();
+    let to_move = |change: &Change| Move {
+        partition: survey.names[change.partition].clone(),
+        from: numbers(&survey.partitions[change.partition].replicas),
+        to: numbers(&change.replicas),
+    };
+    let moves: Vec<Move> = changes.iter().map(to_move).collect();
+    if moves.is_empty() { Ok(()) } else { carry_out(admin, &moves, arguments) }
+}
+
+fn carry_out(admin: &mut Admin, moves: &[Move], arguments: &MoveArguments) -> Result<(), Failure> {
     if let Some(rate) = arguments.throttle {
-        throttle::limit(admin, &moves, rate)?;
+        throttle::limit(admin, moves, rate)?;
     }
     let refused = reassign(admin, moves.iter().map(|each| (&each.partition, Some(each.to.clone()))))?;
     if !refused.is_empty() {
@@ -154,7 +122,56 @@ fn carry_out(
     note("Ctrl-C ends the watching, not the moves; `corelane cluster moves` shows them, and ends them with --cancel.");
     wait(admin)?;
     // Keep throttles that this command did not set.
-    if arguments.throttle.is_some() { lift_throttles(admin) } else { Ok(()) }
+    if arguments.throttle.is_some() {
+        lift_throttles(admin)?;
+    }
+    check_arrival(admin, moves, &|at, id| {
+        arguments.from.contains(&id) && (arguments.topic.is_empty() || arguments.topic.contains(&at.topic))
+    })
+}
+
+/// Fails if a move was cancelled, or if a replica that `must_leave` was created meanwhile.
+fn check_arrival(
+    admin: &mut Admin,
+    moves: &[Move],
+    must_leave: &dyn Fn(&TopicPartition, i32) -> bool,
+) -> Result<(), Failure> {
+    let targets = moves.iter().map(|each| (&each.partition, each.to.iter().collect_set())).collect_map();
+    patiently(PROPAGATION_MAX, || {
+        let mut wrong = Vec::new();
+        for topic in admin.topics(None)? {
+            for each in &topic.partitions {
+                let at = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), each.partition_index.0);
+                let replicas = numbers(&each.replica_nodes);
+                let is_elsewhere = targets.get(&at).is_some_and(|to| *to != replicas.iter().collect_set());
+                if is_elsewhere || replicas.iter().any(|id| must_leave(&at, *id)) {
+                    wrong.push(format!("{at} is on {}", listed(replicas)));
+                }
+            }
+        }
+        if wrong.is_empty() {
+            return Ok(());
+        }
+        let count = counted(wrong.len(), "partition");
+        wrong.truncate(NAMED_MAX);
+        let failure = Failure::new(format!("{count} did not move: {}", wrong.join("; ")));
+        Err(failure.remedy("A move was cancelled, or a partition is new. Start the move again."))
+    })?;
+    line("Everything is where it should be.")
+}
+
+fn patiently<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let begun = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if begun.elapsed() < limit => std::thread::sleep(POLL_INTERVAL),
+            result => return result,
+        }
+    }
+}
+
+fn listed(ids: impl IntoIterator<Item = i32>) -> String {
+    ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 fn accepted(refused: &[ReassignmentError]) -> Result<(), Failure> {
@@ -169,56 +186,52 @@ fn accepted(refused: &[ReassignmentError]) -> Result<(), Failure> {
     }
 }
 
-/// Returns the current layout, the target layout, and the steps between them.
-fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout, Vec<Step>), Failure> {
-    let racks: BTreeMap<i32, Option<String>> = racks(admin)?.into_iter().map(|(id, rack)| (id.0, rack)).collect_map();
-    let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let there: Vec<i32> = racks.keys().copied().collect();
-    if let Some(id) = arguments.to.iter().find(|id| !there.contains(id)) {
-        return Err(Failure::new(format!("--to {id}: there is no such broker; up are {}", ids(&there))));
-    }
-    if let Some(id) = arguments.to.iter().find(|id| arguments.from.contains(id)) {
-        return Err(Failure::of_usage(format!("broker {id} is in --from and in --to")));
-    }
-    let names = Some(arguments.topic.as_slice()).filter(|names| !names.is_empty());
-    let mut before = Layout { racks, ..Layout::default() };
-    for topic in admin.topics(names)? {
-        let name = topic.name.as_deref().unwrap_or_default();
-        if !topic.error_code.is_none() {
-            return Err(Failure::of_topic(name, topic.error_code, ""));
+/// Gives each broker the role that the arguments ask for.
+fn survey(admin: &mut Admin, arguments: &MoveArguments) -> Result<Survey, Failure> {
+    let mut survey = Survey::take(admin, Some(arguments.topic.as_slice()).filter(|names| !names.is_empty()))?;
+    let roles = survey.nodes.iter().map(|node| (node.id.0, node.role)).collect_map();
+    for id in &arguments.to {
+        if roles.get(id).is_none_or(|role| *role == Role::Down) {
+            let up = listed(roles.keys().copied().filter(|id| roles[id] != Role::Down));
+            return Err(Failure::new(format!("--to {id}: there is no such broker; up are {up}")));
         }
-        let partitions = topic.partitions.into_iter();
-        before.replicas.extend(
-            partitions.map(|each| (TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes))),
-        );
+        if arguments.from.contains(id) {
+            return Err(Failure::of_usage(format!("broker {id} is in --from and in --to")));
+        }
+        if roles[id] == Role::Cordoned {
+            let failure = Failure::new(format!("--to {id}: all directories of that broker are cordoned or offline"));
+            return Err(failure.remedy("`corelane cluster log-dirs` shows them."));
+        }
     }
-    // A broker that is down or unregistered may still have replicas to move.
-    let mut known: BTreeSet<i32> =
-        describe_registered_brokers(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect_set();
-    known.extend(before.replicas.values().flatten());
-    if let Some(id) = arguments.from.iter().find(|id| !known.contains(id)) {
-        let known = ids(&Vec::from_iter(known));
+    if let Some(id) = arguments.from.iter().find(|id| !roles.contains_key(id)) {
+        let known = listed(roles.keys().copied());
         return Err(Failure::new(format!("--from {id}: there is no such broker; there are {known}")));
     }
-    let to = if arguments.to.is_empty() { &there } else { &arguments.to }.iter().copied().collect_set();
-    let from = arguments.from.iter().copied().collect_set();
-    let mut after = before.clone();
-    let steps = if from.is_empty() {
-        after.even_out(&to)
-    } else {
-        after.empty(&from, &to).map_err(|NoTargetBroker(at, id)| {
-            let failure = Failure::new(format!("{at} has no other broker to go to from {id}"));
-            failure.remedy("name more brokers with --to, start another one, or give the topic fewer replicas")
-        })?
-    };
-    Ok((before, after, steps))
+    for (id, role) in roles {
+        if arguments.from.contains(&id) {
+            survey.set_role(NodeId(id), Role::Leaving);
+        } else if role == Role::Active && !arguments.to.is_empty() && !arguments.to.contains(&id) {
+            survey.set_role(NodeId(id), Role::Cordoned);
+        }
+    }
+    Ok(survey)
 }
 
 /// Prints the moves in progress, waits for them, or cancels them.
 pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -> Result<(), Failure> {
     if arguments.wait {
+        let mut watched = Vec::new();
+        for (partition, each) in moving(admin)? {
+            let without = |ids: &[i32]| each.replicas.iter().copied().filter(|id| !ids.contains(id)).collect();
+            watched.push(Move {
+                partition,
+                from: without(&each.adding_replicas),
+                to: without(&each.removing_replicas),
+            });
+        }
         wait(admin)?;
-        return lift_throttles(admin);
+        lift_throttles(admin)?;
+        return check_arrival(admin, &watched, &|_, _| false);
     }
     let moving = fetch_progress(admin)?;
     if arguments.cancel {
@@ -247,11 +260,11 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
 
 fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
     let moving = moving(admin)?;
-    let stored = if moving.is_empty() { BTreeMap::new() } else { stored(admin)? };
+    let disks = if moving.is_empty() { Disks::default() } else { Disks::read(admin)? };
     let progress = moving.into_iter().map(|(at, each)| {
         let there: Vec<i32> = each.replicas.iter().copied().filter(|id| !each.adding_replicas.contains(id)).collect();
-        let size = largest(&stored, &at, &there);
-        let copied = each.adding_replicas.iter().map(|id| largest(&stored, &at, &[*id]).min(size)).sum();
+        let size = disks.largest(&at, &there);
+        let copied = each.adding_replicas.iter().map(|id| disks.largest(&at, &[*id]).min(size)).sum();
         Moving {
             topic: at.topic,
             partition: at.partition,
@@ -289,30 +302,23 @@ impl fmt::Display for Progress {
 
 /// Prints progress until all moves are complete.
 fn wait(admin: &mut Admin) -> Result<(), Failure> {
-    let mut last_report: Option<Instant> = None;
+    let mut last_report: Option<(Instant, Progress)> = None;
     let advice = "The moves go on, and their throttles stay. `corelane cluster moves --wait` watches them again.";
-    while let Some(progress) = progress(admin).map_err(|failure| failure.remedy(advice))? {
-        if last_report.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
-            last_report = Some(Instant::now());
+    while let Some(progress) = patiently(OUTAGE_MAX, || progress(admin)).map_err(|failure| failure.remedy(advice))? {
+        if last_report.as_ref().is_none_or(|(at, _)| at.elapsed() >= REPORT_INTERVAL) {
             line(progress.to_string())?;
+            if last_report.is_some_and(|(_, before)| before == progress) {
+                note("No progress. `corelane cluster status` shows brokers that are down, full disks and throttles.");
+            }
+            last_report = Some((Instant::now(), progress));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    line("Everything is where it should be.")
+    Ok(())
 }
 
 fn lift_throttles(admin: &mut Admin) -> Result<(), Failure> {
     let topics = throttle::throttled_topics(admin)?;
     let brokers = admin.brokers()?.into_iter().map(|id| id.0).collect_set();
     throttle::lift(admin, &brokers, &topics)
-}
-
-/// The size of the partition's largest replica on these brokers.
-fn largest(stored: &BTreeMap<(TopicPartition, i32), StoredReplica>, at: &TopicPartition, on: &[i32]) -> u64 {
-    on.iter().filter_map(|id| stored.get(&(at.clone(), *id))).map(|replica| replica.bytes).max().unwrap_or_default()
-}
-
-fn in_mib(bytes: u64) -> String {
-    const MIB: u64 = 1 << 20;
-    format!("{}.{} MiB", bytes / MIB, bytes % MIB * 10 / MIB)
 }

@@ -1,48 +1,21 @@
 //! Partition reassignment: lists replicas and ongoing reassignments, and starts or cancels reassignments.
 
+pub(crate) mod disks;
 pub(crate) mod plan;
 pub(crate) mod throttle;
 
 use std::collections::BTreeMap;
 
 use corelane_client::{Destination, ErrorCode};
-use corelane_core::base::NodeId;
-use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use corelane_core::protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
-use corelane_core::protocol::messages::{
-    AlterPartitionReassignmentsRequest, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
-};
+use corelane_core::protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
 
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic};
 use crate::support::failure::Failure;
-
-/// A replica on a broker's disk.
-#[derive(Clone, Debug)]
-pub(crate) struct StoredReplica {
-    pub(crate) log_dir: String,
-    pub(crate) bytes: u64,
-}
-
-/// The replicas on all brokers' disks, by partition and broker id.
-pub(crate) fn stored(admin: &mut Admin) -> Result<BTreeMap<(TopicPartition, i32), StoredReplica>, Failure> {
-    let mut stored = BTreeMap::new();
-    for node in admin.brokers()? {
-        for result in admin.call(Destination::Node(node), DescribeLogDirsRequest { topics: None })?.results {
-            for topic in &result.topics {
-                for each in &topic.partitions {
-                    let at = TopicPartition::new(&topic.name, each.partition_index.0);
-                    let bytes = u64::try_from(each.partition_size).unwrap_or_default();
-                    stored.insert((at, node.0), StoredReplica { log_dir: result.log_dir.to_string(), bytes });
-                }
-            }
-        }
-    }
-    Ok(stored)
-}
 
 /// The ongoing reassignments.
 pub(crate) fn moving(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, OngoingPartitionReassignment>, Failure> {
@@ -108,10 +81,4 @@ pub(crate) fn reassign<'a>(
         }));
     }
     Ok(refused)
-}
-
-/// The brokers that are up, with their racks.
-pub(crate) fn racks(admin: &mut Admin) -> Result<BTreeMap<NodeId, Option<String>>, Failure> {
-    let brokers = admin.metadata(Some(&[]))?.brokers.into_iter();
-    Ok(brokers.map(|broker| (broker.node_id, broker.rack.map(|rack| rack.to_string()))).collect_map())
 }

@@ -1,0 +1,22 @@
+//! The bounds on open files.
+
+/// Rolled segments that are not synced yet, over all shards.
+pub const ENDED_LOGS_MAX: usize = 2048;
+
+/// One shard's minimum share of those segments.
+pub const ENDED_LOGS_OF_A_SHARD_MIN: usize = 64;
+
+/// Segments that a shard rolls at the same time, and syncs that open files.
+pub const FILES_AT_ONCE_MAX: usize = 32;
+
+/// Segments whose files are temporarily open, over all shards.
+pub const OPENED_SEGMENTS_MAX: usize = 256;
+
+/// One shard's minimum share of those segments.
+pub const OPENED_SEGMENTS_OF_A_SHARD_MIN: usize = 16;
+
+/// Longest wait between two tries to open a file while the process has no descriptor left. The first waits are shorter.
+pub const OPEN_RETRY_MS_MAX: u64 = 100;
+
+/// Time after which a file that cannot be opened for lack of descriptors is an error.
+pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
