@@ -3,10 +3,21 @@
 use std::path::Path;
 use std::{fmt, io};
 
+use corelane_core::base::NodeId;
+
 /// A node could not start. The text names the problem and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(pub String);
+
+impl StartError {
+    pub(crate) fn of_removed_node(id: NodeId) -> Self {
+        Self(format!(
+            "node {id} was removed from its cluster by `corelane cluster remove`; disable its service. To use this \
+             machine again, join with empty data directories"
+        ))
+    }
+}
 
 /// Whether an operation failed because the process has as many open files as it may.
 pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {

@@ -1,7 +1,7 @@
 //! The rows of a DescribeConfigs response.
 
 use super::broker::BrokerConfig;
-use super::broker_table::{BROKER, THROTTLES};
+use super::broker_table::{BROKER, OPERATION, THROTTLES};
 use super::definition::{ConfigType, Definition, Dynamic, find};
 use super::group_table::{CLIENT_METRICS, GROUP, GroupOverrides};
 use super::topic::{TopicOverrides, effective};
@@ -128,7 +128,7 @@ fn describe_setting(broker: &BrokerConfig, name: &str) -> ConfigRow {
 fn definition_of(name: &str) -> Option<&'static Definition> {
     let general = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map(|(_, rest)| rest);
     let name = general.unwrap_or(name);
-    find(BROKER, name).or_else(|| find(THROTTLES, name))
+    find(BROKER, name).or_else(|| find(THROTTLES, name)).or(name.starts_with(OPERATION.name).then_some(&OPERATION))
 }
 
 fn is_sensitive(kind: ConfigType) -> bool {

@@ -8,6 +8,8 @@ use super::describe::ConfigSource;
 use super::{BrokerConfig, TopicOverrides};
 use crate::base::{NodeId, PartitionIndex};
 use crate::compact::CompactCollect;
+use crate::metadata::ConfigOverrides;
+use crate::metadata::operations::Operations;
 
 /// The throttled replicas of a topic (`*.replication.throttled.replicas`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +36,8 @@ pub struct ReplicationRates {
     pub leader: Option<u64>,
     /// From leaders (`follower.replication.throttled.rate`).
     pub follower: Option<u64>,
+    /// Into new replicas, during a balance or a removal.
+    pub moves: Option<u64>,
 }
 
 impl Default for ReplicaList {
@@ -77,13 +81,14 @@ impl ThrottledReplicas {
 }
 
 impl ReplicationRates {
-    pub(super) fn of(broker: &BrokerConfig) -> Self {
+    pub(super) fn of(broker: &BrokerConfig, of_all: &ConfigOverrides) -> Self {
         // As in Kafka, they count only where they were set at run time.
         let sources = [ConfigSource::DynamicBroker, ConfigSource::DynamicDefaultBroker];
         let rate = |name: &str| sources.iter().find_map(|source| broker.set_by(*source, name)?.parse().ok());
         Self {
             leader: rate("leader.replication.throttled.rate"),
             follower: rate("follower.replication.throttled.rate"),
+            moves: Operations(of_all).rate(),
         }
     }
 }

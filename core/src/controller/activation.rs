@@ -9,7 +9,7 @@ use crate::config::BrokerConfig;
 use crate::failover::announced_feature;
 use crate::metadata::{
     ELR_VERSION, Endpoint, KRAFT_VERSION, METADATA_VERSION, MetadataImage, MetadataRecord, SupportedFeature,
-    bootstrap_records, scram_record,
+    bootstrap_records, operations, scram_record,
 };
 
 /// The first records of an empty metadata log, which must be one batch. A log that has begun gets none, so an upgrade
@@ -75,6 +75,7 @@ pub fn controller_registration(
         max_supported_version: *level,
     });
     let announced = announced_feature(config).into_iter().chain(log_reports::announced_feature(config));
+    let announced = announced.chain(config.takes_members().then(operations::feature));
     let features = controller_features().into_iter().chain(inherited).chain(announced).collect();
     controller_record(config.node_id, incarnation_id, endpoints, features).into()
 }

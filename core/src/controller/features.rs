@@ -162,6 +162,7 @@ fn unsupporting_node(image: &MetadataImage, update: &FeatureUpdate, config: &Bro
     });
     // This controller's own registration may be from the software that ran here before.
     let controllers = image.controllers().filter(|controller| controller.controller_id != config.node_id);
+    let controllers = controllers.filter(|controller| !image.is_controller_removed(controller.controller_id));
     let controllers = controllers.map(|controller| {
         let feature = controller.features.iter().find(|feature| feature.name == name);
         ("Controller", controller.controller_id, feature.map(|it| (it.min_supported_version, it.max_supported_version)))

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::base::{LeaderEpoch, NodeId, Uuid};
 use crate::compact::CompactSort;
+use crate::metadata::operations::NodeState;
 use crate::metadata::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use crate::protocol::{ApiError, ErrorCode};
 
@@ -26,8 +27,12 @@ impl<'a> Placement<'a> {
             ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
         };
         let all_fenced = || refuse("All brokers are currently fenced, or have all their log directories cordoned.");
-        let usable: Vec<&BrokerRegistration> =
-            self.image.brokers.values().map(|broker| &**broker).filter(|broker| takes_replicas(broker)).collect();
+        let leaving = self.image.operations().nodes_in(NodeState::Leaving);
+        let staying = self.image.brokers.values().map(|broker| &**broker).filter(|it| !leaving.contains(&it.broker_id));
+        let usable: Vec<&BrokerRegistration> = staying.filter(|broker| takes_replicas(broker)).collect();
+        if let Some(id) = leaving.first().filter(|_| replicas > usable.len()) {
+            return Err(refuse(&format!("Only {} broker(s) take replicas; broker {id} is leaving.", usable.len())));
+        }
         if usable.iter().all(|broker| broker.fenced) {
             return Err(all_fenced());
         }
@@ -97,13 +102,13 @@ impl<'a> Placement<'a> {
     }
 }
 
-fn can_lead(broker: &BrokerRegistration) -> bool {
+pub(super) fn can_lead(broker: &BrokerRegistration) -> bool {
     !broker.fenced && !broker.in_controlled_shutdown
 }
 
 /// A broker that has finished its shutdown is fenced, and counts again. Otherwise a rolling restart would prevent
 /// topics with a replica on every broker.
-fn takes_replicas(broker: &BrokerRegistration) -> bool {
+pub(super) fn takes_replicas(broker: &BrokerRegistration) -> bool {
     let is_stopping = broker.in_controlled_shutdown && !broker.fenced;
     let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
     let is_cordoned = !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|id| cordoned.contains(id));

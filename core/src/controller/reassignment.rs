@@ -127,7 +127,7 @@ fn check_target(image: &MetadataImage, target: &[NodeId]) -> Result<(), Partitio
     Ok(())
 }
 
-fn start(change: &mut PartitionChange<'_>, target: Vec<NodeId>) {
+pub(super) fn start(change: &mut PartitionChange<'_>, target: Vec<NodeId>) {
     let (mut removing, mut adding) = (without(&change.replicas, &target), without(&target, &change.replicas));
     removing.compact_sort();
     adding.compact_sort();
@@ -159,7 +159,15 @@ fn cancel(image: &MetadataImage, change: &mut PartitionChange<'_>) -> bool {
     !change.isr.is_empty()
 }
 
-fn is_moving(partition: &Partition) -> bool {
+/// Cancels a move, unless that could lose records.
+pub(super) fn revert(changes: &mut Changes<'_>, topic: &Topic, index: PartitionIndex, partition: &Partition) {
+    let mut change = changes.begin(topic, index, partition);
+    if cancel(changes.image_before(), &mut change) {
+        changes.finish(change);
+    }
+}
+
+pub(super) fn is_moving(partition: &Partition) -> bool {
     !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()
 }
 

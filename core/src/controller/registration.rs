@@ -10,6 +10,7 @@ use super::sessions::{Sessions, offset_of_last};
 use crate::base::{BrokerEpoch, NodeId, Uuid};
 use crate::compact::CompactCollect;
 use crate::limits::{REGISTERED_NODES_MAX, REGISTRATION_ENTRIES_MAX, REGISTRATION_TEXT_BYTES_MAX};
+use crate::metadata::operations::{self, node_key};
 use crate::metadata::{
     BrokerRegistration, Endpoint, KRAFT_VERSION, METADATA_VERSION, MetadataImage, MetadataRecord, SupportedFeature,
 };
@@ -82,6 +83,8 @@ pub(super) fn register_broker(
         image.broker(id).is_some_and(|it| (0..it.broker_epoch.0).contains(&request.previous_broker_epoch.0));
     let checked = if request.cluster_id != cluster_id {
         Err(ErrorCode::INCONSISTENT_CLUSTER_ID)
+    } else if image.operations().is_removed(id, &request.log_dirs) {
+        Err(ErrorCode::BROKER_ID_NOT_REGISTERED)
     } else if has_rival {
         Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION)
     } else {
@@ -246,17 +249,28 @@ pub(super) fn unregister_broker(
     let refused = |error_code, message: String| {
         (Vec::new(), UnregisterBrokerResponse { error_code, error_message: Some(message.into()), ..Default::default() })
     };
-    let Some(broker) = context.image.broker(id) else {
+    if context.image.broker(id).is_none() {
         return refused(ErrorCode::BROKER_ID_NOT_REGISTERED, format!("Broker ID {id} is not currently registered"));
-    };
+    }
     if is_own_broker(context.config, id) && is_only_broker(context.image, id) {
         return refused(ErrorCode::INVALID_REQUEST, format!("broker {id} runs, and is all there is of this cluster"));
     }
     let mut changes = Changes::new(context);
-    changes.leave_isrs(id);
-    changes.revise(Cause::Leaves(id), |partition| partition.eligible_leader_replicas.contains(&id));
-    changes.push(UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.broker_epoch });
+    unregister(&mut changes, id);
     (changes.into_records(), UnregisterBrokerResponse::default())
+}
+
+/// The node's state ends last, so that the next controller completes a removal.
+pub(super) fn unregister(changes: &mut Changes<'_>, id: NodeId) {
+    let image = changes.image_before();
+    if let Some(broker) = image.broker(id) {
+        changes.leave_isrs(id);
+        changes.revise(Cause::Leaves(id), |partition| partition.eligible_leader_replicas.contains(&id));
+        changes.push(UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.broker_epoch });
+    }
+    for (_, field, _) in image.operations().of_nodes().filter(|(node, ..)| *node == id) {
+        changes.push(operations::record(&node_key(id, field), None));
+    }
 }
 
 pub(super) fn register_controller(

@@ -13,6 +13,7 @@ mod control;
 mod delta;
 mod features;
 mod image;
+pub mod operations;
 mod quotas;
 mod record_codec;
 mod records;

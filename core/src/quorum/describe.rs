@@ -4,7 +4,7 @@ use super::leader::Leader;
 use super::progress::Progress;
 use super::voters::{ReplicaKey, key_of, listeners};
 use super::{Replica, is_metadata_partition};
-use crate::base::{Monotonic, Offset, Timestamp, Uuid};
+use crate::base::{Monotonic, NodeId, Offset, Timestamp, Uuid};
 use crate::metadata::Voter;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::describe_quorum_response::{self, Node, PartitionData, ReplicaState, TopicData};
@@ -13,7 +13,31 @@ use crate::protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 /// First version whose response has directories and the endpoints of nodes.
 const VERSION_WITH_NODES: i16 = 2;
 
+/// A voter or an observer, as the leader sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Member {
+    pub id: NodeId,
+    /// Zero for a static voter.
+    pub directory_id: Uuid,
+    pub is_voter: bool,
+    /// It has caught up within the fetch timeout.
+    pub is_live: bool,
+}
+
 impl Replica {
+    /// The voters, and then the observers. Only the leader lists any.
+    #[must_use]
+    pub fn members(&self) -> Vec<Member> {
+        let Some(leader) = self.leading() else { return Vec::new() };
+        let member = |(id, directory_id): ReplicaKey, is_voter: bool, progress: Option<&Progress>| {
+            let caught_up_at = progress.and_then(|progress| progress.caught_up_at);
+            let is_recent = caught_up_at.is_some_and(|at| self.now <= at.plus_ms(self.config.quorum.fetch_timeout_ms));
+            Member { id, directory_id, is_voter, is_live: is_recent || id == self.config.node.id }
+        };
+        let voters = self.voters().iter().map(|voter| member(key_of(voter), true, leader.followers.voter(voter.id)));
+        voters.chain(leader.followers.observers(self.now).map(|(key, it)| member(key, false, Some(it)))).collect()
+    }
+
     /// Describes the quorum. The response names no node if no controller listener is open.
     #[must_use]
     pub fn describe(&self, request: &DescribeQuorumRequest, version: i16) -> DescribeQuorumResponse {

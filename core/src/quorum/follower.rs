@@ -11,6 +11,7 @@ use super::{Address, LogChange, QuorumFault, QuorumRequest, Replica, Trouble, me
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, Uuid};
 use crate::limits::{
     LEADERLESS_WARNING_MS, METADATA_FETCH_BYTES_MAX, METADATA_FETCH_WAIT_MS, METADATA_SNAPSHOT_BYTES_MAX,
+    MOVED_VOTER_SEARCH_MS,
 };
 use crate::log::names::metadata_snapshot_name;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -86,11 +87,24 @@ impl Replica {
             };
             return Some((Purpose::Fetch, to, request));
         }
-        let servers = self.known_controllers();
+        let mut servers = self.known_controllers();
+        // The settings may name a removed node. It is the last resort, because another may have its address by now.
+        if self.leaderless_ms() < MOVED_VOTER_SEARCH_MS && !servers.iter().all(|to| self.is_of_removed_node(to)) {
+            servers.retain(|to| !self.is_of_removed_node(to));
+        }
         let in_order = servers.iter().enumerate().cycle().skip(self.searches.checked_rem(servers.len())?);
         let (index, to) = in_order.take(servers.len()).find(|(_, to)| is_ready(to))?;
         self.searches = index + 1;
         Some((Purpose::Fetch, to.clone(), QuorumRequest::Fetch(self.fetch_request(sender))))
+    }
+
+    fn is_of_removed_node(&self, address: &Address) -> bool {
+        let image = self.committed();
+        let there = image.controllers().filter(|controller| {
+            controller.end_points.iter().any(|it| it.port == address.port && *it.host == *address.host)
+        });
+        let mut ids = there.map(|controller| controller.controller_id).peekable();
+        ids.peek().is_some() && ids.all(|id| image.is_controller_removed(id))
     }
 
     /// The addresses of the settings, and those of the voters.

@@ -49,6 +49,7 @@ mod voters;
 mod writes;
 
 pub use config::{Address, NodeIdentity, ReplicaConfig};
+pub use describe::Member;
 pub use fetch::{FetchPlan, LogView};
 pub use fetch_snapshot::{SnapshotPart, SnapshotPlan};
 pub use leader::{Append, Basis, Prepared, Proposal, ProposeError};

@@ -13,6 +13,7 @@ use super::{Address, QuorumRequest, Replica, Trouble};
 use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use crate::compact::CompactSort;
 use crate::limits::{REGISTRATION_ENTRIES_MAX, REGISTRATION_TEXT_BYTES_MAX};
+use crate::metadata::operations::NodeState;
 use crate::metadata::{KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 use crate::protocol::messages::update_raft_voter_request::KRaftVersionFeature;
 use crate::protocol::messages::update_raft_voter_response::CurrentLeader;
@@ -41,6 +42,11 @@ impl Replica {
         if self.voters().iter().any(|voter| voter.id == id) {
             let message = format!("node {id} is a voter already; to give it a new disk, remove its old entry first");
             return refuse(ErrorCode::DUPLICATE_VOTER, message);
+        }
+        // With auto-join it would take its vote back.
+        let image = self.proposed();
+        if image.operations().state(id) == NodeState::Leaving || image.is_controller_removed(id) {
+            return refuse(ErrorCode::INVALID_REQUEST, format!("node {id} is leaving the cluster, or has left it"));
         }
         Ok(address)
     }

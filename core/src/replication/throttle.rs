@@ -28,6 +28,8 @@ pub struct Throttles {
     pub to_followers: Throttle,
     /// Bytes that this broker fetches from leaders.
     pub from_leaders: Throttle,
+    /// Bytes that this broker fetches for a balance or a removal.
+    pub moves: Throttle,
 }
 
 impl Throttle {

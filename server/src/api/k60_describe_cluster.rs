@@ -93,7 +93,8 @@ fn controllers<S: ShardSys>(
 ) -> (NodeId, Vec<DescribeClusterBroker>) {
     let (config, catalog) = (&shard.settings.config, shard.catalog());
     let listener = config.listeners.get(request.origin.listener).map(|listener| &*listener.name);
-    let listed = catalog.image.controllers().filter_map(|controller| {
+    let present = catalog.image.controllers().filter(|it| !catalog.image.is_controller_removed(it.controller_id));
+    let listed = present.filter_map(|controller| {
         let endpoint = controller.end_points.iter().find(|endpoint| Some(&*endpoint.name) == listener)?;
         let (host, port) = (endpoint.host.clone(), endpoint.port.into());
         Some(DescribeClusterBroker { broker_id: controller.controller_id, host, port, ..Default::default() })

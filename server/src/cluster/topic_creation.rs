@@ -131,7 +131,7 @@ fn creatable(config: &BrokerConfig, name: &str, image: &MetadataImage) -> Creata
         value: Some(KafkaString::copied(value)),
     });
     let name = KafkaString::copied(name);
-    let replication_factor = config.capped_replication_factor(replication_factor, image.brokers.len());
+    let replication_factor = config.capped_replication_factor(replication_factor, image.staying_brokers());
     CreatableTopic { name, num_partitions, replication_factor, configs: configs.collect(), ..Default::default() }
 }
 

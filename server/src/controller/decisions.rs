@@ -14,6 +14,7 @@ use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage,
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_core::protocol::records::DelegationTokenRecord;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
+use corelane_core::quorum::Member;
 use corelane_core::security::acl::Acl;
 
 use crate::cluster::membership::Cluster;
@@ -35,12 +36,13 @@ pub(crate) struct Inputs {
     broker: Arc<BrokerConfig>,
     wall: Timestamp,
     random: RandomStream,
+    members: Vec<Member>,
 }
 
 impl Inputs {
-    pub(super) fn of<S: ShardSys>(shard: &Shard<S>) -> Self {
+    pub(super) fn of<S: ShardSys>(shard: &Shard<S>, members: Vec<Member>) -> Self {
         let (settings, broker) = (Arc::clone(&shard.settings), Arc::clone(&shard.catalog().broker));
-        Self { settings, broker, wall: shard.sys.wall(), random: RandomStream::new(shard.random_bits()) }
+        Self { settings, broker, wall: shard.sys.wall(), random: RandomStream::new(shard.random_bits()), members }
     }
 }
 
@@ -93,7 +95,8 @@ fn decided<T>(Decision { records, answers }: Decision<T>) -> Changed<Decided<Vec
 }
 
 fn topic_defaults(config: &BrokerConfig, image: &MetadataImage) -> TopicDefaults {
-    let replication_factor = config.capped_replication_factor(config.default_replication_factor, image.brokers.len());
+    let replication_factor =
+        config.capped_replication_factor(config.default_replication_factor, image.staying_brokers());
     TopicDefaults { partition_count: config.num_partitions, replication_factor }
 }
 
@@ -272,7 +275,9 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
             incremental: true,
         });
         let wanted: Vec<_> = wanted.collect();
-        decided(controller::alter_configs(image, &wanted, &inputs.broker))
+        let decision = controller::alter_configs(image, &wanted, &inputs.broker);
+        controller::check_voters(image, &inputs.members, &decision.records).map_err(ChangeError::Rejected)?;
+        decided(decision)
     }
 }
 
@@ -353,7 +358,7 @@ fn with_defaults<'a>(
     match internal_topics::of_cluster(config, image, name).filter(|_| config.takes_members()) {
         Some((partition_count, replication_factor, configs)) => {
             let configs = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
-            let replication_factor = config.capped_replication_factor(replication_factor, image.brokers.len());
+            let replication_factor = config.capped_replication_factor(replication_factor, image.staying_brokers());
             NewTopic { partition_count, replication_factor, configs, ..topic }
         }
         None => as_requested(config, topic),

@@ -3,6 +3,9 @@
 //!
 //! As in Kafka, each side has its own rate and its own list of replicas, and a follower that is in sync is never held
 //! back.
+//!
+//! A balance or a removal has a rate of its own. It counts only the bytes that new replicas receive before they are in
+//! sync, so it needs no lists, and the producers of other partitions do not use it up.
 
 use std::collections::BTreeSet;
 
@@ -50,6 +53,18 @@ pub(super) fn held_back_from<S: ShardSys>(
     Some((held_back, until))
 }
 
+/// The copies of a balance or a removal that may not be fetched from a leader now, and until when.
+pub(super) fn copies_held_back<S: ShardSys>(
+    shard: &Shard<S>,
+    leader: &Leader,
+) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
+    let catalog = shard.catalog();
+    let until = catalog.start.throttles.moves.closed_until(catalog.broker.replication_rates.moves?, shard.sys.now())?;
+    let node = shard.settings.config.node_id;
+    let held_back = leader.fetcher.borrow().lagging().filter(|key| is_copy(&catalog, *key, node)).collect_set();
+    Some((held_back, until))
+}
+
 /// Counts the bytes received from a leader.
 pub(super) fn count_received<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, bytes: usize) {
     let catalog = shard.catalog();
@@ -58,6 +73,16 @@ pub(super) fn count_received<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, b
     {
         catalog.start.throttles.from_leaders.add(rate, bytes as u64, shard.sys.now());
     }
+    if let Some(rate) = catalog.broker.replication_rates.moves
+        && is_copy(&catalog, key, shard.settings.config.node_id)
+    {
+        catalog.start.throttles.moves.add(rate, bytes as u64, shard.sys.now());
+    }
+}
+
+fn is_copy(catalog: &Catalog, key: PartitionKey, replica: NodeId) -> bool {
+    let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
+    partition.is_some_and(|it| it.adding_replicas.contains(&replica) && !it.isr.contains(&replica))
 }
 
 fn is_in_sync(catalog: &Catalog, key: PartitionKey, replica: NodeId) -> bool {

@@ -265,6 +265,14 @@ impl Admin {
         });
     }
 
+    /// Connects to any known broker. Without a connection, the client would try only its bootstrap addresses.
+    pub(crate) fn reconnect(&mut self) {
+        let known: Vec<NodeId> = self.driver.client.cluster().brokers.keys().copied().collect();
+        self.within(LOOKUP_TIMEOUT_MS, |admin| {
+            known.iter().any(|id| admin.call(Destination::Node(*id), metadata_request(Some(&[]))).is_ok())
+        });
+    }
+
     /// The named topics, or all of them.
     pub(crate) fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<MetadataResponseTopic>, Failure> {
         Ok(self.metadata(names)?.topics)

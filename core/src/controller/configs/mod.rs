@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::min_isr::{check_min_isr_change, clear_elr_records};
+use super::operations::{cancellations, check_change, is_operation};
 use super::topics::{Decision, repeated, too_many_records};
 use crate::base::NodeId;
 use crate::compact::CompactCollect;
@@ -91,6 +92,7 @@ pub fn alter_configs(
             Ok(())
         })
         .collect();
+    records.extend(cancellations(image, broker, &records));
     records.extend(clear_elr_records(image, &records));
     if let Some(error) = too_many_records(&records) {
         records.clear();
@@ -137,12 +139,18 @@ fn alter(
     let present = image.config(resource).map_or(&none, |overrides| overrides);
     let mut changes: BTreeMap<&str, Option<String>> = BTreeMap::new();
     if !incremental {
-        changes.extend(present.keys().map(|name| (name.as_str(), None)));
+        changes.extend(present.keys().filter(|name| !is_operation(resource, name)).map(|name| (name.as_str(), None)));
     }
     for (name, operation) in operations {
         let old = present.get(*name).map(String::as_str);
         let value = new_value(resource, name, *operation, old, broker)?;
-        if let Some(value) = &value {
+        if is_operation(resource, name) {
+            // Tools write back all settings that they have read.
+            if !incremental && value.as_deref() == old {
+                continue;
+            }
+            check_operation(image, alteration, name, value.as_deref()).map_err(invalid_request)?;
+        } else if let Some(value) = &value {
             check(image, resource, name, value, broker)?;
         }
         changes.insert(name, value);
@@ -182,6 +190,21 @@ fn alter(
         ConfigRecord { resource_type: resource.kind.0, resource_name: resource_name.clone(), name, value }.into()
     };
     Ok(changed.map(record).collect())
+}
+
+fn check_operation(
+    image: &MetadataImage,
+    alteration: &ConfigAlteration<'_>,
+    name: &str,
+    value: Option<&str>,
+) -> Result<(), String> {
+    if name.len().max(value.map_or(0, str::len)) > CONFIG_TEXT_BYTES_MAX {
+        return Err(format!("a setting is longer than {CONFIG_TEXT_BYTES_MAX} bytes"));
+    }
+    if value.is_some() && !(alteration.incremental && alteration.resource.name.is_empty()) {
+        return Err("operations are settings of all brokers, and only IncrementalAlterConfigs changes them".to_owned());
+    }
+    check_change(image, name, value)
 }
 
 fn check_existence(image: &MetadataImage, resource: &ConfigResource, controller: NodeId) -> Result<(), ApiError> {

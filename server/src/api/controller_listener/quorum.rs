@@ -1,6 +1,7 @@
 //! The requests to this node's replica of the metadata log: fetches, elections, and changes of the voters.
 
 use corelane_core::controller::log_reports::has_reports;
+use corelane_core::controller::mover::sizes::has_sizes;
 use corelane_core::protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
     RemoveRaftVoterResponse, VoteRequest,
@@ -21,7 +22,7 @@ pub(in crate::api) async fn fetch<S: ShardSys>(services: &Services<S>, request: 
     if let Err(code) = check_node(services, request) {
         return refuse::<S, FetchRequest>(request, code);
     }
-    if has_reports(&body) {
+    if has_reports(&body) || has_sizes(&body) {
         return members::decide(services, request, body).await;
     }
     request.respond(&services.control().quorum.fetch(body, request.version, request.origin.listener).await)

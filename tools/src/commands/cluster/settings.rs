@@ -24,8 +24,8 @@ const OF_TOPIC: i8 = 1;
 /// The sources of a value that is set on one broker: at run time, and at its start.
 const OF_BROKER: [i8; 2] = [2, 4];
 /// Operations of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub(super) const SET: i8 = 0;
+pub(super) const DELETE: i8 = 1;
 
 /// The described settings of one resource.
 #[derive(Default)]
@@ -86,7 +86,11 @@ pub(crate) fn of_connected(admin: &mut Admin, id: NodeId) -> Result<Settings, Fa
 
 /// The dynamic settings that apply to all brokers.
 pub(super) fn of_cluster(admin: &mut Admin) -> Result<Settings, Failure> {
-    describe_one(admin, Destination::Any, resource(BROKER, "", None))
+    of_cluster_at(admin, Destination::Any)
+}
+
+pub(super) fn of_cluster_at(admin: &mut Admin, to: Destination) -> Result<Settings, Failure> {
+    describe_one(admin, to, resource(BROKER, "", None))
 }
 
 /// A topic inherits the defaults of the broker that is asked. Topics that do not exist are left out.

@@ -1,0 +1,50 @@
+//! The bounds of a balance and of the removal of a node.
+
+/// Pause between two steps of the controller.
+pub const OPERATION_STEP_MS: u64 = 100;
+
+/// A step and a report of sizes visit all partitions, so this many lengthen their pauses by a millisecond.
+pub const OPERATION_PARTITIONS_PER_MS: u64 = 100;
+
+/// Pause between two reports of a broker's sizes.
+pub const SIZE_REPORT_PAUSE_MS: u64 = 500;
+
+/// An older report is not used for a plan.
+pub const SIZE_REPORT_AGE_MS_MAX: u64 = 30_000;
+
+/// The rate at which a broker receives copies, unless the operator names one.
+pub const MOVE_BYTES_PER_SECOND: u64 = 50 * 1024 * 1024;
+
+/// Small copies that a broker sends or receives at once.
+pub const MOVES_OF_BROKER_MAX: usize = 16;
+
+/// A larger copy counts as [`LARGE_MOVE_WEIGHT`] small ones.
+pub const SMALL_MOVE_BYTES_MAX: u64 = 1024 * 1024;
+pub const LARGE_MOVE_WEIGHT: usize = 4;
+
+/// Partitions that one step changes.
+pub const MOVE_STEP_RECORDS_MAX: usize = 500;
+
+/// Plans that a balance carries out. Producers could otherwise keep it going for ever.
+pub const BALANCE_PLANS_MAX: usize = 3;
+
+/// Pause between two plans, and between two attempts to change the voters.
+pub const MOVE_RETRY_MS: u64 = 1_000;
+
+/// The wait for a broker that may only be restarting.
+pub const MOVE_PATIENCE_MS: u64 = 15_000;
+
+/// Copies that come no nearer to their end for this long have stalled. The lowest rate lets a fetch pass every 10 s.
+pub const MOVE_PROGRESS_MS_MAX: u64 = 30_000;
+
+/// A shorter wait is not published as a stall.
+pub const STALL_MS_MIN: u64 = 3_000;
+
+/// Bytes of the id of a balance.
+pub const BALANCE_ID_BYTES_MAX: usize = 64;
+
+/// Directories and processes that are remembered for one removed node id. Their text must fit into a setting.
+pub const REMOVED_IDS_MAX: usize = 1_100;
+
+/// A larger size in a report counts as this, so that the sums of a plan stay in range.
+pub const REPORTED_LOG_BYTES_MAX: u64 = 1 << 45;

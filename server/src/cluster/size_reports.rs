@@ -1,0 +1,50 @@
+//! Tells the active controller the sizes of this broker's logs and its free space, during a balance or a removal.
+
+use std::rc::Rc;
+
+use corelane_core::controller::mover::sizes::to_requests;
+use corelane_core::limits::{CONTROLLER_TIMEOUT_MS, OPERATION_PARTITIONS_PER_MS, SIZE_REPORT_PAUSE_MS};
+use corelane_core::planner;
+
+use super::controllers::ControllerChannel;
+use super::membership::Cluster;
+use crate::shard::{Shard, ShardSys};
+
+/// Sends reports until the node stops.
+pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
+    let (node, quorum) = (shard.settings.config.node_id, &cluster.quorum);
+    let channel = ControllerChannel::new(&shard.sys, node, &quorum.leader, &shard.settings.access.controllers);
+    while !shard.stopping.get() {
+        if !quorum.committed().operations().is_moving() {
+            quorum.published.next().await;
+            continue;
+        }
+        let image = quorum.committed();
+        if quorum.status().leader.is_some_and(|leader| image.knows_operations(leader)) {
+            let logs = shard.checkpoint_offsets(shard.all_shards()).await.into_iter();
+            let logs = logs.filter_map(|log| Some(((image.topic_id(&log.topic)?, log.index), log.bytes))).collect();
+            for request in to_requests(node, cluster.broker_epoch(), logs, room_bytes(&shard).await) {
+                if let Err(error) = channel.decide(&shard, &request, CONTROLLER_TIMEOUT_MS, |it| it.error_code).await {
+                    tracing::debug!(%error, "report of sizes not answered");
+                    break;
+                }
+            }
+        }
+        let pause_ms = SIZE_REPORT_PAUSE_MS + image.partition_count() as u64 / OPERATION_PARTITIONS_PER_MS;
+        shard.sys.sleep_until(shard.sys.now().plus_ms(pause_ms)).await;
+    }
+}
+
+/// The bytes that copies may take. They must not bring a disk to the floor, where producers are refused.
+async fn room_bytes<S: ShardSys>(shard: &Shard<S>) -> u64 {
+    let (catalog, mut sum) = (shard.catalog(), 0_u64);
+    for (_, directory) in catalog.start.directories.of_partitions() {
+        if !(directory.is_failing() || directory.is_cordoned() || directory.is_below_floor())
+            && let Some(space) = directory.space(&shard.sys).await
+        {
+            let above_floor = space.usable_bytes.saturating_sub(directory.floor_bytes());
+            sum = sum.saturating_add(planner::room_bytes(space.total_bytes, space.usable_bytes).min(above_floor));
+        }
+    }
+    sum
+}

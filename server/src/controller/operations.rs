@@ -1,0 +1,71 @@
+//! Runs the steps of a balance and of the removal of nodes.
+
+use std::any::Any;
+use std::rc::Rc;
+
+use corelane_core::controller::Context;
+use corelane_core::controller::mover::{Mover, VoterChange};
+use corelane_core::limits::{MOVE_RETRY_MS, OPERATION_PARTITIONS_PER_MS, OPERATION_STEP_MS};
+use corelane_core::metadata::operations::STALL;
+use corelane_core::quorum::Proposal;
+
+use super::Controller;
+use super::decisions::Decided;
+use super::turns::{job, typed};
+use crate::logging::loggers;
+use crate::shard::ShardSys;
+use crate::shard::errors::Changed;
+
+impl<S: ShardSys> Controller<S> {
+    /// Makes a decision of the controller's own, in turn with those of administrators. It may be made several times.
+    pub(super) async fn step<T: Any + Send>(
+        &self,
+        decide: impl Fn(&Context<'_>) -> Decided<T> + Clone + Send + 'static,
+    ) -> Changed<T> {
+        let new_job = move |_: &Self| {
+            let decide = decide.clone();
+            job(move |_, context| decide(context))
+        };
+        self.commit(Proposal { is_atomic: false, may_use_reserve: true }, self.queued(0), &new_job).await.map(typed)
+    }
+
+    pub(super) async fn operate(self: Rc<Self>) {
+        let (mut mover, mut pause_ms, mut logged) = (Mover::default(), OPERATION_STEP_MS, None::<String>);
+        while self.pause(pause_ms).await {
+            let image = self.quorum.proposed();
+            pause_ms = OPERATION_STEP_MS + image.partition_count() as u64 / OPERATION_PARTITIONS_PER_MS;
+            let stall = image.operations().get(STALL);
+            if let Some(why) = stall.filter(|_| stall != logged.as_deref()) {
+                tracing::warn!(target: loggers::CONTROLLER, why, "a balance or a removal waits");
+            }
+            logged = stall.map(str::to_owned);
+            if !Mover::is_needed(&image) {
+                mover = Mover::default();
+                self.sizes.take();
+            } else if let Err(why) = self.move_on(&mut mover).await {
+                if self.is_active() {
+                    tracing::warn!(target: loggers::CONTROLLER, why, "a step of a balance or a removal has failed");
+                }
+                pause_ms += MOVE_RETRY_MS;
+            }
+        }
+    }
+
+    async fn move_on(&self, mover: &mut Mover) -> Result<(), String> {
+        let (before, members, sizes) = (mover.clone(), self.quorum.members(), self.sizes.borrow().whole.clone());
+        let seen = members.clone();
+        let stepped = self.step(move |context| {
+            let mut mover = before.clone();
+            (mover.step(context, &members, &sizes), mover)
+        });
+        *mover = stepped.await.map_err(|error| error.to_string())?;
+        // The step may have waited long for its turn.
+        let changed = match mover.voter_change.take().filter(|_| self.is_active() && self.quorum.members() == seen) {
+            Some(VoterChange::Add(request)) => self.quorum.add_voter(&request).await,
+            Some(VoterChange::Remove(request)) => self.quorum.remove_voter(&request).await,
+            None => Ok(()),
+        };
+        mover.voter_error = changed.err().map(|error| error.message);
+        mover.voter_error.clone().map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,105 @@
+"""`corelane cluster balance` and `corelane cluster remove`, which the active controller carries out."""
+
+import subprocess
+from collections import Counter
+
+import pytest
+
+from cluster.test_forming import await_output, corelane, refusal
+from harness.broker import Corelane
+from harness.connection import Connection
+from harness.forming import Machine
+from harness.voters import describe_quorum
+from harness.waiting import CHANGE_SECONDS_MAX, until, until_equal
+
+# On a busy machine, fast failover would move leaders.
+STEADY = {"corelane.fast.failover.enable": "false", "replica.fetch.max.bytes": 65_536}
+RECORDS = 1_000
+
+
+def run(through: Machine, *arguments: object, status: int = 0) -> str:
+    ended = corelane(*arguments, "-b", through.address)
+    assert ended.returncode == status, ended
+    return ended.stdout + ended.stderr
+
+
+def fill(through: Machine) -> None:
+    """Each partition needs many fetches, so the lowest throttle holds its copy for minutes."""
+    run(through, "topics", "create", "t", "--partitions", 12, "--replication-factor", 3)
+    lines = ("x" * 999 + "\n") * RECORDS
+    for index in range(12):
+        command = [Corelane.binary, "produce", "-t", "t", "--partition", str(index), "-b", through.address]
+        command += ["--command-property", "batch.size=16384"]
+        subprocess.run(command, input=lines, text=True, check=True, timeout=CHANGE_SECONDS_MAX)
+
+
+def shares(through: Machine, topic: str = "t") -> dict[int, tuple[int, int]]:
+    """The replicas and the leaderships of each node."""
+    with Connection(through.address) as connection:
+        told = connection.call("Metadata", 12, topics=[{"name": topic}], allow_auto_topic_creation=False)
+    partitions = told.topics[0].partitions
+    leaders = Counter(each.leader_id for each in partitions)
+    replicas = Counter(node for each in partitions for node in each.replicas)
+    return {node: (count, leaders[node]) for node, count in replicas.items()}
+
+
+def active(nodes: list[Machine]) -> Machine:
+    def find() -> Machine | None:
+        quorum = describe_quorum(nodes[-1].address)
+        return None if quorum.error else next(node for node in nodes if node.node_id == quorum.leader_id)
+
+    return until("a controller is active", find)
+
+
+def test_a_fourth_node_gets_its_share_and_then_the_vote_of_the_active_controller(machines):
+    nodes = machines.form(settings=STEADY)
+    fill(nodes[0])
+    assert "has no other broker" in run(nodes[0], "cluster", "remove", 1, status=1)
+    assert "there is no broker 9" in run(nodes[0], "cluster", "remove", 9, "--dry-run", status=1)
+    new = machines.add(STEADY)
+    new.join(nodes[0])
+    await_output(new, f"corelane cluster balance -b {new.address}")
+    until("all brokers know node 4", lambda: all(new.host in run(node, "cluster", "describe") for node in nodes))
+    assert "9 replicas to move" in run(new, "cluster", "balance", "--dry-run")
+
+    run(new, "cluster", "balance", "--throttle", 1, "--no-wait")
+    until("copies begin", lambda: 4 in shares(new))
+    assert "is cancelled" in run(new, "cluster", "balance", "--cancel")
+    until_equal(lambda: shares(new), dict.fromkeys([1, 2, 3], (12, 4)))
+    assert "is balanced" in run(new, "cluster", "balance")
+    until_equal(lambda: shares(new), dict.fromkeys([1, 2, 3, 4], (9, 3)))
+
+    leaving = active(nodes)
+    staying = sorted({1, 2, 3, 4} - {leaving.node_id})
+    run(new, "cluster", "remove", leaving.node_id, "--throttle", 1, "--no-wait")
+    run(new, "topics", "create", "late", "--partitions", 3)
+    until_equal(lambda: sorted(shares(new, "late")), staying)
+    assert "has left" in run(leaving, "cluster", "remove", leaving.node_id, "--throttle", "1GiB")
+    assert leaving.process.wait(CHANGE_SECONDS_MAX) == 0
+    assert (sorted(shares(new)), new.voters()) == (staying, staying)
+    assert "was removed from its cluster" in refusal(leaving)
+
+    new.join_file = new.directory / "join.key"
+    machines.add({**STEADY, "node.id": leaving.node_id}).join(new)
+
+
+@pytest.mark.full_only
+def test_a_balance_waits_for_its_killed_controller_until_that_is_removed(machines):
+    nodes = machines.form(settings=STEADY)
+    fill(nodes[0])
+    new = machines.add(STEADY)
+    new.join(nodes[0])
+    run(new, "cluster", "balance", "--throttle", 1, "--no-wait")
+    until("copies begin", lambda: 4 in shares(new))
+    dead = active(nodes)
+    dead.kill()
+    command = [Corelane.binary, "cluster", "balance", "--throttle", "1GiB", "-b", new.address]
+    with subprocess.Popen(["timeout", "120", *command], stdout=subprocess.PIPE, text=True) as watching:
+        assert any(f"Node {dead.node_id} is down" in line for line in watching.stdout)
+        run(new, "cluster", "remove", dead.node_id)
+        assert "is balanced" in watching.stdout.read()
+    staying = sorted({1, 2, 3, 4} - {dead.node_id})
+    until_equal(lambda: shares(new), dict.fromkeys(staying, (12, 4)))
+    assert new.voters() == staying
+    assert "was removed from its cluster" in refusal(dead)
+    assert list(dead.directory.glob("t-?/*.log")), "a refused start deletes nothing"

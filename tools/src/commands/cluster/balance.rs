@@ -1,0 +1,286 @@
+//! `corelane cluster balance` and `corelane cluster remove`. They show a plan, ask the controller, and watch it work.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use corelane_client::ErrorCode;
+use corelane_core::base::NodeId;
+use corelane_core::compact::CompactCollect;
+use corelane_core::metadata::operations::{
+    BALANCE, BALANCED, NodeState, Operations, RATE, STALL, STATE, node_key, removed_key,
+};
+use corelane_core::planner::{Goal, Role};
+
+use super::moves::progress;
+use super::quorum::describe_quorum;
+use super::{describe_registered_brokers, operations};
+use crate::commands::format::random_id;
+use crate::commands::reassignment::plan::Survey;
+use crate::support::admin::{Admin, TopicPartition};
+use crate::support::failure::Failure;
+use crate::support::output::{counted, line, note};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The time between two progress lines.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// A command outlasts a cluster that does not answer for this long.
+const OUTAGE_MAX: Duration = Duration::from_secs(120);
+/// The time that brokers get to learn of a new operation.
+const PROPAGATION_MAX: Duration = Duration::from_secs(30);
+/// A broker that lacks an operation which another has shown may only be behind, for this long.
+const CANCELLED_AFTER: Duration = Duration::from_secs(3);
+
+/// Arguments of `corelane cluster balance` and `corelane cluster remove`.
+#[derive(Args, Debug)]
+pub(crate) struct BalanceArguments {
+    /// The bytes per second at which each broker receives copies. Repeat the command to change it [default: 50MiB].
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    throttle: Option<u64>,
+    /// Print the plan and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not wait for the end. Repeat the command to watch it.
+    #[arg(long, conflicts_with = "dry_run")]
+    no_wait: bool,
+    /// End it. Unfinished copies are dropped, and finished ones stay.
+    #[arg(long, conflicts_with_all = ["throttle", "dry_run", "no_wait"])]
+    cancel: bool,
+}
+
+/// A balance or a removal, which runs while a setting has a value.
+struct Job {
+    leaving: Option<NodeId>,
+    key: String,
+    value: String,
+    name: String,
+    json: bool,
+}
+
+impl BalanceArguments {
+    /// Removes the node `leaving`, or else balances the cluster.
+    pub(super) fn run(&self, admin: &mut Admin, leaving: Option<NodeId>, json: bool) -> Result<(), Failure> {
+        // The client learns of the other brokers, and a wrong address fails at once.
+        admin.brokers()?;
+        let settings = patiently(admin, &operations::read)?;
+        let before = Operations(&settings);
+        let job = Job::new(leaving, before, json)?;
+        if self.cancel {
+            return job.cancel(admin, before);
+        }
+        if patiently(admin, &|admin| job.is_done(admin, before))? {
+            return job.announce_end();
+        }
+        let rate = self.throttle.map(|rate| rate.to_string());
+        let mut changes = Vec::new();
+        if job.is_running(before) {
+            note(format!("The {} is running already.", job.name));
+        } else {
+            changes.push((job.key.as_str(), Some(job.value.as_str())));
+        }
+        if rate.is_some() || !before.is_moving() {
+            changes.push((RATE, rate.as_deref()));
+        }
+        write(admin, &changes, true)?;
+        let (survey, planned) = job.show_plan(admin, before)?;
+        if self.dry_run {
+            note("Nothing was changed. Leave out --dry-run to carry this out.");
+            return Ok(());
+        }
+        // After a lost response, the repeated request may find the node gone.
+        if let Err(failure) = write(admin, &changes, false) {
+            let settings = operations::read(admin)?;
+            return if job.is_done(admin, Operations(&settings))? { job.announce_end() } else { Err(failure) };
+        }
+        note("The controller carries this out, also after Ctrl-C. Repeat the command to watch it, or add --cancel.");
+        job.watch(admin, (!self.no_wait).then_some((&survey, planned)))
+    }
+}
+
+impl Job {
+    fn new(leaving: Option<NodeId>, before: Operations<'_>, json: bool) -> Result<Self, Failure> {
+        let (key, value, name) = match (leaving, before.get(BALANCE)) {
+            (Some(id), _) => {
+                (node_key(id, STATE), NodeState::Leaving.name().to_owned(), format!("removal of node {id}"))
+            }
+            (None, Some(running)) => (BALANCE.to_owned(), running.to_owned(), "balance".to_owned()),
+            (None, None) => (BALANCE.to_owned(), random_id()?.to_string(), "balance".to_owned()),
+        };
+        Ok(Self { leaving, key, value, name, json })
+    }
+
+    fn is_running(&self, operations: Operations<'_>) -> bool {
+        operations.get(&self.key) == Some(self.value.as_str())
+    }
+
+    fn is_done(&self, admin: &mut Admin, operations: Operations<'_>) -> Result<bool, Failure> {
+        Ok(match self.leaving {
+            _ if self.is_running(operations) => false,
+            None => operations.get(BALANCED) == Some(self.value.as_str()),
+            // An earlier node may have had this id.
+            Some(id) => {
+                operations.get(&removed_key(id)).is_some()
+                    && describe_registered_brokers(admin)?.brokers.iter().all(|broker| broker.broker_id != id)
+                    && count_replicas(admin, id)? == 0
+            }
+        })
+    }
+
+    /// With `--json`, the standard output has only the plan.
+    fn say(&self, text: &str) -> Result<(), Failure> {
+        if self.json {
+            note(text);
+            return Ok(());
+        }
+        despite_closed_output(line(text))
+    }
+
+    fn announce_end(&self) -> Result<(), Failure> {
+        match self.leaving {
+            Some(id) => self.say(&format!("Node {id} has left the cluster. Disable its service; it cannot return.")),
+            None => self.say("The cluster is balanced."),
+        }
+    }
+
+    fn cancel(&self, admin: &mut Admin, before: Operations<'_>) -> Result<(), Failure> {
+        if !self.is_running(before) {
+            return self.say(&format!("No {} is running.", self.name));
+        }
+        write(admin, &[(&self.key, None)], false)?;
+        let is_late = patiently(admin, &|admin| {
+            let settings = operations::read(admin)?;
+            if self.is_running(Operations(&settings)) {
+                return Err(Failure::new(format!("the brokers still show the {}", self.name)));
+            }
+            self.is_done(admin, Operations(&settings))
+        })?;
+        if is_late {
+            return Err(Failure::new(format!("the {} was complete before it could be cancelled", self.name)));
+        }
+        self.say(&format!("The {} is cancelled. Replicas that have moved stay where they are.", self.name))
+    }
+
+    /// Prints the plan that the controller would make now. Returns the cluster, and the partitions to copy.
+    fn show_plan(&self, admin: &mut Admin, before: Operations<'_>) -> Result<(Survey, usize), Failure> {
+        let mut survey = patiently(admin, &|admin| Survey::take(admin, None))?;
+        for id in before.nodes_in(NodeState::Maintenance) {
+            survey.set_role(id, Role::Down);
+        }
+        for id in before.nodes_in(NodeState::Leaving).into_iter().chain(self.leaving) {
+            survey.set_role(id, Role::Leaving);
+        }
+        let goal = if self.leaving.is_none() || before.is_balancing() { Goal::Balance } else { Goal::Drain };
+        let changes = match survey.plan(goal) {
+            Err(failure) if self.is_running(before) => {
+                note(failure);
+                return Ok((survey, 0));
+            }
+            planned => planned?,
+        };
+        despite_closed_output(survey.print(&changes, self.json))?;
+        if let Some(id) = self.leaving {
+            let (quorum, _) = patiently(admin, &describe_quorum)?;
+            if quorum.current_voters.iter().any(|voter| voter.replica_id == id) {
+                note(format!(
+                    "Node {id} is a voter. Unless another controller can take its vote, the quorum shrinks to {}; it \
+                     needs three to outlast a failure.",
+                    counted(quorum.current_voters.len() - 1, "voter")
+                ));
+            }
+        } else if let Some(node) = survey.nodes.iter().find(|node| node.role == Role::Down) {
+            note(format!("Node {} is down or in maintenance. A balance waits for it, and plans anew.", node.id));
+        }
+        let planned = changes.iter().filter(|change| survey.is_copy(change)).count();
+        Ok((survey, planned))
+    }
+
+    /// Waits for the end. Without a plan to report on, it waits only until a broker shows the job.
+    fn watch(&self, admin: &mut Admin, plan: Option<(&Survey, usize)>) -> Result<(), Failure> {
+        let lost = |failure: Failure| failure.remedy("The controller goes on. Repeat the command to watch it.");
+        let (mut reported_at, mut reported_stall) = (Instant::now(), None::<String>);
+        let (mut missing_since, mut patience) = (None::<Instant>, PROPAGATION_MAX);
+        loop {
+            let settings = patiently(admin, &operations::read).map_err(lost)?;
+            let now = Operations(&settings);
+            if patiently(admin, &|admin| self.is_done(admin, now)).map_err(lost)? {
+                return self.announce_end();
+            }
+            if self.is_running(now) {
+                let Some((survey, planned)) = plan else { return Ok(()) };
+                missing_since = None;
+                patience = CANCELLED_AFTER;
+                if let Some(why) = now.get(STALL).filter(|why| reported_stall.as_deref() != Some(*why)) {
+                    self.say(&format!("Waiting: {why}"))?;
+                }
+                reported_stall = now.get(STALL).map(str::to_owned);
+                if reported_at.elapsed() >= REPORT_INTERVAL {
+                    // A failover may cost one line.
+                    self.describe(admin, survey, planned).map_or(Ok(()), |text| self.say(&text))?;
+                    reported_at = Instant::now();
+                }
+            } else if missing_since.get_or_insert_with(Instant::now).elapsed() >= patience {
+                let failure = Failure::new(format!("the {} was cancelled", self.name));
+                return Err(failure.remedy("Repeat the command to begin it again."));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn describe(&self, admin: &mut Admin, survey: &Survey, planned: usize) -> Result<String, Failure> {
+        let overall = if let Some(id) = self.leaving {
+            format!("Node {id} has {} left", counted(count_replicas(admin, id)?, "replica"))
+        } else {
+            let moved = count_moved(admin, survey)?;
+            format!("Moved {moved} of about {}", counted(planned.max(moved), "partition"))
+        };
+        Ok(progress(admin)?.map_or_else(|| format!("{overall}."), |copies| format!("{overall}; {copies}.")))
+    }
+}
+
+/// A closed output would end the command with success, before its goal is reached.
+fn despite_closed_output(printed: Result<(), Failure>) -> Result<(), Failure> {
+    if matches!(printed, Err(Failure::OutputClosed)) { Ok(()) } else { printed }
+}
+
+fn count_replicas(admin: &mut Admin, id: NodeId) -> Result<usize, Failure> {
+    let topics = admin.topics(None)?;
+    Ok(topics.iter().flat_map(|topic| &topic.partitions).filter(|each| each.replica_nodes.contains(&id)).count())
+}
+
+/// Counts the partitions that have left a node since the survey.
+fn count_moved(admin: &mut Admin, survey: &Survey) -> Result<usize, Failure> {
+    let (before, mut moved) = (survey.names.iter().zip(&survey.partitions).collect_map(), 0);
+    for topic in admin.topics(None)? {
+        for each in &topic.partitions {
+            let at = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), each.partition_index.0);
+            let mut earlier = before.get(&at).into_iter().flat_map(|partition| &partition.replicas);
+            moved += usize::from(earlier.any(|id| !each.replica_nodes.contains(id)));
+        }
+    }
+    Ok(moved)
+}
+
+fn write(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), Failure> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    patiently(admin, &|admin| operations::write(admin, changes, validate_only)).map_err(|failure| {
+        if failure.code() == Some(ErrorCode::UNSUPPORTED_VERSION) {
+            return failure.remedy("Upgrade all controllers, or use `corelane cluster move`, which works with any.");
+        }
+        failure
+    })
+}
+
+/// Repeats an attempt that the loss of a node may have failed.
+fn patiently<T>(admin: &mut Admin, attempt: &dyn Fn(&mut Admin) -> Result<T, Failure>) -> Result<T, Failure> {
+    let begun = Instant::now();
+    loop {
+        match attempt(admin) {
+            Err(failure) if failure.code().is_none_or(|code| code.is_retriable()) && begun.elapsed() < OUTAGE_MAX => {
+                std::thread::sleep(POLL_INTERVAL);
+                admin.reconnect();
+            }
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Reads and writes the settings that hold the controller's [operations](corelane_core::metadata::operations).
+
+use std::collections::BTreeMap;
+
+use corelane_client::{Destination, ErrorCode};
+use corelane_core::compact::CompactCollect;
+use corelane_core::metadata::ConfigResourceKind;
+use corelane_core::metadata::operations::{PREFIX, UNKNOWN_NAME};
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::IncrementalAlterConfigsRequest;
+use corelane_core::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+
+use super::refused;
+use super::settings::{DELETE, SET, of_cluster_at};
+use crate::support::admin::Admin;
+use crate::support::failure::Failure;
+
+pub(super) const ALL_ARE_OLDER: &str = "all brokers that answer run Kafka or an older Corelane";
+
+/// All operations, as one broker knows them. It may lack the latest change.
+pub(crate) fn read(admin: &mut Admin) -> Result<BTreeMap<String, String>, Failure> {
+    if let Some(settings) = read_at(admin, Destination::Any)? {
+        return Ok(settings);
+    }
+    let found = admin.brokers()?.into_iter().find_map(|id| read_at(admin, Destination::Node(id)).ok().flatten());
+    found.ok_or_else(|| Failure::new(ALL_ARE_OLDER).remedy("Upgrade them."))
+}
+
+/// `None` if the broker hides the values, because it does not know their names.
+fn read_at(admin: &mut Admin, to: Destination) -> Result<Option<BTreeMap<String, String>>, Failure> {
+    let settings = of_cluster_at(admin, to)?;
+    let names = settings.names().filter(|name| name.starts_with(PREFIX));
+    let found: Option<Vec<_>> = names.map(|name| Some((name.to_owned(), settings.text(name)?.to_owned()))).collect();
+    Ok(found.map(CompactCollect::collect_map))
+}
+
+/// Changes operations; `None` deletes one. A refusal has the code INVALID_REQUEST or UNSUPPORTED_VERSION.
+pub(crate) fn write(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), Failure> {
+    if changes.iter().any(|(_, value)| value.is_some()) {
+        check_controller(admin)?;
+    }
+    alter(admin, changes, validate_only)
+}
+
+/// Other controllers would store an operation, and never carry it out.
+fn check_controller(admin: &mut Admin) -> Result<(), Failure> {
+    match alter(admin, &[(&format!("{PREFIX}probe"), Some(""))], true) {
+        Err(failure) if failure.to_string().contains(UNKNOWN_NAME) => Ok(()),
+        Err(failure) if failure.code() != Some(ErrorCode::INVALID_REQUEST) => Err(failure),
+        _ => Err(Failure::new("the active controller runs Kafka or an older Corelane, and would not carry this out")
+            .remedy("Upgrade all controllers first.")
+            .refused(ErrorCode::UNSUPPORTED_VERSION, "")),
+    }
+}
+
+fn alter(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), Failure> {
+    let configs = changes.iter().map(|(name, value)| AlterableConfig {
+        name: KafkaString::copied(name),
+        config_operation: if value.is_some() { SET } else { DELETE },
+        value: value.map(KafkaString::copied),
+    });
+    let resources = vec![AlterConfigsResource {
+        resource_type: ConfigResourceKind::BROKER.0,
+        resource_name: KafkaString::default(),
+        configs: configs.collect(),
+    }];
+    let response = admin.call(Destination::Any, IncrementalAlterConfigsRequest { resources, validate_only })?;
+    response.responses.iter().try_for_each(|result| match (result.error_code, result.error_message.as_deref()) {
+        (ErrorCode::INVALID_REQUEST, Some(why)) => Err(Failure::new(why).refused(result.error_code, why)),
+        (code, _) => refused(code, result.error_message.as_ref()),
+    })
+}
