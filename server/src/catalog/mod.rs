@@ -1,22 +1,21 @@
-//! The metadata as requests see it: the image, and the effective settings of each topic.
+//! The metadata as requests see it: the image, the effective settings of each topic, and the owners of partitions.
 //!
 //! The control thread builds one catalog for each new image, and all shards share it. Unchanged parts are shared with
 //! the previous catalog, so the cost of building or dropping one does not grow with the number of topics.
-
-pub(crate) mod ranks;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
-use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
+use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
 use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicOverrides};
 use corelane_core::log::index::IndexOptions;
 use corelane_core::log::roll::RollRules;
 use corelane_core::metadata::{
     ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Partition, Topic as TopicImage,
 };
+use corelane_core::owners::{Owners, RecordedLoads};
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
@@ -25,15 +24,12 @@ use corelane_core::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::shared_map::SharedMap;
 use corelane_core::telemetry::Subscriptions;
 
-use self::ranks::PartitionRanks;
-use crate::inter_node::access::ClusterAccess;
 use crate::settings::Settings;
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::storage::files::log_locations::LogLocations;
-use crate::tls::TlsListeners;
 
 /// A topic with its effective settings.
 #[derive(Clone, Debug)]
@@ -42,7 +38,6 @@ pub(crate) struct Topic {
     pub(crate) image: Arc<TopicImage>,
     /// Shared by all topics that override nothing.
     pub(crate) settings: Arc<TopicSettings>,
-    pub(crate) ranks: PartitionRanks,
 }
 
 /// The effective settings of a topic.
@@ -70,6 +65,7 @@ pub(crate) type ApiRanges = BTreeMap<i16, RangeInclusive<i16>>;
 pub struct StartFacts {
     pub(crate) directories: LogDirectories,
     pub(crate) log_locations: Arc<LogLocations>,
+    pub(crate) recorded_loads: RecordedLoads,
     pub(crate) cluster_id: String,
     /// A secret for hashes of keys that clients choose.
     pub(crate) hash_key: u64,
@@ -117,13 +113,10 @@ pub struct Catalog {
     pub image: Arc<MetadataImage>,
     /// This broker's settings, static and dynamic.
     pub broker: Arc<BrokerConfig>,
-    /// The keys and certificates that these settings name.
-    pub(crate) tls: TlsListeners,
-    /// The certificates and logins for new connections to other nodes.
-    pub(crate) access: ClusterAccess,
     /// Epoch of this process's own registration, even after another process has replaced it; −1 before there is one.
     pub(crate) broker_epoch: BrokerEpoch,
     pub(crate) client_metrics: Subscriptions,
+    pub(crate) owners: Owners,
     /// The settings of a topic that overrides nothing.
     defaults: Arc<TopicSettings>,
     topics: SharedMap<TopicId, Arc<Topic>>,
@@ -131,16 +124,13 @@ pub struct Catalog {
 
 impl Catalog {
     /// A catalog without topics.
-    pub(crate) fn empty(
-        start: Arc<StartFacts>,
-        broker: Arc<BrokerConfig>,
-        tls: TlsListeners,
-        access: ClusterAccess,
-    ) -> Self {
+    pub(crate) fn empty(start: Arc<StartFacts>, broker: Arc<BrokerConfig>, shards: u16) -> Self {
         let defaults = Arc::new(TopicSettings::new(Arc::default(), &broker));
         let broker_epoch = BrokerEpoch::NONE;
         let (client_metrics, topics) = (Subscriptions::default(), SharedMap::new());
-        Self { start, image: Arc::default(), broker, tls, access, broker_epoch, client_metrics, defaults, topics }
+        let image = Arc::default();
+        let owners = Owners::new(shards);
+        Self { start, image, broker, broker_epoch, client_metrics, owners, defaults, topics }
     }
 
     /// Builds the catalog of a new image, which differs from that of `before` by `delta`. `fixed` is the broker's
@@ -158,11 +148,17 @@ impl Catalog {
         let mut next = Self { image, ..before.clone() };
         next.broker_epoch = next.own_registration().unwrap_or(before.broker_epoch);
         next.client_metrics.follow(&next.image);
+        if let Some(node) = next.start.cluster_node {
+            if before.image.position.end_offset == Offset(0) {
+                next.owners.place_by_load(node, &next.image, &next.start.recorded_loads);
+            }
+            next.owners.apply(node, delta);
+        }
         if Arc::ptr_eq(&before.broker, &broker) || TopicConfig::has_same_defaults(&before.broker, &broker) {
             next.broker = broker;
             for change in &delta.topics {
                 match &change.after {
-                    Some(topic) => next.put(topic, before),
+                    Some(topic) => next.put(topic),
                     None => drop(next.topics.remove_cow(&change.id)),
                 }
             }
@@ -172,14 +168,14 @@ impl Catalog {
             next.broker = broker;
             next.topics = SharedMap::new();
             for topic in Arc::clone(&next.image).topics() {
-                next.put(topic, before);
+                next.put(topic);
             }
         }
         next
     }
 
     /// Inserts or updates a topic from the image.
-    fn put(&mut self, topic: &Arc<TopicImage>, before: &Self) {
+    fn put(&mut self, topic: &Arc<TopicImage>) {
         let settings = match (self.image.topic_config(&topic.name), self.topics.get(&topic.id)) {
             (overrides, _) if *topic.name == *SHARE_STATE_TOPIC_NAME => {
                 // Only its coordinator knows which records are needed. A broker's `log.retention.bytes` must not apply.
@@ -193,9 +189,7 @@ impl Catalog {
             }
             (Some(overrides), _) => Arc::new(TopicSettings::new(Arc::clone(overrides), &self.broker)),
         };
-        let ranks = before.topics.get(&topic.id).map(|known| known.ranks.clone()).unwrap_or_default();
-        let ranks = ranks.with_partitions_of(topic);
-        self.topics.insert_cow(topic.id, Arc::new(Topic { image: Arc::clone(topic), settings, ranks }));
+        self.topics.insert_cow(topic.id, Arc::new(Topic { image: Arc::clone(topic), settings }));
     }
 
     /// Whether topics that override nothing have the settings that they had before.

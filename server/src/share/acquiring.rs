@@ -112,6 +112,7 @@ impl<S: ShardSys> Shares<S> {
         self.changed(entry);
         let offsets = ranges.first().zip(ranges.last()).map(|(first, last)| first.offsets.start..last.offsets.end);
         let located = offsets.and_then(|offsets| list.locate(offsets));
+        active.log.load.note_read(located.as_ref().map_or(0, |(.., bytes)| *bytes));
         Ok(located.map(|(file, cached, position, bytes)| Acquired { ranges, file, cached, position, bytes }))
     }
 

@@ -232,6 +232,7 @@ impl<S: ShardSys> Fetches<S> {
         let mut result = read::find(log.clone(), &item).await;
         let is_stale = before.is_some_and(|(log, view)| {
             log.traffic.fetched(result.error);
+            log.load.note_read(result.range.as_ref().map_or(0, |range| range.whole_bytes));
             log.note_reader(result.range.as_ref().map_or(0, |range| range.bytes));
             log.view(interest) != view
         });

@@ -247,7 +247,7 @@ impl Controller {
         self.call(ELECT_LEADERS_VERSION, &ElectLeadersRequest { topic_partitions: None, ..Default::default() }).await;
     }
 
-    pub(crate) async fn reassign(&self, (name, index): (&'static str, i32), replicas: Vec<i32>) {
+    pub async fn reassign(&self, (name, index): (&'static str, i32), replicas: Vec<i32>) {
         use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
         let partitions = vec![ReassignablePartition { partition_index: index, replicas: Some(replicas) }];
         let topics = vec![ReassignableTopic { name: name.into(), partitions }];

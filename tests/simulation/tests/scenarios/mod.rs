@@ -6,6 +6,7 @@
 mod deletions;
 mod elections;
 mod idle_followers;
+mod owners;
 mod starts;
 mod transactions;
 
