@@ -45,6 +45,33 @@ groups:
         annotations:
           summary: "{{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left"
 
+      - alert: HealthFinding
+        expr: max by (strimzi_io_cluster, kind) (corelane_health_findings{kind!~"balancing|leaving|certificate_.*"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }}: `corelane cluster status` names the cause and the remedy"
+
+      - alert: MixedVersions
+        expr: count by (strimzi_io_cluster) (count by (strimzi_io_cluster, version, commit) (corelane_info)) > 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "the nodes run {{ $value }} versions"
+
+      - alert: CertificateExpires
+        expr: corelane_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}, {{ $labels.listener }}: {{ $labels.certificate }} certificate ends soon"
+
+      - alert: CertificateIsNotRenewed
+        expr: corelane_certificate_renewal_refused > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the changed stores of {{ $labels.listener }}"
+
       - alert: GroupIsLate
         expr: max by (strimzi_io_cluster, consumergroup, topic) (corelane_consumergroup_lag_seconds) > 300
         for: 1m

@@ -117,8 +117,12 @@ def test_a_broker_is_watched(brokers, tmp_path):
             assert prometheus.firing() <= {"TooMuchLag", "GroupIsLate", "Silent"}
             StreamsGroup(session, "counter", subtopology("missing")).join("only")
             prometheus.wait("the alert of a streams group", lambda: "StreamsGroupIsNotReady" in prometheus.firing())
-            lose_a_dead_letter(broker, Ours(tmp_path))
+            scripts = Ours(tmp_path)
+            lose_a_dead_letter(broker, scripts)
             prometheus.wait("the alert of a share group", lambda: "DeadLettersAreLost" in prometheus.firing())
+            throttle = ("--broker", 1, "--alter", "--add-config", "leader.replication.throttled.rate=1000")
+            assert scripts.run("kafka-configs", "--bootstrap-server", broker.address, *throttle)[0] == 0
+            prometheus.wait("the alert of a finding", lambda: "HealthFinding" in prometheus.firing())
         consumer.close()
         broker.kill()
         prometheus.wait("alerts of the broker", lambda: {"BrokerDown", "NoScrape"} <= prometheus.firing())

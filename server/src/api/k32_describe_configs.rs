@@ -1,12 +1,15 @@
 //! DescribeConfigs: lists the settings of topics, brokers and groups with their sources, and the levels of loggers.
+//!
+//! A request for the settings of this node can also name [`REPORT_KEY`] and [`recent::KEY`], which no listing shows.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::config::{
-    ConfigRow, ConfigSource, describe_all_brokers, describe_broker, describe_client_metrics, describe_group,
-    describe_topic,
+    ConfigRow, ConfigSource, ConfigType, describe_all_brokers, describe_broker, describe_client_metrics,
+    describe_group, describe_topic,
 };
+use corelane_core::health::REPORT_KEY;
 use corelane_core::limits::DESCRIBED_AT_ONCE_MAX;
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind};
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -19,9 +22,11 @@ use corelane_core::protocol::{ErrorCode, KafkaString, Message};
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
+use crate::logging::recent;
+use crate::metrics::peer_format::PeerQuery;
 use crate::request::{Request, ServeError};
 use crate::security::words;
-use crate::services::Services;
+use crate::services::{Services, node_report};
 use crate::shard::{Shard, ShardSys};
 
 const TOPIC: i8 = 2;
@@ -35,6 +40,12 @@ const VERSION_FLEXIBLE: i16 = 4;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeConfigsRequest = request.decode()?;
+    if let Some(query) = PeerQuery::of(&body, services.shard.settings.config.node_id)
+        && !services.shard.is_control()
+        && services.security.access(request).may_follow()
+    {
+        return Box::pin(super::peer_queries::serve(&services.shard, request, query)).await;
+    }
     let access = services.security.access(request);
     let describe = |resource: &DescribeConfigsResource| {
         let (kind, name) = (resource.resource_type, &resource.resource_name);
@@ -65,10 +76,25 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     // Tools ask for the settings of all topics at once. Encoded, they take a fifth of the memory.
     let mut response = request.encode_header(request.version)?;
     write_head(&mut response, body.resources.len(), request.version).map_err(ServeError::Encode)?;
+    let mut report = None;
     for resources in body.resources.chunks(DESCRIBED_AT_ONCE_MAX) {
         let mut results = Vec::new();
         for resource in resources {
-            let result = encode(describe(resource), request.version).map_err(ServeError::Encode)?;
+            let mut result = describe(resource);
+            if result.error_code.is_none() && names_key(resource, REPORT_KEY) {
+                if report.is_none() {
+                    report = Some(Box::pin(report_row(&services.shard)).await);
+                }
+                result.configs.extend(report.clone());
+            }
+            // The lines name any topic and group, so they need the right that sets the levels of loggers.
+            if result.error_code.is_none()
+                && names_key(resource, recent::KEY)
+                && access.cluster(Operation::ALTER_CONFIGS).is_ok()
+            {
+                result.configs.push(unlisted_row(recent::KEY, Some(recent::text())));
+            }
+            let result = encode(result, request.version).map_err(ServeError::Encode)?;
             request.charge(result.len())?;
             results.push(result);
         }
@@ -79,6 +105,27 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     response.raw(tail(request.version));
     request.frame(response)
+}
+
+fn names_key(resource: &DescribeConfigsResource, wanted: &str) -> bool {
+    resource.resource_type == BROKER
+        && !resource.resource_name.is_empty()
+        && resource.configuration_keys.iter().flatten().any(|key| **key == *wanted)
+}
+
+async fn report_row<S: ShardSys>(shard: &Shard<S>) -> DescribeConfigsResourceResult {
+    unlisted_row(REPORT_KEY, node_report::collect(shard).await.into_text())
+}
+
+fn unlisted_row(name: &'static str, value: Option<String>) -> DescribeConfigsResourceResult {
+    DescribeConfigsResourceResult {
+        name: name.into(),
+        value: value.map(Into::into),
+        read_only: true,
+        config_source: ConfigSource::Default as i8,
+        config_type: ConfigType::String as i8,
+        ..Default::default()
+    }
 }
 
 /// Writes the fields before the results: the throttle time, and their count.

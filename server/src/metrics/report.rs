@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use corelane_core::base::{LeaderEpoch, NodeId, Offset, TopicId};
+use corelane_core::base::{LeaderEpoch, NodeId, Offset, Timestamp, TopicId};
 use corelane_core::group::GroupProgress;
+use corelane_core::health::{NodeReport, Quorum};
 use corelane_core::quorum::RoleName;
 use hdrhistogram::Histogram;
 
@@ -54,6 +55,11 @@ pub struct ShardReport {
     pub directories: Vec<DirectoryReport>,
     /// The node's own controller, if it has one. Only the control thread reports it.
     pub controller: Option<ControllerReport>,
+    /// The node's report, without its rates. Only shard 0 has it.
+    pub node: Option<NodeReport>,
+    /// Only the control thread of a controller knows it.
+    pub quorum: Quorum,
+    pub at: Timestamp,
 }
 
 /// The few counters that the console's history samples all the time.

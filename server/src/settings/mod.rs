@@ -4,7 +4,7 @@ pub(crate) mod token_keys;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use corelane_core::config::BrokerConfig;
 
@@ -13,6 +13,15 @@ use crate::logging::Logging;
 use crate::tls::TlsListeners;
 
 pub use crate::inter_node::access::ClusterAccess;
+
+/// The text of `--version`. The program sets it, so that a new commit does not recompile this crate.
+pub static PROGRAM_VERSION: OnceLock<&'static str> = OnceLock::new();
+
+/// The version, and in parentheses the commit if the build knew it.
+#[must_use]
+pub fn program_version() -> &'static str {
+    PROGRAM_VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
+}
 
 /// Settings of one node, the same on every shard.
 #[derive(Clone, Debug)]

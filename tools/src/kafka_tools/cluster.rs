@@ -167,6 +167,6 @@ pub(super) struct LogDirs {
 
 impl LogDirs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        cluster::log_dirs(&mut self.bootstrap.admin()?, &self.topic_list, &self.broker_list, false)
+        cluster::log_dirs(&mut self.bootstrap.admin()?, &self.topic_list, &self.broker_list, false, false)
     }
 }

@@ -1,6 +1,7 @@
 //! The node as a whole: its state, shards, connections and disks.
 
 use corelane_server::metrics::report::ShardReport;
+use corelane_server::settings::program_version;
 
 use super::names as n;
 use super::page::Page;
@@ -8,7 +9,8 @@ use super::scrape::Reports;
 
 pub(super) fn write(page: &mut Page, reports: &Reports, broker_state: u8) {
     let shards = &reports.shards;
-    page.metric(&n::INFO).add(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
+    let commit = program_version().split(['(', ')']).nth(1).unwrap_or_default();
+    page.metric(&n::INFO).add(&[("version", &env!("CARGO_PKG_VERSION")), ("commit", &commit)], 1);
     page.single(&n::PROCESSOR_IDLE, reports.recent.idle_share);
     page.single(&n::HANDLER_IDLE, reports.recent.idle_share);
 

@@ -1,32 +1,54 @@
-//! `corelane cluster status`: prints the quorum, the brokers and under-replicated partitions.
+//! `corelane cluster status`: prints the quorum, the brokers, and the findings of the health report.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use clap::Args;
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactSort;
-use corelane_core::protocol::messages::MetadataRequest;
+use corelane_core::health::{self, BrokerState, Disk, Facts, Finding, NodeReport, Severity, findings, size};
+use corelane_core::limits::DIRECTORY_PROBE_MS_MAX;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use corelane_core::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use corelane_core::protocol::messages::{DescribeLogDirsRequest, MetadataRequest};
+use corelane_perf::report::wall_clock;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::describe_registered_brokers;
-use super::failed_directories;
 use super::quorum::{describe_quorum, is_away, lag, silence_ms};
+use crate::commands::reassignment::moving;
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
-use crate::support::output::{line, note, print_json, table};
+use crate::support::output::{escaped, line, note, print_json, table};
 
 /// The timeout for DescribeQuorum. A broker would keep looking for a controller for longer.
 const QUORUM_TIMEOUT_MS: u64 = 10_000;
-/// The time in which each broker must answer `--check`.
-const BROKER_TIMEOUT_MS: u64 = 5_000;
+/// The time in which a broker must answer. With a hanging disk, it does so after its probe has given up.
+const BROKER_TIMEOUT_MS: u64 = DIRECTORY_PROBE_MS_MAX + 1_000;
+/// Only `--check` waits for more brokers that do not answer.
+const SILENT_BROKERS_MAX: usize = 3;
 /// Exit statuses of `--check`. Every command uses 1 for a failure and 2 for wrong arguments.
 const DEGRADED: u8 = 3;
 const UNAVAILABLE: u8 = 4;
+const WARNINGS: u8 = 5;
 
-#[derive(Serialize)]
+/// Arguments of `corelane cluster status`.
+#[derive(Args, Debug)]
+pub(crate) struct StatusArguments {
+    /// Report the health in the exit status: 0 if all works, 3 if a broker, voter, disk or replica is missing, 4 if a
+    /// partition has no leader, and 1 if the brokers or controllers do not answer.
+    #[arg(long)]
+    check: bool,
+    /// Let --check end with 5 if there are only warnings, such as low disk space or a certificate that expires soon.
+    #[arg(long, requires = "check")]
+    fail_on_warnings: bool,
+    /// List each partition that lacks a leader or a replica in sync. --json always does.
+    #[arg(long)]
+    partitions: bool,
+}
+
+#[derive(Default, Serialize)]
 struct Status {
     cluster_id: String,
     controllers: Vec<Controller>,
@@ -35,6 +57,11 @@ struct Status {
     lacking: Vec<Lacking>,
     /// `None` if no controller answers.
     quorum: Option<Quorum>,
+    /// The state and the disks of each broker, and its report if it gives one.
+    nodes: Vec<Value>,
+    findings: Vec<Value>,
+    #[serde(skip)]
+    facts: Facts,
 }
 
 #[derive(Serialize)]
@@ -85,85 +112,165 @@ struct Lacking {
 }
 
 /// Prints the cluster's health. If no controller responds, it prints the brokers' view and then fails.
-pub(crate) fn status(admin: &mut Admin, json: bool, check: bool) -> Result<ExitCode, Failure> {
+pub(crate) fn status(admin: &mut Admin, arguments: &StatusArguments, json: bool) -> Result<ExitCode, Failure> {
     let mut status = describe_brokers(admin)?;
-    // This goes last, because an unanswered request blocks its connection.
-    let quorum_result = ask_controllers(admin).map(|quorum| {
-        status.controllers = controllers(&quorum);
-        status.quorum = Some(Quorum::of(&quorum));
-    });
-    match if json { print_json([&status]) } else { print(&status) } {
+    let (found, quorum_result) = examine(admin, &mut status, arguments.check);
+    match if json { print_json([&status]) } else { print(&status, &found, arguments.partitions) } {
         // A closed pipe must not make the cluster look healthy.
-        Err(Failure::OutputClosed) if check => {}
+        Err(Failure::OutputClosed) if arguments.check => {}
         printed => printed?,
     }
     quorum_result?;
-    if !check {
-        return Ok(ExitCode::SUCCESS);
-    }
-    let unreachable = unreachable_brokers(admin, &status);
-    let reachable = status.brokers.iter().filter(|it| !it.fenced && unreachable.iter().all(|other| other.id != it.id));
-    let failed: usize = reachable.map(|broker| failed_directories::report(admin, broker.id)).sum();
-    Ok(health(&status, &unreachable, failed))
+    Ok(if arguments.check { check(&found, arguments.fail_on_warnings) } else { ExitCode::SUCCESS })
 }
 
-/// A broker with a wrong address still reaches the controllers, so they take it for healthy.
-fn unreachable_brokers<'a>(admin: &mut Admin, status: &'a Status) -> Vec<&'a Broker> {
-    let is_unreachable = |Broker { id, host, port, .. }: &&Broker| {
-        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-        let answer = admin.within(BROKER_TIMEOUT_MS, |admin| admin.call(Destination::Node(NodeId(*id)), request));
-        if answer.is_err() {
-            note(format!("corelane: broker {id} does not answer at {host}:{port}; check that this is its address"));
+/// The output of `--json`. A missing quorum is one of its findings.
+pub(crate) fn report(admin: &mut Admin) -> Result<serde_json::Value, Failure> {
+    let mut status = describe_brokers(admin)?;
+    drop(examine(admin, &mut status, false));
+    Ok(serde_json::json!(status))
+}
+
+/// Completes the status. Returns the findings, and the outcome of asking the controllers.
+fn examine(admin: &mut Admin, status: &mut Status, asks_all: bool) -> (Vec<Finding>, Result<(), Failure>) {
+    ask_brokers(admin, &mut status.facts, asks_all);
+    // This goes last, because an unanswered request blocks its connection.
+    let quorum_result = ask_controllers(admin, status);
+    let found = findings(&status.facts);
+    status.findings = found.iter().map(Finding::to_json).collect();
+    status.nodes = status.facts.brokers.keys().map(|id| node_json(&status.facts, *id)).collect();
+    (found, quorum_result)
+}
+
+fn ask_brokers(admin: &mut Admin, facts: &mut Facts, asks_all: bool) {
+    let (mut silent, mut undescribed) = (0, Vec::new());
+    for (&id, broker) in facts.brokers.iter_mut().filter(|(_, broker)| broker.state == BrokerState::Up) {
+        if silent == SILENT_BROKERS_MAX && !asks_all {
+            note(format!("corelane: {silent} brokers do not answer, so those from {id} on are asked only by --check"));
+            break;
         }
-        answer.is_err()
-    };
-    status.brokers.iter().filter(|broker| !broker.fenced).filter(is_unreachable).collect()
+        admin.within(BROKER_TIMEOUT_MS, |admin| ask_broker(admin, id, broker));
+        if broker.state == BrokerState::Silent {
+            silent += 1;
+        } else if !broker.is_described && !broker.has_silent_disks {
+            undescribed.push(id.to_string());
+        }
+    }
+    if !undescribed.is_empty() {
+        note(format!(
+            "corelane: the versions, certificates and throttles of these brokers are not checked: {}. \
+             They did not answer, or you lack the right DescribeConfigs on the cluster.",
+            undescribed.join(", ")
+        ));
+    }
+}
+
+fn ask_broker(admin: &mut Admin, id: NodeId, broker: &mut health::Broker) {
+    // A broker with a wrong address still reaches the controllers, so they take it for healthy.
+    let probe = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+    if admin.call(Destination::Node(id), probe).is_err() {
+        broker.state = BrokerState::Silent;
+        return;
+    }
+    if let Ok(response) = admin.call(Destination::Node(id), health::request(id)) {
+        broker.take_settings(&response);
+    }
+    if broker.disks.is_empty() {
+        match admin.call(Destination::Node(id), DescribeLogDirsRequest { topics: Some(Vec::new()) }) {
+            Ok(response) if response.error_code.is_none() => broker.take_directories(&response),
+            Ok(response) => {
+                note(format!("corelane: the disks of broker {id} are not checked: {}", response.error_code))
+            }
+            Err(_) => broker.has_silent_disks = true,
+        }
+    }
 }
 
 /// The exit status of `--check`. Its reasons go to the standard error.
-fn health(status: &Status, unreachable: &[&Broker], failed_directories: usize) -> ExitCode {
-    let leaderless = status.lacking.iter().filter(|each| each.leader.is_none()).count();
-    let voters = status.quorum.iter().flat_map(|quorum| &quorum.voters);
-    let counts = [
-        ("partitions without a leader", leaderless),
-        ("under-replicated partitions", status.lacking.len() - leaderless),
-        ("unreachable brokers", unreachable.len()),
-        ("failed or full data directories", failed_directories),
-        ("fenced brokers", status.brokers.iter().filter(|broker| broker.fenced).count()),
-        ("voters away", voters.filter(|voter| voter.away).count()),
-    ];
-    let faults: Vec<String> =
-        counts.iter().filter(|(_, count)| *count > 0).map(|(fault, count)| format!("{fault}: {count}")).collect();
-    if faults.is_empty() {
-        return ExitCode::SUCCESS;
-    }
-    note(format!("corelane: the cluster is not healthy ({})", faults.join(", ")));
-    let is_unavailable = leaderless > 0 || unreachable.iter().any(|broker| broker.leads > 0);
-    ExitCode::from(if is_unavailable { UNAVAILABLE } else { DEGRADED })
+fn check(found: &[Finding], fails_on_warnings: bool) -> ExitCode {
+    let faults = found.iter().filter(|finding| fails_on_warnings || finding.severity > Severity::Warning);
+    let Some(worst) = faults.clone().map(|finding| finding.severity).max() else { return ExitCode::SUCCESS };
+    let clause = |finding: &Finding| {
+        let (initial, rest) = finding.title.split_at_checked(1).unwrap_or_default();
+        initial.to_lowercase() + &escaped(rest)
+    };
+    note(format!("corelane: the cluster is not healthy ({})", faults.map(clause).collect::<Vec<_>>().join(", ")));
+    ExitCode::from(match worst {
+        Severity::Warning => WARNINGS,
+        Severity::Degraded => DEGRADED,
+        Severity::Unavailable => UNAVAILABLE,
+    })
 }
 
-fn print(status: &Status) -> Result<(), Failure> {
+fn state(facts: &Facts, id: NodeId) -> &'static str {
+    match (facts.brokers[&id].state, facts.operations()) {
+        (BrokerState::Fenced, _) => "fenced",
+        (BrokerState::Silent, _) => "silent",
+        (_, Some(operations)) if operations.leaving.contains(&id) => "leaving",
+        (_, Some(operations)) if operations.maintenance.contains(&id) => "maintenance",
+        _ => "up",
+    }
+}
+
+fn node_json(facts: &Facts, id: NodeId) -> Value {
+    let broker = &facts.brokers[&id];
+    let mut node = broker.report.as_ref().map(NodeReport::to_json).unwrap_or_default();
+    node["id"] = id.0.into();
+    node["state"] = state(facts, id).into();
+    node["disks"] = broker.disks.iter().map(Disk::to_json).collect();
+    node
+}
+
+fn print(status: &Status, found: &[Finding], lists_partitions: bool) -> Result<(), Failure> {
     line(format!("Cluster {}\n", status.cluster_id))?;
     if let Some(quorum) = &status.quorum {
         print_quorum(quorum, &status.controllers)?;
     }
-    let brokers = status.brokers.iter().map(|each| {
-        vec![
-            each.id.to_string(),
-            format!("{}:{}", each.host, each.port),
-            each.rack.clone().unwrap_or_else(|| "-".to_owned()),
-            if each.fenced { "fenced" } else { "up" }.to_owned(),
-            each.leads.to_string(),
-            each.replicas.to_string(),
-        ]
-    });
-    print_table(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "REPLICAS"], brokers)?;
-    line("")?;
-    if status.lacking.is_empty() {
-        return line("All replicas are in sync.");
+    let header = "BROKER ADDRESS RACK STATE LEADS REPLICAS DISK IN/S OUT/S BUSIEST CERT VERSION";
+    print_table(&Vec::from_iter(header.split(' ')), status.brokers.iter().map(|each| row(each, &status.facts)))?;
+    for Finding { severity, title, cause, remedy, command, .. } in found {
+        let (severity, title, cause) = (severity.name().to_uppercase(), escaped(title), escaped(cause));
+        line(format!("\n{severity}: {title}\n  {cause}\n  {remedy}\n    {command}"))?;
     }
+    match &status.lacking[..] {
+        [] => line("\nAll replicas are in sync."),
+        lacking if lists_partitions => print_partitions(lacking),
+        _ => Ok(()),
+    }
+}
+
+/// The figures have no spaces, so that scripts can count the columns.
+fn row(broker: &Broker, facts: &Facts) -> Vec<String> {
+    let id = NodeId(broker.id);
+    let node = &facts.brokers[&id];
+    let report = node.report.as_ref();
+    let disk = node.fullest_disk().and_then(|disk| match disk.used_percent() {
+        _ if disk.has_failed() => Some("failed".to_owned()),
+        _ if disk.is_full() => Some("full".to_owned()),
+        percent => Some(format!("{}%", percent?)),
+    });
+    let days = report.and_then(|report| report.certificates.iter().map(|it| it.days_left(facts.now)).min());
+    let cells = [
+        Some(id.to_string()),
+        Some(node.address.clone()),
+        broker.rack.clone(),
+        Some(state(facts, id).to_owned()),
+        Some(broker.leads.to_string()),
+        Some(broker.replicas.to_string()),
+        disk,
+        report.map(|it| size(it.bytes_in_per_second).replace(' ', "")),
+        report.map(|it| size(it.bytes_out_per_second).replace(' ', "")),
+        report.map(|it| format!("{}:{}%", it.busiest_shard, it.busiest_shard_percent)),
+        days.map(|days| if days < 0 { "expired".to_owned() } else { format!("{days}d") }),
+        node.version().map(str::to_owned),
+    ];
+    cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".to_owned())).collect()
+}
+
+fn print_partitions(lacking: &[Lacking]) -> Result<(), Failure> {
+    line("")?;
     let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let lacking = status.lacking.iter().map(|each| {
+    let lacking = lacking.iter().map(|each| {
         vec![
             each.topic.clone(),
             each.partition.to_string(),
@@ -172,15 +279,7 @@ fn print(status: &Status) -> Result<(), Failure> {
             ids(&each.in_sync),
         ]
     });
-    print_table(&["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], lacking)?;
-    let leaderless = status.lacking.iter().filter(|each| each.leader.is_none()).count();
-    if leaderless > 0 {
-        note(format!(
-            "\nPartitions without a leader: {leaderless}. Start their brokers. If those are gone for good, run \
-             `corelane cluster elect --unclean` before you replace them."
-        ));
-    }
-    Ok(())
+    print_table(&["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], lacking)
 }
 
 fn print_quorum(quorum: &Quorum, controllers: &[Controller]) -> Result<(), Failure> {
@@ -189,19 +288,9 @@ fn print_quorum(quorum: &Quorum, controllers: &[Controller]) -> Result<(), Failu
         vec![each.id.to_string(), if each.leads { "leads" } else { state(voter) }.to_owned(), each.lag.to_string()]
     });
     print_table(&["CONTROLLER", "STATE", "LAG"], voters)?;
-    let away: Vec<&Replica> = quorum.voters.iter().filter(|voter| voter.away).collect();
+    let present = quorum.voters.iter().filter(|voter| !voter.away).count();
     let (Quorum { leader, epoch, .. }, all) = (quorum, quorum.voters.len());
-    line(format!("\nQuorum: leader {leader}, epoch {epoch}, {} of {all} voters present.", all - away.len()))?;
-    for Replica { id, silence_ms, .. } in &away {
-        line(match silence_ms {
-            Some(ms) => format!("Voter {id} is away: it last fetched {} s ago.", ms / 1000),
-            None => format!("Voter {id} is away: it has not fetched in this epoch."),
-        })?;
-    }
-    if !away.is_empty() && 2 * (all - away.len()) <= all + 2 {
-        line("The quorum stops if one more voter fails.")?;
-    }
-    line("")?;
+    line(format!("\nQuorum: leader {leader}, epoch {epoch}, {present} of {all} voters present.\n"))?;
     if quorum.observers.is_empty() {
         return Ok(());
     }
@@ -217,10 +306,12 @@ fn print_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resu
     table(header, &[], &rows.collect::<Vec<_>>()).iter().try_for_each(line)
 }
 
-fn ask_controllers(admin: &mut Admin) -> Result<PartitionData, Failure> {
+fn ask_controllers(admin: &mut Admin, status: &mut Status) -> Result<(), Failure> {
+    let facts = &mut status.facts;
     let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, describe_quorum).map_err(|failure| match failure.code() {
         // A broker has just responded, so the timeout is the controllers' fault.
         None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER | ErrorCode::NOT_LEADER_OR_FOLLOWER) => {
+            facts.quorum = health::Quorum::Lost;
             Failure::new("no controller answers").remedy(
                 "Check that most of the controllers run, and that the brokers reach them. \
                  Until then, leaders and in-sync replicas are what the brokers heard last.",
@@ -228,7 +319,17 @@ fn ask_controllers(admin: &mut Admin) -> Result<PartitionData, Failure> {
         }
         Some(_) => failure.during("the controllers cannot be listed"),
     })?;
-    Ok(quorum)
+    let away = quorum.current_voters.iter().filter(|voter| is_away(&quorum, voter)).map(|voter| voter.replica_id);
+    facts.quorum = health::Quorum::Led { voters: quorum.current_voters.len(), away: away.collect() };
+    if facts.brokers.values().any(|broker| broker.is_throttled) {
+        match admin.within(QUORUM_TIMEOUT_MS, moving) {
+            Ok(moves) => facts.is_moving = Some(!moves.is_empty()),
+            Err(failure) => note(format!("corelane: the throttles are not checked: {failure}")),
+        }
+    }
+    status.controllers = controllers(&quorum);
+    status.quorum = Some(Quorum::of(&quorum));
+    Ok(())
 }
 
 impl Quorum {
@@ -266,17 +367,18 @@ fn controllers(quorum: &PartitionData) -> Vec<Controller> {
 
 fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
     let cluster = describe_registered_brokers(admin)?;
-    let (mut leads, mut replicas) = (BTreeMap::new(), BTreeMap::new());
+    let mut facts = Facts { now: wall_clock(), ..Facts::default() };
     let mut lacking = Vec::new();
     for topic in admin.topics(None)? {
+        let name = topic.name.as_deref().unwrap_or_default();
         for partition in &topic.partitions {
-            *leads.entry(partition.leader_id).or_insert(0) += 1;
-            for replica in &partition.replica_nodes {
-                *replicas.entry(*replica).or_insert(0) += 1;
-            }
-            if partition.leader_id < NodeId(0) || partition.isr_nodes.len() < partition.replica_nodes.len() {
+            let is_offline = partition.leader_id < NodeId(0);
+            let is_missing = |id: &NodeId| is_offline || !partition.isr_nodes.contains(id);
+            let missing: Vec<NodeId> = partition.replica_nodes.iter().copied().filter(is_missing).collect();
+            facts.partitions.add(name, partition.leader_id, &partition.replica_nodes, &missing);
+            if is_offline || !missing.is_empty() {
                 lacking.push(Lacking {
-                    topic: topic.name.as_deref().unwrap_or_default().to_owned(),
+                    topic: name.to_owned(),
                     partition: partition.partition_index.0,
                     leader: (partition.leader_id >= NodeId(0)).then_some(partition.leader_id.0),
                     replicas: numbers(&partition.replica_nodes),
@@ -286,17 +388,21 @@ fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
         }
     }
     lacking.compact_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    let count = |counts: &BTreeMap<NodeId, usize>, id: NodeId| counts.get(&id).copied().unwrap_or_default();
+    for broker in &cluster.brokers {
+        let state = if broker.is_fenced { BrokerState::Fenced } else { BrokerState::Up };
+        let address = format!("{}:{}", broker.host, broker.port);
+        facts.brokers.insert(broker.broker_id, health::Broker { state, address, ..health::Broker::default() });
+    }
     let broker = |broker: &DescribeClusterBroker| Broker {
         id: broker.broker_id.0,
         host: broker.host.to_string(),
         port: broker.port,
         rack: broker.rack.as_ref().map(ToString::to_string),
         fenced: broker.is_fenced,
-        leads: count(&leads, broker.broker_id),
-        replicas: count(&replicas, broker.broker_id),
+        leads: facts.partitions.led_by(broker.broker_id),
+        replicas: facts.partitions.replicas_on(broker.broker_id),
     };
     let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
     brokers.compact_sort_by_key(|broker| broker.id);
-    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking, quorum: None })
+    Ok(Status { cluster_id: cluster.cluster_id.to_string(), brokers, lacking, facts, ..Status::default() })
 }

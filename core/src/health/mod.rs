@@ -1,0 +1,19 @@
+//! The health of a cluster, for `corelane cluster status`, the console and the metrics.
+//!
+//! Each node describes itself in a [`NodeReport`]. A reader collects the [`Facts`] that it can get, and [`findings()`]
+//! judges them. An unknown fact never causes a finding.
+
+mod facts;
+mod finding;
+mod json;
+mod partitions;
+mod report;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+pub use facts::{Broker, BrokerState, Facts, Quorum, request};
+pub use finding::{Finding, Kind, Severity, size};
+pub use partitions::Partitions;
+pub use report::{Certificate, Disk, NodeReport, Operations, REPORT_KEY};
+pub use rules::findings;

@@ -1,0 +1,16 @@
+//! The thresholds and bounds of the health report.
+
+/// Bytes of a node's report. It travels as one string of the protocol.
+pub const NODE_REPORT_BYTES_MAX: usize = 32_767;
+
+/// The rates of a node's report cover at least this time, and at most twice as much.
+pub const NODE_REPORT_WINDOW_MS: u64 = 5_000;
+
+/// A disk is a finding once this share of it is taken.
+pub const DISK_WARNING_PERCENT: u64 = 90;
+
+/// A certificate is a finding once it has fewer days left.
+pub const CERTIFICATE_WARNING_DAYS: i64 = 14;
+
+/// Topics or brokers that the text of one finding names.
+pub const FINDING_NAMES_MAX: usize = 5;

@@ -1,0 +1,19 @@
+//! The findings of the health report, as far as this node can see them without asking another.
+
+use corelane_core::health::{Facts, Kind, findings};
+
+use super::names as n;
+use super::page::Page;
+use super::scrape::Reports;
+
+pub(super) fn write(page: &mut Page, reports: &Reports) {
+    let Some(own) = reports.shards.first().and_then(|shard| shard.node.clone()) else { return };
+    let control = &reports.control;
+    let found = findings(&Facts::of_node(&control.catalog.image, own, control.quorum.clone(), control.at));
+    let mut samples = page.metric(&n::HEALTH_FINDINGS);
+    // Prometheus sees these two itself, in `up` and in `corelane_info`.
+    for kind in Kind::ALL.iter().filter(|kind| !matches!(kind, Kind::BrokerSilent | Kind::MixedVersions)) {
+        let count = found.iter().filter(|finding| finding.kind == *kind).count();
+        samples.add(&[("kind", &kind.name()), ("severity", &kind.severity().name())], count);
+    }
+}

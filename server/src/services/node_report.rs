@@ -1,0 +1,58 @@
+//! Collects the report in which this node describes itself.
+
+use std::sync::Arc;
+
+use corelane_core::health::{Certificate, Disk, NodeReport, Operations};
+
+use crate::settings::program_version;
+use crate::shard::calls::RecentRates;
+use crate::shard::{Shard, ShardSys};
+use crate::sys::DiskSpace;
+use crate::task_sync::all_of;
+use crate::tls;
+
+/// Nanoseconds of work in a second that make one percent.
+const PERCENT_NS: u64 = 10_000_000;
+
+/// Asks every disk and every shard.
+pub(crate) async fn collect<S: ShardSys>(shard: &Shard<S>) -> NodeReport {
+    let start = Arc::clone(&shard.catalog().start);
+    let spaces = all_of(start.directories.0.iter().map(|directory| directory.space(&shard.sys)).collect()).await;
+    let rates = all_of(shard.all_shards().map(|to| shard.call(to, RecentRates)).collect()).await;
+    let (work_ns, busiest_shard) = rates.iter().map(|it| it.work_ns).zip(0..).max().unwrap_or_default();
+    NodeReport {
+        bytes_in_per_second: rates.iter().map(|it| it.bytes_in).sum(),
+        bytes_out_per_second: rates.iter().map(|it| it.bytes_out).sum(),
+        busiest_shard,
+        busiest_shard_percent: (work_ns / PERCENT_NS).min(100),
+        ..without_rates(shard, &spaces)
+    }
+}
+
+/// `spaces` are those of the data directories, in their order.
+pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<DiskSpace>]) -> NodeReport {
+    let catalog = shard.catalog();
+    let disks = catalog.start.directories.0.iter().zip(spaces).map(|(directory, space)| Disk {
+        path: directory.path.display().to_string(),
+        total_bytes: space.map(|space| space.total_bytes),
+        usable_bytes: space.map(|space| space.usable_bytes),
+        floor_bytes: directory.floor_bytes(),
+        is_below_floor: directory.is_below_floor(),
+        is_failing: space.is_none() || directory.is_failing(),
+        is_cordoned: directory.is_cordoned(),
+    });
+    let certificates = tls::expiries().into_iter().map(|expiry| Certificate {
+        name: expiry.name,
+        expires_seconds: expiry.certificate_seconds,
+        authority_expires_seconds: expiry.authority_seconds,
+        is_renewal_refused: expiry.is_renewal_refused,
+    });
+    NodeReport {
+        node_id: catalog.broker.node_id,
+        version: program_version().to_owned(),
+        disks: disks.collect(),
+        certificates: certificates.collect(),
+        operations: Operations::of(&catalog.image),
+        ..NodeReport::default()
+    }
+}
