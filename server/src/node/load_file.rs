@@ -1,6 +1,6 @@
 //! `.corelane_load`: the recent load of the busiest partitions, by which the next start places them on shards.
 //!
-//! The file is only a hint. Its failure fails no start and no stop, and it takes nothing from a full disk's reserve.
+//! The file is only a hint. Its failure fails no start and no stop, and its write never shortens the reserve file.
 
 use std::io;
 use std::path::Path;
