@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.test_forming import QUICK, await_values, corelane, create, write
+from cluster.test_forming import await_values, corelane, create, write
 from harness.forming import Machine, Machines
 from harness.waiting import until
 
@@ -19,7 +19,7 @@ class Installed(Machine):
         machines.all.append(self)
         self.file = machines.directory / f"{host} node.properties"
         self.identity = Path(f"{self.file}.identity")
-        settings = {"listeners": f"PLAINTEXT://localhost:{self.port}", "log.dirs": self.directory, **QUICK}
+        settings = {"listeners": f"PLAINTEXT://localhost:{self.port}", "log.dirs": self.directory}
         self.file.write_text("".join(f"{name}={value}\r\n" for name, value in settings.items()), "utf-8-sig")
         self.file.chmod(0o640)
 
