@@ -49,7 +49,7 @@ def test_a_cold_copy_brings_back_what_was_deleted(count, tmp_path):
         shell(adapted(commands, paths | {"host-a:9092": node.address}), tmp_path)
 
     with Machines(tmp_path) as machines:
-        nodes = machines.form(count)
+        nodes = machines.form(count, {"group.initial.rebalance.delay.ms": 0})
         first = nodes[0]
 
         def run(commands: str) -> str:

@@ -57,7 +57,7 @@ def test_nothing_planted_is_in_it(brokers, tmp_path):
         f"""export CORELANE_BOOTSTRAP_SERVERS={broker.address}
         corelane topics create orders; echo PLANTED | corelane produce -t orders
         echo PLANTED | corelane users set bob
-        printf '"PLANTED"\\tPLANTED\\n' | corelane produce -t _schemas --property parse.key=true
+        echo '"PLANTED":PLANTED' | corelane produce -t _schemas --key-separator :
         corelane acls add --allow-principal User:ann --cluster --operation Describe --operation DescribeConfigs""",
         tmp_path,
     )
