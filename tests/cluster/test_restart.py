@@ -12,12 +12,21 @@ import pytest
 from cluster.test_forming import AUTHORIZER, corelane
 from harness.broker import Corelane
 from harness.cluster import Cluster
+from harness.connection import Connection
 from harness.formed_cluster import FormedCluster
 from harness.waiting import until, until_equal
 
 # A busy machine must neither fence a node nor depose the controller.
 PATIENT = {"broker.session.timeout.ms": 90_000, "controller.quorum.fetch.timeout.ms": 20_000}
 UNSAFE = "the cluster cannot spare this node"
+
+
+class Voters(FormedCluster):
+    place_topic = Cluster.create_topic
+
+    def change(self, name, version, **fields):
+        with Connection(self.running()[0].address) as connection:
+            return connection.call(name, version, **fields)
 
 
 def form(machines, program, **settings):
@@ -31,8 +40,8 @@ def form(machines, program, **settings):
     for machine in others:
         machine.join(first)
     first.await_voters(3)
-    cluster = FormedCluster(machines.all)
-    cluster.run("topics", "create", "t", "--replica-assignment=1:2:3,2:3:1,3:1:2", "--config=min.insync.replicas=2")
+    cluster = Voters(machines.all)
+    cluster.place_topic("t", [1, 2, 3], [2, 3, 1], [3, 1, 2], min_insync_replicas=2)
     return cluster
 
 
@@ -105,7 +114,7 @@ def test_an_upgrade_is_an_install_and_one_command(machines, tmp_path):
 def test_a_node_goes_only_when_it_can_be_spared(machines):
     cluster = form(machines, Corelane.binary, **PATIENT)
     assert "there is no node 9" in refusal(cluster, "maintenance", 9)
-    cluster.run("topics", "create", "lonely", "--replica-assignment=2")
+    cluster.place_topic("lonely", [2])
     assert "min.insync.replicas: lonely" in refusal(cluster, "restart")
     cluster.run("cluster", "maintenance", 2, "--force")
     until_equal(lambda: leaders(cluster), [1, 3, 3])
