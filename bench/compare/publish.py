@@ -3,6 +3,7 @@
 import argparse
 import math
 import re
+from collections import Counter
 from pathlib import Path
 
 import cost
@@ -40,7 +41,8 @@ def headlines(results: Results) -> str:
     def capacity(row: str, subject: str) -> str:
         if not (rate := results.median(row, CAPACITY, subject)):
             return "no rate"
-        is_bound = any(f"{subject}: {note}" in results.notes[row] for note in (LOWER_BOUND, RISING))
+        notes = Counter(results.notes[row])
+        is_bound = 2 * sum(notes[f"{subject}: {note}"] for note in (LOWER_BOUND, RISING)) > results.method["rounds"]
         return f"{'at least ' if is_bound else ''}{number(rate)}"
 
     def cpu(row: str, subject: str) -> str:
