@@ -66,14 +66,14 @@ class Machine(Broker):
         self.wait_until_ready()
 
     def spawn(self) -> None:
-        self.readiness_before = self.output().count("ready in ")
+        self.readiness_before = self.output().count("\nready in ")
         super().spawn()
         self.flags = []
 
     def wait_until_ready(self) -> None:
         def is_ready() -> bool:
             assert self.is_alive(), f"the node on {self.host} has ended:\n{self.output_tail()}"
-            if self.output().count("ready in ") == self.readiness_before:
+            if self.output().count("\nready in ") == self.readiness_before:
                 raise NotYet(self.output_tail())
             return True
 
