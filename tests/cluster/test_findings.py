@@ -8,6 +8,7 @@ import pytest
 from cluster.test_forming import corelane, write
 from cluster.test_forming_guards import create_on
 from harness.broker import free_port
+from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.monitoring import scraped
 from harness.waiting import until, until_equal
@@ -125,3 +126,21 @@ def test_an_older_node_is_a_warning_and_its_disk_is_known(machines, released_pro
         until("it is named", lambda node=node: "an older Corelane runs on broker 1" in status(node).stdout)
         until_equal(lambda node=node: status(node, "--check").returncode, 0)
         assert report(node)["nodes"][0]["disks"][0]["usable_bytes"] > 0
+
+
+@pytest.mark.full_only
+def test_the_disk_and_the_throttle_of_a_kafka_broker_are_known(tmp_path, cluster_toolbox):
+    cluster = Cluster(tmp_path, ["kafka", "corelane"], cluster_toolbox)
+    try:
+        kafka = cluster.start().brokers[1]
+
+        def kinds():
+            return {it["kind"] for it in report(kafka)["findings"]} & {"mixed_versions", "leftover_throttle"}
+
+        until_equal(kinds, {"mixed_versions"})
+        assert report(kafka)["nodes"][0]["disks"][0]["usable_bytes"] > 0
+        run(kafka, "configs alter --broker 1 --add-config leader.replication.throttled.rate=1MiB")
+        until_equal(kinds, {"mixed_versions", "leftover_throttle"})
+        until_equal(lambda: status(kafka, "--check").returncode, 0)
+    finally:
+        cluster.end()
