@@ -15,7 +15,7 @@ pytestmark = pytest.mark.in_turn
 ASKS_KAFKA = False
 MIB = 1 << 20
 FLOOR = "corelane.log.dir.min.free.bytes"
-FLOOR_BYTES = 4 * MIB
+FLOOR_BYTES = 8 * MIB
 LARGE = small(bytes(500_000))
 
 
@@ -40,11 +40,18 @@ def broker(brokers, broker_kind, disk):
     return broker
 
 
-def flood(session):
-    """Sends more than the disk holds, without a wait."""
+def flood(session, disk):
+    """Sends more than the disk holds, without a wait. Returns the number of stored batches."""
     batch = LARGE.encode()
-    sent = [session.send_produce("large", batch, partition=number % 2) for number in range(120)]
-    answers = [session.receive("Produce", 9, number).topics[0].partitions[0] for number in sent]
+    answers = []
+
+    def is_stopped():
+        sent = [session.send_produce("large", batch, partition=number % 2) for number in range(100)]
+        answers.extend(session.receive("Produce", 9, number).topics[0].partitions[0] for number in sent)
+        # Appends during a slow measurement count twice, until the next one.
+        return all(answer.error for answer in answers[-len(sent) :]) and disk.room() < 2 * FLOOR_BYTES + MIB
+
+    until("the flood is stopped", is_stopped)
     assert {answer.error for answer in answers} == {0, KAFKA_STORAGE_ERROR}
     assert all(FLOOR in answer.error_message for answer in answers if answer.error)
     return sum(answer.error == 0 for answer in answers)
@@ -55,15 +62,16 @@ def test_a_flood_stops_at_the_floor_and_nothing_is_deleted(broker, disk):
         producer, epoch = session.producer_id()
         first = small(b"first", producer_id=producer, producer_epoch=epoch, base_sequence=0)
         assert session.produce("there", first).error == 0
-        stored = flood(session)
-        assert 0.7 * FLOOR_BYTES < disk.room() < 1.5 * FLOOR_BYTES
+        stored = flood(session, disk)
+        # A measurement misses the credit of the shards, and the writes in progress.
+        assert disk.room() > FLOOR_BYTES // 3
+        disk.leave(FLOOR_BYTES // 2)
         assert session.produce("there", small(b"new")).error == KAFKA_STORAGE_ERROR
         duplicate = session.produce("there", first)
         assert (duplicate.error, duplicate.base_offset) == (0, 0)
         begin_coordinating(session)
         commit = {"group_id": "g", "topics": [{"name": "there", "partitions": [{"index": 0, "offset": 1}]}]}
         assert session.call("OffsetCommit", 8, **commit).topics[0].partitions[0].error == 0
-    disk.leave(FLOOR_BYTES // 2)
     broker.kill()
     with Session(broker.start().address) as session:
         assert session.produce("there", small(b"new")).error == KAFKA_STORAGE_ERROR
@@ -73,7 +81,7 @@ def test_a_flood_stops_at_the_floor_and_nothing_is_deleted(broker, disk):
 
 
 def delete_records(broker):
-    topics = [{"name": "large", "partitions": [{"index": 0, "offset": -1}]}]
+    topics = [{"name": "large", "partitions": [{"index": index, "offset": -1} for index in range(2)]}]
     with Session(broker.address) as session:
         assert session.call("DeleteRecords", 2, topics=topics).topics[0].partitions[0].error == 0
 
@@ -87,9 +95,9 @@ REMEDIES = {
 
 
 @pytest.mark.parametrize("remedy", REMEDIES)
-def test_producers_are_served_again_without_the_usual_timers(broker, remedy):
+def test_producers_are_served_again_without_the_usual_timers(broker, disk, remedy):
     with Session(broker.address) as session:
-        flood(session)
+        flood(session, disk)
         REMEDIES[remedy](broker)
         # The usual timers need 90 s.
         until("it takes records", lambda: session.produce("there", LARGE).error == 0)
