@@ -19,6 +19,7 @@ use corelane_server::sys::linux::let_stop_signals_end_the_process;
 
 use crate::commands::format::{identity, usable};
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 /// The flags that count for one start, without a value and with one.
 const ONE_TIME_SWITCHES: [&str; 2] = ["--move", "--recover-quorum"];
@@ -65,6 +66,7 @@ impl Program {
         }
         // A signal that came during the stop wins.
         let_stop_signals_end_the_process()?;
+        note(format!("corelane: starting {} again, for `corelane cluster restart`", self.path.display()));
         let error = self.command().exec();
         Err(Failure::from(error).during(&self.path.display().to_string()).remedy("Install it, and start the node."))
     }
