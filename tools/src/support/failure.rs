@@ -75,7 +75,7 @@ impl Failure {
             )),
             ErrorCode::TOPIC_ALREADY_EXISTS => failure.remedy("With --if-not-exists this is no error."),
             ErrorCode::INVALID_REPLICATION_FACTOR => {
-                failure.remedy("A cluster of one broker can keep one replica: leave --replication-factor out.")
+                failure.remedy("Each replica needs its own broker that is not cordoned: lower --replication-factor.")
             }
             _ => failure,
         }
