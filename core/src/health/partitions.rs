@@ -100,12 +100,14 @@ fn finding(kind: Kind, cause: Cause, faulty: &Faulty, brokers: &[NodeId]) -> Fin
         Cause::Down => ("are down", "Bring the brokers back."),
         Cause::FailedDisk => ("are held up by a failed disk", "Repair or replace the disk."),
         Cause::FullDisk => ("are held up by a full disk", "Make room on the disk."),
-        Cause::Behind if is_offline => ("may be incomplete or damaged", "Read the logs of the brokers."),
+        Cause::Behind if is_offline => {
+            ("may be incomplete", "After a crash, the controller compares them first. If it lasts, read the logs.")
+        }
         Cause::Behind => ("are behind", "That is usual after a start and during a move. If it lasts, read the logs."),
     };
     let fault = if is_offline { "without a leader" } else { "out of sync" };
     let (next, command) = match cause {
-        _ if !is_offline => ("This lists the partitions:", "cluster status --partitions"),
+        _ if !is_offline || cause == Cause::Behind => ("This lists the partitions:", "cluster status --partitions"),
         Cause::FullDisk => ("This shows the size of each partition:", "cluster log-dirs"),
         _ => (
             "If the replicas are gone for good, run this before you replace them. It can lose records:",

@@ -26,7 +26,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     let unlisted = facts.partitions.lacked().into_iter().filter(|id| !facts.brokers.contains_key(id));
     found.extend(unlisted.map(|id| of_down_broker(facts, id)));
     let brokers = nodes.values().filter(|node| !node.is_unregistered).count();
-    add_quorum(&facts.quorum, brokers, &mut found);
+    add_quorum(facts, brokers, &mut found);
     partitions::add_findings(facts, &mut found);
     found.extend(of_single_replicas(facts, brokers));
     found.extend(of_versions(&nodes));
@@ -122,23 +122,24 @@ fn add_certificate(id: NodeId, certificate: &Certificate, now: Timestamp, found:
     add(Kind::CertificateExpires, subject, &state, "Clients and other nodes do not connect after the expiry.");
 }
 
-fn add_quorum(quorum: &Quorum, brokers: usize, found: &mut Vec<Finding>) {
-    if *quorum == Quorum::Lost {
+fn add_quorum(facts: &Facts, brokers: usize, found: &mut Vec<Finding>) {
+    if facts.quorum == Quorum::Lost {
         let cause = "Most of the voters are down, cut off, or cannot write. No partition gets a new leader.";
         let remedy = "Check that most of the voters run, and that the brokers reach them. Then this names the leader:";
         found.push(Finding::new(Kind::NoController, &[], "No controller answers", cause, remedy, "cluster quorum"));
     }
-    let &Quorum::Led { voters, ref away } = quorum else { return };
+    let Quorum::Led { voters, ref away } = facts.quorum else { return };
     let needed = voters / 2 + 1;
     let risk = if voters <= needed + away.len() { " It stops if one more voter fails." } else { "" };
     for id in away {
+        let removal = if facts.brokers.contains_key(id) { "remove" } else { "quorum remove-controller --id" };
         found.push(Finding::new(
             Kind::VoterAway,
             &[*id],
             &format!("Voter {id} is away"),
             &format!("It does not fetch the metadata log. The quorum needs {needed} of its {voters} voters.{risk}"),
             "Start it, or read its log. If it is gone for good:",
-            &format!("cluster quorum remove-controller --id {id}"),
+            &format!("cluster {removal} {id}"),
         ));
     }
     // A single node is meant to have one voter.

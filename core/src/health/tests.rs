@@ -132,8 +132,10 @@ fn a_command_is_drastic_only_where_no_other_helps() {
     facts.brokers.get_mut(&NodeId(2)).unwrap().state = BrokerState::Fenced;
     facts.partitions.add("full", NodeId::NONE, &ALL[..1], &ALL[..1]);
     facts.partitions.add("unregistered", NodeId(3), &[NodeId(3), NodeId(9)], &[NodeId(9)]);
+    facts.partitions.add("crashed", NodeId::NONE, &ALL[2..], &ALL[2..]);
+    facts.quorum = led(3, &ALL[2..]);
     let commands = Vec::from_iter(findings(&facts).iter().map(|it| it.command.replace("corelane cluster ", "")));
-    assert_eq!(commands[..3], ["log-dirs", "maintenance 2 --end", "remove 9"]);
+    assert_eq!(commands[..5], ["log-dirs", "status --partitions", "maintenance 2 --end", "remove 9", "remove 3"]);
 }
 
 #[test]
