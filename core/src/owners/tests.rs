@@ -35,7 +35,7 @@ impl Node {
 
     fn create_on(&mut self, name: &str, partitions: i32, replicas: impl Fn(i32) -> Vec<i32>) {
         self.topics_created += 1;
-        let id = Uuid::from_random(self.topics_created.reverse_bits());
+        let id = Uuid(self.topics_created.reverse_bits().to_be_bytes());
         let mut records = vec![MetadataRecord::topic(name, id)];
         records.extend((0..partitions).map(|index| partition(id, index, &replicas(index))));
         self.publish(&records);
