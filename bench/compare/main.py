@@ -27,6 +27,7 @@ COMMANDS = {
     "groups": "rebalances of many consumer groups",
     "queues": "share groups",
     "failover": "the wait of clients when a node is lost",
+    "balance": "latency while replicas move to a new node",
     "controller": "creating topics and failing over partitions",
     "overheads": "the costs of many shards",
     "first-record": "the time from `corelane start --dev` to the first record",

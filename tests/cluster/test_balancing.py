@@ -6,7 +6,8 @@ from collections import Counter
 import pytest
 
 from cluster.test_forming import await_output, corelane, refusal
-from harness.broker import Corelane
+from harness.broker import Broker, Corelane
+from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.forming import Machine
 from harness.voters import describe_quorum
@@ -17,7 +18,7 @@ STEADY = {"corelane.fast.failover.enable": "false", "replica.fetch.max.bytes": 6
 RECORDS = 1_000
 
 
-def run(through: Machine, *arguments: object, status: int = 0) -> str:
+def run(through: Broker, *arguments: object, status: int = 0) -> str:
     ended = corelane(*arguments, "-b", through.address)
     assert ended.returncode == status, ended
     return ended.stdout + ended.stderr
@@ -29,7 +30,7 @@ def fill(through: Machine) -> None:
     lines = ("x" * 999 + "\n") * RECORDS
     for index in range(12):
         command = [Corelane.binary, "produce", "-t", "t", "--partition", str(index), "-b", through.address]
-        command += ["--command-property", "batch.size=16384"]
+        command += ["--batch-size", "16384"]
         subprocess.run(command, input=lines, text=True, check=True, timeout=CHANGE_SECONDS_MAX)
 
 
@@ -76,7 +77,7 @@ def test_a_fourth_node_gets_its_share_and_then_the_vote_of_the_active_controller
     until_equal(lambda: sorted(shares(new, "late")), staying)
     assert "has left" in run(leaving, "cluster", "remove", leaving.node_id, "--throttle", "1GiB")
     assert leaving.process.wait(CHANGE_SECONDS_MAX) == 0
-    assert (sorted(shares(new)), new.voters()) == (staying, staying)
+    until_equal(lambda: (sorted(shares(new)), new.voters()), (staying, staying))
     assert "was removed from its cluster" in refusal(leaving)
 
     new.join_file = new.directory / "join.key"
@@ -103,3 +104,23 @@ def test_a_balance_waits_for_its_killed_controller_until_that_is_removed(machine
     assert new.voters() == staying
     assert "was removed from its cluster" in refusal(dead)
     assert list(dead.directory.glob("t-?/*.log")), "a refused start deletes nothing"
+
+
+@pytest.mark.full_only
+def test_a_controller_without_a_broker_removes_a_node_and_kafka_reads_the_result(tmp_path, cluster_toolbox):
+    cluster = Cluster(tmp_path, ["corelane"] * 3, cluster_toolbox, controller="corelane")
+    try:
+        cluster.start()
+        cluster.create_topic("t", [1, 2], [1, 2], [1, 2])
+        assert "is balanced" in cluster.corelane("balance")
+        first, leaving = cluster.brokers[1], cluster.brokers[3]
+        run(first, "cluster", "remove", 3)
+        assert leaving.process.wait(CHANGE_SECONDS_MAX) == 0
+        del cluster.brokers[3]
+        cluster.add_broker(4, "kafka")
+        assert "broker 4 runs Kafka" in run(cluster.brokers[4], "cluster", "balance", status=1)
+        cluster.change_controller("kafka")
+        for through in (first, cluster.brokers[4]):
+            assert "controller runs Kafka" in run(through, "cluster", "remove", 2, status=1)
+    finally:
+        cluster.end()

@@ -89,7 +89,8 @@ fn of_disk(id: NodeId, disk: &Disk) -> Option<Finding> {
     let free = format!("{} of {} are free", size(disk.usable_bytes?), size(disk.total_bytes?));
     let remedy = "Delete topics, lower their retention, or enlarge the disk. This shows the size of each partition:";
     if disk.is_full() {
-        return finding(Kind::DiskFull, "is full", &format!("{free}, so it refuses producers."), remedy);
+        let cause = format!("{free}, so it refuses producers. Its floor of free space is {}.", size(disk.floor_bytes));
+        return finding(Kind::DiskFull, "is full", &cause, remedy);
     }
     // With a high floor, producers are refused long before the disk looks full.
     let is_near_floor = disk.usable_bytes? / 2 < disk.floor_bytes;

@@ -11,13 +11,21 @@ mod directories;
 mod elections;
 mod failover;
 mod full_disk;
+mod health;
 mod journal;
+mod maintenance;
+mod open_files;
+mod operations;
+mod owners;
+mod peer_queries;
+mod planner;
 mod quorum;
 mod responses;
 mod share_fetch;
 mod share_group;
 mod share_state;
 mod streams;
+mod support;
 mod totals;
 
 pub use cleanup::*;
@@ -28,13 +36,21 @@ pub use directories::*;
 pub use elections::*;
 pub use failover::*;
 pub use full_disk::*;
+pub use health::*;
 pub use journal::*;
+pub use maintenance::*;
+pub use open_files::*;
+pub use operations::*;
+pub use owners::*;
+pub use peer_queries::*;
+pub use planner::*;
 pub use quorum::*;
 pub use responses::*;
 pub use share_fetch::*;
 pub use share_group::*;
 pub use share_state::*;
 pub use streams::*;
+pub use support::*;
 pub use totals::*;
 
 /// Partitions that one CreateTopics request may ask for in all, as in Kafka.
@@ -592,9 +608,6 @@ pub const METRICS_GROUP_NAME_BYTES_MAX: usize = 512;
 /// Pairs of a consumer group and a partition that have series of their own, two each.
 pub const METRICS_GROUP_PARTITIONS_MAX: usize = 5_000;
 
-/// Partitions of a shard for which a scrape looks up the age of a group's first unread record.
-pub const LAGGING_PARTITIONS_MAX: usize = 1_000;
-
 /// Time that a task may hold a shard before it yields, in microseconds.
 pub const TASK_BUDGET_US: u64 = 300;
 
@@ -739,27 +752,6 @@ pub const DELETE_RECORDS_RETRY_MS: u64 = 100;
 
 /// Interval of the check whether coordinator records have been relocated, during the one start that moves them.
 pub const RELOCATION_CHECK_INTERVAL_MS: u64 = 1;
-
-/// Rolled segments that are not synced yet, over all shards.
-pub const ENDED_LOGS_MAX: usize = 2048;
-
-/// One shard's minimum share of those segments.
-pub const ENDED_LOGS_OF_A_SHARD_MIN: usize = 64;
-
-/// Segments that a shard rolls at the same time, and syncs that open files.
-pub const FILES_AT_ONCE_MAX: usize = 32;
-
-/// Segments whose files are temporarily open, over all shards.
-pub const OPENED_SEGMENTS_MAX: usize = 256;
-
-/// One shard's minimum share of those segments.
-pub const OPENED_SEGMENTS_OF_A_SHARD_MIN: usize = 16;
-
-/// Longest wait between two tries to open a file while the process has no descriptor left. The first waits are shorter.
-pub const OPEN_RETRY_MS_MAX: u64 = 100;
-
-/// Time after which a file that cannot be opened for lack of descriptors is an error.
-pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
 
 /// Authorization denials that a shard logs per second. A client that is denied repeatedly must not fill the log or
 /// block the shard on it.

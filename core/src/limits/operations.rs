@@ -48,3 +48,6 @@ pub const REMOVED_IDS_MAX: usize = 1_100;
 
 /// A larger size in a report counts as this, so that the sums of a plan stay in range.
 pub const REPORTED_LOG_BYTES_MAX: u64 = 1 << 45;
+
+/// Copies pause this far above the floor of a disk, so that the fetches on their way still fit.
+pub const MOVE_MARGIN_BYTES: u64 = 4 * 1024 * 1024;

@@ -1,6 +1,6 @@
 //! The states of nodes, and the operations that the controller carries out.
 //!
-//! They are settings of all brokers, so Kafka and older releases keep them unread, and any broker can describe them.
+//! They are settings of all brokers, so Kafka and older releases keep them unread, and any other broker shows them.
 
 use std::ops::Bound;
 
@@ -15,6 +15,8 @@ pub const PREFIX: &str = "corelane.operation.";
 pub const BALANCE: &str = "corelane.operation.balance";
 /// The id of the last balance that has reached its goal.
 pub const BALANCED: &str = "corelane.operation.balanced";
+/// Set if that balance would have moved more, had all brokers had room.
+pub const LACKED_ROOM: &str = "corelane.operation.lacked.room";
 /// Bytes a second at which each broker receives the copies of a balance or a removal.
 pub const RATE: &str = "corelane.operation.rate";
 /// Why a balance or a removal waits, and the remedy.

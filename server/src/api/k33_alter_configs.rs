@@ -32,7 +32,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let set = resource.configs.iter().map(|config| (&*config.name, ConfigOperation::Set(config.value.as_deref())));
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
-        *denied = renewal::change_error(shard, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
+        let set: Vec<_> = set.collect();
+        *denied = renewal::change_error(shard, request, resource.resource_type, &name, &set, false).await;
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);

@@ -30,6 +30,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let locations =
         checkpoint_offsets.iter().map(|log| ((log.topic.as_str(), log.index.0), log.directory)).collect_map();
     let outcome = |topic: &str, index: i32, target: usize| match locations.get(&(topic, index)) {
+        _ if directories.0[target].is_offline() => ErrorCode::KAFKA_STORAGE_ERROR,
+        _ if directories.0[target].is_cordoned() => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
         // As in Kafka. Its tool asks again until a reassignment has brought the replica.
         None if has_choice => ErrorCode::REPLICA_NOT_AVAILABLE,
         Some(present) if *present != target => ErrorCode::INVALID_REQUEST,

@@ -92,6 +92,7 @@ mod k90_describe_share_group_offsets;
 mod k91_alter_share_group_offsets;
 mod k92_delete_share_group_offsets;
 mod metadata_fields;
+mod peer_queries;
 mod renewal;
 mod share_requests;
 mod share_state;

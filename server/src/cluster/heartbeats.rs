@@ -19,7 +19,8 @@ use crate::shard::{Shard, ShardSys};
 use crate::task_sync::first_of;
 
 const UNREGISTERED: &str = "the controllers no longer know this registration: somebody has unregistered this broker, or \
-                            another one has its node.id; start it again to register anew";
+                            another one has its node.id; start it again to register anew, unless `corelane cluster \
+                            remove` has removed it";
 
 /// The cordoned directories. Kafka's controllers expect an empty list if they know the field. Ours would only write a
 /// record for it.

@@ -28,6 +28,7 @@ mod isr_changes;
 pub(crate) mod log_reports;
 pub(crate) mod membership;
 mod shard_pulse;
+mod size_reports;
 mod topic_creation;
 
 use std::rc::Rc;
@@ -37,7 +38,7 @@ use corelane_core::controller;
 use corelane_core::failover::announced_feature;
 use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS, HOUSEKEEPING_INTERVAL_MS};
 use corelane_core::log::MetaProperties;
-use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features};
+use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features, operations};
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
 use corelane_core::protocol::messages::broker_registration_request::{Feature, Listener};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -95,6 +96,7 @@ pub(crate) async fn join<S: ShardSys>(
     }
     if shard.settings.config.takes_members() {
         shard.sys.spawn("reports of logs", log_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
+        shard.sys.spawn("reports of sizes", size_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
         shard.sys.spawn("directories", assignments::report(Rc::clone(shard), Rc::clone(&cluster)));
     }
     Ok(())
@@ -159,6 +161,7 @@ fn registration<S: ShardSys>(
         announced_feature(&settings.config),
         controller::log_reports::announced_feature(&settings.config),
         no_room_feature(&settings.config),
+        settings.config.takes_members().then(operations::feature),
     ];
     let features = cluster_features().into_iter().chain(announced.into_iter().flatten()).map(|feature| Feature {
         name: feature.name,
@@ -234,6 +237,7 @@ async fn register<S: ShardSys>(
                         registration.cluster_id
                     )));
                 }
+                ErrorCode::BROKER_ID_NOT_REGISTERED => return Err(StartError::of_removed_node(node)),
                 ErrorCode::INVALID_REGISTRATION => {
                     return Err(StartError(format!(
                         "the controllers refuse this broker's log directories: another broker has the same directory.id in \

@@ -3,12 +3,17 @@
 use std::rc::Rc;
 
 use corelane_core::controller::mover::sizes::to_requests;
-use corelane_core::limits::{CONTROLLER_TIMEOUT_MS, OPERATION_PARTITIONS_PER_MS, SIZE_REPORT_PAUSE_MS};
+use corelane_core::limits::{
+    CONTROLLER_TIMEOUT_MS, MOVE_MARGIN_BYTES, OPERATION_PARTITIONS_PER_MS, SIZE_REPORT_PAUSE_MS,
+};
 use corelane_core::planner;
 
 use super::controllers::ControllerChannel;
 use super::membership::Cluster;
+use crate::replication::throttling::is_copy;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
+use crate::storage::files::checkpoints::CheckpointOffsets;
 
 /// Sends reports until the node stops.
 pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
@@ -21,9 +26,11 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
         }
         let image = quorum.committed();
         if quorum.status().leader.is_some_and(|leader| image.knows_operations(leader)) {
-            let logs = shard.checkpoint_offsets(shard.all_shards()).await.into_iter();
+            let logs = shard.checkpoint_offsets(shard.all_shards()).await;
+            let room = if logs.iter().any(|log| is_paused_copy(&shard, log)) { 0 } else { room_bytes(&shard).await };
+            let logs = logs.into_iter();
             let logs = logs.filter_map(|log| Some(((image.topic_id(&log.topic)?, log.index), log.bytes))).collect();
-            for request in to_requests(node, cluster.broker_epoch(), logs, room_bytes(&shard).await) {
+            for request in to_requests(node, cluster.broker_epoch(), logs, room) {
                 if let Err(error) = channel.decide(&shard, &request, CONTROLLER_TIMEOUT_MS, |it| it.error_code).await {
                     tracing::debug!(%error, "report of sizes not answered");
                     break;
@@ -35,14 +42,22 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
     }
 }
 
+/// The room of other disks does not help such a copy.
+fn is_paused_copy<S: ShardSys>(shard: &Shard<S>, log: &CheckpointOffsets) -> bool {
+    let (catalog, node) = (shard.catalog(), shard.settings.config.node_id);
+    let is_copied = |topic| is_copy(&catalog, PartitionKey { topic, index: log.index }, node);
+    catalog.start.directories.0.get(log.directory).is_some_and(|directory| directory.pauses_copies())
+        && catalog.image.topic_id(&log.topic).is_some_and(is_copied)
+}
+
 /// The bytes that copies may take. They must not bring a disk to the floor, where producers are refused.
 async fn room_bytes<S: ShardSys>(shard: &Shard<S>) -> u64 {
     let (catalog, mut sum) = (shard.catalog(), 0_u64);
     for (_, directory) in catalog.start.directories.of_partitions() {
-        if !(directory.is_failing() || directory.is_cordoned() || directory.is_below_floor())
+        if !(directory.is_failing() || directory.is_cordoned() || directory.pauses_copies())
             && let Some(space) = directory.space(&shard.sys).await
         {
-            let above_floor = space.usable_bytes.saturating_sub(directory.floor_bytes());
+            let above_floor = space.usable_bytes.saturating_sub(directory.floor_bytes() + MOVE_MARGIN_BYTES);
             sum = sum.saturating_add(planner::room_bytes(space.total_bytes, space.usable_bytes).min(above_floor));
         }
     }

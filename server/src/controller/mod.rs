@@ -14,6 +14,8 @@
 
 mod admin_queue;
 pub(crate) mod decisions;
+mod maintenance;
+mod operations;
 pub(crate) mod pacing;
 mod timers;
 mod turns;
@@ -24,6 +26,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic};
 use corelane_core::config::BrokerConfig;
+use corelane_core::controller::mover::sizes::{SizeReports, has_sizes};
 use corelane_core::controller::{ClusterControl, Context, Request, Response, Sender, activation_records};
 use corelane_core::limits::{LOG_REPORT_PAUSE_MS_MIN, UNCLEAN_ELECTION_WAIT_MS_MAX};
 use corelane_core::metadata::{ConfigOverrides, MetadataImage};
@@ -53,6 +56,7 @@ pub(crate) struct Controller<S: ShardSys> {
     earlier: ControllerCounters,
     cluster: RefCell<ClusterControl>,
     settings: RefCell<ProposedSettings>,
+    sizes: RefCell<SizeReports>,
     clock: SessionClock,
     queue: AdminQueue,
     /// Held by the decision that may change `cluster` and the proposed image.
@@ -111,6 +115,7 @@ impl<S: ShardSys> Controller<S> {
             earlier,
             cluster: RefCell::new(ClusterControl::activate(&shard.cluster_id(), &context)),
             settings: RefCell::new(settings),
+            sizes: RefCell::default(),
             clock: SessionClock::stopped_at(context.now),
             queue: AdminQueue::default(),
             turn: Mutex::default(),
@@ -140,7 +145,7 @@ impl<S: ShardSys> Controller<S> {
         let how = Proposal { is_atomic: true, may_use_reserve: C::FREES_SPACE };
         let (precedence, change) = (self.queued(change.timeout_ms()), Arc::new(change));
         let new_job = move |this: &Self| {
-            let (change, inputs) = (Arc::clone(&change), Inputs::of(&this.shard));
+            let (change, inputs) = (Arc::clone(&change), Inputs::of(&this.shard, this.quorum.members()));
             job(move |_, context| match change.decide_within_totals(&inputs, context) {
                 Ok((records, outcome)) => (records, Ok(outcome)),
                 Err(error) => (Vec::new(), Err(error)),
@@ -151,6 +156,12 @@ impl<S: ShardSys> Controller<S> {
 
     /// Decides on a request about brokers or partitions.
     pub(crate) async fn decide(self: &Rc<Self>, request: Request, version: i16, sender: Sender) -> Changed<Response> {
+        if let Request::LogReports(report) = &request
+            && has_sizes(report)
+        {
+            self.on_proposed(|context| self.sizes.borrow_mut().add(context.image, report, context.now));
+            return Ok(Response::LogReports(Default::default()));
+        }
         let how = Proposal { is_atomic: false, may_use_reserve: request.may_use_reserve() };
         let precedence = match &request {
             Request::ElectLeaders(request) => self.queued(request.timeout_ms),

@@ -33,11 +33,13 @@ impl<S: ShardSys> Controller<S> {
         // Without other brokers, nobody is fenced and nobody else can lead.
         if self.shard.settings.config.takes_members() {
             self.shard.sys.spawn("fencing and elections", Rc::clone(self).fence_and_elect());
+            self.shard.sys.spawn("maintenance", Rc::clone(self).maintain());
+            self.shard.sys.spawn("balance and removals", Rc::clone(self).operate());
         }
     }
 
     /// Returns false if the epoch has ended, or the node stops.
-    async fn pause(&self, ms: u64) -> bool {
+    pub(super) async fn pause(&self, ms: u64) -> bool {
         self.shard.sys.sleep_until(self.shard.sys.now().plus_ms(ms)).await;
         self.is_active() && !self.shard.stopping.get()
     }

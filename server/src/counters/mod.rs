@@ -1,6 +1,8 @@
 //! The counters of one shard. They are plain cells, and [`metrics`](crate::metrics) takes copies to the admin plane.
 
 pub(crate) mod latency;
+pub mod load;
+pub mod recent;
 pub mod requests;
 pub mod share;
 pub mod traffic;
@@ -32,4 +34,5 @@ pub(crate) struct Counters {
     pub(crate) dead_letters: RefCell<DeadLetterCounts>,
     /// Bytes that were copied in memory: of large frames that outgrew their buffer, and of small records in responses.
     pub(crate) copied_bytes: Cell<u64>,
+    window: recent::Window,
 }

@@ -21,7 +21,7 @@ pub(crate) async fn next_catalog<S: ShardSys>(
     let before = shard.catalog();
     warn_of_ignored_settings(&before.image, &image, delta);
     warn_of_ignored_broker_settings(&shard.settings.config, &image, delta);
-    let mut catalog = Catalog::next(&before, image, delta, &shard.settings.config);
+    let catalog = Catalog::next(&before, image, delta, &shard.settings.config);
     let is_start = is_first(shard);
     // A node that is no broker may have the partitions of an earlier role, which a later one needs again.
     if is_start && shard.settings.config.is_broker {
@@ -30,12 +30,8 @@ pub(crate) async fn next_catalog<S: ShardSys>(
     }
     if delta.configs.contains(&broker_resource(shard.settings.config.node_id.to_string())) {
         // As in Kafka, each change of this broker's settings reloads its certificates.
-        let (listeners, is_accepted) = before.tls.renewed(&shard.sys, &catalog.broker, is_start).await;
-        catalog.tls = listeners;
-        // A certificate that a listener refuses, for example for its subject, must not be shown to other nodes.
-        if is_accepted {
-            catalog.access.renew(&shard.sys, &catalog.broker).await;
-        }
+        shard.settings.tls.renew(&shard.sys, &catalog.broker, is_start).await;
+        shard.settings.access.renew(&shard.sys, &catalog.broker, is_start).await;
     }
     Arc::new(catalog)
 }
@@ -45,9 +41,14 @@ fn warn_of_ignored_broker_settings(fixed: &BrokerConfig, image: &MetadataImage, 
     for resource in [fixed.node_id.to_string(), String::new()].map(broker_resource) {
         let Some(settings) = image.config(&resource).filter(|_| delta.configs.contains(&resource)) else { continue };
         for (name, value) in settings.iter() {
-            let checked = validate_broker_config(fixed, name, value, resource.name.is_empty());
-            if let Err(why @ InvalidBrokerConfig::NeedsRestart(_)) = checked {
-                tracing::warn!("a setting in the cluster's metadata has no effect: {why}");
+            match validate_broker_config(fixed, name, value, resource.name.is_empty()) {
+                Err(why @ (InvalidBrokerConfig::NeedsRestart(_) | InvalidBrokerConfig::DefaultOnly { .. })) => {
+                    tracing::warn!("a setting in the cluster's metadata has no effect: {why}");
+                }
+                Err(InvalidBrokerConfig::Cordon(why)) => {
+                    tracing::warn!("a cordon in the cluster's metadata has an entry without effect: {why}");
+                }
+                _ => {}
             }
         }
     }

@@ -16,14 +16,17 @@
 //! | clean file written, directory synced | | a clean stop |
 
 mod absent_members;
+mod ask_peers;
 mod control;
 mod data_directory;
 mod disk_space;
 mod listeners;
+mod load_file;
 pub(crate) mod log_stats;
 pub(crate) mod mail;
 pub(crate) mod metrics_queries;
 pub mod process;
+pub mod restart;
 pub(crate) mod serve;
 mod stop;
 
@@ -37,7 +40,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use corelane_core::base::{ShardId, Uuid};
 use corelane_core::limits::{
-    CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, PRODUCER_EXPIRY_INTERVAL_MS, RESUME_INTERVAL_MS,
+    CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, LOAD_HALF_LIFE_MS, PRODUCER_EXPIRY_INTERVAL_MS,
+    RESUME_INTERVAL_MS,
 };
 
 use self::data_directory::{acquire_all, note_recovered, remove_deleted};
@@ -67,9 +71,13 @@ pub fn request_stop() {
     STOP_IS_REQUESTED.store(true, Ordering::Relaxed);
 }
 
-/// Resolves soon after [`request_stop`].
+/// Resolves soon after [`request_stop`], the grant of a restart, or the node's removal.
 async fn stop_requested<S: ShardSys>(shard: &Shard<S>) {
-    while !STOP_IS_REQUESTED.load(Ordering::Relaxed) {
+    while !STOP_IS_REQUESTED.load(Ordering::Relaxed) && !restart::is_due() {
+        if shard.settings.config.takes_members() && shard.is_removed_in(&shard.catalog().image) {
+            tracing::warn!("this node was removed from the cluster, and stops; disable its service");
+            return;
+        }
         shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
     }
 }
@@ -159,6 +167,7 @@ async fn lead<S: ShardSys>(
         hash_key: shard.sys.random(),
         directories,
         log_locations: Arc::default(),
+        recorded_loads: load_file::read(shard).await,
         cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
         has_other_voters: Arc::default(),
@@ -224,13 +233,12 @@ async fn lead<S: ShardSys>(
     ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions, is_active_controller });
 
     let failure = match first_of(stopped, shard.call(control, AwaitFailure)).await {
-        Either::First(()) if config.is_broker => {
+        Either::First(()) => {
             node.phase.set(Phase::HandingOver);
             // The leaderships move away first, so that clients never wait for a broker that is gone.
             shard.call(control, Leave).await;
             None
         }
-        Either::First(()) => None,
         Either::Second(why) => Some(StartError(why)),
     };
     node.phase.set(Phase::Stopping);
@@ -330,6 +338,7 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
 async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
     let (shard, services) = (&connections.shard, &connections.services);
     let mut producers_expired_at = shard.sys.now();
+    let mut loads_halved_at = producers_expired_at;
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
         let now = shard.sys.now();
@@ -339,6 +348,11 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
         if now >= producers_expired_at.plus_ms(PRODUCER_EXPIRY_INTERVAL_MS) {
             producers_expired_at = now;
             shard.partitions.all().iter().for_each(|log| log.expire_producers());
+        }
+        if now >= loads_halved_at.plus_ms(LOAD_HALF_LIFE_MS) {
+            // The loads of all shards are compared, so their timers must not drift apart.
+            loads_halved_at = loads_halved_at.plus_ms(LOAD_HALF_LIFE_MS);
+            shard.partitions.all().iter().for_each(|log| log.load.halve());
         }
         let mut due = shard.partitions.due_logs.take();
         due.extend(services.leading.delayed.borrow().iter());
@@ -354,6 +368,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
         services.shares.run_housekeeping();
         connections.close_idle_and_slow();
         connections.check_load();
+        shard.counters.advance_window(&shard.sys, now);
         shard.report_file_shortage();
     }
 }

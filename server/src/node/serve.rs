@@ -6,14 +6,15 @@ use corelane_core::base::ShardId;
 
 use super::control;
 use super::log_stats::log_stats;
+use super::metrics_queries::{next_record_times, peer_counters};
 use crate::cluster;
 use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
     CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
-    ListTransactions, LowerCheckpoints, MeasureShared, Permit, Producers, Publish, Read, RenewTokenKeys, Reply,
-    ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints,
+    ListTransactions, LowerCheckpoints, MeasureShared, Permit, Producers, Publish, Read, RecordTimes, RenewTokenKeys,
+    Reply, ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints,
     WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
@@ -114,7 +115,12 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         TakeStartFacts(TakeStartFacts(facts)) => shard.set_start_facts(facts),
         Join(Join(meta, cleanly_stopped)) => control::join(&connections, &meta, cleanly_stopped).await,
         AwaitFailure(_) => services.control().quorum.failure().await,
-        Leave(_) => cluster::leave(shard, &services.control().cluster).await,
+        Leave(_) => {
+            super::restart::warn_if_needed(services);
+            if shard.settings.config.is_broker {
+                cluster::leave(shard, &services.control().cluster).await;
+            }
+        },
         CloseMetadataLog(_) => {
             let control = services.control();
             control.quorum.close().await.map(|offsets| (offsets, control.cluster.broker_epoch()))
@@ -125,9 +131,13 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         ReportLogs(ReportLogs(keys)) => {
             keys.into_iter().filter_map(|key| cluster::log_reports::report(shard, key)).collect()
         },
+        GetLoads(_) => shard.partitions.all().iter().map(|log| (log.key, log.load.get())).collect(),
         GetCheckpointOffsets(_) => shard.partitions.checkpoint_offsets(&shard.catalog()),
         WriteCheckpoints(WriteCheckpoints(index)) => services.node().checkpoint_writer.write(index).await,
         LowerCheckpoints(LowerCheckpoints(index, ends)) => services.node().checkpoint_writer.lower(index, ends).await,
+        PeerCounters(_) => peer_counters(shard).await,
+        RecordTimes(RecordTimes(records)) => next_record_times(shard, records).await,
+        RecentRates(_) => shard.counters.rates(&shard.sys),
         LogStats(_) => log_stats(&connections),
         StopServing(_) => {
             if shard.is_control() {

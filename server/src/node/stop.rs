@@ -10,6 +10,7 @@ use corelane_core::limits::STOP_WAIT_MS_MAX;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::log::{CleanShutdown, PreviousRun};
 
+use super::load_file;
 use crate::error_hints::{StartError, failed};
 use crate::services::node::NodeServices;
 use crate::shard::calls::{CloseLogs, CloseMetadataLog, StopServing};
@@ -52,6 +53,7 @@ pub(super) async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>)
     let is_complete = errors.is_empty() && (are_all_open || shard.catalog().is_only_broker());
     let BrokerEpoch(broker_epoch) = if is_complete { broker_epoch } else { BrokerEpoch::NONE };
     logs.push(metadata_offsets);
+    load_file::write(shard).await;
     close_directories(shard, &logs, &errors, CleanShutdown { broker_epoch }).await
 }
 

@@ -5,13 +5,15 @@
 //! back.
 //!
 //! A balance or a removal has a rate of its own. It counts only the bytes that new replicas receive before they are in
-//! sync, so it needs no lists, and the producers of other partitions do not use it up.
+//! sync, so it needs no lists, and the producers of other partitions do not use it up. Its copies also wait
+//! while their disk is nearly full.
 
 use std::collections::BTreeSet;
 
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::ReplicaList;
+use corelane_core::limits::MOVE_RETRY_MS;
 
 use super::roles::Leader;
 use crate::catalog::Catalog;
@@ -59,10 +61,18 @@ pub(super) fn copies_held_back<S: ShardSys>(
     leader: &Leader,
 ) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
     let catalog = shard.catalog();
-    let until = catalog.start.throttles.moves.closed_until(catalog.broker.replication_rates.moves?, shard.sys.now())?;
-    let node = shard.settings.config.node_id;
-    let held_back = leader.fetcher.borrow().lagging().filter(|key| is_copy(&catalog, *key, node)).collect_set();
-    Some((held_back, until))
+    let rate = catalog.broker.replication_rates.moves?;
+    let (directories, now) = (&catalog.start.directories, shard.sys.now());
+    let closed_until = catalog.start.throttles.moves.closed_until(rate, now);
+    if closed_until.is_none() && !directories.0.iter().any(|directory| directory.pauses_copies()) {
+        return None;
+    }
+    let lacks_room =
+        |key| shard.partitions.get(key).is_some_and(|log| directories.0[directories.index_of(&log)].pauses_copies());
+    let fetcher = leader.fetcher.borrow();
+    let copies = fetcher.lagging().filter(|key| is_copy(&catalog, *key, shard.settings.config.node_id));
+    let held_back = copies.filter(|key| closed_until.is_some() || lacks_room(*key)).collect_set();
+    Some((held_back, closed_until.unwrap_or(now.plus_ms(MOVE_RETRY_MS))))
 }
 
 /// Counts the bytes received from a leader.
@@ -80,7 +90,7 @@ pub(super) fn count_received<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, b
     }
 }
 
-fn is_copy(catalog: &Catalog, key: PartitionKey, replica: NodeId) -> bool {
+pub(crate) fn is_copy(catalog: &Catalog, key: PartitionKey, replica: NodeId) -> bool {
     let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
     partition.is_some_and(|it| it.adding_replicas.contains(&replica) && !it.isr.contains(&replica))
 }

@@ -13,7 +13,6 @@ use crate::cluster::log_reports;
 use crate::shard::ShardSys;
 use crate::shard::errors::CloseError;
 use crate::shard::partitions::OpenFailure;
-use crate::shard::topology::owner_of;
 use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::recovery::unusable;
 use crate::storage::{PartitionKey, PartitionLog};
@@ -35,6 +34,7 @@ impl<S: ShardSys> Services<S> {
         if let Some(control) = &self.control {
             self.quotas.set(!catalog.image.quotas.is_empty());
             control.connection_quotas.limits_changed(&catalog);
+            control.cluster.apply_cordons(&self.shard, &catalog);
             log_reports::metadata_changed(&control.cluster, delta, self.shard.settings.config.node_id);
             return self.shard.set_catalog(catalog);
         }
@@ -126,7 +126,7 @@ impl<S: ShardSys> Services<S> {
             for key in keys {
                 match topic.filter(|_| catalog.holds(key)) {
                     None => gone.extend((self.shard.owner_of(key) == self.shard.sys.shard()).then_some(key)),
-                    Some(_) if owner_of(catalog, key, self.shard.sys.shards()) != self.shard.sys.shard() => {}
+                    Some(_) if catalog.owners.of(key) != self.shard.sys.shard() => {}
                     Some(_) if self.shard.partitions.open_failure(key) == Some(OpenFailure::Content) => {}
                     Some(_) if self.shard.partitions.is_being_opened(key) => {}
                     Some(topic) if self.shard.partitions.get(key).is_none() => new.push((key, Arc::clone(topic))),

@@ -13,6 +13,7 @@ mod log_opening;
 mod lost_logs;
 mod metadata_updates;
 pub(crate) mod node;
+pub(crate) mod node_report;
 mod role_changes;
 mod slow_logs;
 

@@ -35,7 +35,7 @@ impl<S: ShardSys> Shard<S> {
             to,
             broker_epoch: self.catalog().image.broker(to).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch),
             address: self.inter_broker_address(to).map_err(PeerError::NoAddress)?,
-            access: self.catalog().access.brokers.clone(),
+            access: self.settings.access.brokers.clone(),
         };
         peers.call(&self.sys, route, replicas, request).await
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
-use corelane_core::base::{BrokerEpoch, Monotonic, NodeId, Offset, PartitionIndex, ShardId, TopicId};
+use corelane_core::base::{BrokerEpoch, Monotonic, NodeId, Offset, PartitionIndex, ShardId, Timestamp, TopicId};
 use corelane_core::controller::{
     self, AlteredQuotas, CreatedTopic, FeatureUpdate, Sender, TokenChange, TopicAnswer, TopicDeletion,
 };
@@ -51,6 +51,8 @@ use super::errors::{Changed, CheckpointError, CloseError};
 use super::notices::{Notice, Subscribe};
 use super::share_calls::{Acquisitions, Allowance, ChangeErrors, SessionChanges, SessionEnd};
 use crate::catalog::{Catalog, StartFacts};
+use crate::counters::load::ShardCounters;
+use crate::counters::recent::Rates;
 use crate::error_hints::StartError;
 use crate::outbox::Outbox;
 use crate::request::handover::Handover;
@@ -270,12 +272,20 @@ calls! { <File>
 
     /// Returns the ends of those of these logs that the shard has.
     ReportLogs(Vec<PartitionKey>) -> Vec<controller::log_reports::LogReport>;
+    /// Returns the recent load of the shard's logs.
+    GetLoads -> Vec<(PartitionKey, u64)>;
     /// Returns the checkpoint offsets of the shard's logs.
     GetCheckpointOffsets -> Vec<CheckpointOffsets>;
     /// Writes the checkpoint files of one data directory. Goes to shard 0.
     WriteCheckpoints(usize) -> Result<(), CheckpointError>;
     /// Lowers the checkpoints that lie beyond the ends of these logs of one data directory. Goes to shard 0.
     LowerCheckpoints(usize, Vec<(LogName, Offset)>) -> io::Result<()>;
+    /// Returns the counters that the console of another broker charts.
+    PeerCounters -> Box<ShardCounters>;
+    /// Returns the timestamp of the first record at or after each offset; `None` for a partition that is not here.
+    RecordTimes(Vec<(PartitionKey, Offset)>) -> Vec<Option<Timestamp>>;
+    /// Returns the shard's traffic and load in the last seconds.
+    RecentRates -> Rates;
     /// Logs the shard's statistics.
     LogStats -> ();
     /// Answers the requests in progress, then ends every connection.

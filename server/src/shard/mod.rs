@@ -27,7 +27,6 @@ use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, Mail, Reply};
 use self::errors::Changed;
 use self::listener_view::ListenerView;
 use self::partitions::Partitions;
-use self::topology::owner_of;
 use crate::catalog::{Catalog, StartFacts};
 use crate::counters::Counters;
 use crate::inter_node::peers::Address;
@@ -78,9 +77,9 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) stopping: Cell<bool>,
 }
 
-fn no_metadata(settings: &Settings, facts: Arc<StartFacts>) -> Arc<Catalog> {
+fn no_metadata(settings: &Settings, facts: Arc<StartFacts>, shards: u16) -> Arc<Catalog> {
     let broker = Arc::new(settings.config.clone());
-    Arc::new(Catalog::empty(facts, broker, settings.tls.clone(), settings.access.clone()))
+    Arc::new(Catalog::empty(facts, broker, shards))
 }
 
 impl<S: ShardSys> Shard<S> {
@@ -91,7 +90,7 @@ impl<S: ShardSys> Shard<S> {
             calls: Calls::new(sys.shard(), Rc::clone(&outbox)),
             outbox,
             counters: Counters::default(),
-            catalog: RefCell::new(Rc::new(no_metadata(&settings, Arc::default()))),
+            catalog: RefCell::new(Rc::new(no_metadata(&settings, Arc::default(), sys.shards()))),
             committed: RefCell::default(),
             partitions: Partitions::default(),
             directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
@@ -132,7 +131,7 @@ impl<S: ShardSys> Shard<S> {
 
     /// Stores the facts that the start has found, before there is any metadata.
     pub(crate) fn set_start_facts(&self, facts: Arc<StartFacts>) {
-        self.set_catalog(no_metadata(&self.settings, facts));
+        self.set_catalog(no_metadata(&self.settings, facts, self.sys.shards()));
     }
 
     /// Calls a shard, which may be this one. The call begins at the first poll.
@@ -165,6 +164,14 @@ impl<S: ShardSys> Shard<S> {
         self.has_controller() && !self.catalog.borrow().start.has_other_voters.load(Ordering::Relaxed)
     }
 
+    /// Whether `corelane cluster remove` has taken this node out of its cluster.
+    pub(crate) fn is_removed_in(&self, image: &MetadataImage) -> bool {
+        let catalog = self.catalog();
+        let directories = catalog.start.directories.0.iter().map(|directory| directory.id);
+        let parts: Vec<_> = directories.chain(catalog.start.incarnation_id).collect();
+        image.operations().is_removed(self.settings.config.node_id, &parts)
+    }
+
     /// Whether this node has the controller role.
     pub(crate) fn has_controller(&self) -> bool {
         self.settings.config.controller.is_some()
@@ -181,7 +188,7 @@ impl<S: ShardSys> Shard<S> {
 
     /// The shard that owns a partition.
     pub(crate) fn owner_of(&self, key: PartitionKey) -> ShardId {
-        owner_of(&self.catalog.borrow(), key, self.sys.shards())
+        self.catalog.borrow().owners.of(key)
     }
 
     /// The partition of an internal topic that coordinates an id, and the shard that owns it; none while the topic is

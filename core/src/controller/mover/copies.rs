@@ -121,7 +121,7 @@ impl<'a> Copies<'a> {
 
     /// # Errors
     /// A leaving node cannot be emptied.
-    pub(super) fn plan(&self, goal: Goal) -> Result<Vec<Planned>, String> {
+    pub(super) fn plan(&self, goal: Goal, heeds_room: bool) -> Result<Vec<Planned>, String> {
         let (mut places, mut layout) = (Vec::new(), Vec::new());
         for (number, topic) in self.image.topics().enumerate() {
             for (index, partition) in topic.partitions() {
@@ -134,7 +134,8 @@ impl<'a> Copies<'a> {
                 });
             }
         }
-        let nodes: Vec<Node> = self.nodes.values().cloned().collect();
+        let given = |node: &Node| Node { room_bytes: node.room_bytes.filter(|_| heeds_room), ..node.clone() };
+        let nodes: Vec<Node> = self.nodes.values().map(given).collect();
         let changes = planner::plan(&nodes, &layout, goal).map_err(|Refusal { partition, cause }| {
             let (topic, index) = places[partition];
             format!("{}-{index} {cause}. {}", topic.name, cause.remedy())

@@ -23,7 +23,7 @@ use crate::limits::{
     BALANCE_PLANS_MAX, MOVE_PATIENCE_MS, MOVE_PROGRESS_MS_MAX, MOVE_RETRY_MS, MOVE_STEP_RECORDS_MAX, REMOVED_IDS_MAX,
     STALL_MS_MIN,
 };
-use crate::metadata::operations::{BALANCE, BALANCED, NodeState, RATE, STALL, record, removed_key};
+use crate::metadata::operations::{BALANCE, BALANCED, LACKED_ROOM, NodeState, RATE, STALL, record, removed_key};
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, Partition, Topic};
 use crate::planner::Goal;
 use crate::quorum::Member;
@@ -42,6 +42,8 @@ pub struct Mover {
     refusal: Option<String>,
     /// The plans that the balance may still make.
     plans_left: usize,
+    /// Free space has limited the last of them.
+    lacks_room: bool,
     /// The running copies, their fewest missing bytes, and when those were reached.
     progress: Option<(usize, u64, Monotonic)>,
     /// Each preferred leader is elected once, because one with a full disk hands over again.
@@ -157,7 +159,7 @@ impl Mover {
         if self.planned_at.is_some_and(|at| now < at.plus_ms(MOVE_RETRY_MS)) {
             return self.refusal.clone().map_or(Ok(()), Err);
         }
-        let planned = copies.plan(goal);
+        let planned = copies.plan(goal, true);
         self.planned_at = Some(now);
         self.refusal = planned.as_ref().err().cloned();
         self.plan = Arc::new(planned?);
@@ -165,6 +167,8 @@ impl Mover {
         if goal == Goal::Balance {
             let is_even = self.plan.is_empty() && copies.running == 0;
             self.plans_left = if is_even { 0 } else { self.plans_left - 1 };
+            self.lacks_room =
+                self.plans_left == 0 && copies.plan(goal, false).is_ok_and(|ideal| ideal.len() > self.plan.len());
         }
         Ok(())
     }
@@ -172,6 +176,7 @@ impl Mover {
     fn finish(&mut self, changes: &mut Changes<'_>, members: &[Member]) -> Result<(), String> {
         let Context { image, config, .. } = changes.context();
         if self.leaving.is_empty() {
+            changes.push(record(LACKED_ROOM, self.lacks_room.then_some("true")));
             changes.push(record(BALANCED, self.balance.as_deref()));
             changes.push(record(BALANCE, None));
             return Ok(());

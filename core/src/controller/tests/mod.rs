@@ -4,6 +4,8 @@ mod best_copy;
 mod brokers;
 mod early_fencing;
 mod history;
+mod maintenance;
+mod mover;
 mod partitions;
 
 use super::log_reports::{self, LogEnd, LogReport};

@@ -8,7 +8,7 @@ use crate::controller::placement::Placement;
 use crate::controller::registration::controller_record;
 use crate::controller::{ConfigAlteration, ConfigOperation, Context, alter_configs, check_voters};
 use crate::limits::{LARGE_MOVE_WEIGHT, MOVES_OF_BROKER_MAX};
-use crate::metadata::operations::{BALANCE, BALANCED, RATE, STALL, STATE, feature, node_key};
+use crate::metadata::operations::{BALANCE, BALANCED, LACKED_ROOM, RATE, STALL, STATE, feature, node_key};
 use crate::metadata::{ConfigResource, ConfigResourceKind};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::BrokerRegistrationRequest;
@@ -177,6 +177,17 @@ fn a_cancellation_ends_the_copies_and_the_throttle() {
         assert!(cluster.moving().is_empty() && cluster.world.image.operations().rate().is_none());
         cluster.finish(None);
         assert_eq!((cluster.copied, cluster.get(BALANCED)), (0, None));
+    }
+}
+
+#[test]
+fn a_balance_says_that_it_has_lacked_room() {
+    let mut cluster = Cluster::new();
+    for (room_bytes, outcome) in [(LOG_BYTES - 1, (0, Some("true"))), (1 << 40, (9, None))] {
+        cluster.room_bytes = room_bytes;
+        cluster.set(BALANCE, "b").unwrap();
+        cluster.finish(None);
+        assert_eq!((cluster.copied, cluster.get(LACKED_ROOM)), outcome);
     }
 }
 

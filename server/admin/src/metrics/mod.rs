@@ -1,9 +1,13 @@
 //! `/metrics`: what the shards have counted, in the names that existing dashboards and alerts ask for.
 
 mod broker;
+mod certificates;
 mod cluster;
 mod controller;
+mod findings;
 mod groups;
+mod lag;
+mod loads;
 mod names;
 mod page;
 mod partitions;
@@ -26,11 +30,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use corelane_server::metrics::queries::MetricsClient;
 
+pub(crate) use self::loads::load_source;
 pub(crate) use self::page::escape;
 use self::page::{Dialect, Page};
 pub(crate) use self::positions::Positions;
 use self::scrape::{Reports, Scraper};
-pub(crate) use self::shards::{shard_loads, shard_totals};
+pub(crate) use self::shards::shard_totals;
 use crate::health::Watch;
 
 /// The state of the `/metrics` handler.
@@ -69,8 +74,10 @@ fn write(dialect: Dialect, reports: &Reports, broker_state: u8) -> String {
     let mut page = Page::new(dialect);
     broker::write(&mut page, reports, broker_state);
     process::write(&mut page);
+    certificates::write(&mut page);
     requests::write(&mut page, reports);
     controller::write(&mut page, reports);
+    findings::write(&mut page, reports);
     if !reports.config().is_broker {
         return page.into_text();
     }
@@ -79,7 +86,7 @@ fn write(dialect: Dialect, reports: &Reports, broker_state: u8) -> String {
     let partitions = partitions::write(&mut page, reports);
     let groups = groups::write(&mut page, reports);
     let mut left_out = page.metric(&names::LEFT_OUT);
-    for (what, count) in [("topics", topics), ("partitions", partitions), ("groups", groups)] {
+    for (what, count) in [("topics", topics), ("partitions", partitions)].into_iter().chain(groups) {
         left_out.add(&[("what", &what)], count);
     }
     page.into_text()

@@ -226,7 +226,8 @@ metrics! {
         START_TIME: Gauge "start_time_seconds", "When the process was started, in seconds since 1970.";
     }
     ["corelane_"] {
-        INFO: Gauge "info", "1, with the version of the broker.";
+        INFO: Gauge "info", "1, with the version and the commit of the broker.";
+        HEALTH_FINDINGS: Gauge "health_findings", "Findings of `corelane cluster status` that this node sees.";
         SHARD_CPU_SECONDS: Counter "shard_cpu_seconds_total",
             "CPU time of a shard that went into work, or into waiting without sleep (corelane.spin.us).";
         CONTROL_CPU_SECONDS: Counter "control_cpu_seconds_total", "CPU time of the control thread.";
@@ -247,7 +248,10 @@ metrics! {
             "Age of the oldest record of a topic that a group has not read.";
         DISK_BYTES: Gauge "disk_bytes", "Size of the file system of a data directory.";
         DISK_USABLE_BYTES: Gauge "disk_usable_bytes", "What of it the broker may still use.";
-        LEFT_OUT: Gauge "metrics_left_out", "What has no series of its own here because there are too many.";
+        CERTIFICATE_EXPIRY: Gauge "certificate_expiry_timestamp_seconds",
+            "When the certificate in use, or the first of its authorities, expires, in seconds since 1970.";
+        CERTIFICATE_REFUSED: Gauge "certificate_renewal_refused", "1 while a changed store cannot be used.";
+        LEFT_OUT: Gauge "metrics_left_out", "Items without a series here: they are too many, or not known.";
     }
 }
 

@@ -43,6 +43,12 @@ pub(crate) struct Floor {
 }
 
 impl Floor {
+    /// Whether this many more bytes would reach it.
+    pub(crate) fn is_within(&self, bytes: u64) -> bool {
+        let left_bytes = self.limit_bytes.load(Ordering::Relaxed).saturating_sub(self.counted_bytes());
+        self.is_reached() || (self.bytes() > 0 && left_bytes < bytes)
+    }
+
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)
     }

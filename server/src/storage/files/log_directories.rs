@@ -12,7 +12,7 @@ use std::{fmt, io};
 
 use corelane_core::base::{Offset, PartitionIndex, ShardId, Uuid};
 use corelane_core::compact::CompactSort;
-use corelane_core::limits::{DIRECTORY_EVEN_PERCENT, DIRECTORY_PROBE_MS_MAX};
+use corelane_core::limits::{DIRECTORY_EVEN_PERCENT, DIRECTORY_PROBE_MS_MAX, MOVE_MARGIN_BYTES};
 use corelane_core::log::PreviousRun;
 
 use super::checkpoints::{Availability, CheckpointOffsets, Checkpoints, LogName};
@@ -74,6 +74,11 @@ impl LogDirectory {
     /// Whether it refuses producers so that the disk does not fill up.
     pub(crate) fn is_below_floor(&self) -> bool {
         self.shared.floor.is_reached()
+    }
+
+    /// Whether the copies of a balance or a removal wait here, so that producers keep their room.
+    pub(crate) fn pauses_copies(&self) -> bool {
+        self.is_full() || self.shared.floor.is_within(MOVE_MARGIN_BYTES)
     }
 
     pub(crate) fn floor_bytes(&self) -> u64 {

@@ -7,7 +7,7 @@ use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, NodeState, Operations, RATE, STALL, STATE, node_key, removed_key,
+    BALANCE, BALANCED, LACKED_ROOM, NodeState, Operations, RATE, STALL, STATE, node_key, removed_key,
 };
 use corelane_core::planner::{Goal, Role};
 
@@ -68,7 +68,7 @@ impl BalanceArguments {
             return job.cancel(admin, before);
         }
         if patiently(admin, &|admin| job.is_done(admin, before))? {
-            return job.announce_end();
+            return job.announce_end(before);
         }
         let rate = self.throttle.map(|rate| rate.to_string());
         let mut changes = Vec::new();
@@ -89,7 +89,8 @@ impl BalanceArguments {
         // After a lost response, the repeated request may find the node gone.
         if let Err(failure) = write(admin, &changes, false) {
             let settings = operations::read(admin)?;
-            return if job.is_done(admin, Operations(&settings))? { job.announce_end() } else { Err(failure) };
+            let now = Operations(&settings);
+            return if job.is_done(admin, now)? { job.announce_end(now) } else { Err(failure) };
         }
         note("The controller carries this out, also after Ctrl-C. Repeat the command to watch it, or add --cancel.");
         job.watch(admin, (!self.no_wait).then_some((&survey, planned)))
@@ -134,9 +135,13 @@ impl Job {
         despite_closed_output(line(text))
     }
 
-    fn announce_end(&self) -> Result<(), Failure> {
+    fn announce_end(&self, operations: Operations<'_>) -> Result<(), Failure> {
         match self.leaving {
             Some(id) => self.say(&format!("Node {id} has left the cluster. Disable its service; it cannot return.")),
+            None if operations.get(LACKED_ROOM).is_some() => {
+                Err(Failure::new("the balance has ended, but a broker lacks the free space for its share")
+                    .remedy("`corelane cluster log-dirs` shows the disks. Make room, and repeat the command."))
+            }
             None => self.say("The cluster is balanced."),
         }
     }
@@ -155,6 +160,14 @@ impl Job {
         })?;
         if is_late {
             return Err(Failure::new(format!("the {} was complete before it could be cancelled", self.name)));
+        }
+        if let Some(id) = self.leaving
+            && describe_quorum(admin).is_ok_and(|(it, _)| it.current_voters.iter().all(|voter| voter.replica_id != id))
+        {
+            note(format!(
+                "Node {id} is no voter. If it was one, `corelane cluster quorum add-controller --id {id}` returns its \
+                 vote."
+            ));
         }
         self.say(&format!("The {} is cancelled. Replicas that have moved stay where they are.", self.name))
     }
@@ -176,14 +189,21 @@ impl Job {
             }
             planned => planned?,
         };
+        if changes.is_empty() && self.is_running(before) && !self.json {
+            // The survey counts the running copies as done.
+            return Ok((survey, 0));
+        }
         despite_closed_output(survey.print(&changes, self.json))?;
         if let Some(id) = self.leaving {
+            if before.state(id) == NodeState::Maintenance {
+                note(format!("The removal ends the maintenance of node {id}, even if you cancel it."));
+            }
             let (quorum, _) = patiently(admin, &describe_quorum)?;
             if quorum.current_voters.iter().any(|voter| voter.replica_id == id) {
                 note(format!(
-                    "Node {id} is a voter. Unless another controller can take its vote, the quorum shrinks to {}; it \
+                    "Node {id} is a voter. Another controller gets its vote, if one is free. The quorum has {}, and \
                      needs three to outlast a failure.",
-                    counted(quorum.current_voters.len() - 1, "voter")
+                    counted(quorum.current_voters.len(), "voter")
                 ));
             }
         } else if let Some(node) = survey.nodes.iter().find(|node| node.role == Role::Down) {
@@ -202,7 +222,7 @@ impl Job {
             let settings = patiently(admin, &operations::read).map_err(lost)?;
             let now = Operations(&settings);
             if patiently(admin, &|admin| self.is_done(admin, now)).map_err(lost)? {
-                return self.announce_end();
+                return self.announce_end(now);
             }
             if self.is_running(now) {
                 let Some((survey, planned)) = plan else { return Ok(()) };
@@ -228,6 +248,8 @@ impl Job {
     fn describe(&self, admin: &mut Admin, survey: &Survey, planned: usize) -> Result<String, Failure> {
         let overall = if let Some(id) = self.leaving {
             format!("Node {id} has {} left", counted(count_replicas(admin, id)?, "replica"))
+        } else if planned == 0 {
+            "No further copy is planned".to_owned()
         } else {
             let moved = count_moved(admin, survey)?;
             format!("Moved {moved} of about {}", counted(planned.max(moved), "partition"))
@@ -276,6 +298,7 @@ fn patiently<T>(admin: &mut Admin, attempt: &dyn Fn(&mut Admin) -> Result<T, Fai
     let begun = Instant::now();
     loop {
         match attempt(admin) {
+            Err(failure) if failure.to_string().starts_with(operations::ALL_ARE_OLDER) => return Err(failure),
             Err(failure) if failure.code().is_none_or(|code| code.is_retriable()) && begun.elapsed() < OUTAGE_MAX => {
                 std::thread::sleep(POLL_INTERVAL);
                 admin.reconnect();

@@ -2,13 +2,15 @@
 //!
 //! Most output has the layout of the corresponding kafka-*.sh tool.
 
+mod balance;
 mod elect;
-mod failed_directories;
 pub(crate) mod features;
 mod grow;
 mod local;
 pub(crate) mod moves;
+pub(crate) mod operations;
 pub(crate) mod quorum;
+mod restart;
 pub(crate) mod settings;
 pub(crate) mod status;
 pub(crate) mod voters;
@@ -28,13 +30,15 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{ApiKey, KafkaString};
 use serde::Serialize;
 
+use self::balance::BalanceArguments;
 use self::elect::{ElectArguments, elect};
 use self::features::{features, raise_levels};
 use self::grow::GrowArguments;
 use self::local::Local;
 use self::moves::{MoveArguments, MovesArguments, move_replicas, moves};
 use self::quorum::QuorumArguments;
-use self::status::status;
+use self::restart::{MaintenanceArguments, RestartArguments};
+use self::status::{StatusArguments, status};
 use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
@@ -61,20 +65,42 @@ enum Action {
     Local(Local),
     /// Print the cluster's id, its controller and its brokers.
     Describe(Common),
-    /// Print the cluster's health: controllers, brokers, and under-replicated partitions.
+    /// Print the cluster's health: controllers, brokers, and each fault with its cause and remedy.
     Status {
         #[command(flatten)]
         common: Common,
-        /// Report the health in the exit status: 0 if all is well, 3 if a broker, voter, disk or replica is missing, 4
-        /// if a partition has no leader, and 1 if the brokers or controllers do not answer.
-        #[arg(long)]
-        check: bool,
+        #[command(flatten)]
+        arguments: StatusArguments,
     },
     /// Give every partition three replicas, once two nodes have joined a single one. Clients keep running.
     ///
     /// It also makes three controllers voters, turns on eligible leader replicas, and raises min.insync.replicas to 2.
     /// After an interruption, repeat it.
     Grow(GrowArguments),
+    /// Wait until the cluster can spare a node, and move its leaderships away, so that you can stop it.
+    Maintenance(MaintenanceArguments),
+    /// Restart the nodes one at a time, each with its installed program and its present settings.
+    ///
+    /// A node goes only when the quorum and its partitions can spare it. For nodes of Kafka or an older Corelane, the
+    /// command tells you when to restart each.
+    Restart(RestartArguments),
+    /// Spread topics, bytes and leaders evenly over all brokers. Prints the plan first.
+    Balance {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        arguments: BalanceArguments,
+    },
+    /// Take a live or dead node out for good: move its replicas, pass its vote on, stop it and unregister it.
+    Remove {
+        /// The id of the node.
+        #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+        node: i32,
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        arguments: BalanceArguments,
+    },
     /// Return all partitions to their preferred leaders.
     Elect {
         #[command(flatten)]
@@ -116,7 +142,7 @@ enum Action {
     },
     /// Print the leader and the followers of the metadata log, or change its voters.
     Quorum(Box<QuorumArguments>),
-    /// Print the size of partitions in the log directories.
+    /// Print the free space of the log directories, and the size of their partitions.
     LogDirs {
         #[command(flatten)]
         common: Common,
@@ -140,10 +166,16 @@ impl Cluster {
         match &self.action {
             Action::Local(local) => local.run(),
             Action::Describe(common) => common.run(describe),
-            Action::Status { common, check } => {
-                return status(&mut common.cluster.admin()?, common.output.json, *check);
+            Action::Status { common, arguments } => {
+                return status(&mut common.cluster.admin()?, arguments, common.output.json);
             }
             Action::Grow(arguments) => arguments.run(),
+            Action::Maintenance(arguments) => arguments.run(),
+            Action::Restart(arguments) => arguments.run(),
+            Action::Balance { common, arguments } => common.run(|admin, json| arguments.run(admin, None, json)),
+            Action::Remove { node, common, arguments } => {
+                common.run(|admin, json| arguments.run(admin, Some(NodeId(*node)), json))
+            }
             Action::Elect { common, arguments } => common.run(|admin, json| elect(admin, arguments, json)),
             Action::Move { common, arguments } => common.run(|admin, json| move_replicas(admin, arguments, json)),
             Action::Moves { common, arguments } => common.run(|admin, json| moves(admin, arguments, json)),
@@ -155,7 +187,7 @@ impl Cluster {
             Action::Features { common, set } => common.run(|admin, json| raise_levels(admin, set, json)),
             Action::Quorum(arguments) => arguments.run(),
             Action::LogDirs { common, topic_list, broker_list } => {
-                common.run(|admin, json| log_dirs(admin, topic_list, broker_list, json))
+                common.run(|admin, json| log_dirs(admin, topic_list, broker_list, json, true))
             }
         }?;
         Ok(ExitCode::SUCCESS)
@@ -373,6 +405,17 @@ struct Dir {
     error: Option<&'static str>,
     #[serde(rename = "logDir")]
     log_dir: String,
+    #[serde(flatten)]
+    space: Option<DirSpace>,
+}
+
+/// The fields that kafka-log-dirs.sh does not print.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct DirSpace {
+    total_bytes: Option<u64>,
+    usable_bytes: Option<u64>,
+    is_cordoned: bool,
 }
 
 #[derive(Serialize)]
@@ -383,7 +426,13 @@ struct BrokerDirs {
 }
 
 /// Prints log directories as kafka-log-dirs.sh does. With `json`, the text around the JSON is left out.
-pub(crate) fn log_dirs(admin: &mut Admin, topics: &[String], brokers: &[i32], json: bool) -> Result<(), Failure> {
+pub(crate) fn log_dirs(
+    admin: &mut Admin,
+    topics: &[String],
+    brokers: &[i32],
+    json: bool,
+    with_space: bool,
+) -> Result<(), Failure> {
     let there = admin.brokers()?.into_iter().map(|node| node.0).collect_set();
     let wanted: BTreeSet<i32> = if brokers.is_empty() { there.clone() } else { brokers.iter().copied().collect_set() };
     let join = |ids: &mut dyn Iterator<Item = &i32>| ids.map(ToString::to_string).collect::<Vec<_>>().join(",");
@@ -426,6 +475,11 @@ pub(crate) fn log_dirs(admin: &mut Admin, topics: &[String], brokers: &[i32], js
                 .collect(),
             error: (!result.error_code.is_none()).then(|| result.error_code.name()),
             log_dir: result.log_dir.to_string(),
+            space: with_space.then(|| DirSpace {
+                total_bytes: result.total_bytes.try_into().ok(),
+                usable_bytes: result.usable_bytes.try_into().ok(),
+                is_cordoned: result.is_cordoned,
+            }),
         };
         found.push(BrokerDirs { broker, log_dirs: response.results.iter().map(dir).collect() });
     }

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
+use corelane_core::metadata::operations::Operations;
 use corelane_core::planner::{Change, Goal, Role};
 use serde::Serialize;
 
+use super::operations;
 use crate::commands::reassignment::disks::Disks;
 use crate::commands::reassignment::plan::{Survey, in_mib};
 use crate::commands::reassignment::throttle::{self, Move};
@@ -235,6 +237,11 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
     }
     let moving = fetch_progress(admin)?;
     if arguments.cancel {
+        // Kafka and older brokers show no operations, and run none.
+        if operations::read(admin).is_ok_and(|settings| Operations(&settings).is_moving()) {
+            let failure = Failure::new("a balance or a removal is running, and would start its moves again");
+            return Err(failure.remedy("Use `corelane cluster balance --cancel`, or `remove NODE --cancel`."));
+        }
         let partitions: Vec<TopicPartition> =
             moving.iter().map(|each| TopicPartition::new(&each.topic, each.partition)).collect();
         let refused = reassign(admin, partitions.iter().map(|at| (at, None)))?;

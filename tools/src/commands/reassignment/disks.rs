@@ -23,6 +23,8 @@ pub(crate) struct Disks {
     pub(crate) replicas: BTreeMap<(TopicPartition, i32), StoredReplica>,
     /// The role and the room of each broker that has answered.
     pub(crate) brokers: BTreeMap<NodeId, (Role, Option<u64>)>,
+    /// The most room on any one disk of each broker.
+    pub(crate) largest_rooms: BTreeMap<NodeId, u64>,
 }
 
 impl Disks {
@@ -57,6 +59,7 @@ impl Disks {
         let mut open = directories.iter().filter(|it| it.error_code.is_none() && !it.is_cordoned).peekable();
         let role = if open.peek().is_some() { Role::Active } else { Role::Cordoned };
         let rooms = open.map(|it| Some(room_bytes(it.total_bytes.try_into().ok()?, it.usable_bytes.try_into().ok()?)));
+        self.largest_rooms.extend(rooms.clone().flatten().max().map(|bytes| (node, bytes)));
         self.brokers.insert(node, (role, rooms.sum()));
     }
 

@@ -1,7 +1,7 @@
 //! Asks a cluster for what the [planner](corelane_core::planner) needs, and prints a plan.
 
 use corelane_core::base::NodeId;
-use corelane_core::compact::CompactSort;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::planner::{Change, Goal, Node, Partition, Role, plan};
 use serde::Serialize;
 
@@ -18,6 +18,7 @@ pub(crate) struct Survey {
     pub(crate) nodes: Vec<Node>,
     pub(crate) names: Vec<TopicPartition>,
     pub(crate) partitions: Vec<Partition>,
+    disks: Disks,
 }
 
 /// A replica that moves.
@@ -57,7 +58,7 @@ impl Survey {
             }
         }
         survey.nodes.compact_sort_by_key(|node| node.id);
-        Ok(survey)
+        Ok(Self { disks, ..survey })
     }
 
     fn include(&mut self, id: NodeId) {
@@ -71,10 +72,35 @@ impl Survey {
     }
 
     pub(crate) fn plan(&self, goal: Goal) -> Result<Vec<Change>, Failure> {
-        plan(&self.nodes, &self.partitions, goal).map_err(|refusal| {
+        let changes = plan(&self.nodes, &self.partitions, goal).map_err(|refusal| {
             let cause = refusal.cause;
             Failure::new(format!("{} {cause}", self.names[refusal.partition])).remedy(cause.remedy())
-        })
+        })?;
+        // The planner knows only the sum over a broker's disks.
+        for Step { topic, partition, to, bytes, .. } in changes.iter().flat_map(|change| self.steps(change)) {
+            if self.disks.largest_rooms.get(&NodeId(to)).is_some_and(|room| *room < bytes) {
+                let failure = Failure::new(format!("{topic}-{partition} fits on no single disk of broker {to}"));
+                return Err(failure.remedy("Make room there, or set its cordoned.log.dirs to *."));
+            }
+        }
+        let narrowing = changes.iter().filter(|change| self.loses_rack(change));
+        narrowing.flat_map(|change| self.steps(change)).try_for_each(|step| self.check_rack(NodeId(step.from)))?;
+        Ok(changes)
+    }
+
+    /// A running broker can wait for the others of its rack. A dead one cannot, because they may be gone too.
+    fn check_rack(&self, source: NodeId) -> Result<(), Failure> {
+        let running = self.nodes.iter().find(|node| node.id == source && self.disks.brokers.contains_key(&source));
+        let is_awaited = |node: &&Node| node.role == Role::Down && running.is_some_and(|it| it.rack == node.rack);
+        let Some(Node { id, .. }) = self.nodes.iter().find(is_awaited) else { return Ok(()) };
+        let failure = Failure::new(format!("the replicas of broker {source} would leave its rack while {id} is away"));
+        Err(failure.remedy(format!("Bring broker {id} back, or remove it first.")))
+    }
+
+    fn loses_rack(&self, change: &Change) -> bool {
+        let rack = |id: &NodeId| self.nodes.iter().find(|node| node.id == *id)?.rack.as_deref();
+        let racks = |replicas: &[NodeId]| replicas.iter().filter_map(rack).collect_set().len();
+        racks(&change.replicas) < racks(&self.partitions[change.partition].replicas)
     }
 
     /// False if only the preferred leader changes.
@@ -108,6 +134,14 @@ impl Survey {
             0 => "Nothing has to move.".to_owned(),
             count => format!("{} to move, {bytes} to copy.", counted(count, "replica")),
         });
+        for (id, _) in self.disks.brokers.iter().filter(|(_, (role, _))| *role == Role::Cordoned) {
+            note(format!("Broker {id} gets no replica, because its directories are cordoned or offline."));
+        }
+        let narrowed = changes.iter().filter(|change| self.loses_rack(change)).count();
+        if narrowed > 0 {
+            let count = counted(narrowed, "partition");
+            note(format!("Warning: {count} will span fewer racks. Add a broker to the missing rack, and balance."));
+        }
         let reordered = changes.iter().filter(|change| !self.is_copy(change)).count();
         if reordered > 0 {
             note(format!("Only the leader changes for {}.", counted(reordered, "partition")));

@@ -11,6 +11,7 @@ use super::view::View;
 use super::{MISSES_MAX, is_unsupported};
 use crate::commands::cluster::operations;
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 /// Arguments of `corelane cluster maintenance`.
 #[derive(Args, Debug)]
@@ -43,6 +44,7 @@ impl MaintenanceArguments {
         let (name, request) = (node_key(id, REQUEST), Request { is_restart: false, is_forced: self.force });
         session.retry(|admin| operations::write(admin, &[(name.as_str(), Some(request.text()))], false))?;
         let remedy = format!("The request stays. `corelane cluster maintenance {id} --end` withdraws it.");
+        note(format!("The request outlasts Ctrl-C. `corelane cluster maintenance {id} --end` withdraws it."));
         let mut misses = 0;
         let is_granted = session.until(&remedy, |admin| {
             let settings = operations::read(admin)?;
