@@ -124,3 +124,24 @@ def test_a_controller_without_a_broker_removes_a_node_and_kafka_reads_the_result
             assert "controller runs Kafka" in run(through, "cluster", "remove", 2, status=1)
     finally:
         cluster.end()
+
+
+@pytest.mark.full_only
+def test_a_removal_keeps_the_racks_or_says_that_it_cannot(machines):
+    first, second, third, new = (machines.add({**STEADY, "broker.rack": rack}) for rack in "abca")
+    first.found()
+    second.join(first)
+    third.join(first)
+    first.await_voters(3)
+    fill(first)
+    new.join(first)
+    machines.add({**STEADY, "broker.rack": "b"}).join(first)
+    assert "12 partitions will span fewer racks" in run(first, "cluster", "remove", 3, "--dry-run")
+    run(first, "cluster", "maintenance", 4)
+    assert "leave its rack while 4 is away" in run(first, "cluster", "remove", 1, status=1)
+    run(first, "cluster", "maintenance", 4, "--end")
+    run(new, "cluster", "remove", 1, "--throttle", 1, "--no-wait")
+    until("copies begin", lambda: 4 in shares(new))
+    assert "would start its moves again" in run(new, "cluster", "moves", "--cancel", status=1)
+    run(new, "cluster", "remove", 1, "--throttle", "1GiB")
+    until_equal(lambda: sorted(shares(new)), [2, 3, 4])
