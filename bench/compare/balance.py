@@ -1,4 +1,4 @@
-"""The latency of a producer while `corelane cluster balance` fills a fourth node at its default rate.
+"""The latency of a producer while `corelane cluster balance` fills a fourth node.
 
 The producer's own partitions move too. A first balance tells how long a turn has to be.
 """
@@ -41,7 +41,9 @@ def main(argv: list[str]) -> int:
     parser = new_parser("balance", __doc__, subjects=("corelane",))
     parser.add_argument("--stored-mib", type=brokers.positive, default=512, help="default: %(default)s")
     parser.add_argument("--rate", type=brokers.positive, default=1000, help="records/s (default: %(default)s)")
+    parser.add_argument("--throttle", help="of the balance (default: that of the command)")
     options = parser.parse_args(argv)
+    command = ["cluster", "balance", *(["--throttle", options.throttle] if options.throttle else [])]
     subject, *others = brokers.subjects(options)
     if subject.is_kafka or others:
         parser.error("name one subject, which must be Corelane")
@@ -53,13 +55,13 @@ def main(argv: list[str]) -> int:
         empty_fourth_node(cluster)
         size = ["--record-size", RECORD_BYTES, "--num-records", (options.stored_mib << 20) // RECORD_BYTES]
         loads.perf("producer", "-b", cluster.address, "--topic", "stored", *size)
-        seconds = max(1, run(cluster, "cluster", "balance"))
+        seconds = max(1, run(cluster, *command))
         for _ in range(options.rounds):
             empty_fourth_node(cluster)
             with machine.warm_pages(options.stored_mib):
                 results.add(WITHOUT, subject.name, produce(cluster, seconds, options.rate))
             with machine.warm_pages(options.stored_mib):
-                balance = pool.submit(run, cluster, "cluster", "balance")
+                balance = pool.submit(run, cluster, *command)
                 figures = produce(cluster, seconds, options.rate)
                 results.add(DURING, subject.name, figures | {"the balance, s": balance.result()})
     pairs = zip(*(results.rounds[row][P99][subject.name] for row in (DURING, WITHOUT)), strict=True)
