@@ -31,7 +31,7 @@ pub enum InvalidCordon {
          upgrade that feature first"
     )]
     OldMetadata,
-    #[error("only broker {0} can check new paths in its cordoned.log.dirs; send the request to that broker")]
+    #[error("only broker {0} can check new paths in its cordoned.log.dirs; send the request to that broker while it runs")]
     Unchecked(NodeId),
     #[error("broker {0} runs an earlier release, which ignores cordoned.log.dirs; upgrade it first")]
     OldBroker(NodeId),
@@ -47,9 +47,14 @@ impl BrokerConfig {
     /// The floor of free space on a disk of this size; 0 if there is none.
     #[must_use]
     pub fn floor_bytes(&self, disk_bytes: u64) -> u64 {
-        let set = self.set(FLOOR_SETTING).and_then(|text| text.parse().ok());
-        set.unwrap_or((disk_bytes / FLOOR_DEFAULT_DISK_PARTS).min(FLOOR_DEFAULT_BYTES_MAX))
+        floor_bytes(self.set(FLOOR_SETTING).unwrap_or_default(), disk_bytes)
     }
+}
+
+/// The floor that a value of [`FLOOR_SETTING`] gives a disk of this size.
+#[must_use]
+pub fn floor_bytes(value: &str, disk_bytes: u64) -> u64 {
+    value.trim().parse().unwrap_or((disk_bytes / FLOOR_DEFAULT_DISK_PARTS).min(FLOOR_DEFAULT_BYTES_MAX))
 }
 
 pub(super) fn check_cordons(value: &str, log_dirs: &[String]) -> Result<(), InvalidCordon> {

@@ -16,8 +16,9 @@ use super::web::CONNECT_PREFIX;
 use super::{authorizer, foreign};
 use crate::base::NodeId;
 use crate::metadata::MetadataImage;
+use crate::protocol::ErrorCode;
 
-/// Why a broker setting cannot be changed at run time. The client gets INVALID_REQUEST, as from Kafka.
+/// Why a broker setting cannot be changed at run time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBrokerConfig {
     #[error("These security configs can be dynamically updated only per-listener using the listener prefix: [{0}]")]
@@ -41,6 +42,17 @@ pub enum InvalidBrokerConfig {
     HostLimit(#[from] InvalidHostLimit),
     #[error("{name} must be {comparison} than or equal to {limit}, which is {allowed}")]
     OutOfBounds { name: &'static str, comparison: &'static str, limit: &'static str, allowed: i64 },
+}
+
+impl InvalidBrokerConfig {
+    /// The code that Kafka has: INVALID_CONFIG where its controller refuses, INVALID_REQUEST where its broker does.
+    #[must_use]
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::Cordon(InvalidCordon::OldMetadata | InvalidCordon::Unchecked(_)) => ErrorCode::INVALID_CONFIG,
+            _ => ErrorCode::INVALID_REQUEST,
+        }
+    }
 }
 
 /// Connection limits, which can be set per listener at run time.

@@ -12,3 +12,6 @@ pub const CHECKPOINT_INTERVAL_MS: u64 = 60_000;
 /// Data directories count as equally empty for a new log if their free space differs by at most so many percentage
 /// points. New logs are empty, so the emptiest alone would get all partitions of a topic.
 pub const DIRECTORY_EVEN_PERCENT: u64 = 10;
+
+/// Replicas that are not on a broker yet, and whose directory AlterReplicaLogDirs has named.
+pub const PREFERRED_DIRECTORIES_MAX: usize = 100_000;

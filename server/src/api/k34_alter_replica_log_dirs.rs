@@ -1,10 +1,12 @@
-//! AlterReplicaLogDirs: moves replicas to another data directory. Moves are not implemented, so only a replica's
-//! current directory is accepted. The response has no field for a message, so the reason is logged.
+//! AlterReplicaLogDirs: names the data directory of a replica that is still to come. Moves are not implemented, so a
+//! replica that is here accepts only its current directory. The response has no field for a message, so reasons are
+//! logged.
 
 use std::path::Path;
 
 use corelane_core::base::PartitionIndex;
 use corelane_core::compact::CompactCollect;
+use corelane_core::limits::{PREFERRED_DIRECTORIES_MAX, TOPIC_NAME_BYTES_MAX};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -17,6 +19,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
+use crate::storage::files::checkpoints::Availability;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterReplicaLogDirsRequest = request.decode()?;
@@ -24,32 +27,42 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let allowed = services.security.access(request).cluster(Operation::ALTER);
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
-    // With one directory every replica is in it.
-    let has_choice = allowed.is_ok() && directories.of_partitions().count() > 1;
-    let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
-    let locations =
-        checkpoint_offsets.iter().map(|log| ((log.topic.as_str(), log.index.0), log.directory)).collect_map();
-    let outcome = |topic: &str, index: i32, target: usize| match locations.get(&(topic, index)) {
-        _ if directories.0[target].is_offline() => ErrorCode::KAFKA_STORAGE_ERROR,
-        _ if directories.0[target].is_cordoned() => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
-        // As in Kafka. Its tool asks again until a reassignment has brought the replica.
-        None if has_choice => ErrorCode::REPLICA_NOT_AVAILABLE,
-        Some(present) if *present != target => ErrorCode::INVALID_REQUEST,
-        _ => ErrorCode::NONE,
+    let logs = if allowed.is_ok() { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
+    let positions = logs.iter().enumerate().map(|(at, log)| ((log.topic.as_str(), log.index.0), at)).collect_map();
+    let outcome = |topic: &str, index: PartitionIndex, target: usize| {
+        let name = (topic.to_owned(), index);
+        let key = catalog.topic_by_name(topic).map(|known| PartitionKey { topic: known.image.id, index });
+        let is_held = key.is_some_and(|key| catalog.holds(key));
+        if let Some(log) = positions.get(&(topic, index.0)).filter(|_| is_held).map(|at| &logs[*at]) {
+            // An earlier request may have come while the log was being opened.
+            catalog.start.log_locations.take_preferred(&name);
+            match log.availability {
+                Availability::Open if log.directory == target => ErrorCode::NONE,
+                Availability::Open => ErrorCode::INVALID_REQUEST,
+                _ => ErrorCode::KAFKA_STORAGE_ERROR,
+            }
+        } else if !catalog.start.log_locations.prefer(name, directories.0[target].id) {
+            ErrorCode::POLICY_VIOLATION
+        } else if key.is_some_and(|key| catalog.has_partition(key)) {
+            // As in Kafka. Its tool asks again until a reassignment has brought the replica.
+            ErrorCode::REPLICA_NOT_AVAILABLE
+        } else {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        }
     };
     let mut results = Vec::new();
     for directory in &body.dirs {
         let wanted = Path::new(&*directory.path);
-        let target = directories.of_partitions().find(|(_, known)| known.path == wanted).map(|(target, _)| target);
+        let target = directories.of_partitions().find(|(_, known)| known.path == wanted);
         for topic in &directory.topics {
-            let known = catalog.topic_by_name(&topic.name);
             let result = |index: &i32| {
-                let key = known.map(|known| PartitionKey { topic: known.image.id, index: PartitionIndex(*index) });
-                let error = match (target, key.filter(|key| catalog.has_partition(*key))) {
+                let error = match target {
                     _ if allowed.is_err() => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-                    (None, _) => ErrorCode::LOG_DIR_NOT_FOUND,
-                    (Some(_), None) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                    (Some(target), Some(_)) => outcome(&topic.name, *index, target),
+                    _ if topic.name.len() > TOPIC_NAME_BYTES_MAX => ErrorCode::INVALID_TOPIC_EXCEPTION,
+                    None => ErrorCode::LOG_DIR_NOT_FOUND,
+                    Some((_, known)) if known.is_broken() => ErrorCode::KAFKA_STORAGE_ERROR,
+                    Some((_, known)) if known.is_cordoned() => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+                    Some((target, _)) => outcome(&topic.name, PartitionIndex(*index), target),
                 };
                 AlterReplicaLogDirPartitionResult { partition_index: *index, error_code: error }
             };
@@ -59,7 +72,14 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             });
         }
     }
-    if results.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code == ErrorCode::INVALID_REQUEST) {
+    let has = |code: ErrorCode| results.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code == code);
+    if has(ErrorCode::POLICY_VIOLATION) {
+        tracing::warn!(
+            "a directory for a future replica was refused, because {PREFERRED_DIRECTORIES_MAX} others have one; let \
+             them arrive, or restart this broker, which forgets them"
+        );
+    }
+    if has(ErrorCode::INVALID_REQUEST) {
         tracing::warn!(
             "a move between data directories was refused, because this version has none; cordon the directory \
              (cordoned.log.dirs), and move the replica to another broker and back"

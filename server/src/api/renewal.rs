@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use corelane_core::base::NodeId;
 use corelane_core::config::{
-    BrokerConfig, CORDONS_SETTING, ConfigError, InvalidBrokerConfig, check_unseen_cordons, validate_broker_config,
-    validate_node_config,
+    BrokerConfig, CORDONS_SETTING, ConfigError, InvalidBrokerConfig, InvalidCordon, check_unseen_cordons,
+    validate_broker_config, validate_node_config,
 };
 use corelane_core::controller::ConfigOperation;
 use corelane_core::metadata::{ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataImage};
@@ -55,7 +55,16 @@ pub(super) async fn change_error<S: ShardSys>(
     if checked.is_ok() && !request.is_forwarded {
         checked = check_cordons(&shard.catalog().image, &shard.settings.config, name, operations).map_err(Into::into);
     }
-    checked.err().map(|why| (ErrorCode::INVALID_REQUEST, Some(why.to_string().into())))
+    let why = checked.err()?;
+    let code = match &why {
+        // Kafka's brokers refuse every setting of another broker with this code.
+        RenewalError::Setting(InvalidBrokerConfig::Cordon(InvalidCordon::Unchecked(_))) if !shard.is_control() => {
+            ErrorCode::INVALID_REQUEST
+        }
+        RenewalError::Setting(setting) => setting.code(),
+        _ => ErrorCode::INVALID_REQUEST,
+    };
+    Some((code, Some(why.to_string().into())))
 }
 
 /// The controller takes the paths of a forwarded cordon as checked by their broker.
@@ -66,7 +75,7 @@ fn check_cordons(
     operations: &[(&str, ConfigOperation<'_>)],
 ) -> Result<(), InvalidBrokerConfig> {
     use ConfigOperation::{Append, Set};
-    let other = node.parse().ok().map(NodeId).filter(|id| *id != own.node_id && image.broker(*id).is_some());
+    let other = node.parse().ok().map(NodeId).filter(|id| *id != own.node_id);
     match (other, operations.iter().find(|(key, _)| *key == CORDONS_SETTING)) {
         (Some(id), Some((_, Set(Some(value)) | Append(Some(value))))) => Ok(check_unseen_cordons(image, id, value)?),
         _ => Ok(()),

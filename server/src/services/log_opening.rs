@@ -198,11 +198,19 @@ impl<S: ShardSys> Services<S> {
         let start = &catalog.start;
         let location = start.log_locations.get(key);
         let node = self.shard.settings.config.node_id;
-        let wanted = topic.image.partition(key.index).and_then(|partition| partition.assigned_directory(node));
+        let preferred = start.log_locations.take_preferred(&(String::from(&*topic.image.name), key.index));
+        let wanted = preferred.or_else(|| topic.image.partition(key.index)?.assigned_directory(node));
         let index = match location.directory {
             Some(index) => index,
             None => start.directories.choose(&self.shard.sys, &self.shard.directories, wanted).await,
         };
+        if preferred.is_some_and(|id| id != start.directories.0[index].id) {
+            tracing::warn!(
+                "{} is not in the directory that AlterReplicaLogDirs named: that is cordoned, full or has failed, or \
+                 the request came too late",
+                topic.partition_name(key.index)
+            );
+        }
         // A failed attempt may leave files, so the next one stays in this directory.
         start.log_locations.set(key, Location { directory: Some(index), ..location.clone() });
         // Order: the next choice counts this log.

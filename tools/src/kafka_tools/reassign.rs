@@ -8,14 +8,17 @@ use clap::{ArgGroup, Parser, ValueEnum};
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
+use corelane_core::planner::{Goal, Role};
 use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
-use corelane_core::protocol::messages::{DescribeLogDirsRequest, ElectLeadersRequest};
+use corelane_core::protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, ElectLeadersRequest};
 use serde::{Deserialize, Serialize};
 
 use super::failure_style::{exception, words};
 use super::{Bootstrap, BootstrapOrControllers};
 use crate::commands::reassignment::disks::Disks;
+use crate::commands::reassignment::plan::Survey;
 use crate::commands::reassignment::throttle::{self, Move};
 use crate::commands::reassignment::{self, moving};
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
@@ -60,7 +63,7 @@ pub(super) struct Reassign {
     /// Without effect: replicas do not move between directories.
     #[arg(long, value_name = "BYTES")]
     replica_alter_log_dirs_throttle: Option<i64>,
-    /// Without effect.
+    /// Ignore racks in --generate.
     #[arg(long)]
     disable_rack_aware: bool,
     /// With --verify or --cancel: leave throttles as they are.
@@ -126,9 +129,9 @@ fn no_directory_moves(at: &TopicPartition, broker: i32, path: &str) -> Failure {
         )
 }
 
-/// Refuses a plan unless each replica is in the directory that it names, or can go nowhere else.
-fn check_directories(admin: &mut Admin, plan: &Plan, current: &Plan) -> Result<(), Failure> {
-    let mut certain = Vec::new();
+/// Refuses a plan that moves a replica within its broker, and tells brokers the directories of arriving replicas.
+fn prepare_directories(admin: &mut Admin, plan: &Plan, current: &Plan) -> Result<(), Failure> {
+    let mut arriving = Vec::new();
     for (wanted, found) in plan.partitions.iter().zip(&current.partitions) {
         let at = TopicPartition::new(&wanted.topic, wanted.partition);
         if ![0, wanted.replicas.len()].contains(&wanted.log_dirs.len()) {
@@ -138,22 +141,34 @@ fn check_directories(admin: &mut Admin, plan: &Plan, current: &Plan) -> Result<(
         if let Some((broker, _, to)) = wanted.misplaced(found) {
             return Err(no_directory_moves(&at, broker, to));
         }
-        for (broker, to) in wanted.directories() {
-            if found.directory_on(broker).is_some() || certain.contains(&(broker, to)) {
-                continue;
-            }
-            let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
-            let mut open = admin.call(Destination::Node(NodeId(broker)), request)?.results;
-            if open.len() > 1 {
-                open.retain(|directory| !directory.is_cordoned);
-            }
-            if !matches!(&open[..], [only] if Path::new(&*only.log_dir) == Path::new(to)) {
-                return Err(no_directory_moves(&at, broker, to));
-            }
-            certain.push((broker, to));
+        for (broker, to) in wanted.directories().filter(|(broker, _)| found.directory_on(*broker).is_none()) {
+            arriving.push((at.clone(), broker, to));
         }
     }
-    Ok(())
+    arriving.iter().try_for_each(|(at, broker, to)| name_directory(admin, at, *broker, to))
+}
+
+fn name_directory(admin: &mut Admin, at: &TopicPartition, broker: i32, path: &str) -> Result<(), Failure> {
+    let node = Destination::Node(NodeId(broker));
+    let topics = vec![AlterReplicaLogDirTopic { name: at.topic.clone().into(), partitions: vec![at.partition] }];
+    let dirs = vec![AlterReplicaLogDir { path: path.to_owned().into(), topics }];
+    let results = admin.call(node.clone(), AlterReplicaLogDirsRequest { dirs })?.results;
+    let result = results.first().and_then(|topic| topic.partitions.first());
+    let why = match result.map_or(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, |it| it.error_code) {
+        ErrorCode::REPLICA_NOT_AVAILABLE => return Ok(()),
+        ErrorCode::NONE => {
+            // Earlier releases accept any directory for a replica that they lack, and then ignore it.
+            if admin.call(node, DescribeLogDirsRequest { topics: Some(Vec::new()) })?.results.len() == 1 {
+                return Ok(());
+            }
+            "that broker runs an earlier release, which chooses by itself".to_owned()
+        }
+        ErrorCode::LOG_DIR_NOT_FOUND => "that is not in its log.dirs".to_owned(),
+        ErrorCode::INVALID_REPLICA_ASSIGNMENT => "that directory is cordoned".to_owned(),
+        code => code.to_string(),
+    };
+    Err(Failure::new(format!("{at} cannot be put into {path} of broker {broker}: {why}"))
+        .remedy("Write \"any\" in log_dirs, or another directory. `corelane cluster log-dirs` lists them."))
 }
 
 fn read_json<T: serde::de::DeserializeOwned>(path: Option<&Path>) -> Result<T, Failure> {
@@ -208,7 +223,7 @@ impl Reassign {
         }
         let partitions = plan_partitions(plan);
         let current = current(admin, &partitions)?;
-        check_directories(admin, plan, &current)?;
+        prepare_directories(admin, plan, &current)?;
         line("Current partition replica assignment\n")?;
         write_json(&current)?;
         line("\nSave this to use as the --reassignment-json-file option during rollback")?;
@@ -280,18 +295,25 @@ impl Reassign {
         let targets: Vec<i32> = self.broker_list.iter().copied().filter(|id| there.contains(id)).collect();
         let partitions = admin.partitions_of(&names)?;
         let current = current(admin, &partitions)?;
-        // Each partition keeps its number of replicas, on the brokers that were named.
-        let proposed = current.partitions.iter().zip(0..).map(|(assignment, start): (&PartitionAssignment, usize)| {
-            let targets = targets.iter().cycle().skip(start % targets.len().max(1));
-            let replicas: Vec<i32> =
-                targets.take(assignment.replicas.len().min(self.broker_list.len())).copied().collect();
-            let log_dirs = vec!["any".to_owned(); replicas.len()];
-            PartitionAssignment { topic: assignment.topic.clone(), partition: assignment.partition, replicas, log_dirs }
-        });
-        let proposed = Plan { version: 1, partitions: proposed.collect() };
         if targets.is_empty() {
             return Err(Failure::new(format!("--broker-list: none of these brokers is there; there are {there:?}")));
         }
+        let mut survey = Survey::take(admin, Some(&names))?;
+        for node in &mut survey.nodes {
+            if !targets.contains(&node.id.0) {
+                node.role = Role::Leaving;
+            }
+            if self.disable_rack_aware {
+                node.rack = None;
+            }
+        }
+        let planned = survey.targets(Goal::Balance).map_err(|failure| failure.during("--broker-list"))?;
+        let proposed = survey.names.iter().zip(&survey.partitions).map(|(at, before)| {
+            let replicas = planned.get(at).cloned().unwrap_or_else(|| numbers(&before.replicas));
+            let log_dirs = vec!["any".to_owned(); replicas.len()];
+            PartitionAssignment { topic: at.topic.clone(), partition: at.partition, replicas, log_dirs }
+        });
+        let proposed = Plan { version: 1, partitions: proposed.collect() };
         line("Current partition replica assignment")?;
         write_json(&current)?;
         line("\nProposed partition reassignment configuration")?;

@@ -340,7 +340,7 @@ fn check(
         // `alter` validates these as a whole.
         ConfigResourceKind::CLIENT_METRICS | ConfigResourceKind::GROUP => Ok(()),
         _ => validate_node_config(image, broker, &resource.name, name, value)
-            .map_err(|error| invalid_request(error.to_string())),
+            .map_err(|error| ApiError::new(error.code(), error.to_string())),
     }
 }
 

@@ -6,6 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use corelane_core::base::Uuid;
+use corelane_core::limits::PREFERRED_DIRECTORIES_MAX;
+
+use super::checkpoints::LogName;
 use crate::storage::PartitionKey;
 
 /// The place of one log. The default is that of a new one.
@@ -21,7 +25,12 @@ pub(crate) struct Location {
 
 /// All shards share it. They take the lock when a log is opened or deleted, and for DeleteRecords.
 #[derive(Debug, Default)]
-pub(crate) struct LogLocations(Mutex<BTreeMap<PartitionKey, Location>>);
+pub(crate) struct LogLocations {
+    placed: Mutex<BTreeMap<PartitionKey, Location>>,
+    /// The directories that AlterReplicaLogDirs has named for future logs. As in Kafka, the topic need not exist yet,
+    /// and a restart forgets them.
+    preferred: Mutex<BTreeMap<LogName, Uuid>>,
+}
 
 impl LogLocations {
     pub(crate) fn get(&self, key: PartitionKey) -> Location {
@@ -36,7 +45,21 @@ impl LogLocations {
         self.lock().remove(&key);
     }
 
+    /// Names the directory of a future log. Returns false if too many others have one.
+    pub(crate) fn prefer(&self, name: LogName, directory: Uuid) -> bool {
+        let mut preferred = self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
+        let fits = preferred.len() < PREFERRED_DIRECTORIES_MAX || preferred.contains_key(&name);
+        if fits {
+            preferred.insert(name, directory);
+        }
+        fits
+    }
+
+    pub(crate) fn take_preferred(&self, name: &LogName) -> Option<Uuid> {
+        self.preferred.lock().unwrap_or_else(PoisonError::into_inner).remove(name)
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, Location>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.placed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
