@@ -10,8 +10,8 @@ const PARTITIONS: usize = 100_000;
 /// The replicas are on the first `holders` nodes. The largest is 128 times the smallest.
 fn cluster(holders: usize, topics: usize) -> (Vec<Node>, Vec<Partition>) {
     let id = |index: usize| NodeId(index as i32);
-    let node =
-        |index| Node { id: id(index), rack: Some(format!("{}", index % 3)), role: Role::Active, room_bytes: None };
+    let rack = |index: usize| Some(format!("{}", index % 3));
+    let node = |index| Node { id: id(index), rack: rack(index), role: Role::Active, is_running: true, room: None };
     let partition = |index: usize| Partition {
         topic: index * topics / PARTITIONS,
         replicas: (index..index + 3).map(|it| id(it % holders)).collect(),

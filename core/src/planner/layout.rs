@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{Change, Goal, Node, Partition, Role};
+use super::{Change, Goal, Node, Partition, Role, Room};
 use crate::base::NodeId;
 use crate::compact::CompactSort;
 
@@ -20,19 +20,21 @@ pub(super) struct Layout<'a> {
 }
 
 pub(super) struct Holder {
-    id: NodeId,
+    pub(super) id: NodeId,
     /// A node without a rack has one of its own.
     pub(super) rack: usize,
     pub(super) role: Role,
-    room_bytes: u64,
+    pub(super) is_running: bool,
+    room: Room,
     bytes_before: u64,
     pub(super) bytes: u64,
     pub(super) replicas: u64,
 }
 
 impl Holder {
-    fn new(id: NodeId, rack: usize, role: Role, room_bytes: Option<u64>) -> Self {
-        Self { id, rack, role, room_bytes: room_bytes.unwrap_or(u64::MAX), bytes_before: 0, bytes: 0, replicas: 0 }
+    fn new(&Node { id, role, is_running, room, .. }: &Node, rack: usize) -> Self {
+        let room = room.unwrap_or(Room::of_one_disk(u64::MAX));
+        Self { id, rack, role, is_running, room, bytes_before: 0, bytes: 0, replicas: 0 }
     }
 
     pub(super) fn serves(&self) -> bool {
@@ -79,7 +81,7 @@ impl<'a> Layout<'a> {
         for node in listed {
             if index_of(&mut node_indices, node.id) == nodes.len() {
                 let rack = index_of(&mut rack_indices, node.rack.as_deref().ok_or(node.id));
-                nodes.push(Holder::new(node.id, rack, node.role, node.room_bytes));
+                nodes.push(Holder::new(node, rack));
             }
         }
         let mut topic_indices = BTreeMap::new();
@@ -90,7 +92,7 @@ impl<'a> Layout<'a> {
             replicas.push(Vec::from_iter(partition.replicas.iter().map(|&id| {
                 let node = index_of(&mut node_indices, id);
                 if node == nodes.len() {
-                    nodes.push(Holder::new(id, index_of(&mut rack_indices, Err(id)), Role::Down, None));
+                    nodes.push(Holder::new(&Node::unknown(id), index_of(&mut rack_indices, Err(id))));
                 }
                 nodes[node].bytes += partition.bytes;
                 nodes[node].bytes_before += partition.bytes;
@@ -141,7 +143,7 @@ impl<'a> Layout<'a> {
 
     /// The space that the plan frees does not count, because the moves may end in any order.
     pub(super) fn has_room(&self, partition: usize, node: usize) -> bool {
-        self.given[partition].bytes <= self.nodes[node].room_bytes || self.had(partition, node)
+        self.nodes[node].room.fits(self.given[partition].bytes) || self.had(partition, node)
     }
 
     /// Whether the move adds no copy, because it redirects or takes back one of this plan.
@@ -189,17 +191,28 @@ impl<'a> Layout<'a> {
     pub(super) fn shift(&mut self, partition: usize, from: usize, to: usize) {
         let bytes = self.given[partition].bytes;
         if !self.had(partition, from) {
-            self.nodes[from].room_bytes += bytes;
-        }
-        if !self.had(partition, to) {
-            self.nodes[to].room_bytes -= bytes;
+            self.nodes[from].room.sum_bytes += bytes;
         }
         self.nodes[from].bytes -= bytes;
         self.nodes[from].replicas -= 1;
-        self.nodes[to].bytes += bytes;
-        self.nodes[to].replicas += 1;
         self.topics[self.topic_of[partition]].replicas.shift(from, to);
         self.replicas[partition].iter_mut().filter(|node| **node == from).for_each(|node| *node = to);
+        self.count_arrival(partition, to);
+    }
+
+    pub(super) fn add(&mut self, partition: usize, to: usize) {
+        self.topics[self.topic_of[partition]].replicas.add(to);
+        self.replicas[partition].push(to);
+        self.count_arrival(partition, to);
+    }
+
+    fn count_arrival(&mut self, partition: usize, to: usize) {
+        let bytes = self.given[partition].bytes;
+        if !self.had(partition, to) {
+            self.nodes[to].room.sum_bytes -= bytes;
+        }
+        self.nodes[to].bytes += bytes;
+        self.nodes[to].replicas += 1;
         self.has_moved = true;
     }
 

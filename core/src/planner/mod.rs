@@ -13,15 +13,54 @@ use std::fmt;
 
 use self::layout::Layout;
 use crate::base::NodeId;
-use crate::limits::{PLAN_FREE_DISK_PARTS, PLAN_PASSES_MAX};
+use crate::limits::{MOVE_MARGIN_BYTES, PLAN_FREE_DISK_PARTS, PLAN_PASSES_MAX};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: NodeId,
     pub rack: Option<String>,
     pub role: Role,
-    /// The sum of [`room_bytes`] over its disks. `None` sets no limit.
-    pub room_bytes: Option<u64>,
+    /// A leaving node that runs waits for the others of its rack. A dead one cannot, because they may be gone too.
+    pub is_running: bool,
+    /// `None` sets no limit.
+    pub room: Option<Room>,
+}
+
+impl Node {
+    /// A node that has replicas, but is not registered.
+    #[must_use]
+    pub fn unknown(id: NodeId) -> Self {
+        Self { id, rack: None, role: Role::Down, is_running: false, room: None }
+    }
+}
+
+/// The bytes that copies may take on a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Room {
+    pub sum_bytes: u64,
+    /// The most on any one disk.
+    pub disk_bytes: u64,
+}
+
+impl Room {
+    #[must_use]
+    pub const fn of_one_disk(bytes: u64) -> Self {
+        Self { sum_bytes: bytes, disk_bytes: bytes }
+    }
+
+    /// A disk that is nearly full still gives half of its free space, but stays above its floor.
+    pub fn add_disk(&mut self, total_bytes: u64, usable_bytes: u64, floor_bytes: u64) {
+        let spare_bytes = (total_bytes / PLAN_FREE_DISK_PARTS).min(usable_bytes / 2);
+        let bytes = usable_bytes.saturating_sub(spare_bytes.max(floor_bytes.saturating_add(MOVE_MARGIN_BYTES)));
+        self.sum_bytes = self.sum_bytes.saturating_add(bytes);
+        self.disk_bytes = self.disk_bytes.max(bytes);
+    }
+
+    /// Whether one more replica of this size fits.
+    #[must_use]
+    pub fn fits(self, bytes: u64) -> bool {
+        bytes <= self.sum_bytes.min(self.disk_bytes)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +92,8 @@ pub enum Goal {
     Drain,
     /// Applies all rules.
     Balance,
+    /// Like `Drain`, and adds replicas until each partition has this many.
+    Grow(usize),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +104,7 @@ pub struct Change {
     pub replicas: Vec<NodeId>,
 }
 
-/// A partition that cannot leave its node.
+/// A partition that cannot leave its node, or cannot grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub partition: usize,
@@ -75,6 +116,7 @@ pub struct Refusal {
 pub enum Cause {
     TooFewNodes,
     NoRoom,
+    RackIsAway { source: NodeId, absent: NodeId },
 }
 
 impl Cause {
@@ -83,35 +125,37 @@ impl Cause {
         match self {
             Self::TooFewNodes => "Start or join another broker, end a cordon, or give the topic fewer replicas.",
             Self::NoRoom => "Add a disk or a broker, or free some space.",
+            Self::RackIsAway { .. } => "Bring the absent broker back, or remove it first.",
         }
     }
 }
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::TooFewNodes => "has no other broker to go to",
-            Self::NoRoom => "does not fit into the free space of any broker that may take it",
-        })
+        match self {
+            Self::TooFewNodes => f.write_str("has no other broker to go to"),
+            Self::NoRoom => f.write_str("does not fit into the free space of any disk that may take it"),
+            Self::RackIsAway { source, absent } => {
+                write!(f, "on broker {source} would leave its rack while {absent} is away")
+            }
+        }
     }
-}
-
-/// The bytes that moves may take of a disk. A disk that is nearly full still gives half of its free space.
-#[must_use]
-pub fn room_bytes(total_bytes: u64, usable_bytes: u64) -> u64 {
-    usable_bytes - (total_bytes / PLAN_FREE_DISK_PARTS).min(usable_bytes / 2)
 }
 
 /// Lists the copies first, beginning with the fullest source.
 ///
 /// # Errors
-/// A leaving node cannot be emptied.
+/// A leaving node cannot be emptied, or a partition cannot grow.
 pub fn plan(nodes: &[Node], partitions: &[Partition], goal: Goal) -> Result<Vec<Change>, Refusal> {
     let mut layout = Layout::new(nodes, partitions, goal);
     spread::drain(&mut layout)?;
-    if goal == Goal::Balance {
-        spread::over_racks(&mut layout);
-        spread::each_topic(&mut layout);
+    match goal {
+        Goal::Drain => {}
+        Goal::Balance => {
+            spread::over_racks(&mut layout);
+            spread::each_topic(&mut layout);
+        }
+        Goal::Grow(replicas) => spread::grow(&mut layout, replicas)?,
     }
     sizes::even_bytes(&mut layout);
     sizes::even_counts(&mut layout);

@@ -1,24 +1,60 @@
-//! The rules that empty leaving nodes, spread a partition over racks, and spread a topic over nodes.
+//! The rules that empty leaving nodes, add replicas, spread a partition over racks, and spread a topic over nodes.
 
 use super::layout::Layout;
 use super::{Cause, Refusal, Role, sweep};
 use crate::compact::CompactSort;
 
-/// A partition gives up a rack only if no node is left there. A lack of space is a refusal instead.
 pub(super) fn drain(layout: &mut Layout<'_>) -> Result<(), Refusal> {
     for partition in layout.largest_first.clone() {
-        while let Some(&from) = layout.replicas[partition].iter().find(|it| layout.nodes[**it].role == Role::Leaving) {
-            let stay = layout.replicas[partition].iter().filter(|it| layout.nodes[**it].role != Role::Leaving);
-            let neighbours = |to| stay.clone().filter(|other| layout.share_rack(**other, to)).count();
-            let cost = |to: &usize| (neighbours(*to), !layout.has_room(partition, *to), layout.load(partition, *to));
-            match layout.serving().filter(|to| layout.takes(partition, *to)).min_by_key(cost) {
-                None => return Err(Refusal { partition, cause: Cause::TooFewNodes }),
-                Some(to) if layout.has_room(partition, to) => layout.shift(partition, from, to),
-                Some(_) => return Err(Refusal { partition, cause: Cause::NoRoom }),
+        if layout.replicas[partition].iter().all(|node| layout.nodes[*node].role != Role::Leaving) {
+            continue;
+        }
+        let before = layout.replicas[partition].clone();
+        for &from in &before {
+            if layout.nodes[from].role == Role::Leaving {
+                layout.shift(partition, from, target(layout, partition)?);
             }
+        }
+        if let Some(cause) = awaited_rack(layout, &before, &layout.replicas[partition]) {
+            return Err(Refusal { partition, cause });
         }
     }
     Ok(())
+}
+
+pub(super) fn grow(layout: &mut Layout<'_>, replicas: usize) -> Result<(), Refusal> {
+    for partition in layout.largest_first.clone() {
+        while layout.replicas[partition].len() < replicas {
+            layout.add(partition, target(layout, partition)?);
+        }
+    }
+    Ok(())
+}
+
+/// The node for a new replica. A rack is given up only if no node there takes replicas; a lack of space is a refusal.
+fn target(layout: &Layout<'_>, partition: usize) -> Result<usize, Refusal> {
+    let stay = layout.replicas[partition].iter().filter(|it| layout.nodes[**it].role != Role::Leaving);
+    let neighbours = |to| stay.clone().filter(|other| layout.share_rack(**other, to)).count();
+    let cost = |to: &usize| (neighbours(*to), !layout.has_room(partition, *to), layout.load(partition, *to));
+    match layout.serving().filter(|to| layout.takes(partition, *to)).min_by_key(cost) {
+        None => Err(Refusal { partition, cause: Cause::TooFewNodes }),
+        Some(to) if layout.has_room(partition, to) => Ok(to),
+        Some(_) => Err(Refusal { partition, cause: Cause::NoRoom }),
+    }
+}
+
+/// Finds a node whose return would keep a partition from spanning fewer racks.
+fn awaited_rack(layout: &Layout<'_>, before: &[usize], after: &[usize]) -> Option<Cause> {
+    let covers = |nodes: &[usize], node: usize| nodes.iter().any(|other| layout.share_rack(*other, node));
+    let racks = |nodes: &[usize]| (0..nodes.len()).filter(|at| !covers(&nodes[..*at], nodes[*at])).count();
+    if racks(after) >= racks(before) {
+        return None;
+    }
+    let lost = before.iter().filter(|node| !covers(after, **node)).map(|node| &layout.nodes[*node]);
+    lost.filter(|source| source.is_running).find_map(|source| {
+        let absent = layout.nodes.iter().find(|node| node.role == Role::Down && node.rack == source.rack)?;
+        Some(Cause::RackIsAway { source: source.id, absent: absent.id })
+    })
 }
 
 pub(super) fn over_racks(layout: &mut Layout<'_>) {

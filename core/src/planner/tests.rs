@@ -11,7 +11,8 @@ fn nodes(racks: &str) -> Vec<Node> {
         id: NodeId(id),
         rack: (rack != '.').then(|| rack.to_string()),
         role: Role::Active,
-        room_bytes: None,
+        is_running: true,
+        room: None,
     };
     (1..).zip(racks.chars()).map(node).collect()
 }
@@ -109,7 +110,7 @@ fn every_plan_respects_roles_racks_and_free_space() {
         for node in &mut nodes {
             let roles = [Role::Cordoned, Role::Down, Role::Leaving];
             node.role = roles.get(random.below(12)).copied().unwrap_or(Role::Active);
-            node.room_bytes = random.once_in(2).then(|| random.below(5_000) as u64 * MIB);
+            node.room = random.once_in(2).then(|| Room::of_one_disk(random.below(5_000) as u64 * MIB));
         }
         let mut before = topics(random, 6);
         before.iter_mut().for_each(|it| it.is_fixed = random.once_in(20));
@@ -128,7 +129,7 @@ fn every_plan_respects_roles_racks_and_free_space() {
             };
             assert!(racks(new) >= racks(old), "{seed}");
         }
-        assert!(nodes.iter().all(|it| it.room_bytes.is_none_or(|room| copied_to(it, &before, &after) <= room)));
+        assert!(nodes.iter().all(|it| it.room.is_none_or(|room| copied_to(it, &before, &after) <= room.sum_bytes)));
     }
     assert!(accepted > 300, "{accepted}");
 }
@@ -141,8 +142,49 @@ fn an_impossible_drain_is_refused() {
     assert_eq!(planned(&nodes, &before, Goal::Drain), Ok(vec![partition(0, &[4, 2], MIB)]));
     assert_eq!(planned(&nodes[..3], &before, Goal::Drain), Ok(vec![partition(0, &[3, 2], MIB)]));
     assert_eq!(planned(&nodes[..2], &before, Goal::Drain), Err(Cause::TooFewNodes));
-    nodes[3].room_bytes = Some(MIB - 1);
+    nodes[3].room = Some(Room::of_one_disk(MIB - 1));
     assert_eq!(planned(&nodes, &before, Goal::Drain), Err(Cause::NoRoom));
+}
+
+#[test]
+fn a_replica_must_fit_on_one_disk_above_its_floor() {
+    let mut room = Room::default();
+    for floor_bytes in [0, 300 * MIB - MOVE_MARGIN_BYTES, u64::MAX] {
+        room.add_disk(1_000 * MIB, 500 * MIB, floor_bytes);
+    }
+    assert_eq!(room, Room { sum_bytes: 600 * MIB, disk_bytes: 400 * MIB });
+    let mut nodes = nodes("...");
+    nodes[0].role = Role::Leaving;
+    nodes[1].room = Some(room);
+    let on = |id, mib: u64| vec![partition(0, &[id], mib * MIB)];
+    assert_eq!(planned(&nodes, &on(1, 400), Goal::Drain), Ok(on(2, 400)));
+    assert_eq!(planned(&nodes, &on(1, 401), Goal::Drain), Ok(on(3, 401)));
+    assert_eq!(planned(&nodes[..2], &on(1, 401), Goal::Drain), Err(Cause::NoRoom));
+}
+
+#[test]
+fn only_a_running_node_waits_for_its_rack() {
+    let mut nodes = nodes("abbac");
+    nodes[0].role = Role::Leaving;
+    nodes[3].role = Role::Down;
+    let before = [partition(0, &[1, 2], MIB)];
+    assert_eq!(planned(&nodes, &before, Goal::Drain), Ok(vec![partition(0, &[5, 2], MIB)]));
+    let cause = Cause::RackIsAway { source: NodeId(1), absent: NodeId(4) };
+    assert_eq!(planned(&nodes[..4], &before, Goal::Drain), Err(cause));
+    nodes[0].is_running = false;
+    assert_eq!(planned(&nodes[..4], &before, Goal::Drain), Ok(vec![partition(0, &[3, 2], MIB)]));
+}
+
+#[test]
+fn growth_keeps_each_replica_and_spreads_the_new_ones() {
+    let mut nodes = nodes("aabbc");
+    let before = vec![partition(0, &[1], MIB); 12];
+    let after = planned(&nodes, &before, Goal::Grow(3)).unwrap();
+    let shares = Vec::from_iter(nodes.iter().map(|node| (bytes_on(node, &after) / MIB, led_by(node, &after))));
+    assert_eq!(shares, [(12, 3), (0, 0), (6, 3), (6, 3), (12, 3)]);
+    assert_eq!(planned(&nodes[..2], &before, Goal::Grow(3)), Err(Cause::TooFewNodes));
+    nodes[4].room = Some(Room::of_one_disk(11 * MIB));
+    assert_eq!(planned(&nodes, &before, Goal::Grow(3)), Err(Cause::NoRoom));
 }
 
 #[test]

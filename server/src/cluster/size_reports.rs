@@ -3,10 +3,8 @@
 use std::rc::Rc;
 
 use corelane_core::controller::mover::sizes::to_requests;
-use corelane_core::limits::{
-    CONTROLLER_TIMEOUT_MS, MOVE_MARGIN_BYTES, OPERATION_PARTITIONS_PER_MS, SIZE_REPORT_PAUSE_MS,
-};
-use corelane_core::planner;
+use corelane_core::limits::{CONTROLLER_TIMEOUT_MS, OPERATION_PARTITIONS_PER_MS, SIZE_REPORT_PAUSE_MS};
+use corelane_core::planner::Room;
 
 use super::controllers::ControllerChannel;
 use super::membership::Cluster;
@@ -27,7 +25,8 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
         let image = quorum.committed();
         if quorum.status().leader.is_some_and(|leader| image.knows_operations(leader)) {
             let logs = shard.checkpoint_offsets(shard.all_shards()).await;
-            let room = if logs.iter().any(|log| is_paused_copy(&shard, log)) { 0 } else { room_bytes(&shard).await };
+            let is_paused = logs.iter().any(|log| is_paused_copy(&shard, log));
+            let room = if is_paused { Room::default() } else { measure_room(&shard).await };
             let logs = logs.into_iter();
             let logs = logs.filter_map(|log| Some(((image.topic_id(&log.topic)?, log.index), log.bytes))).collect();
             for request in to_requests(node, cluster.broker_epoch(), logs, room) {
@@ -50,16 +49,14 @@ fn is_paused_copy<S: ShardSys>(shard: &Shard<S>, log: &CheckpointOffsets) -> boo
         && catalog.image.topic_id(&log.topic).is_some_and(is_copied)
 }
 
-/// The bytes that copies may take. They must not bring a disk to the floor, where producers are refused.
-async fn room_bytes<S: ShardSys>(shard: &Shard<S>) -> u64 {
-    let (catalog, mut sum) = (shard.catalog(), 0_u64);
+async fn measure_room<S: ShardSys>(shard: &Shard<S>) -> Room {
+    let (catalog, mut room) = (shard.catalog(), Room::default());
     for (_, directory) in catalog.start.directories.of_partitions() {
         if !(directory.is_failing() || directory.is_cordoned() || directory.pauses_copies())
             && let Some(space) = directory.space(&shard.sys).await
         {
-            let above_floor = space.usable_bytes.saturating_sub(directory.floor_bytes() + MOVE_MARGIN_BYTES);
-            sum = sum.saturating_add(planner::room_bytes(space.total_bytes, space.usable_bytes).min(above_floor));
+            room.add_disk(space.total_bytes, space.usable_bytes, directory.floor_bytes());
         }
     }
-    sum
+    room
 }

@@ -54,7 +54,8 @@ impl<'a> Copies<'a> {
         };
         for id in image.brokers.keys().chain(leaving).copied() {
             let rack = image.broker(id).and_then(|broker| broker.rack.as_deref()).map(str::to_owned);
-            copies.nodes.insert(id, Node { id, rack, role: role(image, id), room_bytes: sizes.room_bytes(id) });
+            let is_running = image.broker(id).is_some_and(|broker| !broker.fenced);
+            copies.nodes.insert(id, Node { id, rack, role: role(image, id), is_running, room: sizes.room(id) });
         }
         let any_leaves = |ids: &[NodeId]| ids.iter().any(|id| leaving.contains(id));
         for (topic, index, partition) in partitions(image) {
@@ -92,8 +93,8 @@ impl<'a> Copies<'a> {
         for id in targets {
             let missing_bytes = bytes.saturating_sub(self.sizes.of_replica(key, *id));
             self.missing_bytes = self.missing_bytes.saturating_add(missing_bytes);
-            if let Some(room_bytes) = self.nodes.get_mut(id).and_then(|node| node.room_bytes.as_mut()) {
-                *room_bytes = room_bytes.saturating_sub(missing_bytes);
+            if let Some(room) = self.nodes.get_mut(id).and_then(|node| node.room.as_mut()) {
+                room.sum_bytes = room.sum_bytes.saturating_sub(missing_bytes);
             }
         }
     }
@@ -110,7 +111,7 @@ impl<'a> Copies<'a> {
             if self.image.broker(id).is_none_or(|broker| broker.fenced) {
                 return Some(absence(self.image, id));
             }
-            (offline.contains(&id) || self.sizes.room_bytes(id) == Some(0)).then(|| {
+            (offline.contains(&id) || self.sizes.room(id).is_some_and(|room| room.sum_bytes == 0)).then(|| {
                 format!(
                     "The disk for {name}-{index} on node {id} is full, cordoned or has failed. Make room there, or \
                      cancel and repeat the command for a new plan."
@@ -134,7 +135,7 @@ impl<'a> Copies<'a> {
                 });
             }
         }
-        let given = |node: &Node| Node { room_bytes: node.room_bytes.filter(|_| heeds_room), ..node.clone() };
+        let given = |node: &Node| Node { room: node.room.filter(|_| heeds_room), ..node.clone() };
         let nodes: Vec<Node> = self.nodes.values().map(given).collect();
         let changes = planner::plan(&nodes, &layout, goal).map_err(|Refusal { partition, cause }| {
             let (topic, index) = places[partition];
@@ -166,7 +167,7 @@ impl<'a> Copies<'a> {
                     continue;
                 }
                 let bytes = self.sizes.of_partition(*key, partition);
-                let takes = |node: &Node| node.role == Role::Active && node.room_bytes.is_some_and(|it| it >= bytes);
+                let takes = |node: &Node| node.role == Role::Active && node.room.is_some_and(|it| it.fits(bytes));
                 if !targets.iter().all(|id| self.nodes.get(id).is_some_and(takes)) {
                     is_blocked = true;
                     continue;

@@ -11,6 +11,7 @@ use crate::controller::sessions::registered;
 use crate::limits::{LOG_REPORTS_AT_ONCE_MAX, REPORTED_LOG_BYTES_MAX, SIZE_REPORT_AGE_MS_MAX};
 use crate::metadata::operations::FEATURE;
 use crate::metadata::{MetadataImage, Partition};
+use crate::planner::Room;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 
@@ -26,11 +27,16 @@ pub fn has_sizes(request: &FetchRequest) -> bool {
 
 /// The requests that carry one report, in their order.
 #[must_use]
-pub fn to_requests(id: NodeId, epoch: BrokerEpoch, mut logs: Vec<(LogKey, u64)>, room_bytes: u64) -> Vec<FetchRequest> {
-    logs.push((ROOM, room_bytes));
+pub fn to_requests(id: NodeId, epoch: BrokerEpoch, mut logs: Vec<(LogKey, u64)>, room: Room) -> Vec<FetchRequest> {
+    logs.push((ROOM, room.sum_bytes));
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let entry = |&((topic_id, index), bytes): &(LogKey, u64)| {
-        let fetch_offset = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let partitions = vec![FetchPartition { partition: index.0, fetch_offset, ..Default::default() }];
+        let partitions = vec![FetchPartition {
+            partition: index.0,
+            fetch_offset: signed(bytes),
+            log_start_offset: if (topic_id, index) == ROOM { signed(room.disk_bytes) } else { -1 },
+            ..Default::default()
+        }];
         FetchTopic { topic_id, partitions, ..Default::default() }
     };
     let requests = logs.chunks(LOG_REPORTS_AT_ONCE_MAX).zip(0..).map(|(logs, session_epoch)| FetchRequest {
@@ -46,7 +52,7 @@ pub fn to_requests(id: NodeId, epoch: BrokerEpoch, mut logs: Vec<(LogKey, u64)>,
 #[derive(Debug)]
 struct Report {
     logs: BTreeMap<LogKey, u64>,
-    room_bytes: u64,
+    room: Room,
     at: Monotonic,
 }
 
@@ -59,8 +65,8 @@ impl Sizes {
         self.0.get(&id).is_some_and(|report| now <= report.at.plus_ms(SIZE_REPORT_AGE_MS_MAX))
     }
 
-    pub(super) fn room_bytes(&self, id: NodeId) -> Option<u64> {
-        self.0.get(&id).map(|report| report.room_bytes)
+    pub(super) fn room(&self, id: NodeId) -> Option<Room> {
+        self.0.get(&id).map(|report| report.room)
     }
 
     pub(super) fn of_replica(&self, key: LogKey, id: NodeId) -> u64 {
@@ -94,7 +100,9 @@ impl SizeReports {
                 let key = (topic.topic_id, PartitionIndex(entry.partition));
                 let bytes = u64::try_from(entry.fetch_offset).unwrap_or_default();
                 if key == ROOM {
-                    self.whole.0.insert(id, Arc::new(Report { logs, room_bytes: bytes, at: now }));
+                    let disk_bytes = u64::try_from(entry.log_start_offset).unwrap_or(bytes);
+                    let room = Room { sum_bytes: bytes, disk_bytes };
+                    self.whole.0.insert(id, Arc::new(Report { logs, room, at: now }));
                     return;
                 }
                 let partition = image.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));

@@ -10,19 +10,21 @@ use crate::controller::{ConfigAlteration, ConfigOperation, Context, alter_config
 use crate::limits::{LARGE_MOVE_WEIGHT, MOVES_OF_BROKER_MAX};
 use crate::metadata::operations::{BALANCE, BALANCED, LACKED_ROOM, RATE, STALL, STATE, feature, node_key};
 use crate::metadata::{ConfigResource, ConfigResourceKind};
+use crate::planner::Room;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::BrokerRegistrationRequest;
 use crate::quorum::Member;
 
 const PARTITIONS: i32 = 12;
 const LOG_BYTES: u64 = 1 << 30;
+const AMPLE: Room = Room::of_one_disk(1 << 40);
 
 /// Four nodes. The first three vote, and have all replicas.
 struct Cluster {
     world: World,
     mover: Mover,
     members: Vec<Member>,
-    room_bytes: u64,
+    room: Room,
     copied: usize,
 }
 
@@ -37,7 +39,7 @@ impl Cluster {
             world.write(vec![broker.into(), controller.into()]);
         }
         let member = |id| Member { id: NodeId(id), directory_id: directory(id, 0), is_voter: id < 4, is_live: true };
-        Self { world, mover: Mover::default(), members: (1..=4).map(member).collect(), room_bytes: 1 << 40, copied: 0 }
+        Self { world, mover: Mover::default(), members: (1..=4).map(member).collect(), room: AMPLE, copied: 0 }
     }
 
     fn alter(&mut self, operations: Vec<(&str, ConfigOperation<'_>)>, incremental: bool) -> Result<(), String> {
@@ -70,7 +72,7 @@ impl Cluster {
             for broker in image.brokers.values().filter(|broker| !broker.fenced) {
                 let logs = partitions(image).filter(|(_, _, partition)| partition.isr.contains(&broker.broker_id));
                 let logs = logs.map(|(_, index, _)| ((TOPIC, index), LOG_BYTES)).collect();
-                for request in to_requests(broker.broker_id, broker.broker_epoch, logs, self.room_bytes) {
+                for request in to_requests(broker.broker_id, broker.broker_epoch, logs, self.room) {
                     reports.add(image, &request, *now);
                 }
             }
@@ -183,8 +185,9 @@ fn a_cancellation_ends_the_copies_and_the_throttle() {
 #[test]
 fn a_balance_says_that_it_has_lacked_room() {
     let mut cluster = Cluster::new();
-    for (room_bytes, outcome) in [(LOG_BYTES - 1, (0, Some("true"))), (1 << 40, (9, None))] {
-        cluster.room_bytes = room_bytes;
+    let (full, small_disks) = (Room::of_one_disk(LOG_BYTES - 1), Room { disk_bytes: LOG_BYTES - 1, ..AMPLE });
+    for (room, outcome) in [(full, (0, Some("true"))), (small_disks, (0, Some("true"))), (AMPLE, (9, None))] {
+        cluster.room = room;
         cluster.set(BALANCE, "b").unwrap();
         cluster.finish(None);
         assert_eq!((cluster.copied, cluster.get(LACKED_ROOM)), outcome);
@@ -197,16 +200,34 @@ fn each_stall_has_its_cause() {
         cluster.steps(steps);
         cluster.get(STALL).unwrap_or_default().to_owned()
     };
-    let mut cluster = Cluster { room_bytes: LOG_BYTES, ..Cluster::new() };
+    let mut cluster = Cluster { room: Room::of_one_disk(LOG_BYTES), ..Cluster::new() };
     cluster.remove(1).unwrap();
     assert!(stall(&mut cluster, 5).contains("does not fit") && cluster.moving().is_empty());
-    cluster.room_bytes = 1 << 40;
+    cluster.room = AMPLE;
     assert_eq!(stall(&mut cluster, 5), "");
     assert!(stall(&mut cluster, 40).contains("--throttle"));
-    cluster.room_bytes = 0;
+    cluster.room = Room::default();
     assert!(stall(&mut cluster, 5).contains("on node 4 is full"));
     cluster.world.fence(4);
     assert!(stall(&mut cluster, 5).contains("Node 4 is down"));
+}
+
+#[test]
+fn a_removal_waits_for_the_absent_broker_of_its_rack_until_the_node_dies() {
+    let mut cluster = Cluster::new();
+    for (id, rack) in (1..).zip(["a", "b", "c", "b", "a"]) {
+        let mut broker = cluster.world.broker(id.min(4)).clone();
+        broker.broker_id = NodeId(id);
+        broker.rack = Some(rack.to_owned().into());
+        broker.fenced = id == 5;
+        cluster.world.write(vec![broker.into()]);
+    }
+    cluster.remove(1).unwrap();
+    cluster.steps(30);
+    assert!(cluster.get(STALL).unwrap().contains("leave its rack while 5 is away") && cluster.moving().is_empty());
+    cluster.world.fence(1);
+    cluster.steps(5);
+    assert!(!cluster.moving().is_empty());
 }
 
 #[test]

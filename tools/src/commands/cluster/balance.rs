@@ -175,10 +175,8 @@ impl Job {
     /// Prints the plan that the controller would make now. Returns the cluster, and the partitions to copy.
     fn show_plan(&self, admin: &mut Admin, before: Operations<'_>) -> Result<(Survey, usize), Failure> {
         let mut survey = patiently(admin, &|admin| Survey::take(admin, None))?;
-        for id in before.nodes_in(NodeState::Maintenance) {
-            survey.set_role(id, Role::Down);
-        }
-        for id in before.nodes_in(NodeState::Leaving).into_iter().chain(self.leaving) {
+        survey.set_states(before);
+        if let Some(id) = self.leaving {
             survey.set_role(id, Role::Leaving);
         }
         let goal = if self.leaving.is_none() || before.is_balancing() { Goal::Balance } else { Goal::Drain };

@@ -75,7 +75,7 @@ fn describe_one(admin: &mut Admin, to: Destination, resource: DescribeConfigsRes
 }
 
 /// Asks the broker itself.
-pub(super) fn of_broker(admin: &mut Admin, id: NodeId, keys: &[&str]) -> Result<Settings, Failure> {
+pub(crate) fn of_broker(admin: &mut Admin, id: NodeId, keys: &[&str]) -> Result<Settings, Failure> {
     describe_one(admin, Destination::Node(id), resource(BROKER, &id.to_string(), Some(keys)))
 }
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
-use corelane_core::planner::{Role, room_bytes};
+use corelane_core::config::floor_bytes;
+use corelane_core::planner::Room;
 use corelane_core::protocol::messages::DescribeLogDirsRequest;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
@@ -21,10 +22,8 @@ pub(crate) struct StoredReplica {
 pub(crate) struct Disks {
     /// By partition and broker id.
     pub(crate) replicas: BTreeMap<(TopicPartition, i32), StoredReplica>,
-    /// The role and the room of each broker that has answered.
-    pub(crate) brokers: BTreeMap<NodeId, (Role, Option<u64>)>,
-    /// The most room on any one disk of each broker.
-    pub(crate) largest_rooms: BTreeMap<NodeId, u64>,
+    /// For each broker that has answered, the total and the usable bytes of the disks that take replicas.
+    pub(crate) open: BTreeMap<NodeId, Vec<(i64, i64)>>,
 }
 
 impl Disks {
@@ -56,16 +55,38 @@ impl Disks {
                 }
             }
         }
-        let mut open = directories.iter().filter(|it| it.error_code.is_none() && !it.is_cordoned).peekable();
-        let role = if open.peek().is_some() { Role::Active } else { Role::Cordoned };
-        let rooms = open.map(|it| Some(room_bytes(it.total_bytes.try_into().ok()?, it.usable_bytes.try_into().ok()?)));
-        self.largest_rooms.extend(rooms.clone().flatten().max().map(|bytes| (node, bytes)));
-        self.brokers.insert(node, (role, rooms.sum()));
+        let open = directories.iter().filter(|it| it.error_code.is_none() && !it.is_cordoned);
+        self.open.insert(node, open.map(|it| (it.total_bytes, it.usable_bytes)).collect());
+    }
+
+    /// `floor` is the broker's setting, which Kafka lacks. Returns `None` if a size is unknown.
+    pub(crate) fn room(&self, node: NodeId, floor: Option<&str>) -> Option<Room> {
+        let mut room = Room::default();
+        for &(total, usable) in self.open.get(&node)? {
+            let (total, usable) = (total.try_into().ok()?, usable.try_into().ok()?);
+            room.add_disk(total, usable, floor.map_or(0, |value| floor_bytes(value, total)));
+        }
+        Some(room)
     }
 
     /// The size of the partition's largest replica on these brokers.
     pub(crate) fn largest(&self, at: &TopicPartition, on: &[i32]) -> u64 {
         let found = on.iter().filter_map(|id| self.replicas.get(&(at.clone(), *id)));
         found.map(|replica| replica.bytes).max().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_raised_floor_takes_room() {
+        let directory = DescribeLogDirsResult { total_bytes: 10 << 30, usable_bytes: 5 << 30, ..Default::default() };
+        let mut disks = Disks::default();
+        disks.add(NodeId(1), &[directory]);
+        for (floor, bytes) in [(None, 4 << 30), (Some("-1"), 4 << 30), (Some("6000000000"), 0)] {
+            assert_eq!(disks.room(NodeId(1), floor), Some(Room::of_one_disk(bytes)));
+        }
     }
 }

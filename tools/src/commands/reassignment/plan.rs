@@ -1,13 +1,19 @@
 //! Asks a cluster for what the [planner](corelane_core::planner) needs, and prints a plan.
 
+use std::collections::BTreeMap;
+
+use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
 use corelane_core::compact::{CompactCollect, CompactSort};
+use corelane_core::config::FLOOR_SETTING;
+use corelane_core::metadata::operations::{NodeState, Operations};
 use corelane_core::planner::{Change, Goal, Node, Partition, Role, plan};
 use serde::Serialize;
 
 use super::disks::Disks;
 use super::moving;
 use crate::commands::cluster::describe_registered_brokers;
+use crate::commands::cluster::settings::{self, Settings};
 use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note, print_json, table};
@@ -38,8 +44,13 @@ impl Survey {
         let mut survey = Self::default();
         for broker in describe_registered_brokers(admin)?.brokers {
             let (id, rack) = (broker.broker_id, broker.rack.map(|rack| rack.to_string()));
-            let (role, room_bytes) = disks.brokers.get(&id).copied().unwrap_or((Role::Down, None));
-            survey.nodes.push(Node { id, rack, role, room_bytes });
+            let Some(open) = disks.open.get(&id) else {
+                survey.nodes.push(Node { rack, ..Node::unknown(id) });
+                continue;
+            };
+            let role = if open.is_empty() { Role::Cordoned } else { Role::Active };
+            let room = disks.room(id, read_floor(admin, id)?.text(FLOOR_SETTING));
+            survey.nodes.push(Node { id, rack, role, is_running: true, room });
         }
         for (number, topic) in admin.topics(topics)?.into_iter().enumerate() {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -63,7 +74,7 @@ impl Survey {
 
     fn include(&mut self, id: NodeId) {
         if self.nodes.iter().all(|node| node.id != id) {
-            self.nodes.push(Node { id, rack: None, role: Role::Down, room_bytes: None });
+            self.nodes.push(Node::unknown(id));
         }
     }
 
@@ -71,30 +82,25 @@ impl Survey {
         self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.role = role);
     }
 
-    pub(crate) fn plan(&self, goal: Goal) -> Result<Vec<Change>, Failure> {
-        let changes = plan(&self.nodes, &self.partitions, goal).map_err(|refusal| {
-            let cause = refusal.cause;
-            Failure::new(format!("{} {cause}", self.names[refusal.partition])).remedy(cause.remedy())
-        })?;
-        // The planner knows only the sum over a broker's disks.
-        for Step { topic, partition, to, bytes, .. } in changes.iter().flat_map(|change| self.steps(change)) {
-            if self.disks.largest_rooms.get(&NodeId(to)).is_some_and(|room| *room < bytes) {
-                let failure = Failure::new(format!("{topic}-{partition} fits on no single disk of broker {to}"));
-                return Err(failure.remedy("Make room there, or set its cordoned.log.dirs to *."));
+    /// Marks the nodes that are in maintenance or leaving.
+    pub(crate) fn set_states(&mut self, operations: Operations<'_>) {
+        for (state, role) in [(NodeState::Maintenance, Role::Down), (NodeState::Leaving, Role::Leaving)] {
+            for id in operations.nodes_in(state) {
+                self.set_role(id, role);
             }
         }
-        let narrowing = changes.iter().filter(|change| self.loses_rack(change));
-        narrowing.flat_map(|change| self.steps(change)).try_for_each(|step| self.check_rack(NodeId(step.from)))?;
-        Ok(changes)
     }
 
-    /// A running broker can wait for the others of its rack. A dead one cannot, because they may be gone too.
-    fn check_rack(&self, source: NodeId) -> Result<(), Failure> {
-        let running = self.nodes.iter().find(|node| node.id == source && self.disks.brokers.contains_key(&source));
-        let is_awaited = |node: &&Node| node.role == Role::Down && running.is_some_and(|it| it.rack == node.rack);
-        let Some(Node { id, .. }) = self.nodes.iter().find(is_awaited) else { return Ok(()) };
-        let failure = Failure::new(format!("the replicas of broker {source} would leave its rack while {id} is away"));
-        Err(failure.remedy(format!("Bring broker {id} back, or remove it first.")))
+    pub(crate) fn plan(&self, goal: Goal) -> Result<Vec<Change>, Failure> {
+        plan(&self.nodes, &self.partitions, goal).map_err(|refusal| {
+            let cause = refusal.cause;
+            Failure::new(format!("{} {cause}", self.names[refusal.partition])).remedy(cause.remedy())
+        })
+    }
+
+    /// The planned replicas of each partition that changes.
+    pub(crate) fn targets(&self, goal: Goal) -> Result<BTreeMap<TopicPartition, Vec<i32>>, Failure> {
+        Ok(self.plan(goal)?.iter().map(|it| (self.names[it.partition].clone(), numbers(&it.replicas))).collect_map())
     }
 
     fn loses_rack(&self, change: &Change) -> bool {
@@ -134,7 +140,7 @@ impl Survey {
             0 => "Nothing has to move.".to_owned(),
             count => format!("{} to move, {bytes} to copy.", counted(count, "replica")),
         });
-        for (id, _) in self.disks.brokers.iter().filter(|(_, (role, _))| *role == Role::Cordoned) {
+        for (id, _) in self.disks.open.iter().filter(|(_, open)| open.is_empty()) {
             note(format!("Broker {id} gets no replica, because its directories are cordoned or offline."));
         }
         let narrowed = changes.iter().filter(|change| self.loses_rack(change)).count();
@@ -147,6 +153,17 @@ impl Survey {
             note(format!("Only the leader changes for {}.", counted(reordered, "partition")));
         }
         Ok(())
+    }
+}
+
+/// A user may move replicas without the right to read settings.
+fn read_floor(admin: &mut Admin, id: NodeId) -> Result<Settings, Failure> {
+    match settings::of_broker(admin, id, &[FLOOR_SETTING]) {
+        Err(failure) if failure.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+            note(format!("Without DescribeConfigs on the cluster, the plan ignores {FLOOR_SETTING} of broker {id}."));
+            Ok(Settings::default())
+        }
+        described => described,
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
-use corelane_core::compact::CompactCollect;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData;
@@ -39,7 +38,6 @@ const SHARE_KEY: &str = "corelane-grow:AAAAAAAAAAAAAAAAAAAAAQ:0";
 
 struct Broker {
     host: String,
-    rack: Option<String>,
     settings: Settings,
 }
 
@@ -59,18 +57,13 @@ impl Nodes {
         let mut brokers = BTreeMap::new();
         for broker in admin.metadata(Some(&[]))?.brokers {
             let settings = settings::of_broker(admin, broker.node_id, &keys)?;
-            let (host, rack) = (broker.host.to_string(), broker.rack.map(|rack| rack.to_string()));
-            brokers.insert(broker.node_id, Broker { host, rack, settings });
+            brokers.insert(broker.node_id, Broker { host: broker.host.to_string(), settings });
         }
         Ok(Self { brokers, quorum })
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.brokers.keys().copied()
-    }
-
-    pub(super) fn racks(&self) -> BTreeMap<i32, Option<&str>> {
-        self.brokers.iter().map(|(id, broker)| (id.0, broker.rack.as_deref())).collect_map()
     }
 
     pub(super) fn await_brokers(&self) -> Option<Step> {

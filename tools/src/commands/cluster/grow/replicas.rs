@@ -5,14 +5,18 @@ use std::collections::BTreeMap;
 use corelane_client::Destination;
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
+use corelane_core::metadata::operations::Operations;
+use corelane_core::planner::Goal;
 use corelane_core::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
 use super::checks::check_settings;
 use super::nodes::Nodes;
 use super::{REPLICAS, Step, min_isr, some_of};
+use crate::commands::cluster::operations;
 use crate::commands::cluster::settings::{self, Settings};
+use crate::commands::reassignment::plan::Survey;
 use crate::commands::reassignment::reassign;
-use crate::support::admin::{Admin, TopicPartition, numbers};
+use crate::support::admin::{Admin, TopicPartition};
 use crate::support::failure::Failure;
 use crate::support::output::counted;
 
@@ -91,20 +95,20 @@ impl Topics {
             return Ok(None);
         }
         check_settings(admin, nodes, &names)?;
+        // The plan comes first, so that no minimum is lowered for a copy that cannot begin.
+        let planned = survey(admin)?.targets(Goal::Grow(REPLICAS));
+        // The command waits after this failure, and prints only its first line.
+        let planned = planned.map_err(|failure| Failure::new(failure.to_string().replace('\n', ". ")))?;
+        let mut targets = Vec::new();
+        for (name, partition) in &batch {
+            let target = planned.get_key_value(&TopicPartition::new(name, partition.partition_index.0));
+            targets.push(target.ok_or_else(|| Failure::new(format!("the replicas of {name} have just changed")))?);
+        }
         let described = settings::of_topics(admin, Destination::Any, names.iter().copied(), &[min_isr::MIN_ISR])?;
         if let Some(step) = min_isr::lower(admin, self, &described, cluster)? {
             return Ok(Some(step));
         }
-        let mut placement = Placement { racks: nodes.racks(), ..Placement::default() };
-        let all = self.0.values().flat_map(|topic| &topic.partitions);
-        for partition in all.filter(|partition| partition.replica_nodes.len() >= REPLICAS) {
-            placement.count(&numbers(&partition.replica_nodes));
-        }
-        let target = |(name, partition): &(&str, &MetadataResponsePartition)| {
-            (TopicPartition::new(name, partition.partition_index.0), placement.grow(numbers(&partition.replica_nodes)))
-        };
-        let targets: Vec<_> = batch.iter().map(target).collect();
-        if let Some(error) = reassign(admin, targets.iter().map(|(at, to)| (at, Some(to.clone()))))?.first() {
+        if let Some(error) = reassign(admin, targets.into_iter().map(|(at, to)| (at, Some(to.clone()))))?.first() {
             let message = if error.message.is_empty() { error.code.message() } else { &error.message };
             return Err(Failure::new(error.prefixed(message)).refused(error.code, message));
         }
@@ -115,54 +119,15 @@ impl Topics {
     }
 }
 
-/// Spreads replicas and preferred leaders over the brokers.
-#[derive(Default)]
-struct Placement<'a> {
-    racks: BTreeMap<i32, Option<&'a str>>,
-    replicas: BTreeMap<i32, usize>,
-    leaders: BTreeMap<i32, usize>,
-}
-
-impl Placement<'_> {
-    fn count(&mut self, replicas: &[i32]) {
-        replicas.iter().for_each(|id| *self.replicas.entry(*id).or_default() += 1);
-        replicas.iter().take(1).for_each(|id| *self.leaders.entry(*id).or_default() += 1);
+/// Only the partitions with too few replicas may change.
+fn survey(admin: &mut Admin) -> Result<Survey, Failure> {
+    let mut survey = Survey::take(admin, None)?;
+    // Kafka and older brokers show no operations, and run none.
+    if let Ok(settings) = operations::read(admin) {
+        survey.set_states(Operations(&settings));
     }
-
-    /// Keeps all replicas. The leader stays until the controller next elects the preferred one.
-    fn grow(&mut self, mut replicas: Vec<i32>) -> Vec<i32> {
-        while replicas.len() < REPLICAS {
-            let rack = |id: &i32| self.racks.get(id).copied().flatten();
-            let shares_rack = |id: &i32| rack(id).is_some() && replicas.iter().any(|other| rack(other) == rack(id));
-            let free = self.racks.keys().filter(|id| !replicas.contains(id));
-            let Some(id) = free.min_by_key(|id| (shares_rack(id), self.replicas.get(id))) else { break };
-            replicas.push(*id);
-        }
-        let preferred = replicas.iter().enumerate().min_by_key(|(_, id)| self.leaders.get(id));
-        let position = preferred.map_or(0, |(position, _)| position);
-        replicas.rotate_left(position);
-        self.count(&replicas);
-        replicas
+    for partition in &mut survey.partitions {
+        partition.is_fixed = partition.replicas.len() >= REPLICAS;
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn grown(racks: &[(i32, Option<&str>)], count: usize) -> Vec<Vec<i32>> {
-        let mut placement = Placement { racks: racks.iter().copied().collect(), ..Placement::default() };
-        (0..count).map(|_| placement.grow(vec![1])).collect()
-    }
-
-    #[test]
-    fn each_broker_is_preferred_in_turn() {
-        assert_eq!(grown(&[(1, None), (2, None), (3, None)], 3), [[1, 2, 3], [2, 3, 1], [3, 1, 2]]);
-    }
-
-    #[test]
-    fn new_replicas_go_to_other_racks_and_to_the_emptiest_brokers() {
-        let racks = [(1, Some("a")), (2, Some("a")), (3, Some("b")), (4, Some("b")), (5, Some("c"))];
-        assert_eq!(grown(&racks, 2), [[1, 3, 5], [4, 5, 1]]);
-    }
+    Ok(survey)
 }
