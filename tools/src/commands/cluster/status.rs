@@ -1,5 +1,8 @@
 //! `corelane cluster status`: prints the quorum, the brokers, and the findings of the health report.
+//!
+//! Scripts parse its tables, the lines on the quorum, and the standard error. Only the findings may be reworded.
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -43,7 +46,7 @@ pub(crate) struct StatusArguments {
     /// Let --check end with 5 if there are only warnings, such as low disk space or a certificate that expires soon.
     #[arg(long, requires = "check")]
     fail_on_warnings: bool,
-    /// List each partition that lacks a leader or a replica in sync. --json always does.
+    /// List each partition that lacks a leader or a replica in sync, also on a terminal. Other output always does.
     #[arg(long)]
     partitions: bool,
 }
@@ -115,13 +118,14 @@ struct Lacking {
 pub(crate) fn status(admin: &mut Admin, arguments: &StatusArguments, json: bool) -> Result<ExitCode, Failure> {
     let mut status = describe_brokers(admin)?;
     let (found, quorum_result) = examine(admin, &mut status, arguments.check);
-    match if json { print_json([&status]) } else { print(&status, &found, arguments.partitions) } {
+    let lists_partitions = arguments.partitions || !std::io::stdout().is_terminal();
+    match if json { print_json([&status]) } else { print(&status, &found, lists_partitions) } {
         // A closed pipe must not make the cluster look healthy.
         Err(Failure::OutputClosed) if arguments.check => {}
         printed => printed?,
     }
     quorum_result?;
-    Ok(if arguments.check { check(&found, arguments.fail_on_warnings) } else { ExitCode::SUCCESS })
+    Ok(if arguments.check { check(&status, &found, arguments.fail_on_warnings) } else { ExitCode::SUCCESS })
 }
 
 /// The output of `--json`. A missing quorum is one of its findings.
@@ -187,14 +191,31 @@ fn ask_broker(admin: &mut Admin, id: NodeId, broker: &mut health::Broker) {
 }
 
 /// The exit status of `--check`. Its reasons go to the standard error.
-fn check(found: &[Finding], fails_on_warnings: bool) -> ExitCode {
+fn check(status: &Status, found: &[Finding], fails_on_warnings: bool) -> ExitCode {
     let faults = found.iter().filter(|finding| fails_on_warnings || finding.severity > Severity::Warning);
     let Some(worst) = faults.clone().map(|finding| finding.severity).max() else { return ExitCode::SUCCESS };
-    let clause = |finding: &Finding| {
-        let (initial, rest) = finding.title.split_at_checked(1).unwrap_or_default();
-        initial.to_lowercase() + &escaped(rest)
-    };
-    note(format!("corelane: the cluster is not healthy ({})", faults.map(clause).collect::<Vec<_>>().join(", ")));
+    let (mut unreachable, mut directories) = (0, 0);
+    for (id, broker) in &status.facts.brokers {
+        if broker.state == BrokerState::Silent {
+            let address = &broker.address;
+            note(format!("corelane: broker {id} does not answer at {address}; check that this is its address"));
+            unreachable += 1;
+        }
+        directories += note_directories(*id, broker);
+    }
+    let voters = status.quorum.iter().flat_map(|quorum| &quorum.voters);
+    let counts = [
+        ("partitions without a leader", status.leaderless()),
+        ("under-replicated partitions", status.lacking.len() - status.leaderless()),
+        ("unreachable brokers", unreachable),
+        ("failed or full data directories", directories),
+        ("fenced brokers", status.brokers.iter().filter(|broker| broker.fenced).count()),
+        ("voters away", voters.filter(|voter| voter.away).count()),
+        ("warnings", faults.filter(|finding| finding.severity == Severity::Warning).count()),
+    ];
+    let clauses: Vec<String> =
+        counts.iter().filter(|(_, count)| *count > 0).map(|(fault, count)| format!("{fault}: {count}")).collect();
+    note(format!("corelane: the cluster is not healthy ({})", clauses.join(", ")));
     ExitCode::from(match worst {
         Severity::Warning => WARNINGS,
         Severity::Degraded => DEGRADED,
@@ -202,10 +223,31 @@ fn check(found: &[Finding], fails_on_warnings: bool) -> ExitCode {
     })
 }
 
+/// Names the failed and the full directories of a broker, and counts them.
+fn note_directories(id: NodeId, broker: &health::Broker) -> usize {
+    if broker.has_silent_disks {
+        note(format!("corelane: broker {id} does not describe its data directories; check its disks"));
+        return 1;
+    }
+    let mut count = 0;
+    for disk in &broker.disks {
+        let state = if disk.is_full() {
+            "is full; delete topics, lower their retention, or enlarge the disk"
+        } else if disk.has_failed() {
+            "has failed; the broker's log names the cause"
+        } else {
+            continue;
+        };
+        note(format!("corelane: the data directory {} of broker {id} {state}", escaped(&disk.path)));
+        count += 1;
+    }
+    count
+}
+
+/// The state as the controllers see it. A broker that does not answer this command has a finding instead.
 fn state(facts: &Facts, id: NodeId) -> &'static str {
     match (facts.brokers[&id].state, facts.operations()) {
         (BrokerState::Fenced, _) => "fenced",
-        (BrokerState::Silent, _) => "silent",
         (_, Some(operations)) if operations.leaving.contains(&id) => "leaving",
         (_, Some(operations)) if operations.maintenance.contains(&id) => "maintenance",
         _ => "up",
@@ -232,11 +274,20 @@ fn print(status: &Status, found: &[Finding], lists_partitions: bool) -> Result<(
         let (severity, title, cause) = (severity.name().to_uppercase(), escaped(title), escaped(cause));
         line(format!("\n{severity}: {title}\n  {cause}\n  {remedy}\n    {command}"))?;
     }
-    match &status.lacking[..] {
-        [] => line("\nAll replicas are in sync."),
-        lacking if lists_partitions => print_partitions(lacking),
-        _ => Ok(()),
+    if status.lacking.is_empty() {
+        return line("\nAll replicas are in sync.");
     }
+    if lists_partitions {
+        print_partitions(&status.lacking)?;
+    }
+    let leaderless = status.leaderless();
+    if leaderless > 0 {
+        note(format!(
+            "\nPartitions without a leader: {leaderless}. Start their brokers. If those are gone for good, run \
+             `corelane cluster elect --unclean` before you replace them."
+        ));
+    }
+    Ok(())
 }
 
 /// The figures have no spaces, so that scripts can count the columns.
@@ -290,7 +341,17 @@ fn print_quorum(quorum: &Quorum, controllers: &[Controller]) -> Result<(), Failu
     print_table(&["CONTROLLER", "STATE", "LAG"], voters)?;
     let present = quorum.voters.iter().filter(|voter| !voter.away).count();
     let (Quorum { leader, epoch, .. }, all) = (quorum, quorum.voters.len());
-    line(format!("\nQuorum: leader {leader}, epoch {epoch}, {present} of {all} voters present.\n"))?;
+    line(format!("\nQuorum: leader {leader}, epoch {epoch}, {present} of {all} voters present."))?;
+    for Replica { id, silence_ms, .. } in quorum.voters.iter().filter(|voter| voter.away) {
+        line(match silence_ms {
+            Some(ms) => format!("Voter {id} is away: it last fetched {} s ago.", ms / 1000),
+            None => format!("Voter {id} is away: it has not fetched in this epoch."),
+        })?;
+    }
+    if present < all && 2 * present <= all + 2 {
+        line("The quorum stops if one more voter fails.")?;
+    }
+    line("")?;
     if quorum.observers.is_empty() {
         return Ok(());
     }
@@ -330,6 +391,12 @@ fn ask_controllers(admin: &mut Admin, status: &mut Status) -> Result<(), Failure
     status.controllers = controllers(&quorum);
     status.quorum = Some(Quorum::of(&quorum));
     Ok(())
+}
+
+impl Status {
+    fn leaderless(&self) -> usize {
+        self.lacking.iter().filter(|each| each.leader.is_none()).count()
+    }
 }
 
 impl Quorum {
