@@ -63,6 +63,7 @@ kinds! {
     DiskFull "disk_full" Degraded,
     PartitionsOutOfSync "partitions_out_of_sync" Degraded,
     DiskLow "disk_low" Warning,
+    BrokerCordoned "broker_cordoned" Warning,
     CertificateExpires "certificate_expires" Warning,
     CertificateRefused "certificate_refused" Warning,
     FewVoters "few_voters" Warning,

@@ -19,6 +19,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     for (&id, node) in &nodes {
         found.extend(of_broker(facts, id, node));
         found.extend(node.disks.iter().filter_map(|disk| of_disk(id, disk)));
+        found.extend(of_cordons(id, &node.disks));
         for certificate in node.report.iter().flat_map(|report| &report.certificates) {
             add_certificate(id, certificate, facts.now, &mut found);
         }
@@ -100,6 +101,19 @@ fn of_disk(id: NodeId, disk: &Disk) -> Option<Finding> {
         floor => format!("{free}. It refuses producers below {}.", size(floor)),
     };
     finding(Kind::DiskLow, &format!("is {percent} % full"), &cause, remedy)
+}
+
+fn of_cordons(id: NodeId, disks: &[Disk]) -> Option<Finding> {
+    (!disks.is_empty() && disks.iter().all(|disk| disk.is_cordoned)).then(|| {
+        Finding::new(
+            Kind::BrokerCordoned,
+            &[id],
+            &format!("All data directories of broker {id} are cordoned"),
+            "They are in its cordoned.log.dirs. New topics avoid it, and are refused if too few brokers are left.",
+            "If the broker starts with that setting, remove it there and restart it. This ends any other cordon:",
+            &format!("configs alter --broker {id} --delete-config cordoned.log.dirs"),
+        )
+    })
 }
 
 fn add_certificate(id: NodeId, certificate: &Certificate, now: Timestamp, found: &mut Vec<Finding>) {

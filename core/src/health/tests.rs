@@ -68,6 +68,7 @@ fn each_fault_gives_one_finding() {
         (|it| first(it).disks[0].usable_bytes = Some(0), "is full"),
         (|it| first(it).disks[0].usable_bytes = Some(10 * GIB), "is 90 % full"),
         (|it| first(it).disks[0].floor_bytes = 6 * GIB, "is 89 % full"),
+        (|it| first(it).disks[0].is_cordoned = true, "of broker 1 are cordoned"),
         (|it| first(it).is_throttled = true, "left on broker 1"),
         (|it| first(it).report = None, "different versions"),
         (|it| own(it).version.push('x'), "different versions"),
@@ -98,6 +99,13 @@ fn unknown_facts_and_running_moves_give_none() {
         *first(&mut facts) = Broker { is_throttled: true, disks: vec![Disk::default()], ..Broker::default() };
         assert_eq!(findings(&facts), []);
     }
+}
+
+#[test]
+fn a_cordon_beside_an_open_directory_gives_none() {
+    let mut facts = sound();
+    first(&mut facts).disks.push(Disk { is_cordoned: true, ..Disk::default() });
+    assert_eq!(findings(&facts), []);
 }
 
 #[test]
