@@ -83,7 +83,12 @@ fn describe(admin: &mut Admin, id: NodeId, key: Option<&str>) -> Result<Vec<Pair
 /// Where this machine finds the metrics of a node on `host`.
 fn metrics_address(setting: Option<&str>, host: &str, is_local: bool) -> Result<Address, Failure> {
     let parsed = setting.and_then(|it| it.rsplit_once(':')).and_then(|(bound, port)| Some((bound, port.parse().ok()?)));
-    let (bound, port) = parsed.ok_or_else(|| Failure::new(format!("{ADMIN_ADDRESS} is not set")))?;
+    let (bound, port) = parsed.ok_or_else(|| {
+        Failure::new(format!(
+            "{ADMIN_ADDRESS} is not set; add {ADMIN_ADDRESS}=localhost:9404 to the node's settings, restart it, and \
+             run this command on its machine"
+        ))
+    })?;
     let bound = bound.trim_matches(['[', ']']);
     let ip = bound.parse::<IpAddr>().ok();
     if !is_local && (bound == "localhost" || ip.is_some_and(|ip| ip.is_loopback())) {

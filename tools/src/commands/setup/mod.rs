@@ -131,7 +131,8 @@ impl Setup {
                 quoted(&self.config.to_string_lossy())
             ))?;
         }
-        self.enrolment.advice(&config).map_or(Ok(()), line)
+        let file = Some(self.config.as_path()).filter(|path| *path != Path::new(service::SETTINGS));
+        self.enrolment.advice(&config, file).map_or(Ok(()), line)
     }
 }
 

@@ -13,6 +13,7 @@ use super::join_file::JoinFile;
 use super::new_member::NewMember;
 use super::settings::{self, NODE_ID, Place};
 use super::{DEFAULT_PORT, Forming, invitation, own_address, parse_controller, parse_own_host};
+use crate::kafka_tools::quoted;
 use crate::support::failure::Failure;
 
 /// The options that say which cluster a node is for.
@@ -109,10 +110,14 @@ impl Enrolment {
         })
     }
 
-    /// The step that follows for the cluster.
-    pub(crate) fn advice(&self, config: &BrokerConfig) -> Option<String> {
+    /// The step that follows for the cluster. `file` has this node's settings, unless they are the package's.
+    pub(crate) fn advice(&self, config: &BrokerConfig, file: Option<&Path>) -> Option<String> {
         if self.cluster.is_some() {
-            return invitation(config, &Path::new(&config.log_dir).join(JOIN_FILE), "sudo corelane setup");
+            let join_file = Path::new(&config.log_dir).join(JOIN_FILE);
+            let Some(file) = file else { return invitation(config, &join_file, "sudo corelane setup") };
+            let command = format!("corelane setup --config {}", quoted(&file.to_string_lossy()));
+            let text = invitation(config, &join_file, &command)?;
+            return Some(format!("Each further node needs a settings file of its own that names log.dirs.\n{text}"));
         }
         (self.join.is_some() && self.replace.is_none()).then(|| {
             "No partition moves by itself. After the third node, run `corelane cluster grow`. After a further one, run \
