@@ -40,17 +40,13 @@ impl IdentityFile {
         })
     }
 
-    fn read(&self) -> Option<MetaProperties> {
-        MetaProperties::parse(&read_small_text(&self.path).ok()?).ok()
-    }
-
     /// Refuses a data directory without the recorded membership. Node ids may differ: a first join can change its id.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         if !self.path.exists() {
             return Ok(());
         }
         let found = identity(&self.directory)?.filter(|_| self.directory.join(SETTINGS).exists());
-        let (cluster, node) = match (self.read(), found) {
+        let (cluster, node) = match (read_ids(&self.path), found) {
             (Some(own), Some(found)) if own.cluster_id == found.cluster_id => return Ok(()),
             (None, Some(_)) => return Ok(()),
             (Some(own), _) => (format!("cluster {}", own.cluster_id), own.node_id.to_string()),
@@ -67,18 +63,14 @@ impl IdentityFile {
 
     /// A mistyped id would take the vote of another node that is down.
     pub(crate) fn check_replaced(&self, id: i32) -> Result<(), Failure> {
-        let Some(own) = self.read().filter(|own| own.node_id.0 != id) else { return Ok(()) };
+        let Some(own) = read_ids(&self.path).filter(|own| own.node_id.0 != id) else { return Ok(()) };
         Err(Failure::new(format!("--replace {id}: these settings are those of node {}", own.node_id))
             .remedy(format!("Check the id. To become another node, remove {}.", self.path.display())))
     }
 
     /// Takes the ids from the data directory.
     pub(crate) fn record(&self) -> Result<(), Failure> {
-        let found = identity(&self.directory)?.map(|found| MetaProperties { directory_id: None, ..found });
-        match found.filter(|found| Some(found) != self.read().as_ref()) {
-            Some(found) => Draft::new(&self.path, &format!("{HEAD}{}", found.to_text()))?.commit(),
-            None => Ok(()),
-        }
+        record_ids(&self.path, &self.directory)
     }
 
     /// A service usually cannot write beside its settings, and must still start.
@@ -87,5 +79,18 @@ impl IdentityFile {
             let advice = "so that this node refuses to start on an empty disk";
             note(format!("corelane: {}", failure.remedy(format!("Run `sudo {}` once, {advice}.", self.setup))));
         }
+    }
+}
+
+pub(super) fn read_ids(path: &Path) -> Option<MetaProperties> {
+    MetaProperties::parse(&read_small_text(path).ok()?).ok()
+}
+
+/// Copies the ids of a data directory to `path`, unless it has them.
+pub(super) fn record_ids(path: &Path, directory: &Path) -> Result<(), Failure> {
+    let found = identity(directory)?.map(|found| MetaProperties { directory_id: None, ..found });
+    match found.filter(|found| Some(found) != read_ids(path).as_ref()) {
+        Some(found) => Draft::new(path, &format!("{HEAD}{}", found.to_text()))?.commit(),
+        None => Ok(()),
     }
 }

@@ -7,6 +7,7 @@ mod admission;
 mod directory;
 pub(crate) mod enrolment;
 mod first_join;
+mod home_identity;
 pub(crate) mod identity_file;
 mod inherited;
 mod join_file;
@@ -113,8 +114,10 @@ impl Forming {
         let join_file = self.join_file.clone().unwrap_or_else(|| directory.path.join(JOIN_FILE));
         let identity_file = IdentityFile::of(&user);
         // A join has its own checks, and never begins a cluster.
-        if let Some(file) = identity_file.as_ref().filter(|_| self.join.is_none()) {
-            file.check()?;
+        match &identity_file {
+            _ if self.join.is_some() => {}
+            Some(file) => file.check()?,
+            None => home_identity::check(&directory.path, self.cluster.is_some() && !self.moves)?,
         }
         let is_stored = directory.settings()?.is_some();
         if !is_stored || self.moves {
@@ -132,8 +135,9 @@ impl Forming {
         if let Some(stage) = directory.stage()? {
             startup.resume_join(directory, stored, &user, stage)?;
         }
-        if let Some(file) = identity_file {
-            file.record_or_advise();
+        match identity_file {
+            Some(file) => file.record_or_advise(),
+            None => home_identity::record_or_advise(&startup.config),
         }
         Ok(startup)
     }
