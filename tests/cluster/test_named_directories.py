@@ -84,9 +84,9 @@ def test_cordoned_and_offline_directories_are_refused(start, disks, kind):
     broker.stop()
     (disks[2] / "meta.properties").unlink()
     (disks[2] / "meta.properties").mkdir()
-    broker.settings["cordoned.log.dirs"] = disks[1]
-    broker.write_properties()
     cluster.start_broker(1)
+    assert cordon(broker, 1, disks[1]) == 0
+    until_equal(lambda: name_directory(broker, disks[1], "known"), {errors.INVALID_REPLICA_ASSIGNMENT})
     for topic in ("known", "unknown"):
         assert name_directory(broker, disks[1], topic) == {errors.INVALID_REPLICA_ASSIGNMENT}
         assert name_directory(broker, disks[2], topic) == {errors.KAFKA_STORAGE_ERROR}

@@ -205,7 +205,7 @@ def test_a_broker_of_a_cluster_has_them_too(tmp_path, broker_kind, controller_ki
         assert [described(broker, disk) for disk in disks] == placed
         broker.stop()
         alone = Corelane(disks[0], settings={"node.id": 1})
-        assert f"belongs to a broker of the cluster {cluster.id}; set process.roles=broker" in refusal(alone)
+        assert f"belongs to a node of the cluster {cluster.id}; set process.roles=broker" in refusal(alone)
         cluster.start_broker(1)
         assert consume(broker) == [1, 2]
         assert [partitions(disk) for disk in disks] == placed
