@@ -1,5 +1,6 @@
 """`corelane cluster balance` and `corelane cluster remove`, which the active controller carries out."""
 
+import json
 import subprocess
 from collections import Counter
 
@@ -124,6 +125,45 @@ def test_a_controller_without_a_broker_removes_a_node_and_kafka_reads_the_result
             assert "controller runs Kafka" in run(through, "cluster", "remove", 2, status=1)
     finally:
         cluster.end()
+
+
+@pytest.mark.full_only
+def test_all_commands_plan_by_racks_and_by_the_floor(machines, tmp_path):
+    first, *others = (machines.add({**STEADY, "broker.rack": rack}) for rack in "aabc")
+    first.found()
+    run(first, "topics", "create", "t", "--partitions", 6, "--replication-factor", 1)
+    for node in others:
+        node.join(first)
+    first.await_voters(3)
+    command = [Corelane.binary, "produce", "-t", "t", "--partition", "0", "-b", first.address]
+    subprocess.run(command, input="x\n", text=True, check=True, timeout=CHANGE_SECONDS_MAX)
+
+    floor = ("configs", "alter", "--broker", 4, "--add-config")
+    run(first, *floor, f"corelane.log.dir.min.free.bytes={1 << 60}")
+    move = ("cluster", "move", "--from", 1, "--to", 4, "--topic", "t", "--dry-run", "-b", first.address)
+    until("the floor counts", lambda: "t-0 does not fit" in corelane(*move).stderr)
+    until("grow waits", lambda: "free some space" in run(first, "cluster", "grow", "--timeout", 1, status=1))
+    run(first, *floor, "corelane.log.dir.min.free.bytes=-1")
+    run(first, "cluster", "grow")
+    until_equal(lambda: sorted(shares(first)), [1, 3, 4])
+
+    topics = tmp_path / "topics.json"
+    topics.write_text('{"topics": [{"topic": "t"}], "version": 1}')
+    corelane("kafka-home", tmp_path / "kafka")
+    tool = [tmp_path / "kafka/bin/kafka-reassign-partitions.sh", "--bootstrap-server", first.address, "--generate"]
+
+    def generate(*arguments: str) -> subprocess.CompletedProcess:
+        command = [*tool, "--topics-to-move-json-file", topics, "--broker-list", *arguments]
+        return subprocess.run(command, capture_output=True, text=True, timeout=CHANGE_SECONDS_MAX, check=False)
+
+    def proposed(*arguments: str) -> set[tuple[int, ...]]:
+        plan = json.loads(generate(*arguments).stdout.splitlines()[-1])
+        return {tuple(sorted(each["replicas"])) for each in plan["partitions"]}
+
+    assert proposed("2,3,4") == {(2, 3, 4)}
+    assert proposed("1,2,3,4") == {(1, 3, 4), (2, 3, 4)}
+    assert proposed("1,2,3,4", "--disable-rack-aware") & {(1, 2, 3), (1, 2, 4)}
+    assert generate("1,2").returncode == 1
 
 
 @pytest.mark.full_only
