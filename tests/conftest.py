@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import uuid
 from pathlib import Path
 
 import pytest
@@ -60,6 +61,12 @@ def pytest_configure(config):
 def pytest_collection_finish():
     # Thousands of collected tests live until the end. The garbage collector need not visit them again and again.
     gc.freeze()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    # Members record their data directories there, and a later test may get the same path.
+    os.environ["XDG_STATE_HOME"] = str(Path(item.config.option.basetemp, "state", uuid.uuid4().hex).absolute())
 
 
 def pytest_sessionfinish(session, exitstatus):

@@ -1,7 +1,11 @@
 """Do `corelane cluster status` and the metrics name each dangerous state, and does the printed command end it?"""
 
+import contextlib
 import json
+import os
+import pty
 import re
+import subprocess
 
 import pytest
 
@@ -13,7 +17,7 @@ from harness.connection import Connection
 from harness.monitoring import scraped
 from harness.waiting import until, until_equal
 
-DEGRADED, WARNINGS = 3, 5
+DEGRADED, UNAVAILABLE, WARNINGS = 3, 4, 5
 BROKER = 4
 REPORT = "corelane.node.report"
 # The disk of the machine that runs the tests may be nearly full.
@@ -24,6 +28,19 @@ def run(node, line):
     done = corelane(*line.removeprefix("corelane ").split(), "-b", node.address)
     assert done.returncode == 0, done
     return done.stdout
+
+
+def on_terminal(node, line):
+    command = [node.binary, *line.split()[1:], "-b", node.address]
+    screen, device = pty.openpty()
+    shown = b""
+    # Linux ends the output of a terminal with an error.
+    with subprocess.Popen(command, stdout=device), contextlib.suppress(OSError):
+        os.close(device)
+        while chunk := os.read(screen, 4096):
+            shown += chunk
+    os.close(screen)
+    return shown.decode()
 
 
 def status(node, *flags):
@@ -72,6 +89,9 @@ def test_the_findings_follow_a_cluster_that_grows_and_loses_a_node(machines):
     run(first, await_findings(first, port, "leftover_throttle")["leftover_throttle"]["command"])
     await_findings(first, port)
 
+    run(first, "configs alter --broker 1 --add-config cordoned.log.dirs=*")
+    run(first, await_findings(first, port, "broker_cordoned")["broker_cordoned"]["command"])
+
     run(first, "cluster maintenance 3")
     found = await_findings(first, port, "maintenance")
     until_equal(lambda: report(first)["nodes"][2]["state"], "maintenance")
@@ -81,8 +101,35 @@ def test_the_findings_follow_a_cluster_that_grows_and_loses_a_node(machines):
     found = await_findings(first, port, "broker_down", "voter_away", "partitions_out_of_sync")
     assert all(3 in it["brokers"] for kind, it in found.items() if kind not in IGNORED)
     until_equal(lambda: status(first, "--check").returncode, DEGRADED)
-    assert "IN SYNC" not in status(first).stdout
-    assert re.search(r"^orders +0 ", run(first, found["partitions_out_of_sync"]["command"]), re.MULTILINE)
+    assert "IN SYNC" not in on_terminal(first, "corelane cluster status")
+    assert re.search(r"^orders +0 ", on_terminal(first, found["partitions_out_of_sync"]["command"]), re.MULTILINE)
+
+    # Scripts parse these lines.
+    counts = "under-replicated partitions: 1, fenced brokers: 1, voters away: 1"
+    until_equal(lambda: status(first, "--check").stderr, f"corelane: the cluster is not healthy ({counts})\n")
+    lines = r"present\.\nVoter 3 is away: it .*\nThe quorum stops if one more voter fails\.\n(?s:.*)IN SYNC\norders +0 "
+    until("a pipe gets the voter and the partition", lambda: re.search(lines, status(first).stdout))
+
+
+@pytest.mark.full_only
+def test_scripts_get_the_lines_of_the_last_release(machines, released_program):
+    first, _, third = machines.form()
+    create_on(first, "lost", 3)
+    create_on(first, "short", 1, 3)
+    third.stop()
+
+    def words(text):
+        without_lags = re.sub(r"(away|follows|fetched) +\d+", r"\1", text)
+        return [line.split() for line in without_lags.splitlines() if line]
+
+    def differences():
+        command = [released_program, "cluster", "status", "--check", "-b", first.address]
+        old, new = subprocess.run(command, capture_output=True, text=True, check=False), status(first, "--check")
+        rest = iter(words(new.stdout))
+        missing = [line for line in words(old.stdout) if not any(it[: len(line)] == line for it in rest)]
+        return missing, new.stderr.replace(old.stderr, ""), "voters away" in new.stderr, old.returncode, new.returncode
+
+    until_equal(differences, ([], "", True, UNAVAILABLE, UNAVAILABLE))
 
 
 def test_a_node_reports_its_version_traffic_disk_and_certificate(machines, tmp_path):

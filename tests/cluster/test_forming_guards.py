@@ -141,7 +141,7 @@ def test_the_recovery_of_a_quorum_keeps_the_records_of_the_survivor(machines, en
     await_values(observer.address, "own", {b"kept"})
     empty = [machines.add({"node.id": number, **QUICK}) for number in (2, 3)]
     assert "cluster elect --unclean" in refusal(empty[0], *empty[0].joining_flags(survivor), "--override=node.id=2")
-    assert "6 partitions without a leader" in cluster(survivor, "status").stdout
+    assert "Partitions without a leader: 6" in cluster(survivor, "status").stderr
     assert cluster(survivor, "elect", "--unclean").stdout == "Partitions with a new leader: 6\n"
     for machine in empty:
         machine.join(survivor)

@@ -83,3 +83,5 @@ def test_the_health_check_connects_to_each_broker(machines):
     second.settings["advertised.listeners"] = f"PLAINTEXT://{second.host}:{free_port()}"
     second.join(first)
     until("it is named", lambda: (it := check(first)).returncode == 3 and "broker 2 does not answer" in it.stderr)
+    summary = "corelane: the cluster is not healthy (unreachable brokers: 1)\n"
+    until("it stays up", lambda: (it := check(first)).stderr.endswith(summary) and it.stdout.count(" up  ") == 2)

@@ -1,11 +1,13 @@
 """`corelane setup` without a service. install/test_install.py has the package's part."""
 
+import shlex
 import shutil
 from pathlib import Path
 
 import pytest
 
-from cluster.test_forming import await_values, corelane, create, write
+from cluster.test_forming import await_values, corelane, create, refusal, write
+from harness.broker import free_port
 from harness.forming import Machine, Machines
 from harness.waiting import until
 
@@ -102,6 +104,51 @@ def test_a_member_from_start_refuses_an_empty_disk(machines, tmp_path):
     (tmp_path / "unmounted").rename(node.directory)
     node.setup()
     assert "node.id=1" in node.identity.read_text()
+
+
+def test_a_member_without_a_settings_file_refuses_an_empty_disk(machines, tmp_path, monkeypatch):
+    monkeypatch.delenv("XDG_STATE_HOME")
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    node = machines.add()
+    for _ in range(2):
+        node.found()
+        node.stop()
+        shutil.rmtree(node.directory)
+        (record,) = (tmp_path / "home/.local/state/corelane").iterdir()
+        listeners = f"--override=listeners=PLAINTEXT://{node.address}"
+        said = refusal(node, listeners, f"--override=log.dirs={node.directory}/")
+        assert "no longer has the data of node 1" in said and f"remove {record}" in said
+        assert not node.directory.exists()
+    assert node.output().count("--cluster begins a new cluster") == 1
+    record.unlink()
+    node.start()
+    node.stop()
+    assert not record.exists()
+
+    monkeypatch.setenv("HOME", str(node.directory))
+    node.found()
+    assert "Set XDG_STATE_HOME" in node.output() and ".local" not in names(node.directory)
+
+
+def test_the_printed_advice_joins_a_node_and_gives_a_bundle_its_metrics(machines, tmp_path, monkeypatch):
+    first, second = Installed(machines), Installed(machines)
+    monkeypatch.chdir(tmp_path)
+    first.file = first.file.rename("my node.properties")
+    (line,) = (it for it in first.setup("--cluster", first.host).splitlines() if "--join " in it)
+    first.start()
+
+    (tmp_path / "other").mkdir()
+    monkeypatch.chdir(tmp_path / "other")
+    second.file = second.file.rename(first.file)
+    shutil.copy(first.join_file, ".")
+    joined = corelane(*shlex.split(line)[1:])
+    assert joined.returncode == 0, joined
+    with second.file.open("a") as file:
+        file.write(f"corelane.admin.address=localhost:{free_port()}\n")
+    second.start()
+    said = corelane("bundle", "--interval-ms", 0, "-o", "bundle", "-b", f"127.0.0.1:{second.port}").stderr
+    assert "node 1: metrics: corelane.admin.address is not set; add corelane.admin.address=localhost:" in said
+    assert "corelane_info{" in Path("bundle").read_text()
 
 
 def test_a_node_keeps_its_topics_and_gets_a_disk(machines, tmp_path):
