@@ -15,6 +15,12 @@ pub const SIZE_REPORT_AGE_MS_MAX: u64 = 30_000;
 /// The rate at which a broker receives copies, unless the operator names one.
 pub const MOVE_BYTES_PER_SECOND: u64 = 50 * 1024 * 1024;
 
+/// A single copy reaches the rate with so many fetches. Larger fetches would delay the live partitions beside it.
+pub const MOVE_FETCHES_PER_SECOND: u64 = 400;
+
+/// A fetch asks at least this much of a copy, however low the rate is.
+pub const MOVE_FETCH_BYTES_MIN: i32 = 128 * 1024;
+
 /// Small copies that a broker sends or receives at once.
 pub const MOVES_OF_BROKER_MAX: usize = 16;
 

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use super::PartitionKey;
 use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
-use super::no_room::NO_ROOM_BYTES;
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
 use crate::compact::CompactSort;
 use crate::id_map::{IdMap, IdSet};
@@ -160,8 +159,8 @@ pub struct Fetcher {
     performing: usize,
     /// Partitions that are left out of requests for now.
     held_back: BTreeSet<PartitionKey>,
-    /// Partitions for which only offsets are requested.
-    without_room: BTreeSet<PartitionKey>,
+    /// Partitions of which fewer bytes are requested than the settings allow.
+    lower_limits: IdMap<PartitionKey, i32>,
     /// The whole connection backs off until then.
     retry_at: Option<Monotonic>,
     in_flight: Option<InFlight>,
@@ -181,7 +180,7 @@ impl Fetcher {
             resting: BTreeSet::new(),
             performing: 0,
             held_back: BTreeSet::new(),
-            without_room: BTreeSet::new(),
+            lower_limits: IdMap::default(),
             retry_at: None,
             in_flight: None,
             responses: 0,
@@ -248,10 +247,14 @@ impl Fetcher {
         self.held_back = partitions;
     }
 
-    /// Asks for the offsets of these partitions only, and for the records of all others.
-    pub fn set_without_room(&mut self, partitions: BTreeSet<PartitionKey>) {
-        self.changed.extend(self.without_room.symmetric_difference(&partitions));
-        self.without_room = partitions;
+    /// Asks for at most so many bytes of these partitions, and for the usual number of all others.
+    pub fn set_lower_limits(&mut self, limits: IdMap<PartitionKey, i32>) {
+        for key in limits.keys().chain(self.lower_limits.keys()) {
+            if limits.get(key) != self.lower_limits.get(key) {
+                self.changed.insert(*key);
+            }
+        }
+        self.lower_limits = limits;
     }
 
     /// Number of partitions.
@@ -353,7 +356,7 @@ impl Fetcher {
         }
         let wanted = |key| {
             let fetchable = self.partitions.get(&key).filter(|_| !self.held_back.contains(&key));
-            let bytes_max = if self.without_room.contains(&key) { NO_ROOM_BYTES } else { settings.partition_bytes_max };
+            let bytes_max = self.lower_limits.get(&key).map_or(i32::MAX, |it| *it).min(settings.partition_bytes_max);
             (key, fetchable.and_then(|followed| followed.wanted(settings)).map(|wanted| Wanted { bytes_max, ..wanted }))
         };
         self.session.fill_request(&mut request, changed.into_iter().map(wanted));

@@ -16,12 +16,12 @@ use corelane_core::limits::{
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
 use corelane_core::replication::{
-    Fetcher, FetcherSettings, FollowerTask, ReplicaRequest, serves_followers_without_room,
+    Fetcher, FetcherSettings, FollowerTask, NO_ROOM_BYTES, ReplicaRequest, serves_followers_without_room,
 };
 
 use super::roles::{Following, Leader};
 use super::steps::{self, state_of};
-use super::throttling::{copies_held_back, held_back_from};
+use super::throttling::{copies_held_back, held_back_from, limits_of_copies};
 use crate::inter_node::channel::{Channel, within};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
@@ -200,7 +200,9 @@ async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<
         let changed = leader.changed.next();
         leader.fetcher.borrow_mut().set_settings(fetcher_settings(shard));
         let Unwritable { without_room, offline } = unwritable_from(shard, leader);
-        leader.fetcher.borrow_mut().set_without_room(without_room);
+        let mut limits = limits_of_copies(shard, leader);
+        limits.extend(without_room.into_iter().map(|key| (key, NO_ROOM_BYTES)));
+        leader.fetcher.borrow_mut().set_lower_limits(limits);
         let offline = (!offline.is_empty()).then(|| (offline, shard.sys.now().plus_ms(RESUME_INTERVAL_MS)));
         let (held_back, held_until): (Vec<_>, Vec<_>) =
             held_back_from(shard, leader).into_iter().chain(copies_held_back(shard, leader)).chain(offline).unzip();

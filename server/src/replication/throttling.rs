@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::ReplicaList;
-use corelane_core::limits::MOVE_RETRY_MS;
+use corelane_core::id_map::IdMap;
+use corelane_core::limits::{MOVE_FETCH_BYTES_MIN, MOVE_FETCHES_PER_SECOND, MOVE_RETRY_MS};
 
 use super::roles::Leader;
 use crate::catalog::Catalog;
@@ -73,6 +74,16 @@ pub(super) fn copies_held_back<S: ShardSys>(
     let copies = fetcher.lagging().filter(|key| is_copy(&catalog, *key, shard.settings.config.node_id));
     let held_back = copies.filter(|key| closed_until.is_some() || lacks_room(*key)).collect_set();
     Some((held_back, closed_until.unwrap_or(now.plus_ms(MOVE_RETRY_MS))))
+}
+
+/// The bytes that a fetch asks of each copy. Live partitions wait for the same responses, so these stay small.
+pub(super) fn limits_of_copies<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> IdMap<PartitionKey, i32> {
+    let catalog = shard.catalog();
+    let Some(rate) = catalog.broker.replication_rates.moves else { return IdMap::default() };
+    let bytes = i32::try_from(rate / MOVE_FETCHES_PER_SECOND).unwrap_or(i32::MAX).max(MOVE_FETCH_BYTES_MIN);
+    let fetcher = leader.fetcher.borrow();
+    let copies = fetcher.lagging().filter(|key| is_copy(&catalog, *key, shard.settings.config.node_id));
+    copies.map(|key| (key, bytes)).collect()
 }
 
 /// Counts the bytes received from a leader.

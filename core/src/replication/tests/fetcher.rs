@@ -91,6 +91,21 @@ fn steps(tasks: Vec<FollowerTask>) -> Vec<(i32, FollowerStep)> {
 }
 
 #[test]
+fn a_lower_limit_reaches_the_session_and_leaves_it() {
+    let mut fetcher = fetcher(2);
+    let usual = next_fetch(&mut fetcher, NOW).topics[0].partitions[0].partition_max_bytes;
+    apply(&mut fetcher, response(7, vec![quiet(0), quiet(1)]), NOW);
+    for (limit, expected) in [(Some(1), Some(1)), (Some(1), None), (None, Some(usual)), (Some(i32::MAX), None)] {
+        fetcher.set_lower_limits(limit.into_iter().map(|bytes| (key(1), bytes)).collect());
+        let request = next_fetch(&mut fetcher, NOW);
+        let named = request.topics.iter().flat_map(|topic| &topic.partitions);
+        let named: Vec<_> = named.map(|it| (it.partition, it.partition_max_bytes)).collect();
+        assert_eq!(named, expected.map(|bytes| (1, bytes)).as_slice());
+        apply(&mut fetcher, response(7, Vec::new()), NOW);
+    }
+}
+
+#[test]
 fn a_session_names_only_what_changed() {
     let mut fetcher = fetcher(3);
     let first = next_fetch(&mut fetcher, NOW);
