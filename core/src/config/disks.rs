@@ -31,7 +31,9 @@ pub enum InvalidCordon {
          upgrade that feature first"
     )]
     OldMetadata,
-    #[error("only broker {0} can check new paths in its cordoned.log.dirs; send the request to that broker while it runs")]
+    #[error(
+        "only broker {0} can check new paths in its cordoned.log.dirs; send the request to that broker while it runs"
+    )]
     Unchecked(NodeId),
     #[error("broker {0} runs an earlier release, which ignores cordoned.log.dirs; upgrade it first")]
     OldBroker(NodeId),

@@ -51,7 +51,9 @@ pub use describe::{
     ConfigRow, ConfigSource, ConfigSynonym, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
 };
-pub use disks::{CORDONS_SETTING, FLOOR_SETTING, InvalidCordon, VERSION_WITH_CORDONS, check_unseen_cordons, floor_bytes};
+pub use disks::{
+    CORDONS_SETTING, FLOOR_SETTING, InvalidCordon, VERSION_WITH_CORDONS, check_unseen_cordons, floor_bytes,
+};
 pub use dynamic::{InvalidBrokerConfig, validate_broker_config, validate_node_config, why_idle};
 pub use environment::{Environment, MOUNTED_CONFIG};
 pub use group_table::{
