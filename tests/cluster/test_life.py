@@ -151,7 +151,7 @@ def test_a_cluster_grows_restarts_and_shrinks(machines, work_on, tmp_path):
     for machine in newcomers:
         machine.join(first)
         cluster.add(machine)
-        assert "corelane cluster balance" in machine.output()
+        until("the join names the command", lambda it=machine: "corelane cluster balance" in it.output())
     work.await_progress()
     assert cluster.sizes(4) == cluster.sizes(5) == {}
     with few_moves(cluster):
