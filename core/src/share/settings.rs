@@ -12,7 +12,7 @@ pub struct DeliverySettings {
     /// `share.delivery.count.limit`.
     pub delivery_count_max: i16,
     /// `share.partition.max.record.locks`.
-    pub window_offsets: i64,
+    pub locks_max: i64,
     /// `share.auto.offset.reset`.
     pub offset_reset: OffsetReset,
     /// `share.isolation.level`.
@@ -21,6 +21,16 @@ pub struct DeliverySettings {
     pub may_renew: bool,
     /// Records that are given up go to a dead-letter topic (KIP-1191).
     pub has_dead_letters: bool,
+    /// `corelane.share.order` is `key`.
+    pub is_ordered: bool,
+    /// `corelane.share.order.takeover.ms`.
+    pub takeover_ms: u64,
+    /// `corelane.share.retry.backoff.ms`; 0 is off.
+    pub backoff_ms: u64,
+    /// `corelane.share.retry.backoff.max.ms`.
+    pub backoff_ms_max: u64,
+    /// `corelane.share.delivery.delay.ms`.
+    pub delay_ms: u64,
 }
 
 impl DeliverySettings {
@@ -35,15 +45,27 @@ impl DeliverySettings {
                 Err(_) => of_broker(""),
             }
         };
+        let lock_ms = number("record.lock.duration.ms").unsigned_abs();
         Self {
-            lock_ms: number("record.lock.duration.ms").unsigned_abs(),
+            lock_ms,
             delivery_count_max: i16::try_from(number("delivery.count.limit")).unwrap_or(i16::MAX),
-            window_offsets: number("partition.max.record.locks"),
+            locks_max: number("partition.max.record.locks"),
             offset_reset: OffsetReset::parse(text("share.auto.offset.reset")).unwrap_or(OffsetReset::Latest),
             committed_only: text("share.isolation.level").eq_ignore_ascii_case("read_committed"),
             may_renew: !text("share.renew.acknowledge.enable").eq_ignore_ascii_case("false"),
             has_dead_letters: Target::of(metadata, group_id).is_some(),
+            is_ordered: text("corelane.share.order").eq_ignore_ascii_case("key"),
+            takeover_ms: text("corelane.share.order.takeover.ms").parse().unwrap_or(lock_ms),
+            backoff_ms: text("corelane.share.retry.backoff.ms").parse().unwrap_or(0),
+            backoff_ms_max: text("corelane.share.retry.backoff.max.ms").parse().unwrap_or(60_000),
+            delay_ms: text("corelane.share.delivery.delay.ms").parse().unwrap_or(0),
         }
+    }
+
+    /// Whether records wait in the window by design. Its limit then counts open records, and not offsets.
+    #[must_use]
+    pub fn counts_open_records(&self) -> bool {
+        self.is_ordered || self.backoff_ms > 0
     }
 }
 

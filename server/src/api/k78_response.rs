@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use corelane_core::base::NodeId;
-use corelane_core::limits::SEND_FILE_BYTES_MIN;
+use corelane_core::limits::{FETCH_UNRESERVED_BYTES, SEND_FILE_BYTES_MIN};
 use corelane_core::protocol::messages::ShareFetchResponse;
 use corelane_core::protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
@@ -22,7 +22,7 @@ use super::share_requests::{NO_LEADER, error_fields, leader_hint};
 use crate::request::Request;
 use crate::request::memory_budget::ResponseMemory;
 use crate::services::Services;
-use crate::shard::share_calls::Acquired;
+use crate::shard::share_calls::{Acquired, Source};
 use crate::shard::{Shard, ShardSys};
 use crate::share::error_of;
 use crate::storage::PartitionKey;
@@ -63,6 +63,11 @@ impl<File> Rows<File> {
         usize::try_from(acquired.map(|acquired| acquired.bytes).sum::<u64>()).unwrap_or(usize::MAX)
     }
 
+    pub(super) fn record_count(&self) -> u64 {
+        let acquired = self.0.values().flat_map(|row| &row.acquired);
+        acquired.map(|acquired| acquired.ranges.iter().map(AcquiredRange::length).sum::<i64>().unsigned_abs()).sum()
+    }
+
     /// The bytes of each partition that has records.
     pub(super) fn sent(&self) -> impl Iterator<Item = (PartitionKey, usize)> {
         self.0.iter().map(|(partition, row)| (*partition, row.records.len())).filter(|(_, bytes)| *bytes > 0)
@@ -81,14 +86,25 @@ pub(super) async fn read_records<S: ShardSys>(services: &Services<S>, rows: &mut
     for row in rows.0.values_mut().filter(|row| row.error.is_none()) {
         let Some(acquired) = &row.acquired else { continue };
         let bytes = usize::try_from(acquired.bytes).unwrap_or(usize::MAX);
+        let (file, cached, position) = match &acquired.source {
+            Source::Stored { file, cached, position } => (file, cached, *position),
+            Source::Slim(batches) => {
+                // Other responses may have taken the memory meanwhile. The records are given back then.
+                if copied + bytes <= memory.bytes().max(FETCH_UNRESERVED_BYTES) {
+                    row.records = batches.clone();
+                    copied += bytes;
+                }
+                continue;
+            }
+        };
         let prefers_file = acquired.bytes >= SEND_FILE_BYTES_MIN || copied + bytes > memory.bytes();
         if let Some(stand_in) = stand_in(bytes).filter(|_| prefers_file) {
             (row.records, row.is_from_file) = (stand_in, true);
             continue;
         }
-        let read = match services.shard.tail_cache.read(&acquired.cached, acquired.position, bytes) {
+        let read = match services.shard.tail_cache.read(cached, position, bytes) {
             Some(records) => Ok(records),
-            None => services.shard.sys.read_at(&acquired.file, acquired.position, bytes).await,
+            None => services.shard.sys.read_at(file, position, bytes).await,
         };
         match read {
             Ok(records) if records.len() == bytes => (row.records, copied) = (records, copied + bytes),
@@ -112,14 +128,11 @@ pub(super) fn respond<S: ShardSys>(
 ) -> HandlerResult<S> {
     let (mut responses, mut files, mut leaders) = (Vec::<ShareFetchableTopicResponse>::new(), Vec::new(), Vec::new());
     for (key, row) in rows.0 {
-        if let Some(acquired) = row.acquired.as_ref().filter(|_| row.is_from_file) {
-            let len = u32::try_from(acquired.bytes).expect("a stand-in is smaller");
-            files.push(StoredRecords {
-                file: acquired.file.clone(),
-                position: acquired.position,
-                len,
-                cached: Cached::No,
-            });
+        if let Some(Acquired { source: Source::Stored { file, position, .. }, bytes, .. }) = &row.acquired
+            && row.is_from_file
+        {
+            let len = u32::try_from(*bytes).expect("a stand-in is smaller");
+            files.push(StoredRecords { file: file.clone(), position: *position, len, cached: Cached::No });
         }
         let mut errors = row.error.iter().chain(&row.acknowledge_error);
         let leader = errors.find_map(|error| leader_hint(shard, request, key, error.code));

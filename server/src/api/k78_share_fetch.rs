@@ -81,7 +81,7 @@ async fn begin<'a, S: ShardSys>(
     match fetch.route(body, named) {
         Ok(changes) => fetch.apply(changes).await,
         Err(code) => {
-            services.shares.close_session(&fetch.session).await;
+            services.shares.drop_session(&fetch.session).await;
             return Err(ApiError::new(code, "The share sessions of this broker have too many partitions."));
         }
     }
@@ -166,9 +166,10 @@ impl<S: ShardSys> ShareFetch<'_, S> {
             records_max: body.max_records.into(),
             range_length: body.batch_size.into(),
             is_strict: body.share_acquire_mode == RECORD_LIMIT,
+            is_first: true,
         };
         let bytes_max = u64::try_from(body.max_bytes).unwrap_or(0).min(allowed as u64);
-        Allowance { limits, bytes_max, is_first_batch_whole: true }
+        Allowance { limits, bytes_max, slim_bytes_max: 0 }
     }
 
     async fn acquire(&mut self, body: &ShareFetchRequest, deadline: Monotonic) {
@@ -199,6 +200,7 @@ impl<S: ShardSys> ShareFetch<'_, S> {
         for (partition, ranges) in self.rows.take_unsent() {
             changes.entry(self.services.shard.owner_of(partition)).or_default().unsent.push((partition, ranges));
         }
+        self.services.shares.note_delivery(&self.session, self.rows.record_count());
         self.apply(changes).await;
     }
 }

@@ -20,8 +20,12 @@ const FETCH_VERSION_MIN: i16 = 13;
 /// Whether the client waits for its batches at the old leader before it sends any to the new one. The Java producer
 /// does not, and the new leader would no longer recognize the late retry as a duplicate.
 fn drains_old_leader(software: &ClientSoftware) -> bool {
-    // Confluent's bindings of librdkafka send names of their own.
-    matches!(&*software.name, "librdkafka" | FRANZ_GO | "corelane") || software.name.starts_with("confluent-kafka-")
+    matches!(&*software.name, FRANZ_GO | "corelane") || is_librdkafka(software)
+}
+
+pub(crate) fn is_librdkafka(software: &ClientSoftware) -> bool {
+    // Confluent's bindings send names of their own.
+    software.name == "librdkafka" || software.name.starts_with("confluent-kafka-")
 }
 
 pub(super) fn suits_producer(software: &ClientSoftware, version: i16) -> bool {

@@ -13,9 +13,9 @@ use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
     CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
-    ListTransactions, LowerCheckpoints, MeasureShared, Permit, Producers, Publish, Read, RecordTimes, RenewTokenKeys,
-    Reply, ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints,
-    WriteMarkers,
+    ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Producers, Publish, Read, RecordTimes,
+    RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction,
+    WriteCheckpoints, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -68,6 +68,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         ChangeShareFeed(ChangeShareFeed(session, changes)) => services.shares.change_feed(session, *changes).await,
         AcquireShared(AcquireShared(session, allowance)) => services.shares.acquire(session, allowance).await,
         MeasureShared(MeasureShared(session, bytes_min)) => services.shares.measure(session, bytes_min).await,
+        OldestShareLock(OldestShareLock(session)) => services.shares.oldest_lock(session),
         CloseShareFeed(CloseShareFeed(session, end)) => services.shares.close_feed(session, end),
         CheckSharePartitions(CheckSharePartitions(group, keys)) => services.shares.check_state(&group, &keys),
 

@@ -183,6 +183,8 @@ calls! { <File>
     AcquireShared(SessionId, Allowance) -> Acquisitions<File>;
     /// Counts the bytes that a share session could acquire, until there are so many.
     MeasureShared(SessionId, u64) -> u64;
+    /// Finds the time of the oldest lock of a share session.
+    OldestShareLock(SessionId) -> Option<Monotonic>;
     /// Forgets a share session.
     CloseShareFeed(SessionId, SessionEnd) -> ();
     /// Has these share partitions of a group compare their state with the stored one before they deliver again.

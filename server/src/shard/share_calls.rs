@@ -1,8 +1,9 @@
 //! The arguments and replies of the calls from a share session to the owners of its partitions.
 
+use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::protocol::ApiError;
-use corelane_core::share::partition::{AcknowledgementBatch, AcquireLimits, AcquiredRange};
+use corelane_core::share::partition::{AcknowledgementBatch, AcquireLimits, AcquiredRange, Ending};
 
 use crate::storage::PartitionKey;
 use crate::storage::read::tail_cache::Cached;
@@ -29,8 +30,8 @@ pub struct ChangeErrors {
 pub struct Allowance {
     pub(crate) limits: AcquireLimits,
     pub(crate) bytes_max: u64,
-    /// The response has no records yet, so it takes one batch of any size.
-    pub(crate) is_first_batch_whole: bool,
+    /// Slim batches cannot be sent from a file, so they need the memory of the connection's shard.
+    pub(crate) slim_bytes_max: usize,
 }
 
 impl Allowance {
@@ -43,17 +44,31 @@ impl Allowance {
         // A small compressed batch can have thousands of ranges.
         let range_bytes = size_of_val(acquired.ranges.as_slice()) as u64;
         self.bytes_max = self.bytes_max.saturating_sub(acquired.bytes.max(range_bytes));
-        self.is_first_batch_whole = false;
+        self.slim_bytes_max = self.slim_bytes_max.saturating_sub(usize::try_from(acquired.bytes).unwrap_or(usize::MAX));
+        self.limits.is_first = false;
+        if acquired.is_last_attempt {
+            self.limits.records_max = 0;
+        }
     }
 }
 
-/// The acquired offsets of one partition, and the whole batches that have them.
+/// The acquired offsets of one partition, and the batches that have them.
 pub struct Acquired<File> {
     pub(crate) ranges: Vec<AcquiredRange>,
-    pub(crate) file: File,
-    pub(crate) cached: Cached,
-    pub(crate) position: FilePosition,
+    /// The response gets no other record, so that a poison record takes none with it.
+    pub(crate) is_last_attempt: bool,
+    pub(crate) source: Source<File>,
     pub(crate) bytes: u64,
+}
+
+pub(crate) enum Source<File> {
+    /// Whole batches.
+    Stored {
+        file: File,
+        cached: Cached,
+        position: FilePosition,
+    },
+    Slim(Bytes),
 }
 
 /// The partitions that have records or an error.
@@ -63,7 +78,7 @@ pub type Acquisitions<File> = Vec<(PartitionKey, Result<Acquired<File>, ApiError
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SessionEnd {
     /// The member's records are released.
-    Closed,
+    Closed(Ending),
     /// The member has opened another session, and keeps its records.
     Replaced,
 }

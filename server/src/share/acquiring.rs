@@ -7,12 +7,13 @@ use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::TASK_BUDGET_US;
 use corelane_core::protocol::{ApiError, ErrorCode};
+use corelane_core::share::partition::Slim;
 use corelane_core::share::session::SessionId;
 
-use super::state::{Entry, Feed};
+use super::state::{Active, Entry, Feed};
 use super::{Shares, error_of};
 use crate::shard::ShardSys;
-use crate::shard::share_calls::{Acquired, Acquisitions, Allowance};
+use crate::shard::share_calls::{Acquired, Acquisitions, Allowance, Source};
 use crate::storage::PartitionKey;
 use crate::storage::read::batches::BatchQuery;
 use crate::storage::read::{self, ReadItem};
@@ -56,8 +57,8 @@ impl<S: ShardSys> Shares<S> {
             if matches!(result, Some(Err(_))) || !entry.has_records() {
                 feed.partitions.borrow_mut().ready.remove(&partition);
                 entry.subscribers.borrow_mut().parked.insert(id);
-            } else if result.is_none() && !allowance.is_first_batch_whole {
-                // Its next batch does not fit. It comes first in the next request.
+            } else if result.is_none() && !allowance.limits.is_first {
+                // Its next batch does not fit, or must go alone. It comes first in the next request.
                 break;
             }
             results.extend(result.map(|result| (partition, result)));
@@ -69,7 +70,10 @@ impl<S: ShardSys> Shares<S> {
         feed.session.readiness.set_mark(self.shard.sys.shard(), !feed.partitions.borrow().ready.is_empty());
         self.pass_turn(&feed);
         let acquired = results.iter_mut().flat_map(|(_, result)| result);
-        self.shard.tail_cache.lend(acquired.map(|it| (&mut it.cached, it.position, it.bytes)));
+        self.shard.tail_cache.lend(acquired.filter_map(|it| match &mut it.source {
+            Source::Stored { cached, position, .. } => Some((cached, *position, it.bytes)),
+            Source::Slim(_) => None,
+        }));
         results
     }
 
@@ -83,21 +87,64 @@ impl<S: ShardSys> Shares<S> {
         self: &Rc<Self>,
         feed: &Feed,
         entry: &Rc<Entry<S>>,
-        Allowance { limits, bytes_max, is_first_batch_whole }: Allowance,
+        mut allowance: Allowance,
     ) -> Result<Option<Acquired<S::File>>, ApiError> {
         let nothing = || entry.error().map_or(Ok(None), Err);
         let Some(active) = entry.active() else { return nothing() };
         let _guard = active.reading.lock().await;
-        let Some(offsets) = active.next_offset().and_then(|_| active.machine.borrow().wanted(limits.records_max))
-        else {
+        if active.next_offset().is_none() {
             return nothing();
+        }
+        let slim = if entry.group.settings.get().is_ordered {
+            Box::pin(self.acquire_ordered(feed, entry, &active, allowance)).await
+        } else {
+            Ok(Slim::FromFile(allowance.limits.records_max))
         };
-        let committed_only = entry.group.settings.get().committed_only;
-        let list =
-            active.log.list_batches(&BatchQuery { offsets, committed_only, bytes_max, is_first_batch_whole }).await;
-        // Nobody would release records of a session that has ended during the read.
-        if !entry.is_current(&active) || feed.session.is_closed() {
+        let result = match slim {
+            Ok(Slim::FromFile(records)) => {
+                allowance.limits.records_max = records;
+                self.acquire_stored(feed, entry, &active, allowance).await
+            }
+            Ok(Slim::Batches(ranges, batches)) => {
+                let is_last_attempt = active.machine.borrow().is_last_attempt(&ranges);
+                active.log.traffic.fetched(ErrorCode::NONE);
+                Ok(Some(Acquired {
+                    ranges,
+                    is_last_attempt,
+                    bytes: batches.len() as u64,
+                    source: Source::Slim(batches),
+                }))
+            }
+            other => other.map(|_| None),
+        };
+        if !entry.is_current(&active) {
             return nothing();
+        }
+        self.changed(entry);
+        result.inspect(|acquired| active.log.load.note_read(acquired.as_ref().map_or(0, |it| it.bytes)))
+    }
+
+    /// Acquires records that are sent with their whole batches.
+    async fn acquire_stored(
+        &self,
+        feed: &Feed,
+        entry: &Entry<S>,
+        active: &Rc<Active<S>>,
+        Allowance { limits, bytes_max, .. }: Allowance,
+    ) -> Result<Option<Acquired<S::File>>, ApiError> {
+        let Some(offsets) = active.machine.borrow().wanted(limits.records_max) else { return Ok(None) };
+        let committed_only = entry.group.settings.get().committed_only;
+        let query = BatchQuery { offsets, committed_only, bytes_max, is_first_batch_whole: limits.is_first };
+        let list = active.log.list_batches(&query).await;
+        let doubtful = list.as_ref().ok().and_then(|list| active.machine.borrow().doubtful(list.batches()));
+        if let Some(opening) = doubtful {
+            // A batch that cannot be opened is sent as it is, and the client reports the damage.
+            let opened = Box::pin(self.open(active, opening)).await;
+            active.machine.borrow_mut().archive_gaps(&opened.gaps);
+        }
+        // Nobody would release records of a session that has ended during the read.
+        if !entry.is_current(active) || feed.session.is_closed() {
+            return Ok(None);
         }
         let list = list.map_err(|error| {
             tracing::error!(partition = %active.log.name, %error, "log could not be searched");
@@ -105,15 +152,21 @@ impl<S: ShardSys> Shares<S> {
             error_of(ErrorCode::KAFKA_STORAGE_ERROR)
         })?;
         active.log.traffic.fetched(ErrorCode::NONE);
-        let (holder, now) = (feed.session.holder(), self.shard.sys.now());
+        let (machine, now) = (&mut *active.machine.borrow_mut(), self.shard.sys.now());
         // Other share partitions may have filled the budget.
-        active.charge.update(entry.key(), &mut active.machine.borrow_mut());
-        let ranges = active.machine.borrow_mut().acquire(&holder, list.batches(), limits, now);
-        self.changed(entry);
+        active.charge.update(entry.key(), machine);
+        if machine.settings().delay_ms > 0 {
+            machine.hold_young(list.batches(), now, self.shard.sys.wall());
+        }
+        let ranges = machine.acquire(&feed.session.holder(), list.batches(), limits, now);
+        let is_last_attempt = machine.is_last_attempt(&ranges);
         let offsets = ranges.first().zip(ranges.last()).map(|(first, last)| first.offsets.start..last.offsets.end);
-        let located = offsets.and_then(|offsets| list.locate(offsets));
-        active.log.load.note_read(located.as_ref().map_or(0, |(.., bytes)| *bytes));
-        Ok(located.map(|(file, cached, position, bytes)| Acquired { ranges, file, cached, position, bytes }))
+        Ok(offsets.and_then(|offsets| list.locate(offsets)).map(|(file, cached, position, bytes)| Acquired {
+            ranges,
+            is_last_attempt,
+            source: Source::Stored { file, cached, position },
+            bytes,
+        }))
     }
 
     /// Counts the bytes that a session could acquire, until there are `bytes_min`. It clears the session's mark until

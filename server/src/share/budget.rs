@@ -3,13 +3,17 @@
 //! An acknowledgement can split a range into single offsets, and must not be refused. So each offset is charged when it
 //! is locked. While the budget is full, a share partition is *confined* to the first offsets of its window. One
 //! acquisition may exceed the budget, and so may stored state that is loaded.
+//!
+//! The records that ordered groups cache have a limit of their own. They can be dropped at any time.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::base::Monotonic;
-use corelane_core::limits::{SHARE_CONFINED_OFFSETS, SHARE_CONFINED_WARNING_MS, SHARE_SHARD_RANGES_MAX};
+use corelane_core::limits::{
+    SHARE_CACHE_BYTES_MAX, SHARE_CONFINED_OFFSETS, SHARE_CONFINED_WARNING_MS, SHARE_SHARD_RANGES_MAX,
+};
 use corelane_core::share::partition::SharePartition;
 
 use super::state::EntryKey;
@@ -20,12 +24,16 @@ pub(super) struct WindowBudget {
     /// They must be looked at again when there is room.
     confined: RefCell<BTreeSet<EntryKey>>,
     warn_at: Cell<Monotonic>,
+    cached_bytes: Cell<u64>,
+    /// The share partitions that cache records, by their bytes.
+    caches: RefCell<BTreeSet<(u64, EntryKey)>>,
 }
 
 /// The part of the budget that one share partition holds; given back on drop.
 pub(super) struct Charge {
     budget: Rc<WindowBudget>,
     ranges: Cell<u64>,
+    cached_bytes: Cell<u64>,
 }
 
 impl WindowBudget {
@@ -35,6 +43,16 @@ impl WindowBudget {
 
     fn is_full(&self) -> bool {
         self.ranges.get() >= SHARE_SHARD_RANGES_MAX
+    }
+
+    pub(super) fn has_room_to_read_ahead(&self) -> bool {
+        self.cached_bytes.get() < SHARE_CACHE_BYTES_MAX / 2 && self.ranges.get() < SHARE_SHARD_RANGES_MAX / 2
+    }
+
+    /// The largest cache and the bytes that it must drop, while all together are too large.
+    pub(super) fn next_to_shed(&self) -> Option<(EntryKey, u64)> {
+        let is_over = self.cached_bytes.get() > SHARE_CACHE_BYTES_MAX;
+        is_over.then(|| self.caches.borrow().last().map(|(bytes, key)| (*key, bytes.div_ceil(4)))).flatten()
     }
 
     /// Takes the confined share partitions, if there is room again.
@@ -60,12 +78,18 @@ impl WindowBudget {
 
 impl Charge {
     pub(super) fn new(budget: &Rc<WindowBudget>) -> Self {
-        Self { budget: Rc::clone(budget), ranges: Cell::new(0) }
+        Self { budget: Rc::clone(budget), ranges: Cell::new(0), cached_bytes: Cell::new(0) }
     }
 
     /// Charges the present weight of a share partition, and confines or frees it.
     pub(super) fn update(&self, key: EntryKey, machine: &mut SharePartition) {
         self.set(machine.weight());
+        let (before, bytes) = (self.cached_bytes.replace(machine.cached_bytes()), machine.cached_bytes());
+        if before != bytes {
+            self.budget.cached_bytes.update(|total| total - before + bytes);
+            self.budget.caches.borrow_mut().remove(&(before, key));
+            self.budget.caches.borrow_mut().extend((bytes > 0).then_some((bytes, key)));
+        }
         machine.is_confined = self.budget.is_full();
         if machine.is_confined {
             self.budget.confined.borrow_mut().insert(key);

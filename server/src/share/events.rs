@@ -6,6 +6,7 @@ use std::rc::{Rc, Weak};
 use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, Uuid};
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ErrorCode;
+use corelane_core::share::partition::Ending;
 use corelane_core::share::session::Session;
 
 use super::state::{Entry, EntryKey, Group};
@@ -48,12 +49,20 @@ impl<S: ShardSys> Shares<S> {
     /// Must follow every change of an entry. It wakes requests, starts the work that is due, and drops an unused entry.
     pub(super) fn changed(self: &Rc<Self>, entry: &Rc<Entry<S>>) {
         self.announce(entry);
+        self.trim_cache();
         self.start_tasks(entry);
         let mut is_needed = entry.has_subscribers() || entry.has_task.get();
         if let Some(active) = entry.active() {
             let expiry = active.machine.borrow().next_expiry();
-            is_needed |= expiry.is_some() || active.writes_dead_letters.get();
+            is_needed |=
+                expiry.is_some() || active.writes_dead_letters.get() || active.machine.borrow().remembers_waits();
             self.set_timer(entry, expiry.unwrap_or(Monotonic(u64::MAX)).min(active.check_at.get()));
+        } else if let Some(takeover) = entry.takeover.get() {
+            let ends_at = takeover.since.plus_ms(entry.group.settings.get().takeover_ms);
+            if ends_at > self.shard.sys.now() {
+                is_needed = true;
+                self.set_timer(entry, ends_at);
+            }
         }
         if !is_needed && self.entry(entry.key()).is_some_and(|known| Rc::ptr_eq(&known, entry)) {
             entry.fail(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
@@ -68,8 +77,12 @@ impl<S: ShardSys> Shares<S> {
     /// Marks the parked feeds of an entry that has records or an error.
     fn announce(&self, entry: &Entry<S>) {
         if let Some(active) = entry.active() {
-            active.machine.borrow_mut().follow_log_start(active.log.machine.borrow().log_start());
-            active.charge.update(entry.key(), &mut active.machine.borrow_mut());
+            let (machine, log) = (&mut *active.machine.borrow_mut(), active.log.machine.borrow());
+            machine.follow_log_start(log.log_start());
+            if machine.settings().delay_ms > 0 {
+                machine.follow_log_end(log.log_end(), self.shard.sys.now());
+            }
+            active.charge.update(entry.key(), machine);
         }
         let (has_records, has_failed) = (entry.has_records(), entry.error().is_some());
         let mut subscribers = entry.subscribers.borrow_mut();
@@ -156,7 +169,7 @@ impl<S: ShardSys> Shares<S> {
         }
     }
 
-    /// Ends the locks that have run out. Called several times a second.
+    /// Ends the locks and waits that have run out. Called several times a second.
     pub(crate) fn run_housekeeping(self: &Rc<Self>) {
         let (now, is_only_broker) = (self.shard.sys.now(), self.shard.catalog().image.brokers.len() <= 1);
         let due: Vec<_> = self.timers.borrow().iter().take_while(|(at, _)| *at <= now).copied().collect();
@@ -188,7 +201,9 @@ impl<S: ShardSys> Shares<S> {
             let settings = self.settings_of(&group.id);
             if group.settings.replace(settings) != settings {
                 for entry in self.entries_of(&group) {
-                    entry.active().inspect(|active| active.machine.borrow_mut().settings = settings);
+                    entry
+                        .active()
+                        .inspect(|active| active.machine.borrow_mut().set_settings(settings, self.shard.sys.now()));
                     self.changed(&entry);
                 }
             }
@@ -220,6 +235,6 @@ impl<S: ShardSys> Shares<S> {
             self.changed(&entry);
         }
         let sessions: Vec<_> = self.feeds.borrow().keys().copied().collect();
-        sessions.into_iter().for_each(|id| self.close_feed(id, SessionEnd::Closed));
+        sessions.into_iter().for_each(|id| self.close_feed(id, SessionEnd::Closed(Ending::Clean)));
     }
 }

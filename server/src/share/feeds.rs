@@ -4,9 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use corelane_core::base::Monotonic;
 use corelane_core::limits::SHARE_PARTITIONS_MAX;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
-use corelane_core::share::partition::{Acknowledged, AcknowledgementBatch};
+use corelane_core::share::partition::{Acknowledged, AcknowledgementBatch, Ending};
 use corelane_core::share::session::{Session, SessionId};
 use corelane_core::share::settings::DeliverySettings;
 use corelane_core::share::state::CoordinatorKeys;
@@ -154,20 +155,32 @@ impl<S: ShardSys> Shares<S> {
         self.changed(&entry);
     }
 
+    /// The time of the oldest lock that a session holds.
+    pub(crate) fn oldest_lock(&self, id: SessionId) -> Option<Monotonic> {
+        let feed = self.feeds.borrow().get(&id).cloned()?;
+        let (holder, partitions) = (feed.session.holder(), feed.partitions.borrow());
+        let held_since = |partition| self.entry(feed.key(partition))?.active()?.machine.borrow().held_since(&holder);
+        partitions.subscribed.iter().copied().filter_map(held_since).min()
+    }
+
     pub(crate) fn close_feed(self: &Rc<Self>, id: SessionId, end: SessionEnd) {
         let Some(feed) = self.feeds.borrow_mut().remove(&id) else { return };
         self.claim_and_wake(&feed.session);
         let mut partitions = std::mem::take(&mut feed.partitions.borrow_mut().subscribed);
         feed.group.feed_count.update(|count| count - 1);
-        if feed.group.feed_count.get() == 0 && end == SessionEnd::Closed {
-            // As in Kafka, the last session of a group leaves no locks in the partitions that it has forgotten.
+        let ending: Option<Ending> = match end {
+            // A stop of the broker uses up no delivery attempt.
+            SessionEnd::Closed(ending) if !self.shard.stopping.get() => Some(ending),
+            SessionEnd::Closed(_) | SessionEnd::Replaced => None,
+        };
+        // As in Kafka, the last session of a group leaves no locks in the partitions that it has forgotten. But a member
+        // may close a session that has become empty while it still works, and order must survive that.
+        if feed.group.feed_count.get() == 0 && ending.is_some() && !feed.group.settings.get().is_ordered {
             partitions.extend(self.entries_of(&feed.group).iter().map(|entry| entry.partition));
         }
         for partition in partitions {
-            let active = self.entry(feed.key(partition)).and_then(|entry| entry.active());
-            // A stop of the broker uses up no delivery attempt.
-            if let Some(active) = active.filter(|_| end == SessionEnd::Closed && !self.shard.stopping.get()) {
-                active.machine.borrow_mut().release(&feed.session.holder());
+            if let Some((active, ending)) = self.entry(feed.key(partition)).and_then(|it| it.active()).zip(ending) {
+                active.machine.borrow_mut().release(&feed.session.holder(), ending, self.shard.sys.now());
             }
             self.unsubscribe(&feed, partition);
         }

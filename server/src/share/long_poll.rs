@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::HOUSEKEEPING_INTERVAL_MS;
+use corelane_core::limits::{
+    FETCH_UNRESERVED_BYTES, HOUSEKEEPING_INTERVAL_MS, SHARE_ROTATING_POLL_MS_MAX, SHARE_SLIM_BYTES_MAX,
+};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::share::session::{Session, SessionId};
 
 use super::Shares;
+use crate::failover::prompts::is_librdkafka;
 use crate::request::peer::Peer;
 use crate::shard::ShardSys;
 use crate::shard::calls::{AcquireShared, MeasureShared};
@@ -41,6 +44,9 @@ pub(crate) fn ends_wait(code: ErrorCode) -> bool {
 impl<S: ShardSys> Shares<S> {
     pub(crate) async fn poll(&self, mut poll: LongPoll<'_>) -> Acquisitions<S::File> {
         let (mut results, mut failed, mut claimed_by) = (Vec::new(), BTreeSet::new(), None);
+        if self.session_settings(poll.session).is_ordered {
+            self.pace(&mut poll);
+        }
         loop {
             // Any batch has more bytes than a header.
             if poll.bytes_min > HEADER_BYTES as u64 {
@@ -57,6 +63,17 @@ impl<S: ShardSys> Shares<S> {
                 return results;
             }
             claimed_by = self.wait(&poll).await;
+        }
+    }
+
+    /// Limits a fetch of an ordered group. Each record that its member holds or leaves may stop a key.
+    fn pace(&self, poll: &mut LongPoll<'_>) {
+        let (now, state) = (self.shard.sys.now(), poll.session.state());
+        poll.allowance.limits.records_max = poll.allowance.limits.records_max.min(state.pace.records_max());
+        poll.deadline = poll.deadline.min(state.pace.poll_end(now).unwrap_or(poll.deadline));
+        // librdkafka polls one broker at a time.
+        if self.shard.catalog().image.brokers.len() > 1 && is_librdkafka(&poll.peer.software()) {
+            poll.deadline = poll.deadline.min(now.plus_ms(SHARE_ROTATING_POLL_MS_MAX));
         }
     }
 
@@ -77,6 +94,8 @@ impl<S: ShardSys> Shares<S> {
     /// Calls the owners one after the other, because they share the limits of the request.
     async fn collect(&self, poll: &mut LongPoll<'_>, claimed_by: Option<ShardId>) -> Acquisitions<S::File> {
         let mut results = Vec::new();
+        let free_bytes = self.shard.response_budget.reserve_up_to(SHARE_SLIM_BYTES_MAX).bytes();
+        poll.allowance.slim_bytes_max = free_bytes.max(FETCH_UNRESERVED_BYTES);
         for owner in self.owners(poll.session, claimed_by) {
             if poll.is_abandoned() {
                 poll.allowance.bytes_max = 0;

@@ -14,10 +14,14 @@
 //! | response | the same | nothing new | records, counts | the same |
 //! | acknowledge | lock and outcome | maybe the outcome | nothing | either state |
 //! | its write succeeds | outcome | outcome, count, start | success | never delivered again, unless released |
-//! | its write fails | lock | maybe the outcome | an error | either state |
+//! | its write fails | lock and outcome; the write is repeated | maybe the outcome | an error | either state |
 //! | renew | a later expiry | nothing new | success | delivered again |
 //! | lock or session ends | available or given up | by the next write | nothing | at worst one more delivery |
 //! | dead letter | Archiving, then Archived | each in turn | success after the first | maybe a second dead letter |
+//! | back-off | the end of the pause | available, with the count | success | the pause begins again |
+//! | delay | the first batch that is not due | nothing | nothing | found again by its timestamp |
+//! | batches are opened | hashes, chains, record bytes | nothing | nothing | opened again |
+//! | a key goes on | its next record is ready | the end of the one before | success | it waits for the takeover |
 //!
 //! # Who is woken
 //!
@@ -34,6 +38,7 @@
 //! | `long_poll` | the connection | collects records from the owners, and waits for them |
 //! | `feeds` | the owner | applies the changes and acknowledgements of a session |
 //! | `acquiring` | the owner | reads batch headers, and locks offsets |
+//! | `opening` | the owner | reads keys and records for ordered groups |
 //! | `budget` | the owner | bounds the memory of all windows |
 //! | `events` | the owner | follows logs, metadata and time, and wakes requests |
 //! | `persistence` | the owner | calls the share coordinator and the dead-letter writer |
@@ -43,6 +48,7 @@ mod budget;
 mod events;
 mod feeds;
 pub(crate) mod long_poll;
+mod opening;
 mod persistence;
 pub(crate) mod sessions;
 mod state;
@@ -52,6 +58,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 
 use corelane_core::base::Monotonic;
+use corelane_core::limits::SHARE_OPENINGS_MAX;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::share::session::SessionId;
 
@@ -63,7 +70,7 @@ use crate::dead_letters::DeadLetters;
 use crate::replication::roles::Leading;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::task_sync::Signal;
+use crate::task_sync::{Mutex, Signal};
 
 /// The share partitions of one shard, and the ShareFetch requests that wait on it.
 pub(crate) struct Shares<S: ShardSys> {
@@ -80,6 +87,7 @@ pub(crate) struct Shares<S: ShardSys> {
     waiting: RefCell<BTreeMap<SessionId, Rc<Signal>>>,
     counts: RefCell<ShareCounts>,
     budget: Rc<WindowBudget>,
+    opening_permits: [Mutex; SHARE_OPENINGS_MAX],
 }
 
 impl<S: ShardSys> Shares<S> {
@@ -102,6 +110,7 @@ impl<S: ShardSys> Shares<S> {
             waiting: RefCell::default(),
             counts: RefCell::default(),
             budget: Rc::default(),
+            opening_permits: Default::default(),
         })
     }
 

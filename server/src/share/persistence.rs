@@ -7,7 +7,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::config::OffsetReset;
 use corelane_core::limits::{SHARE_PARTITION_CHECK_MS, SHARE_PARTITION_RETRY_MS};
 use corelane_core::protocol::{ApiError, ErrorCode};
-use corelane_core::share::partition::SharePartition;
+use corelane_core::share::partition::{SharePartition, Takeover};
 use corelane_core::share::state::{StatePartition, Write};
 
 use super::budget::Charge;
@@ -116,6 +116,9 @@ impl<S: ShardSys> Shares<S> {
         entry.is_load_doubted.set(false);
         let mut stored =
             self.coordinator.read(group, entry.group.keys, partition, leader_epoch).await.map_err(for_client)?;
+        // A group without a start has got no record yet.
+        let (since, end) = log.led_since.get();
+        let takeover = (stored.start >= Offset(0)).then(|| Takeover { since, end }.and(entry.takeover.get()));
         if stored.start < Offset(0) {
             // Kafka stores the start only with the first acknowledgement. With `latest`, a restart before that skips
             // all records that have come meanwhile.
@@ -128,7 +131,13 @@ impl<S: ShardSys> Shares<S> {
             log,
             watcher: self.watcher(entry.key()),
             leader_epoch,
-            machine: RefCell::new(SharePartition::load(&stored, entry.group.settings.get())),
+            machine: RefCell::new(SharePartition::load(
+                &stored,
+                entry.group.settings.get(),
+                takeover,
+                self.shard.sys.random(),
+                self.shard.sys.now(),
+            )),
             charge: Charge::new(&self.budget),
             awaiting: RefCell::default(),
             reading: Mutex::default(),
@@ -190,10 +199,12 @@ impl<S: ShardSys> Shares<S> {
         }
     }
 
-    /// An entry with sessions outlasts the absence of its coordinator. After any other error its state is in doubt.
+    /// A loaded entry outlasts the absence of its coordinator, because it may have outcomes to store. After any other
+    /// error its state is in doubt.
     fn call_failed(&self, entry: &Entry<S>, error: ApiError) {
         self.back_off(entry, &error);
-        if error.code != ErrorCode::COORDINATOR_NOT_AVAILABLE || !entry.has_subscribers() {
+        let is_needed = entry.has_subscribers() || entry.active().is_some_and(|active| needs_write(&active));
+        if error.code != ErrorCode::COORDINATOR_NOT_AVAILABLE || !is_needed {
             entry.reload(error);
         }
     }

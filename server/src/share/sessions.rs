@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use corelane_core::base::ShardId;
 use corelane_core::protocol::ErrorCode;
+use corelane_core::share::partition::Ending;
 use corelane_core::share::session::{Session, SessionKey, Sessions};
-use corelane_core::share::settings::sessions_max;
+use corelane_core::share::settings::{DeliverySettings, sessions_max};
 
 use super::Shares;
 use crate::request::peer::Peer;
 use crate::shard::ShardSys;
-use crate::shard::calls::{ChangeShareFeed, CloseShareFeed};
+use crate::shard::calls::{ChangeShareFeed, CloseShareFeed, OldestShareLock};
 use crate::shard::share_calls::{ChangeErrors, SessionChanges, SessionEnd};
 use crate::task_sync::all_of;
 
@@ -48,14 +49,25 @@ impl<S: ShardSys> Shares<S> {
     /// Closes a session and releases its records, unless a later session has replaced it.
     pub(crate) async fn close_session(&self, session: &Session) {
         if self.shard.catalog().start.share_sessions.close(session) {
-            self.close_feeds(session, SessionEnd::Closed).await;
+            self.close_feeds(session, SessionEnd::Closed(Ending::Clean)).await;
+        }
+    }
+
+    /// As [`close_session`](Self::close_session), but its member has not asked for that, and may still be working.
+    pub(crate) async fn drop_session(&self, session: &Session) {
+        if self.shard.catalog().start.share_sessions.close(session) {
+            let (owners, mut oldest) = (session.state().partitions.owners.clone(), self.shard.sys.now());
+            for owner in owners {
+                oldest = oldest.min(self.shard.call(owner, OldestShareLock(session.id)).await.unwrap_or(oldest));
+            }
+            self.close_feeds(session, SessionEnd::Closed(Ending::Lost { oldest })).await;
         }
     }
 
     /// Closes the sessions of a connection that has ended.
     pub(crate) async fn close_sessions(&self, sessions: Sessions) {
         for session in sessions.into_values() {
-            Box::pin(self.close_session(&session)).await;
+            Box::pin(self.drop_session(&session)).await;
         }
     }
 
@@ -67,16 +79,33 @@ impl<S: ShardSys> Shares<S> {
     /// Sends changes to their owners, and waits until the acknowledgements among them are stored.
     pub(crate) async fn send_changes(&self, session: &Arc<Session>, changes: OwnerChanges) -> Vec<ChangeErrors> {
         session.state().partitions.owners.extend(changes.keys());
+        if self.session_settings(session).is_ordered {
+            let mut unlocked = 0u64;
+            for (_, batches) in changes.values().flat_map(|changes| &changes.acknowledgements) {
+                unlocked = batches.iter().fold(unlocked, |sum, batch| sum.saturating_add(batch.unlocked_count()));
+            }
+            session.state().pace.acknowledged(unlocked, self.shard.sys.now());
+        }
         let call = |(owner, changes)| self.shard.call(owner, ChangeShareFeed(Arc::clone(session), Box::new(changes)));
         all_of(changes.into_iter().map(call).collect()).await
     }
 
+    /// Counts the records of a response.
+    pub(crate) fn note_delivery(&self, session: &Session, records: u64) {
+        let settings = self.session_settings(session);
+        if settings.is_ordered && records > 0 {
+            session.state().pace.delivered(records, settings.lock_ms, self.shard.sys.now());
+        }
+    }
+
+    pub(super) fn session_settings(&self, session: &Session) -> DeliverySettings {
+        let (position, mut state) = (self.shard.catalog().image.position.end_offset, session.state());
+        state.settings.take_if(|(_, known_at)| *known_at != position);
+        state.settings.get_or_insert_with(|| (self.settings_of(&session.key.group), position)).0
+    }
+
     /// The lock duration of a session's group.
     pub(crate) fn lock_ms(&self, session: &Session) -> i32 {
-        let (position, mut state) = (self.shard.catalog().image.position.end_offset, session.state());
-        let known = state.lock_ms.filter(|(_, known_at)| *known_at == position);
-        let lock_ms = known.map_or_else(|| self.settings_of(&session.key.group).lock_ms, |(lock_ms, _)| lock_ms);
-        state.lock_ms = Some((lock_ms, position));
-        i32::try_from(lock_ms).unwrap_or(i32::MAX)
+        i32::try_from(self.session_settings(session).lock_ms).unwrap_or(i32::MAX)
     }
 }

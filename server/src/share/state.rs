@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
 use corelane_core::protocol::{ApiError, KafkaString};
-use corelane_core::share::partition::SharePartition;
+use corelane_core::share::partition::{SharePartition, Takeover};
 use corelane_core::share::session::{Session, SessionId};
 use corelane_core::share::settings::DeliverySettings;
 use corelane_core::share::state::CoordinatorKeys;
@@ -57,7 +57,7 @@ impl Feed {
     }
 }
 
-/// A share partition with its sessions. It stays until it has no session, no lock and nothing to write.
+/// A share partition with its sessions. It stays until it has no session, no lock, no wait and nothing to write.
 pub(super) struct Entry<S: Sys> {
     pub(super) group: Rc<Group>,
     pub(super) partition: PartitionKey,
@@ -70,6 +70,8 @@ pub(super) struct Entry<S: Sys> {
     pub(super) timer_at: Cell<Option<Monotonic>>,
     /// The state may have been reset since the current load has read it.
     pub(super) is_load_doubted: Cell<bool>,
+    /// The wait for the holders of the locks that an earlier load has lost.
+    pub(super) takeover: Cell<Option<Takeover>>,
 }
 
 #[derive(Default)]
@@ -115,8 +117,8 @@ impl<S: Sys> Active<S> {
     /// The first offset that a fetch can acquire now.
     pub(super) fn next_offset(&self) -> Option<Offset> {
         let machine = self.machine.borrow();
-        let offset = machine.wanted(1)?.start;
-        (self.doubts.get() == 0 && offset < self.log.visible_end(machine.settings.committed_only)).then_some(offset)
+        let offset = machine.next_offset()?;
+        (self.doubts.get() == 0 && offset < self.log.visible_end(machine.settings().committed_only)).then_some(offset)
     }
 }
 
@@ -131,6 +133,7 @@ impl<S: Sys> Entry<S> {
             retry_at: Cell::default(),
             timer_at: Cell::new(None),
             is_load_doubted: Cell::new(false),
+            takeover: Cell::new(None),
         }
     }
 
@@ -175,6 +178,10 @@ impl<S: Sys> Entry<S> {
     /// Drops the loaded state with its locks. Acknowledgements that wait get the error.
     pub(super) fn fail(&self, error: ApiError) {
         if let Some(active) = self.active() {
+            let machine = &mut *active.machine.borrow_mut();
+            self.takeover.set(machine.takeover_after_loss(active.log.sys.now()));
+            machine.shed(u64::MAX);
+            active.charge.update(self.key(), machine);
             active.log.unwatch(active.watcher.watch());
             active.awaiting.take().iter().for_each(|slot| slot.fill(Err(error.clone())));
         }

@@ -3,11 +3,12 @@
 use std::ops::Range;
 
 use super::SharePartition;
-use super::delivery::{Outcome, State};
+use super::delivery::{Kind, Outcome, State};
 use super::window::{length, overlap};
 use crate::base::{Monotonic, Offset};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::share::dead_letter::Cause;
+use crate::share::settings::DeliverySettings;
 
 /// The types of acknowledgements, with their numbers on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,16 @@ impl AcknowledgeType {
     fn of(number: i8) -> Option<Self> {
         Self::ALL.get(usize::try_from(number).ok()?).copied()
     }
+
+    fn outcome(self, settings: &DeliverySettings, delivery_count: i16) -> Option<Outcome> {
+        match self {
+            Self::Gap => Some(Outcome::Archived),
+            Self::Accept => Some(Outcome::Acknowledged),
+            Self::Release => Some(settings.released(delivery_count)),
+            Self::Reject => Some(settings.given_up(Cause::Rejected)),
+            Self::Renew => None,
+        }
+    }
 }
 
 /// Acknowledgements as a request has them.
@@ -38,6 +49,13 @@ pub struct AcknowledgementBatch {
 }
 
 impl AcknowledgementBatch {
+    /// The number of offsets whose locks it ends.
+    #[must_use]
+    pub fn unlocked_count(&self) -> u64 {
+        let unlocked = self.runs().filter(|(_, kind)| *kind != AcknowledgeType::Renew);
+        unlocked.map(|(offsets, _)| length(&offsets).unsigned_abs()).sum()
+    }
+
     /// The ranges of offsets with the same type.
     fn runs(&self) -> impl Iterator<Item = (Range<Offset>, AcknowledgeType)> {
         let mut end = self.first;
@@ -97,13 +115,14 @@ impl SharePartition {
         let window = self.window.offsets();
         let (mut acknowledged, mut parts) = (Acknowledged::default(), Vec::<(Range<Offset>, _)>::new());
         for batch in batches.iter().filter(|batch| batch.last >= window.start) {
-            self.check_held(member, batch)?;
+            self.check_known(batch)?;
             if parts.last().is_some_and(|(previous, _)| previous.end > batch.first) {
                 return Err(invalid_state(BEING_STORED));
             }
             let runs = batch.runs().map(|(offsets, kind)| (overlap(&offsets, &window), kind));
             parts.extend(runs.filter(|(offsets, _)| !offsets.is_empty()));
         }
+        parts.iter().try_for_each(|(offsets, kind)| self.check_held(member, offsets.clone(), *kind))?;
         for (offsets, kind) in &parts {
             if *kind == AcknowledgeType::Renew && !self.settings.may_renew {
                 return Err(invalid_state("Renewing acquisition locks is not enabled for the group."));
@@ -115,13 +134,14 @@ impl SharePartition {
         }
         // Success promises that the record does not come again, so a start that has passed it must be stored too.
         if self.stored.start < window.start && batches.first().is_some_and(|batch| batch.first < window.start) {
-            (acknowledged.awaits_write, self.stored.is_write_awaited) = (true, true);
+            acknowledged.awaits_write = true;
         }
+        self.stored.is_write_awaited |= acknowledged.awaits_write;
         self.settle(parts, now);
         Ok(acknowledged)
     }
 
-    fn check_held(&self, member: &str, batch: &AcknowledgementBatch) -> Result<(), ApiError> {
+    fn check_known(&self, batch: &AcknowledgementBatch) -> Result<(), ApiError> {
         if self.window.offsets().is_empty() {
             return Err(invalid_state("Batch record not found. The request batch offsets are not found in the cache."));
         }
@@ -130,28 +150,44 @@ impl SharePartition {
             let message = format!("Batch record not found. The {which} offset in request is past acquired records.");
             return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
-        self.window.within(batch.first..batch.last.plus(1)).try_for_each(|(_, delivery)| match delivery.state() {
+        Ok(())
+    }
+
+    fn check_held(&self, member: &str, offsets: Range<Offset>, kind: AcknowledgeType) -> Result<(), ApiError> {
+        self.window.within(Kind::Any, offsets).try_for_each(|(_, delivery)| match delivery.state() {
             State::Acquired(lock) if lock.holder.member == member => Ok(()),
             State::Acquired(_) => Err(invalid_state("Member is not the owner of batch record")),
+            // Clients repeat an acknowledgement whose write has failed.
+            State::Settling(lock, outcome)
+                if self.stored.has_failed
+                    && lock.holder.member == member
+                    && kind.outcome(&self.settings, delivery.count) == Some(outcome) =>
+            {
+                Ok(())
+            }
             State::Settling(..) => Err(invalid_state(BEING_STORED)),
-            State::Unlocked(_) => {
+            State::Unlocked(_) | State::Pausing(_) => {
                 Err(invalid_state("The batch cannot be acknowledged. The batch is not in the acquired state."))
             }
         })
     }
 
     fn settle(&mut self, parts: Vec<(Range<Offset>, AcknowledgeType)>, now: Monotonic) {
-        let mut renewed = None;
-        self.window.change(parts, |delivery, kind| {
-            let State::Acquired(_) = delivery.state() else { return };
-            let outcome = match kind {
-                AcknowledgeType::Gap => Outcome::Archived,
-                AcknowledgeType::Accept => Outcome::Acknowledged,
-                AcknowledgeType::Release => self.settings.released(delivery.count),
-                AcknowledgeType::Reject => self.settings.given_up(Cause::Rejected),
-                AcknowledgeType::Renew => return delivery.set_expiry(now.plus_ms(self.settings.lock_ms), &mut renewed),
-            };
-            delivery.settle(outcome);
-        });
+        let (mut backoff, mut renewed) = (self.backoff(now), None);
+        for (offsets, kind) in parts {
+            let incomplete = self.window.count(Kind::Incomplete);
+            self.window.change(
+                Kind::Timed,
+                offsets,
+                &mut |delivery| match kind.outcome(&self.settings, delivery.count) {
+                    Some(Outcome::Available) => backoff.fail(delivery),
+                    Some(outcome) => delivery.settle(outcome),
+                    None => delivery.set_expiry(now.plus_ms(self.settings.lock_ms), &mut renewed),
+                },
+            );
+            if kind == AcknowledgeType::Release {
+                self.losses.delivery_limit += (incomplete - self.window.count(Kind::Incomplete)).unsigned_abs();
+            }
+        }
     }
 }

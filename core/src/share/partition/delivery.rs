@@ -22,19 +22,66 @@ impl Outcome {
     }
 }
 
-/// The offsets of one acquisition or renewal share it.
+/// The offsets of one acquisition, renewal or pause share it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Lock {
     pub(super) holder: Holder,
+    pub(super) acquired_at: Monotonic,
     pub(super) expires_at: Monotonic,
 }
+
+/// The lock that an event has made last. The next offsets share it if it fits.
+pub(super) type SharedLock = Option<Rc<Lock>>;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum State<'a> {
     Unlocked(Outcome),
     Acquired(&'a Lock),
-    /// An acknowledgement is being stored. The lock holds again if that fails.
+    /// An acknowledgement is being stored. A failed write is repeated.
     Settling(&'a Lock, Outcome),
+    /// It is available when the lock expires. Its holder has no claim on it.
+    Pausing(&'a Lock),
+}
+
+/// A [`State`] without its lock. An enum with the lock would take 16 bytes by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// With a lock, it is settling.
+    Decided(Outcome),
+    Acquired,
+    /// It is settling as available, and pauses afterwards.
+    Failing,
+    Pausing,
+}
+
+/// The sets of offsets that a window counts and finds. An offset is in several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Any,
+    Final,
+    /// Not final.
+    Open,
+    /// A write would not store it as final.
+    Incomplete,
+    /// Available, pausing, or behind its key.
+    Waiting,
+    Available,
+    Pausing,
+    /// Acquired or settling.
+    Locked,
+    /// Acquired or pausing.
+    Timed,
+    DeadLetter,
+    Due,
+    Writing,
+}
+
+impl Kind {
+    pub(super) const COUNT: usize = Self::Writing as usize + 1;
+
+    pub(super) const fn bit(self) -> u16 {
+        1 << self as u16
+    }
 }
 
 /// How far the last change of an offset is on its way to the coordinator.
@@ -48,86 +95,150 @@ pub(super) enum Storage {
 /// Everything that is known of one offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Delivery {
-    // These two are the `State`. An enum would take 16 bytes by itself.
-    lock: Option<Rc<Lock>>,
-    outcome: Option<Outcome>,
+    phase: Phase,
     pub(super) count: i16,
     /// The length of the range in which it was first delivered. Suspects of poison go out in fractions of that.
     pub(super) first_length: u16,
     pub(super) storage: Storage,
+    /// An earlier record of its key is not finished.
+    pub(super) is_behind: bool,
+    lock: Option<Rc<Lock>>,
 }
+
+/// Final offsets that are joined with their neighbours. This wins every merge of the coordinator.
+pub(super) const JOINED: (Outcome, i16) = (Outcome::Archived, i16::MAX);
 
 impl Delivery {
     pub(super) const NEW: Self = Self::stored(Outcome::Available, 0, 0);
 
     pub(super) const fn stored(outcome: Outcome, count: i16, first_length: u16) -> Self {
-        Self { lock: None, outcome: Some(outcome), count, first_length, storage: Storage::Stored }
-    }
-
-    pub(super) fn state(&self) -> State<'_> {
-        match (&self.lock, self.outcome) {
-            (None, outcome) => State::Unlocked(outcome.expect("an offset without a lock has an outcome")),
-            (Some(lock), None) => State::Acquired(lock),
-            (Some(lock), Some(outcome)) => State::Settling(lock, outcome),
+        Self {
+            phase: Phase::Decided(outcome),
+            count,
+            first_length,
+            storage: Storage::Stored,
+            is_behind: false,
+            lock: None,
         }
     }
 
-    pub(super) fn is_available(&self) -> bool {
-        matches!(self.state(), State::Unlocked(Outcome::Available))
+    pub(super) fn state(&self) -> State<'_> {
+        match (&self.lock, self.phase) {
+            (None, Phase::Decided(outcome)) => State::Unlocked(outcome),
+            (None, _) => unreachable!("an offset without a lock has an outcome"),
+            (Some(lock), Phase::Decided(outcome)) => State::Settling(lock, outcome),
+            (Some(lock), Phase::Acquired) => State::Acquired(lock),
+            (Some(lock), Phase::Failing) => State::Settling(lock, Outcome::Available),
+            (Some(lock), Phase::Pausing) => State::Pausing(lock),
+        }
     }
 
-    pub(super) fn is_final(&self) -> bool {
-        matches!(self.state(), State::Unlocked(outcome) if outcome.is_final())
+    /// The bits of its kinds.
+    pub(super) fn kinds(&self) -> u16 {
+        const OPEN: u16 = Kind::Open.bit() | Kind::Incomplete.bit();
+        let of_state = match self.state() {
+            State::Unlocked(Outcome::Acknowledged | Outcome::Archived) => Kind::Final.bit(),
+            State::Unlocked(Outcome::Available) if self.is_behind => OPEN | Kind::Waiting.bit(),
+            State::Unlocked(Outcome::Available) => OPEN | Kind::Waiting.bit() | Kind::Available.bit(),
+            State::Unlocked(Outcome::Archiving(_)) if self.storage == Storage::Stored => OPEN | Kind::DeadLetter.bit(),
+            State::Unlocked(Outcome::Archiving(_)) => OPEN,
+            State::Acquired(_) => OPEN | Kind::Locked.bit() | Kind::Timed.bit(),
+            State::Settling(_, outcome) if outcome.is_final() => Kind::Open.bit() | Kind::Locked.bit(),
+            State::Settling(..) => OPEN | Kind::Locked.bit(),
+            State::Pausing(_) => OPEN | Kind::Waiting.bit() | Kind::Pausing.bit() | Kind::Timed.bit(),
+        };
+        let of_storage = match self.storage {
+            Storage::Due => Kind::Due.bit(),
+            Storage::Writing => Kind::Writing.bit(),
+            Storage::Stored => 0,
+        };
+        Kind::Any.bit() | of_state | of_storage
+    }
+
+    pub(super) fn is(&self, kind: Kind) -> bool {
+        kind == Kind::Any || self.kinds() & kind.bit() != 0
+    }
+
+    /// The end of its lock or pause.
+    pub(super) fn deadline(&self) -> Option<Monotonic> {
+        match self.state() {
+            State::Acquired(lock) | State::Pausing(lock) => Some(lock.expires_at),
+            State::Unlocked(_) | State::Settling(..) => None,
+        }
     }
 
     /// The state that a new leader should find. An acquisition is not stored, and neither is its count.
     pub(super) fn to_store(&self) -> (Outcome, i16) {
-        match self.state() {
-            State::Unlocked(outcome) | State::Settling(_, outcome) => (outcome, self.count),
-            State::Acquired(_) => (Outcome::Available, self.count - 1),
-        }
-    }
-
-    /// Why it is due for the dead-letter topic, if it is.
-    pub(super) fn dead_letter(&self) -> Option<Cause> {
-        match self.state() {
-            State::Unlocked(Outcome::Archiving(cause)) if self.storage == Storage::Stored => Some(cause),
-            _ => None,
+        match self.phase {
+            Phase::Decided(outcome) => (outcome, self.count),
+            Phase::Acquired => (Outcome::Available, self.count - 1),
+            Phase::Failing | Phase::Pausing => (Outcome::Available, self.count),
         }
     }
 
     pub(super) fn acquire(&mut self, lock: &Rc<Lock>, count: i16) {
-        (self.lock, self.outcome, self.count) = (Some(Rc::clone(lock)), None, count);
+        self.lock = Some(Rc::clone(lock));
+        self.phase = Phase::Acquired;
+        self.count = count;
     }
 
     /// Undoes [`acquire`](Self::acquire).
     pub(super) fn give_back(&mut self) {
-        (self.lock, self.outcome, self.count) = (None, Some(Outcome::Available), self.count - 1);
+        self.lock = None;
+        self.phase = Phase::Decided(Outcome::Available);
+        self.count -= 1;
     }
 
-    /// Moves the end of its lock. `previous` is the lock that the last call has made, which is shared if it fits.
-    pub(super) fn set_expiry(&mut self, expires_at: Monotonic, previous: &mut Option<Rc<Lock>>) {
+    /// Moves the end of its lock or pause.
+    pub(super) fn set_expiry(&mut self, expires_at: Monotonic, shared: &mut SharedLock) {
         let Some(lock) = &mut self.lock else { return };
-        previous.take_if(|previous| previous.holder != lock.holder || previous.expires_at != expires_at);
-        *lock = Rc::clone(previous.get_or_insert_with(|| Rc::new(Lock { holder: lock.holder.clone(), expires_at })));
+        let moved = Lock { holder: lock.holder.clone(), acquired_at: lock.acquired_at, expires_at };
+        shared.take_if(|shared| **shared != moved);
+        *lock = Rc::clone(shared.get_or_insert_with(|| Rc::new(moved)));
     }
 
     /// Changes the state at once. The next write stores it.
     pub(super) fn unlock(&mut self, outcome: Outcome) {
-        (self.lock, self.outcome, self.storage) = (None, Some(outcome), Storage::Due);
+        self.settle(outcome);
+        self.lock = None;
     }
 
-    /// Keeps the lock until the next write has stored the outcome.
+    /// Keeps the lock until a write has stored the outcome.
     pub(super) fn settle(&mut self, outcome: Outcome) {
-        (self.outcome, self.storage) = (Some(outcome), Storage::Due);
+        self.phase = Phase::Decided(outcome);
+        self.storage = Storage::Due;
     }
 
-    pub(super) fn end_write(&mut self, is_stored: bool) {
-        self.storage = if is_stored { Storage::Stored } else { Storage::Due };
-        match self.state() {
-            State::Settling(..) if is_stored => self.lock = None,
-            State::Settling(..) => self.outcome = None,
-            State::Unlocked(_) | State::Acquired(_) => {}
+    /// Adds a pause to an offset that settles as available.
+    pub(super) fn pause_afterwards(&mut self, until: Monotonic, shared: &mut SharedLock) {
+        self.phase = Phase::Failing;
+        self.set_expiry(until, shared);
+    }
+
+    pub(super) fn pause(&mut self, lock: Lock) {
+        self.phase = Phase::Pausing;
+        self.lock = Some(Rc::new(lock));
+    }
+
+    pub(super) fn end_pause(&mut self) {
+        self.phase = Phase::Decided(Outcome::Available);
+        self.lock = None;
+    }
+
+    /// Ends the settling, if it is.
+    pub(super) fn take_effect(&mut self) {
+        match self.phase {
+            Phase::Decided(_) => self.lock = None,
+            Phase::Failing => self.phase = Phase::Pausing,
+            Phase::Acquired | Phase::Pausing => {}
+        }
+    }
+
+    /// Forgets the facts that would keep a final offset apart from its neighbours.
+    pub(super) fn simplify_if_final(&mut self, joins_all: bool) {
+        if self.is(Kind::Final) {
+            let (outcome, count) = if joins_all { JOINED } else { self.to_store() };
+            *self = Self { storage: self.storage, ..Self::stored(outcome, count, 0) };
         }
     }
 

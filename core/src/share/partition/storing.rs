@@ -4,16 +4,16 @@
 
 use std::ops::Range;
 
-use super::SharePartition;
-use super::delivery::{Delivery, Outcome, Storage};
+use super::delay::Sightings;
+use super::delivery::{Delivery, JOINED, Kind, Lock, Outcome, Storage};
 use super::window::{Window, length};
-use crate::base::{LeaderEpoch, Offset};
+use super::{Holder, Losses, SharePartition, Takeover};
+use crate::base::{LeaderEpoch, Monotonic, Offset};
+use crate::protocol::KafkaString;
 use crate::share::dead_letter::Cause;
+use crate::share::session::SessionId;
 use crate::share::settings::DeliverySettings;
 use crate::share::state::{DeliveryState, StateBatch, StateEpoch, StoredState, Write};
-
-/// The start of a write that leaves the stored one as it is.
-const KEEPS_START: Offset = Offset(-1);
 
 /// The facts that a share partition knows of its stored state.
 #[derive(Debug)]
@@ -21,16 +21,17 @@ pub(super) struct StoredMarks {
     epoch: StateEpoch,
     /// The coordinator has confirmed that no offset below this one is delivered again.
     pub(super) start: Offset,
-    /// The highest start of any write. A failed write may have been stored.
+    /// The start of the last write. A failed write may have been stored.
     sent_start: Offset,
-    /// The start of the write in flight.
-    writing_start: Offset,
-    /// An acknowledgement waits for a write, although it has changed nothing.
+    /// An acknowledgement waits for a write, although it may have changed nothing.
     pub(super) is_write_awaited: bool,
+    /// The last write has failed.
+    pub(super) has_failed: bool,
 }
 
-fn state_batch((offsets, delivery): (Range<Offset>, &Delivery)) -> StateBatch {
-    let (outcome, delivery_count) = delivery.to_store();
+fn state_batch(offsets: Range<Offset>, delivery: &Delivery, joins_final: bool) -> StateBatch {
+    let (outcome, delivery_count) =
+        if joins_final && !delivery.is(Kind::Incomplete) { JOINED } else { delivery.to_store() };
     let state = match outcome {
         Outcome::Available => DeliveryState::AVAILABLE,
         Outcome::Acknowledged => DeliveryState::ACKNOWLEDGED,
@@ -42,9 +43,15 @@ fn state_batch((offsets, delivery): (Range<Offset>, &Delivery)) -> StateBatch {
 
 impl SharePartition {
     /// Continues from a stored state that has a start. Offsets that no batch covers were in flight when the last
-    /// leader ended, and are available.
+    /// leader ended, and are available. A record that has failed begins its pause again. `seed` must be random.
     #[must_use]
-    pub fn load(stored: &StoredState, settings: DeliverySettings) -> Self {
+    pub fn load(
+        stored: &StoredState,
+        settings: DeliverySettings,
+        takeover: Option<Takeover>,
+        seed: u64,
+        now: Monotonic,
+    ) -> Self {
         let (start, mut window) = (stored.start, Window::new(stored.start));
         for batch in &stored.batches {
             let (offsets, count) = (batch.first..batch.last.plus(1), batch.delivery_count.max(0));
@@ -61,8 +68,29 @@ impl SharePartition {
             window.extend(offsets.end, Delivery::stored(outcome, count, first_length));
         }
         let epoch = stored.state_epoch;
-        let stored = StoredMarks { epoch, start, sent_start: start, writing_start: start, is_write_awaited: false };
-        Self { settings, is_confined: false, window, log_start: Offset(0), stored }
+        let mut partition = Self {
+            is_confined: false,
+            losses: Losses::default(),
+            settings,
+            seed,
+            window,
+            log_start: Offset(0),
+            stored: StoredMarks { epoch, start, sent_start: start, is_write_awaited: false, has_failed: false },
+            order: None,
+            takeover,
+            sightings: Sightings::default(),
+            stop: None,
+        };
+        partition.set_settings(settings, now);
+        partition.expire(now);
+        let backoff = partition.backoff(now);
+        partition.window.change_all(Kind::Available, &mut |delivery| {
+            if delivery.count > 0 && settings.backoff_ms > 0 {
+                let holder = Holder { session: SessionId(0), member: KafkaString::default() };
+                delivery.pause(Lock { holder, acquired_at: now, expires_at: backoff.end(delivery.count) });
+            }
+        });
+        partition
     }
 
     /// Whether a state, read while no write was in flight, is the one that this partition has written. The epoch alone
@@ -75,67 +103,58 @@ impl SharePartition {
         };
         let is_written = |delivery: &Delivery| delivery.storage == Storage::Stored && delivery.to_store().1 > 0;
         stored.state_epoch == self.stored.epoch
-            && stored.start <= self.stored.sent_start
-            && (stored.start >= self.stored.start
-                || (stored.start >= Offset(0) && is_known(self.stored.start.plus(-1))))
-            && self.window.within(self.window.offsets()).all(|(offsets, it)| !is_written(it) || is_known(offsets.start))
+            && (self.stored.start..=self.stored.sent_start).contains(&stored.start)
+            && self.window.all(Kind::Any).all(|(offsets, it)| !is_written(it) || is_known(offsets.start))
     }
 
     /// Whether there is something to write.
     #[must_use]
     pub fn has_changes(&self) -> bool {
-        self.stored.is_write_awaited
-            || self.stored.start < self.window.start()
-            || !self.window.summary().due.offsets().is_empty()
+        self.stored.is_write_awaited || self.stored.start < self.window.start() || self.window.count(Kind::Due) > 0
     }
 
     /// Returns the write with all changes so far. [`end_write`](Self::end_write) must come before the next.
     pub fn begin_write(&mut self, leader_epoch: LeaderEpoch) -> Write {
-        let (window, due) = (&self.window, self.window.summary().due.offsets());
-        assert!(window.summary().writing.offsets().is_empty(), "one write is in flight at a time");
+        let window = &self.window;
+        assert_eq!(window.count(Kind::Writing), 0, "one write is in flight at a time");
         // The start passes the acknowledgements of this very write, so those that come in order need no batch.
-        let open = window.within(window.offsets()).find(|(_, delivery)| !delivery.to_store().0.is_final());
-        let start = open.map_or(window.end(), |(offsets, _)| offsets.start);
-        let complete = window.summary().complete - length(&(window.start()..start)).unsigned_abs();
-        let changed = window.within(start.max(due.start)..due.end).filter(|(_, it)| it.storage == Storage::Due);
-        let mut write = Write {
+        let start = window.all(Kind::Incomplete).next().map_or(window.end(), |(offsets, _)| offsets.start);
+        // Kafka's coordinator would follow, and finished records would be delivered again.
+        assert!(start >= self.stored.sent_start, "the start never goes back");
+        let complete = length(&(start..window.end())) - window.count(Kind::Incomplete);
+        let changed = window.within(Kind::Due, start..window.end());
+        let write = Write {
             state_epoch: self.stored.epoch,
             leader_epoch,
             start,
             delivery_complete_count: i32::try_from(complete).unwrap_or(i32::MAX),
-            batches: changed.map(state_batch).collect(),
+            batches: changed.map(|(offsets, delivery)| state_batch(offsets, delivery, window.joins_final)).collect(),
         };
-        if start < self.stored.sent_start {
-            // A failed write may have moved the start, and cut the batches below it. Kafka's coordinator would move the
-            // start back, and those records would be delivered again. So a batch that wins every merge stands in.
-            write.start = KEEPS_START;
-            let (first, last, state) = (self.stored.start, start.plus(-1), DeliveryState::ARCHIVED);
-            if first <= last {
-                write.batches.insert(0, StateBatch { first, last, state, delivery_count: i16::MAX });
-            }
-        }
-        self.stored.sent_start = self.stored.sent_start.max(start);
-        (self.stored.writing_start, self.stored.is_write_awaited) = (start, false);
-        self.window.change_within(due, |delivery| {
-            if delivery.storage == Storage::Due {
-                delivery.storage = Storage::Writing;
-            }
-        });
+        self.stored.sent_start = start;
+        self.stored.is_write_awaited = false;
+        self.window.change_all(Kind::Due, &mut |delivery| delivery.storage = Storage::Writing);
         write
     }
 
-    /// Lets the acknowledgements of the write take effect. After a failure their members hold the records again, and
-    /// the other changes go into the next write.
+    /// Lets the acknowledgements of the write take effect. After a failure they go into the next write, so a finished
+    /// job does not run again while the coordinator is away.
     pub fn end_write(&mut self, is_stored: bool) {
-        if is_stored {
-            self.stored.start = self.stored.writing_start;
+        self.stored.has_failed = !is_stored;
+        if !is_stored {
+            self.window.change_all(Kind::Writing, &mut |delivery| delivery.storage = Storage::Due);
+            return;
         }
-        self.window.change_within(self.window.summary().writing.offsets(), |delivery| {
-            if delivery.storage == Storage::Writing {
-                delivery.end_write(is_stored);
-            }
+        self.stored.start = self.stored.sent_start;
+        if let Some(order) = &mut self.order {
+            let finished = self.window.all(Kind::Writing).filter(|(_, it)| it.to_store().0 != Outcome::Available);
+            let finished: Vec<_> = finished.map(|(offsets, _)| offsets).collect();
+            order.finish(Offset(i64::MIN)..self.stored.start, &mut self.window);
+            finished.into_iter().for_each(|offsets| order.finish(offsets, &mut self.window));
+        }
+        self.window.change_all(Kind::Writing, &mut |delivery| {
+            delivery.storage = Storage::Stored;
+            delivery.take_effect();
         });
-        assert!(self.stored.start <= self.stored.sent_start, "only a start that was sent is stored");
         assert!(self.stored.start <= self.window.start(), "the stored start passes only final offsets");
     }
 }

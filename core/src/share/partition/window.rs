@@ -1,22 +1,12 @@
 //! The in-flight offsets of a share partition, as runs of offsets with the same state.
+//!
+//! The sums follow each change, so that an operation costs what it changes.
 
 use std::ops::Range;
 
-use super::delivery::Delivery;
-use super::summary::{Step, Summary};
-use crate::base::Offset;
-
-/// The unused capacity that a list of runs keeps in any case, so that ordinary changes allocate nothing.
-const SPARE_RUNS: usize = 8;
-
-/// It begins at the end of the run before it.
-#[derive(Debug)]
-struct Run {
-    end: Offset,
-    delivery: Delivery,
-}
-
-const _: () = assert!(size_of::<Run>() <= 24, "SHARE_SHARD_RANGES_MAX counts on this");
+use super::delivery::{Delivery, Kind};
+use super::runs::Runs;
+use crate::base::{Monotonic, Offset};
 
 pub(super) fn length(offsets: &Range<Offset>) -> i64 {
     offsets.end.0.saturating_sub(offsets.start.0)
@@ -26,151 +16,159 @@ pub(super) fn overlap(a: &Range<Offset>, b: &Range<Offset>) -> Range<Offset> {
     a.start.max(b.start)..a.end.min(b.end)
 }
 
-/// Extends runs that begin at `start` to `end`, unless they reach that far.
-fn push(runs: &mut Vec<Run>, start: Offset, end: Offset, mut delivery: Delivery) {
-    if end <= runs.last().map_or(start, |last| last.end) {
-        return;
-    }
-    delivery.assert_invariants();
-    if delivery.is_final() {
-        delivery.first_length = 0;
-    }
-    match runs.last_mut() {
-        Some(last) if last.delivery == delivery => last.end = end,
-        _ => runs.push(Run { end, delivery }),
-    }
-}
-
 /// Runs without a hole between them. Neighbours differ, and the first is not final.
 #[derive(Debug)]
 pub(super) struct Window {
-    start: Offset,
-    runs: Vec<Run>,
-    /// The new runs during a change.
-    rebuilt: Vec<Run>,
-    summary: Summary,
+    /// Final offsets forget their outcomes and counts, so that neighbours make one run.
+    pub(super) joins_final: bool,
+    runs: Runs,
+    /// The number of offsets of each [`Kind`].
+    counts: [i64; Kind::COUNT],
+    /// No lock or pause ends before this time.
+    deadline: Monotonic,
 }
 
 impl Window {
     pub(super) fn new(start: Offset) -> Self {
-        Self { start, runs: Vec::new(), rebuilt: Vec::new(), summary: Summary::default() }
+        Self { joins_final: false, runs: Runs::new(start), counts: [0; Kind::COUNT], deadline: Monotonic(0) }
     }
 
     /// All offsets below this one are final.
     pub(super) fn start(&self) -> Offset {
-        self.start
+        self.runs.start
     }
 
     /// No offset from this one on was delivered.
     pub(super) fn end(&self) -> Offset {
-        self.start_of(self.runs.len())
+        self.runs.end()
     }
 
     pub(super) fn offsets(&self) -> Range<Offset> {
-        self.start..self.end()
+        self.start()..self.end()
     }
 
     pub(super) fn run_count(&self) -> usize {
         self.runs.len()
     }
 
-    pub(super) fn summary(&self) -> &Summary {
-        &self.summary
+    pub(super) fn count(&self, kind: Kind) -> i64 {
+        self.counts.get(kind as usize).map_or(0, |count| *count)
     }
 
-    fn start_of(&self, index: usize) -> Offset {
-        index.checked_sub(1).and_then(|before| self.runs.get(before)).map_or(self.start, |before| before.end)
+    /// The most runs that acknowledgements can leave.
+    pub(super) fn weight(&self) -> u64 {
+        self.runs.unlocked_len() as u64 + self.count(Kind::Locked).unsigned_abs()
     }
 
-    /// The parts of the runs that lie within `offsets`.
-    pub(super) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = (Range<Offset>, &Delivery)> {
-        let first = self.runs.partition_point(|run| run.end <= offsets.start);
-        let mut start = self.start.max(offsets.start);
-        self.runs.iter().skip(first).map_while(move |run| {
-            let part = std::mem::replace(&mut start, run.end)..run.end.min(offsets.end);
-            (!part.is_empty()).then_some((part, &run.delivery))
-        })
+    pub(super) fn deadline(&self) -> Option<Monotonic> {
+        (self.count(Kind::Timed) > 0).then_some(self.deadline)
     }
 
-    pub(super) fn available(&self) -> impl Iterator<Item = Range<Offset>> {
-        self.within(self.summary.available.offsets()).filter(|(_, it)| it.is_available()).map(|(offsets, _)| offsets)
+    /// Makes the deadline exact. It passes over all locks and pauses.
+    pub(super) fn renew_deadline(&mut self) {
+        self.deadline = self.all(Kind::Timed).filter_map(|(_, it)| it.deadline()).min().unwrap_or_default();
+    }
+
+    /// The first offsets of a kind within `offsets`.
+    pub(super) fn first(&self, kind: Kind, offsets: Range<Offset>) -> Option<(Range<Offset>, &Delivery)> {
+        if offsets.is_empty() || self.count(kind) == 0 {
+            return None;
+        }
+        let (run, delivery) = self.runs.find(kind, offsets.start)?;
+        (run.start < offsets.end).then(|| (overlap(&run, &offsets), delivery))
+    }
+
+    pub(super) fn at(&self, offset: Offset) -> Option<&Delivery> {
+        self.first(Kind::Any, offset..offset.plus(1)).map(|(_, delivery)| delivery)
+    }
+
+    /// The parts of the runs of a kind that lie within `offsets`.
+    pub(super) fn within(
+        &self,
+        kind: Kind,
+        mut offsets: Range<Offset>,
+    ) -> impl Iterator<Item = (Range<Offset>, &Delivery)> {
+        std::iter::from_fn(move || self.first(kind, offsets.clone()).inspect(|(part, _)| offsets.start = part.end))
+    }
+
+    pub(super) fn all(&self, kind: Kind) -> impl Iterator<Item = (Range<Offset>, &Delivery)> {
+        self.within(kind, self.offsets())
     }
 
     /// Adds the offsets up to `end` that the window lacks.
     pub(super) fn extend(&mut self, end: Offset, delivery: Delivery) {
-        let last = self.runs.len().saturating_sub(1);
-        self.note(Step::Remove, last..self.runs.len());
-        push(&mut self.runs, self.start, end, delivery);
-        self.note(Step::Add, last..self.runs.len());
-        self.advance();
-    }
-
-    pub(super) fn change_within(&mut self, offsets: Range<Offset>, mut change: impl FnMut(&mut Delivery)) {
-        self.change((!offsets.is_empty()).then_some((offsets, ())), |delivery, ()| change(delivery));
-    }
-
-    /// Changes the offsets of `parts`, which ascend and do not overlap. Offsets outside the window are ignored. Only
-    /// the runs from the first part to the last are rebuilt, with a neighbour on each side that they may join.
-    pub(super) fn change<T>(
-        &mut self,
-        parts: impl IntoIterator<Item = (Range<Offset>, T)>,
-        mut change: impl FnMut(&mut Delivery, &T),
-    ) {
-        let mut parts = parts.into_iter().peekable();
-        let Some((part, _)) = parts.peek() else { return };
-        let first = self.runs.partition_point(|run| run.end < part.start);
-        let start = self.start_of(first);
-        let (mut replaced, mut offsets) = (first..first, start..start);
-        for run in self.runs.iter().skip(first) {
-            let is_neighbour = parts.peek().is_none();
-            (replaced.end, offsets) = (replaced.end + 1, offsets.end..run.end);
-            while let Some((part, argument)) = parts.peek().filter(|(part, _)| part.start < run.end) {
-                let common = overlap(part, &offsets);
-                if !common.is_empty() {
-                    push(&mut self.rebuilt, start, common.start, run.delivery.clone());
-                    let mut changed = run.delivery.clone();
-                    change(&mut changed, argument);
-                    push(&mut self.rebuilt, start, common.end, changed);
-                }
-                if part.end > run.end {
-                    break;
-                }
-                parts.next();
-            }
-            push(&mut self.rebuilt, start, run.end, run.delivery.clone());
-            if is_neighbour {
-                break;
-            }
+        if self.end() < end {
+            self.put(self.end()..end, delivery);
         }
-        self.replace(replaced);
     }
 
-    /// Puts the rebuilt runs in the place of these.
-    fn replace(&mut self, old: Range<usize>) {
-        let (new, end) = (old.start..old.start + self.rebuilt.len(), self.start_of(old.end));
-        self.note(Step::Remove, old.clone());
-        self.runs.splice(old, self.rebuilt.drain(..));
-        assert_eq!(self.start_of(new.end), end, "a change neither adds nor drops offsets");
-        self.note(Step::Add, new);
-        self.advance();
-        self.rebuilt.shrink_to(SPARE_RUNS);
-        if self.runs.capacity() > self.runs.len() * 3 / 2 + 2 * SPARE_RUNS {
-            self.runs.shrink_to(self.runs.len() * 5 / 4 + SPARE_RUNS);
+    /// Changes the offsets of a kind within `offsets`, and returns the number of those that differ afterwards.
+    pub(super) fn change(
+        &mut self,
+        kind: Kind,
+        mut offsets: Range<Offset>,
+        change: &mut dyn FnMut(&mut Delivery),
+    ) -> u64 {
+        let mut changed = 0;
+        while let Some((part, old)) = self.first(kind, offsets.clone()) {
+            offsets.start = part.end;
+            let mut new = old.clone();
+            change(&mut new);
+            if new == *old {
+                continue;
+            }
+            let kinds = old.kinds();
+            // The offsets of the run that lie before the part need a run of their own.
+            if self.at(part.start.plus(-1)).is_some_and(|before| std::ptr::eq(before, old)) {
+                self.runs.insert(part.start, old.clone());
+            }
+            self.add_to_counts(kinds, -length(&part));
+            changed += length(&part).unsigned_abs();
+            self.put(part, new);
+        }
+        changed
+    }
+
+    pub(super) fn change_all(&mut self, kind: Kind, change: &mut dyn FnMut(&mut Delivery)) -> u64 {
+        self.change(kind, self.offsets(), change)
+    }
+
+    /// Sets offsets that are not counted. They begin a run, or continue the window.
+    fn put(&mut self, offsets: Range<Offset>, mut delivery: Delivery) {
+        delivery.assert_invariants();
+        delivery.simplify_if_final(self.joins_final);
+        if let Some(deadline) = delivery.deadline() {
+            self.deadline = self.deadline().unwrap_or(deadline).min(deadline);
+        }
+        self.add_to_counts(delivery.kinds(), length(&offsets));
+        let joins_before = self.at(offsets.start.plus(-1)) == Some(&delivery);
+        let joins_after = self.at(offsets.end) == Some(&delivery);
+        let moves_start = offsets.start == self.start() && !delivery.is(Kind::Open);
+        self.runs.insert(offsets.end, delivery);
+        if joins_before {
+            self.runs.remove(offsets.start);
+        }
+        if joins_after {
+            self.runs.remove(offsets.end);
+        }
+        if moves_start {
+            self.advance();
         }
     }
 
     /// Moves the start past final offsets.
     fn advance(&mut self) {
-        let done = self.runs.iter().take_while(|run| run.delivery.is_final()).count();
-        self.note(Step::Remove, 0..done);
-        self.start = self.start_of(done);
-        self.runs.drain(..done);
+        while let Some((run, delivery)) = self.runs.find(Kind::Any, self.start()).filter(|(_, it)| !it.is(Kind::Open)) {
+            self.add_to_counts(delivery.kinds(), -length(&run));
+            self.runs.remove(run.end);
+            self.runs.start = run.end;
+        }
     }
 
-    fn note(&mut self, step: Step, indexes: Range<usize>) {
-        let mut start = self.start_of(indexes.start);
-        for run in self.runs.get(indexes).expect("the window has these runs") {
-            self.summary.note(step, &(std::mem::replace(&mut start, run.end)..run.end), &run.delivery);
+    fn add_to_counts(&mut self, mut kinds: u16, offsets: i64) {
+        while let Some(count) = self.counts.get_mut(kinds.trailing_zeros() as usize) {
+            *count += offsets;
+            kinds &= kinds - 1;
         }
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! The end of a session never touches a later session of its member.
 
+mod pace;
 mod partitions;
 mod readiness;
 #[cfg(test)]
@@ -15,9 +16,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+pub use self::pace::Pace;
 pub use self::partitions::{Routing, SessionPartitions};
 pub use self::readiness::Readiness;
 use super::partition::Holder;
+use super::settings::DeliverySettings;
 use crate::base::{NodeId, Offset};
 use crate::protocol::{ErrorCode, KafkaString};
 
@@ -57,8 +60,9 @@ pub struct SessionState {
     /// The epoch of the next ShareFetch or ShareAcknowledge.
     epoch: i32,
     pub partitions: SessionPartitions,
-    /// The group's lock duration, and the end of the metadata log at which it was looked up.
-    pub lock_ms: Option<(u64, Offset)>,
+    /// The group's settings, and the end of the metadata log at which they were looked up.
+    pub settings: Option<(DeliverySettings, Offset)>,
+    pub pace: Pace,
 }
 
 impl Session {
@@ -130,7 +134,7 @@ impl SessionDirectory {
             key: key.clone(),
             readiness: Readiness::new(shards),
             is_closed: AtomicBool::new(false),
-            state: Mutex::new(SessionState { epoch: 1, partitions, lock_ms: None }),
+            state: Mutex::new(SessionState { epoch: 1, partitions, settings: None, pace: Pace::default() }),
         });
         let replaced = sessions.insert(key, Arc::clone(&session));
         drop(brokers);

@@ -84,6 +84,7 @@ impl<S: Sys> PartitionLog<S> {
 
     fn switch_to(&self, leadership: Leadership) {
         self.machine.borrow_mut().set_leadership(leadership);
+        self.led_since.set((self.sys.now(), self.machine.borrow().log_end()));
         self.notify_readers();
         if let Leadership::Theirs(_) = leadership {
             // The new leader may or may not have these batches, so their producers must retry there.

@@ -4,14 +4,14 @@
 use std::io;
 use std::ops::Range;
 
-use corelane_core::base::{FilePosition, Offset, ProducerId};
+use corelane_core::base::{FilePosition, Offset, ProducerId, Timestamp};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{TASK_BUDGET_US, WALK_BYTES};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::read_plan::{BatchAt, HeaderWalk};
 use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
-use corelane_core::share::partition::LogBatch;
+use corelane_core::share::partition::{Content, LogBatch};
 
 use super::tail_cache::Cached;
 use crate::storage::PartitionLog;
@@ -26,39 +26,36 @@ pub(crate) struct BatchQuery {
     pub(crate) is_first_batch_whole: bool,
 }
 
-struct Listed {
-    batch: LogBatch,
-    bytes: Range<FilePosition>,
-    /// The producer, if the batch has records of a transaction.
-    transaction: Option<ProducerId>,
-}
-
 /// Consecutive batches of one segment, and the gaps that compaction has left before them.
 pub(crate) struct BatchList<File> {
     file: Option<File>,
     cached: Cached,
-    listed: Vec<Listed>,
+    batches: Vec<LogBatch>,
+    /// The indexes and producers of the batches that have records of a transaction.
+    transactional: Vec<(usize, ProducerId)>,
+    /// The place of the first batch.
+    position: FilePosition,
     end: Offset,
     bytes: u64,
 }
 
 impl<File> BatchList<File> {
-    pub(crate) fn batches(&self) -> impl Iterator<Item = LogBatch> {
-        self.listed.iter().map(|listed| listed.batch.clone())
+    pub(crate) fn batches(&self) -> &[LogBatch] {
+        &self.batches
     }
 
     /// The place and size of the whole batches that have these offsets.
     pub(crate) fn locate(self, offsets: Range<Offset>) -> Option<(File, Cached, FilePosition, u64)> {
-        let first = self.listed.iter().find(|listed| listed.batch.offsets.end > offsets.start)?;
-        let last = self.listed.iter().rfind(|listed| listed.batch.offsets.start < offsets.end)?;
-        Some((self.file?, self.cached, first.bytes.start, last.bytes.end.0.saturating_sub(first.bytes.start.0)))
+        let (before, rest) = self.batches.split_at(self.batches.partition_point(|it| it.offsets.end <= offsets.start));
+        let position = FilePosition(self.position.0 + before.iter().map(|batch| batch.bytes).sum::<u64>());
+        let bytes = rest.iter().take_while(|batch| batch.offsets.start < offsets.end).map(|batch| batch.bytes).sum();
+        (bytes > 0).then_some((self.file?, self.cached, position, bytes))
     }
 
     fn skip_to(&mut self, end: Offset) {
         if self.end < end {
-            let batch = LogBatch { offsets: self.end..end, is_deliverable: false };
-            self.listed.push(Listed { batch, bytes: Range::default(), transaction: None });
-            self.end = end;
+            let offsets = std::mem::replace(&mut self.end, end)..end;
+            self.batches.push(LogBatch { offsets, content: Content::Removed, bytes: 0, timestamp: Timestamp(-1) });
         }
     }
 
@@ -73,14 +70,20 @@ impl<File> BatchList<File> {
             return false;
         }
         // Kafka also hands out markers and emptied batches. librdkafka never acknowledges a response of only those.
-        let is_deliverable = header.is_legacy() || (!header.attributes().is_control() && header.record_count() > 0);
-        let is_transactional = is_deliverable && header.attributes().is_transactional();
+        let content = match header.record_count() {
+            _ if header.is_legacy() => Content::Records,
+            _ if header.attributes().is_control() => Content::Hidden,
+            ..=0 => Content::Removed,
+            count if count <= header.last_offset_delta() => Content::Sparse,
+            _ => Content::Records,
+        };
         let end = self.end.max(at.last_offset.plus(1));
-        self.listed.push(Listed {
-            batch: LogBatch { offsets: self.end..end, is_deliverable },
-            bytes: at.position..at.end,
-            transaction: is_transactional.then(|| header.producer_id()),
-        });
+        let batch =
+            LogBatch { offsets: self.end..end, content, bytes: bytes - self.bytes, timestamp: header.max_timestamp() };
+        if query.committed_only && batch.is_deliverable() && header.attributes().is_transactional() {
+            self.transactional.push((self.batches.len(), header.producer_id()));
+        }
+        self.batches.push(batch);
         (self.end, self.bytes) = (end, bytes);
         end < query.offsets.end
     }
@@ -97,7 +100,15 @@ impl<S: Sys> PartitionLog<S> {
     pub(crate) async fn list_batches(&self, query: &BatchQuery) -> io::Result<BatchList<S::File>> {
         let _read_guard = self.segment_lock.read().await;
         let (from, visible_end) = (query.offsets.start, self.visible_end(query.committed_only));
-        let mut list = BatchList { file: None, cached: Cached::No, listed: Vec::new(), end: from, bytes: 0 };
+        let mut list = BatchList {
+            file: None,
+            cached: Cached::No,
+            batches: Vec::new(),
+            transactional: Vec::new(),
+            position: FilePosition(0),
+            end: from,
+            bytes: 0,
+        };
         let Ok(mut next) = self.machine.borrow().locate(from) else { return Ok(list) };
         while let Some(extent) = next {
             let file = self.segment_file(extent.segment, SegmentFileKind::Log).await?;
@@ -113,10 +124,10 @@ impl<S: Sys> PartitionLog<S> {
             let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
             let add = |at: BatchAt, header: &BatchHeader| at.base_offset < visible_end && list.add(query, at, header);
             self.visit_headers(&file, &cached, first, FilePosition(extent.visible_bytes), add).await?;
-            if query.committed_only && list.listed.iter().any(|listed| listed.transaction.is_some()) {
+            if !list.transactional.is_empty() {
                 self.mark_aborted(extent.segment, from, &mut list).await?;
             }
-            return Ok(BatchList { file: Some(file), cached, ..list });
+            return Ok(BatchList { file: Some(file), cached, position: first.position, ..list });
         }
         list.skip_to(visible_end);
         Ok(list)
@@ -165,10 +176,13 @@ impl<S: Sys> PartitionLog<S> {
     async fn mark_aborted(&self, segment: Offset, from: Offset, list: &mut BatchList<S::File>) -> io::Result<()> {
         let aborted = self.aborted(segment, from, list.end).await?;
         let by_marker = aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect_map();
-        for Listed { batch, transaction, .. } in &mut list.listed {
-            let (Some(producer), offset) = (*transaction, batch.offsets.start) else { continue };
+        for &(index, producer) in &list.transactional {
+            let batch = &mut list.batches[index];
+            let offset = batch.offsets.start;
             let next_abort = by_marker.range((producer, offset)..=(producer, Offset(i64::MAX))).next();
-            batch.is_deliverable = next_abort.is_none_or(|(_, first)| *first >= batch.offsets.end);
+            if next_abort.is_some_and(|(_, first)| *first < batch.offsets.end) {
+                batch.content = Content::Hidden;
+            }
         }
         Ok(())
     }

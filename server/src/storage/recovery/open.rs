@@ -146,6 +146,7 @@ pub(crate) fn open<'a, S: Sys>(
             topic: topic.to_owned(),
             name: format!("{topic}-{}", key.index),
             directory,
+            led_since: Cell::new((sys.now(), machine.log_end())),
             state: Cell::new(State::Serving),
             is_refused: Cell::new(false),
             queue: AppendQueue::default(),

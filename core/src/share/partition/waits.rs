@@ -1,0 +1,126 @@
+//! Tells why the records of a share partition wait.
+
+use super::SharePartition;
+use super::delivery::{Kind, State};
+use crate::base::{Monotonic, Offset};
+use crate::protocol::KafkaString;
+
+/// The state of a record that others wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitCause {
+    /// A member holds it.
+    Lock,
+    /// It pauses before its next delivery.
+    Backoff,
+    /// Its outcome is not stored yet.
+    StateWrite,
+    /// Its dead letter is not written yet.
+    DeadLetter,
+    /// It is ready, and no member has fetched it.
+    Worker,
+    /// A worker from before a change of the leader may still run it.
+    Takeover,
+    /// It is younger than the group's delay.
+    Delay,
+    /// Its batch cannot be opened.
+    Unreadable,
+}
+
+/// The record that holds back the most others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Blocker {
+    pub cause: WaitCause,
+    pub offset: Offset,
+    /// The member that holds it, or held it before its pause.
+    pub holder: Option<KafkaString>,
+    pub delivery_count: i16,
+    /// The open records of its key. If it stops the partition, also all later offsets.
+    pub behind: u64,
+    /// The end of its lock, pause or delay.
+    pub until: Option<Monotonic>,
+}
+
+/// The open records of a share partition by their states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Waits {
+    pub open: u64,
+    pub locked: u64,
+    pub pausing: u64,
+    pub behind_key: u64,
+    /// The window takes no further records.
+    pub is_full: bool,
+    /// The first offset that was never delivered. It may be the end of the log.
+    pub first_undelivered: Offset,
+    pub blocker: Option<Blocker>,
+}
+
+impl SharePartition {
+    /// It passes over all open records. `log_end` is the first offset that the group may not see.
+    #[must_use]
+    pub fn waits(&self, log_end: Offset) -> Waits {
+        let count = |kind| self.window.count(kind).unsigned_abs();
+        let undelivered = self.window.all(Kind::Waiting).find(|(_, delivery)| delivery.count == 0);
+        Waits {
+            open: count(Kind::Open),
+            locked: count(Kind::Locked),
+            pausing: count(Kind::Pausing),
+            behind_key: count(Kind::Waiting) - count(Kind::Pausing) - count(Kind::Available),
+            is_full: self.room() == 0,
+            first_undelivered: undelivered.map_or(self.window.end(), |(offsets, _)| offsets.start),
+            blocker: self.blocker(log_end),
+        }
+    }
+
+    fn blocker(&self, log_end: Offset) -> Option<Blocker> {
+        let between = |from: Offset, end: Offset| (end - from).max(0).unsigned_abs();
+        let stop =
+            |cause, offset, behind, until| Blocker { cause, offset, holder: None, delivery_count: 0, behind, until };
+        let (start, is_full) = (self.window.start(), self.room() == 0);
+        if let Some(takeover) = self.takeover() {
+            let end = if is_full || self.holds_all_keys() { log_end } else { takeover.end };
+            let finished: u64 =
+                self.window.within(Kind::Final, start..end).map(|(it, _)| between(it.start, it.end)).sum();
+            let behind = between(start.plus(1), end).saturating_sub(finished);
+            return Some(stop(WaitCause::Takeover, start, behind, self.takeover_ends_at()));
+        }
+        let stopped =
+            self.stop.map(|it| stop(it.cause, it.offset, between(it.offset.plus(1), log_end), Some(it.until)));
+        if stopped.as_ref().is_some_and(|it| it.cause == WaitCause::Unreadable) {
+            return stopped;
+        }
+        let is_stopped = is_full || self.locks_left() == 0;
+        let outside = if is_stopped { between(self.window.end(), log_end) } else { 0 };
+        let kind = if outside > 0 { Kind::Open } else { Kind::Pausing };
+        let first =
+            self.longest_chain().or_else(|| self.window.all(kind).next().map(|(offsets, _)| (offsets.start, 0)));
+        first.map(|(offset, behind)| self.blocker_at(offset, behind + outside)).or(stopped)
+    }
+
+    /// The first record of the key with the most records, and the number of the others.
+    fn longest_chain(&self) -> Option<(Offset, u64)> {
+        let (mut longest, mut current) = (None::<(Offset, u64)>, None::<(u64, Offset, u64)>);
+        for &(key, offset) in &self.order.as_ref()?.chains {
+            let (head, behind) = current.filter(|it| it.0 == key).map_or((offset, 0), |it| (it.1, it.2 + 1));
+            current = Some((key, head, behind));
+            if behind > 0 && longest.is_none_or(|(first, most)| behind > most || (behind == most && head < first)) {
+                longest = Some((head, behind));
+            }
+        }
+        longest
+    }
+
+    fn blocker_at(&self, offset: Offset, behind: u64) -> Blocker {
+        let delivery = self.window.at(offset).filter(|delivery| delivery.is(Kind::Open));
+        let (cause, lock) = delivery.map_or((WaitCause::StateWrite, None), |delivery| match delivery.state() {
+            State::Acquired(lock) => (WaitCause::Lock, Some(lock)),
+            State::Pausing(lock) => (WaitCause::Backoff, Some(lock)),
+            State::Settling(lock, _) => (WaitCause::StateWrite, Some(lock)),
+            State::Unlocked(_) if delivery.is(Kind::Available) => (WaitCause::Worker, None),
+            State::Unlocked(_) if delivery.is(Kind::DeadLetter) => (WaitCause::DeadLetter, None),
+            State::Unlocked(_) => (WaitCause::StateWrite, None),
+        });
+        let holder = lock.map(|lock| lock.holder.member.clone()).filter(|member| !member.is_empty());
+        let (delivery_count, until) = delivery.map_or((0, None), |delivery| (delivery.count, delivery.deadline()));
+        Blocker { cause, offset, holder, delivery_count, behind, until }
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads and opens batches for share partitions, and serves the fetches of ordered groups from the result.
+
+use std::io;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelane_core::limits::SHARE_READ_BYTES;
+use corelane_core::protocol::{ApiError, ErrorCode};
+use corelane_core::share::opening::{OpenedBatches, Opening, is_cheap_to_open};
+use corelane_core::share::partition::Slim;
+
+use super::Shares;
+use super::state::{Active, Entry, Feed};
+use crate::logging::Printable;
+use crate::shard::ShardSys;
+use crate::shard::share_calls::Allowance;
+use crate::storage::read::batches::BatchQuery;
+
+impl<S: ShardSys> Shares<S> {
+    /// Acquires the ration of a session. The caller holds `active.reading`, and reports the change.
+    pub(super) async fn acquire_ordered(
+        &self,
+        feed: &Feed,
+        entry: &Entry<S>,
+        active: &Rc<Active<S>>,
+        Allowance { mut limits, bytes_max, slim_bytes_max }: Allowance,
+    ) -> Result<Slim, ApiError> {
+        let sessions = i64::try_from(entry.subscribers.borrow().all.len()).unwrap_or(i64::MAX);
+        let settings = entry.group.settings.get();
+        // The rations depend on the ready records. But records that are read too early would be dropped again.
+        let readers = if self.budget.has_room_to_read_ahead() { sessions } else { 1 };
+        let ready_min = limits.records_max.saturating_mul(readers).min(settings.locks_max);
+        let opening = active.machine.borrow_mut().next_opening(ready_min);
+        if let Some(opening) = opening.filter(|it| it.needed.start < active.log.visible_end(settings.committed_only)) {
+            let mut opened = Box::pin(self.open(active, opening)).await;
+            let (error, offset) = (opened.error.take(), opened.offsets.end);
+            active.machine.borrow_mut().learn(opened);
+            if let Some(error) = error {
+                active.machine.borrow_mut().hold_unreadable(offset, self.shard.sys.now());
+                active.log.traffic.fetched(ErrorCode::KAFKA_STORAGE_ERROR);
+                let message = format!(
+                    "The keys of {} cannot be read from offset {offset} on, so order by key stops there: {error}. \
+                     Let another replica lead, or reset the group's offset past that batch.",
+                    active.log.name
+                );
+                tracing::error!(group = %Printable::name(&entry.group.id), "{message}");
+                return Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
+            }
+        }
+        if !entry.is_current(active) || feed.session.is_closed() {
+            return Ok(Slim::Nothing);
+        }
+        let machine = &mut *active.machine.borrow_mut();
+        limits.records_max = limits.records_max.min(machine.ration(sessions));
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX).min(slim_bytes_max);
+        Ok(machine.acquire_slim(&feed.session.holder(), limits, bytes_max, self.shard.sys.now()))
+    }
+
+    /// Opens the first of the needed batches, as far as they are due.
+    pub(super) async fn open(&self, active: &Active<S>, opening: Opening) -> OpenedBatches {
+        let any = &self.opening_permits[active.log.key.index.0.unsigned_abs() as usize % self.opening_permits.len()];
+        let _permit = self.opening_permits.iter().find(|permit| !permit.is_locked()).unwrap_or(any).lock().await;
+        let mut failed = opening.open(&[], Bytes::new());
+        self.read_and_open(active, opening).await.unwrap_or_else(|error| {
+            failed.error = Some(error.to_string());
+            failed
+        })
+    }
+
+    async fn read_and_open(&self, active: &Active<S>, mut opening: Opening) -> io::Result<OpenedBatches> {
+        let (sys, committed_only) = (&self.shard.sys, active.machine.borrow().settings().committed_only);
+        let offsets = opening.needed.clone();
+        let query = BatchQuery { offsets, committed_only, bytes_max: SHARE_READ_BYTES, is_first_batch_whole: true };
+        let list = active.log.list_batches(&query).await?;
+        let listed = list.batches().to_vec();
+        if let Some(young) = active.machine.borrow_mut().hold_young(&listed, sys.now(), sys.wall()) {
+            opening.end = opening.end.min(young);
+        }
+        let mut stored = Bytes::new();
+        if let Some((file, cached, position, bytes)) = list.locate(opening.needed.start..opening.end) {
+            let len = usize::try_from(bytes).unwrap_or(usize::MAX);
+            stored = match self.shard.tail_cache.read(&cached, position, len) {
+                Some(stored) => stored,
+                None => sys.read_at(&file, position, len).await?,
+            };
+        }
+        if is_cheap_to_open(&stored) {
+            return Ok(opening.open(&listed, stored));
+        }
+        Ok(sys.spawn_blocking(move || opening.open(&listed, stored)).await)
+    }
+
+    /// Brings the cached records of the shard back below their limit, at the cost of the largest holders.
+    pub(super) fn trim_cache(&self) {
+        while let Some((key, bytes)) = self.budget.next_to_shed() {
+            let Some(active) = self.entry(key).and_then(|entry| entry.active()) else { return };
+            active.machine.borrow_mut().shed(bytes);
+            active.charge.update(key, &mut active.machine.borrow_mut());
+        }
+    }
+}
