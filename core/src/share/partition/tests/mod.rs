@@ -3,19 +3,45 @@
 //! Members remember only the responses that reach them, and acknowledge late, twice and after crashes. A write
 //! succeeds, fails, or is stored and then reported as failed.
 
+mod bounds;
+mod leader;
+mod log;
 mod malformed;
 mod naive;
+mod promises;
+mod vector;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use self::naive::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Coordinator, OFFSETS, Record};
+use super::delivery::State;
 use super::*;
-use crate::base::LeaderEpoch;
+use crate::base::{LeaderEpoch, Timestamp};
 use crate::config::OffsetReset;
-use crate::limits::SHARE_CONFINED_OFFSETS;
+use crate::limits::{SHARE_CONFINED_OFFSETS, SHARE_HOLE_BYTES_MAX};
+use crate::share::dead_letter::Cause;
 use crate::share::state::Write;
 use crate::test_support::{Random, seeds};
+
+const PLAIN: DeliverySettings = DeliverySettings {
+    lock_ms: 100,
+    delivery_count_max: 5,
+    locks_max: 2_000,
+    offset_reset: OffsetReset::Earliest,
+    committed_only: true,
+    may_renew: true,
+    has_dead_letters: false,
+    is_ordered: false,
+    takeover_ms: 100,
+    backoff_ms: 0,
+    backoff_ms_max: 60_000,
+    delay_ms: 0,
+};
+
+fn log_batch(offsets: Range<Offset>, content: Content) -> LogBatch {
+    LogBatch { offsets, content, bytes: 0, timestamp: Timestamp(-1) }
+}
 
 fn indexes(offsets: &Range<Offset>) -> Range<usize> {
     offsets.start.0 as usize..offsets.end.0 as usize
@@ -36,6 +62,7 @@ struct History {
     /// The acknowledged offsets that wait for the next write, and those of the write in flight.
     awaiting: Vec<usize>,
     writing: Option<(Write, Vec<usize>)>,
+    has_write_failed: bool,
     /// Offsets whose end was confirmed to a member, and those that have had a reason to end.
     confirmed: BTreeSet<usize>,
     may_end: BTreeSet<usize>,
@@ -47,19 +74,19 @@ impl History {
         while end < OFFSETS as i64 {
             let start = end;
             end = (start + 1 + random.below(8) as i64).min(OFFSETS as i64);
-            log.push(LogBatch { offsets: Offset(start)..Offset(end), is_deliverable: !random.once_in(6) });
+            let content = if random.once_in(6) { Content::Hidden } else { Content::Records };
+            let bytes = SHARE_HOLE_BYTES_MAX / 2 * random.below(4) as u64;
+            log.push(LogBatch { bytes, ..log_batch(Offset(start)..Offset(end), content) });
         }
         let settings = DeliverySettings {
-            lock_ms: 100,
             delivery_count_max: *random.pick(&[2, 3, 5]),
-            window_offsets: *random.pick(&[10, 40]),
-            offset_reset: OffsetReset::Earliest,
-            committed_only: true,
+            locks_max: *random.pick(&[10, 40]),
             may_renew: !random.once_in(5),
             has_dead_letters: random.once_in(2),
+            ..PLAIN
         };
-        let (coordinator, records) = (Coordinator::new(), vec![Record::default(); OFFSETS]);
-        let machine = SharePartition::load(&coordinator.read(), settings);
+        let (coordinator, records) = (Coordinator::new(OFFSETS), vec![Record::default(); OFFSETS]);
+        let machine = SharePartition::load(&coordinator.read(), settings, None, seed, Monotonic(0));
         let (now, log_start, end, received, awaiting, writing, confirmed, may_end) = Default::default();
         Self {
             seed,
@@ -74,6 +101,7 @@ impl History {
             received,
             awaiting,
             writing,
+            has_write_failed: false,
             confirmed,
             may_end,
         }
@@ -84,7 +112,7 @@ impl History {
     }
 
     fn window_limit(&self) -> usize {
-        self.start().max(self.log_start) + self.machine.settings.window_offsets as usize
+        self.start().max(self.log_start) + self.machine.settings.locks_max as usize
     }
 
     fn horizon(&self) -> usize {
@@ -111,7 +139,7 @@ impl History {
             47 => self.log_start = (self.log_start + self.random.below(12)).min(OFFSETS),
             48 => {
                 let compacted = self.random.below(self.log.len());
-                self.log[compacted].is_deliverable = false;
+                self.log[compacted].content = Content::Removed;
             }
             _ => self.crash(),
         }
@@ -120,15 +148,16 @@ impl History {
 
     fn fetch(&mut self) {
         let (holder, records_max) = (self.any_holder(), 1 + self.random.below(12) as i64);
-        let limits = AcquireLimits { records_max, range_length: 4, is_strict: self.random.once_in(2) };
+        let (is_strict, is_first) = (self.random.once_in(2), !self.random.once_in(4));
+        let limits = AcquireLimits { records_max, range_length: 4, is_strict, is_first };
         let wanted = self.machine.wanted(records_max).unwrap_or_default();
         let listed = self.log.iter().filter(|batch| !window::overlap(&batch.offsets, &wanted).is_empty());
         let listed: Vec<_> = listed.cloned().collect();
-        let ranges = self.machine.acquire(&holder, listed.clone(), limits, self.now);
+        let ranges = self.machine.acquire(&holder, &listed, limits, self.now);
         let taken: Vec<_> =
             ranges.iter().flat_map(|it| indexes(&it.offsets).map(|at| (at, it.delivery_count))).collect();
-        let first = ranges.first().and_then(|range| self.machine.window.within(range.offsets.clone()).next());
-        let first_length = first.map_or(0, |(_, delivery)| delivery.first_length as usize);
+        let first = ranges.first().and_then(|range| self.machine.window.at(range.offsets.start));
+        let first_length = first.map_or(0, |delivery| delivery.first_length as usize);
         assert_eq!(taken, self.select(&listed, limits, first_length), "seed {}", self.seed);
         if self.random.once_in(10) {
             return self.machine.give_back(&holder, &ranges);
@@ -146,16 +175,17 @@ impl History {
     /// The offsets and counts of a fetch. Only the length of the first delivery comes from the real partition.
     fn select(&mut self, listed: &[LogBatch], limits: AcquireLimits, first_length: usize) -> Vec<(usize, i16)> {
         let (count_max, records_max) = (self.machine.settings.delivery_count_max, limits.records_max as usize);
-        let threshold = ((count_max + 1) / 2).max(2);
+        let threshold = (count_max + 1) / 2;
         let is_suspect = |count: i16| count > threshold;
         let (limit, horizon) = (self.window_limit(), self.horizon());
         let mut taken: Vec<(usize, i16)> = Vec::new();
+        let mut hole_bytes = 0;
         for batch in listed {
-            if taken.len() >= records_max {
+            if taken.len() >= records_max || hole_bytes > SHARE_HOLE_BYTES_MAX {
                 break;
             }
             let mut offsets = indexes(&batch.offsets);
-            if batch.is_deliverable {
+            if batch.is_deliverable() {
                 offsets.end = offsets.end.min(horizon);
             }
             if self.end < limit {
@@ -165,10 +195,12 @@ impl History {
                 let count = self.records[offset].count.saturating_add(1);
                 if !self.records[offset].is_available() {
                     continue;
-                } else if !batch.is_deliverable {
+                } else if !batch.is_deliverable() {
                     self.records[offset].state = ARCHIVED;
                     continue;
-                } else if taken.first().is_some_and(|(_, first)| *first != count && is_suspect(count.max(*first))) {
+                } else if taken.first().is_some_and(|(_, first)| *first != count && is_suspect(count.max(*first)))
+                    || (count == count_max && !limits.is_first)
+                {
                     return taken;
                 }
                 taken.push((offset, count));
@@ -177,6 +209,9 @@ impl History {
                 if is_throttled || (limits.is_strict && taken.len() == records_max) {
                     return taken;
                 }
+            }
+            if taken.last().is_some_and(|(offset, _)| !indexes(&batch.offsets).contains(offset)) {
+                hole_bytes += batch.bytes;
             }
         }
         taken
@@ -200,8 +235,11 @@ impl History {
         let kinds = types.iter().cycle().map(|number| AcknowledgeType::ALL[*number as usize]);
         let open: Vec<_> = offsets.clone().zip(kinds).filter(|(offset, _)| *offset >= start).collect();
         let is_valid = open.iter().all(|(offset, kind)| {
-            self.records[*offset].is_held(|holder, _| holder.member == member)
-                && (settings.may_renew || *kind != AcknowledgeType::Renew)
+            let (record, renews) = (&self.records[*offset], *kind == AcknowledgeType::Renew);
+            let repeats = self.has_write_failed && !renews && record.repeats(*kind, &settings);
+            record.lock.as_ref().is_some_and(|(holder, _)| holder.member == member)
+                && (record.pending.is_none() || repeats)
+                && (settings.may_renew || !renews)
         });
         let batch =
             AcknowledgementBatch { first: Offset(offsets.start as i64), last: Offset(offsets.end as i64 - 1), types };
@@ -215,8 +253,9 @@ impl History {
             let record = &mut self.records[offset];
             if kind == AcknowledgeType::Renew {
                 record.lock.as_mut().unwrap().1 = self.now.plus_ms(100);
-            } else {
+            } else if record.pending.is_none() {
                 record.pending = Some(record.state_after(kind, &settings));
+                record.is_rejecting = kind == AcknowledgeType::Reject && settings.has_dead_letters;
                 promised.push(offset);
             }
         }
@@ -235,11 +274,13 @@ impl History {
             self.coordinator.write(&write);
         }
         self.machine.end_write(is_confirmed);
+        self.has_write_failed = !is_confirmed;
         for offset in offsets {
             let record = &mut self.records[offset];
-            if let Some(state) = record.pending.take().filter(|_| is_confirmed) {
-                (record.state, record.lock) = (state, None);
+            if let Some(state) = record.pending.take_if(|_| is_confirmed) {
+                *record = Record { state, count: record.count, ..Record::default() };
             }
+            self.awaiting.extend(record.pending.map(|_| offset));
             self.confirmed.extend((is_confirmed && record.state != AVAILABLE).then_some(offset));
         }
         assert!(self.machine.continues(&self.coordinator.read()), "seed {}: a false reset", self.seed);
@@ -262,12 +303,10 @@ impl History {
 
     fn end_session(&mut self) {
         let ended = self.any_holder();
-        self.machine.release(&ended);
+        self.machine.release(&ended, Ending::Clean, self.now);
         for record in &mut self.records {
-            match record.lock.as_mut().filter(|(it, _)| it.member == ended.member && it.session <= ended.session) {
-                Some((_, expiry)) if record.pending.is_some() => *expiry = Monotonic(0),
-                Some(_) => record.release(&self.machine.settings),
-                None => {}
+            if record.is_held(|it, _| it.member == ended.member && it.session <= ended.session) {
+                record.release(&self.machine.settings);
             }
         }
     }
@@ -286,7 +325,8 @@ impl History {
             self.coordinator.write(&write);
         }
         let stored = self.coordinator.read();
-        self.machine = SharePartition::load(&stored, self.machine.settings);
+        self.machine = SharePartition::load(&stored, self.machine.settings, None, self.seed, self.now);
+        self.has_write_failed = false;
         self.records = (0..OFFSETS).map(|offset| self.coordinator.record(offset)).collect();
         self.end = stored.batches.last().map_or(stored.start, |batch| batch.last.plus(1)).0 as usize;
         self.awaiting.clear();
@@ -299,14 +339,15 @@ impl History {
         let (seed, start, window) = (self.seed, self.start(), &self.machine.window);
         assert_eq!(indexes(&(window.start()..window.end())), start..self.end, "seed {seed}");
         let (mut weight, mut complete, mut previous) = (0, 0, None);
-        for (offsets, delivery) in window.within(window.offsets()) {
+        for (offsets, delivery) in window.all(Kind::Any) {
             let (real, count) = (as_record(delivery), indexes(&offsets).len() as u64);
             indexes(&offsets).for_each(|at| assert_eq!(real, self.records[at], "seed {seed}, offset {at}"));
             assert_ne!(previous.replace(delivery), Some(delivery), "seed {seed}: equal neighbours");
             weight += if real.lock.is_some() { count } else { 1 };
             complete += if delivery.to_store().0.is_final() { count } else { 0 };
         }
-        assert_eq!((self.machine.weight(), window.summary().complete), (weight, complete), "seed {seed}");
+        let counted = (window.count(Kind::Any) - window.count(Kind::Incomplete)) as u64;
+        assert_eq!((self.machine.weight(), counted), (weight, complete), "seed {seed}");
         let (real, naive) = (self.machine.next_expiry(), self.next_expiry());
         assert!(real.is_some() == naive.is_some() && real <= naive, "seed {seed}: a late timer");
         let limit = self.end.max(self.window_limit()).min(self.horizon());
@@ -363,8 +404,11 @@ fn as_record(delivery: &Delivery) -> Record {
         State::Unlocked(outcome) => (number(outcome), None, None),
         State::Acquired(lock) => (AVAILABLE, Some(lock), None),
         State::Settling(lock, outcome) => (AVAILABLE, Some(lock), Some(number(outcome))),
+        State::Pausing(_) => panic!("a group without back-off pauses"),
     };
-    Record { state, count: delivery.count, lock: lock.map(|lock| (lock.holder.clone(), lock.expires_at)), pending }
+    let is_rejecting = matches!(delivery.state(), State::Settling(_, Outcome::Archiving(Cause::Rejected)));
+    let lock = lock.map(|lock| (lock.holder.clone(), lock.expires_at));
+    Record { state, count: delivery.count, lock, pending, is_rejecting }
 }
 
 #[test]
@@ -380,13 +424,8 @@ fn random_histories_agree_with_the_naive_partition() {
 fn acknowledgements_that_come_during_a_write_share_the_next_and_only_move_the_start() {
     let mut history = History::new(0);
     let (holder, machine) = (history.any_holder(), &mut history.machine);
-    let limits = AcquireLimits { records_max: 1, range_length: 1, is_strict: false };
-    machine.acquire(
-        &holder,
-        [LogBatch { offsets: Offset(0)..Offset(5_000), is_deliverable: true }],
-        limits,
-        Monotonic(0),
-    );
+    let limits = AcquireLimits { records_max: 1, range_length: 1, is_strict: false, is_first: true };
+    machine.acquire(&holder, &[log_batch(Offset(0)..Offset(5_000), Content::Records)], limits, Monotonic(0));
     assert_eq!(machine.window.run_count(), 1);
     for first in (0..5_000).step_by(500).map(Offset) {
         let batch = AcknowledgementBatch { first, last: first.plus(499), types: vec![AcknowledgeType::Accept as i8] };

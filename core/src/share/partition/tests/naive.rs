@@ -18,6 +18,8 @@ pub(super) struct Record {
     pub(super) lock: Option<(Holder, Monotonic)>,
     /// The state that an acknowledgement asks for.
     pub(super) pending: Option<i8>,
+    /// It asks for a dead letter that names a rejection, and not the delivery limit.
+    pub(super) is_rejecting: bool,
 }
 
 impl Record {
@@ -42,6 +44,12 @@ impl Record {
         }
     }
 
+    /// Whether an acknowledgement asks for the same as the pending one.
+    pub(super) fn repeats(&self, kind: AcknowledgeType, settings: &DeliverySettings) -> bool {
+        self.pending == Some(self.state_after(kind, settings))
+            && self.is_rejecting == (kind == AcknowledgeType::Reject && settings.has_dead_letters)
+    }
+
     pub(super) fn release(&mut self, settings: &DeliverySettings) {
         (self.state, self.lock) = (self.state_after(AcknowledgeType::Release, settings), None);
     }
@@ -55,8 +63,8 @@ pub(super) struct Coordinator {
 }
 
 impl Coordinator {
-    pub(super) fn new() -> Self {
-        Self { start: 0, entries: vec![None; OFFSETS] }
+    pub(super) fn new(offsets: usize) -> Self {
+        Self { start: 0, entries: vec![None; offsets] }
     }
 
     pub(super) fn write(&mut self, write: &Write) {
@@ -79,6 +87,11 @@ impl Coordinator {
             })
         });
         StoredState { state_epoch: StateEpoch(1), start: Offset(self.start as i64), batches: batches.collect() }
+    }
+
+    /// The number of ranges in a snapshot.
+    pub(super) fn range_count(&self) -> usize {
+        self.entries.chunk_by(PartialEq::eq).filter(|same| same[0].is_some()).count()
     }
 
     /// The record as a new leader would have it.

@@ -1,0 +1,104 @@
+//! The limits of a window that counts open records, at their real sizes.
+
+use super::leader::{Fetch, Leader, holder};
+use super::log::{Form, LogRecord};
+use super::*;
+use crate::limits::{SHARE_OPENED_BYTES_MAX, SHARE_SLIM_BYTES_MAX};
+use crate::record::Codec;
+
+const ORDERED: DeliverySettings = DeliverySettings { is_ordered: true, ..PLAIN };
+const BACKING_OFF: DeliverySettings = DeliverySettings { backoff_ms: 1_000, ..PLAIN };
+
+fn record(key: usize) -> LogRecord {
+    LogRecord { key: Some(key.to_be_bytes().into()), ..LogRecord::default() }
+}
+
+fn filled(settings: DeliverySettings, records: usize, key_of: fn(usize) -> usize) -> Leader {
+    let mut leader = Leader::new(settings, records, 0);
+    for first in (0..records).step_by(700) {
+        let offsets = first..records.min(first + 700);
+        leader.log.append(Form::Current, Codec::None, offsets.map(key_of).map(record).collect());
+    }
+    leader
+}
+
+/// Works until nothing is ready, and returns the delivered offsets.
+fn work(leader: &mut Leader, fails: fn(usize) -> bool) -> Vec<usize> {
+    let limits = AcquireLimits { records_max: 500, range_length: 500, is_strict: false, is_first: true };
+    let (fetch, mut delivered) = (Fetch { holder: holder("a"), limits, bytes_max: SHARE_SLIM_BYTES_MAX }, Vec::new());
+    // An ordered record is stuck in its lock, and another in its pause.
+    let failure = if leader.machine.settings.is_ordered { AcknowledgeType::Renew } else { AcknowledgeType::Release };
+    while let Some(promised) = leader.next_offset() {
+        let opened = leader.begin_fetch(&fetch);
+        let ranges = leader.end_fetch(&fetch, opened);
+        assert_ne!(leader.next_offset(), Some(promised), "the server spins");
+        assert!(leader.machine.window.count(Kind::Open) <= 10_000);
+        for offset in ranges.iter().flat_map(|range| indexes(&range.offsets)) {
+            leader.acknowledge("a", offset, if fails(offset) { failure } else { AcknowledgeType::Accept });
+            delivered.push(offset);
+        }
+        leader.coordinator.write(&leader.machine.begin_write(LeaderEpoch(0)));
+        leader.machine.end_write(true);
+    }
+    delivered
+}
+
+#[test]
+fn thirty_thousand_records_pass_a_stuck_one() {
+    for settings in [ORDERED, BACKING_OFF] {
+        let mut leader = filled(settings, 30_001, |offset| if offset == 0 { 0 } else { 1 + offset % 900 });
+        assert_eq!(work(&mut leader, |offset| offset == 0).len(), 30_001);
+        assert!(leader.coordinator.range_count() <= 2 && leader.machine.weight() < 10);
+        leader.load(None);
+        leader.pass_time(1_200);
+        assert_eq!(work(&mut leader, |_| false), [0]);
+        assert_eq!(leader.coordinator.read().start, leader.log.end());
+    }
+}
+
+#[test]
+fn ten_thousand_records_of_a_stuck_key_stop_the_partition_until_it_goes_on() {
+    let mut leader = filled(ORDERED, 10_010, |offset| offset.saturating_sub(9_999));
+    assert_eq!(work(&mut leader, |_| true), [0]);
+    let waits = leader.machine.waits(leader.log.end());
+    assert_eq!((waits.is_full, waits.open, waits.behind_key), (true, 10_000, 9_999));
+    let Blocker { cause, offset, holder, behind, .. } = waits.blocker.unwrap();
+    assert_eq!((cause, offset, holder, behind), (WaitCause::Lock, Offset(0), Some("a".into()), 10_009));
+    leader.pass_time(PLAIN.lock_ms);
+    assert_eq!(work(&mut leader, |offset| offset == 1), Vec::from_iter((0..2).chain(10_000..10_010)));
+}
+
+#[test]
+fn pauses_between_finished_records_store_at_most_twenty_thousand_ranges() {
+    let mut leader = filled(BACKING_OFF, 21_000, |_| 0);
+    assert_eq!(work(&mut leader, |offset| offset % 2 == 0).len(), 19_999);
+    assert_eq!(leader.coordinator.range_count(), 19_999);
+    leader.load(None);
+    leader.pass_time(999);
+    assert_eq!(leader.next_offset(), None);
+    leader.pass_time(201);
+    assert!(work(&mut leader, |_| false).into_iter().eq((0..19_999).step_by(2).chain(19_999..21_000)));
+}
+
+#[test]
+fn a_batch_of_too_many_records_or_bytes_is_opened_in_parts() {
+    for (count, value_bytes) in [(10_500, 0), (24, 500_000)] {
+        let mut leader = Leader::new(ORDERED, count, 0);
+        let records = (0..count).map(|key| LogRecord { value: Some(vec![0; value_bytes]), ..record(key) });
+        leader.log.append(Form::Current, Codec::Zstd, records.collect());
+        let opening = leader.machine.next_opening(1).unwrap();
+        let (listed, stored) = leader.log.read(&opening.needed, true, 1);
+        let opened = opening.open(&listed, stored);
+        assert!(opened.records.len() <= 10_000);
+        leader.machine.learn(opened);
+        assert!(leader.machine.cached_bytes() <= SHARE_OPENED_BYTES_MAX + SHARE_SLIM_BYTES_MAX as u64);
+        assert!(work(&mut leader, |_| false).into_iter().eq(0..count));
+    }
+}
+
+#[test]
+fn a_ration_is_a_share_of_the_ready_and_locked_records() {
+    let mut leader = filled(ORDERED, 500, |offset| offset % 100);
+    work(&mut leader, |_| true);
+    assert_eq!([0, 1, 10, 200].map(|sessions| leader.machine.ration(sessions)), [100, 100, 10, 1]);
+}
