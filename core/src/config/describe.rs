@@ -4,6 +4,7 @@ use super::broker::BrokerConfig;
 use super::broker_table::{BROKER, OPERATION, THROTTLES};
 use super::definition::{ConfigType, Definition, Dynamic, find};
 use super::group_table::{CLIENT_METRICS, GROUP, GroupOverrides};
+use super::queues;
 use super::topic::{TopicOverrides, effective};
 use super::topic_table::TOPIC;
 
@@ -152,12 +153,22 @@ pub fn describe_all_brokers(broker: &BrokerConfig, wanted: Option<&[&str]>) -> V
 }
 
 /// Rows of a group, which need not exist. An unset value comes from the broker setting with the prefix `group.`.
+/// Our own settings are listed only if the group has one of them, so that other lists are Kafka's.
 #[must_use]
 pub fn describe_group(broker: &BrokerConfig, overrides: &GroupOverrides, wanted: Option<&[&str]>) -> Vec<ConfigRow> {
-    describe_overrides(GROUP, overrides, ConfigSource::Group, wanted, |name| {
+    let mut rows = describe_overrides(GROUP, overrides, ConfigSource::Group, wanted, |name| {
+        if name == queues::TAKEOVER {
+            let own = overrides.get("share.record.lock.duration.ms").map(String::as_str);
+            let value = own.or_else(|| broker.value("group.share.record.lock.duration.ms")).map(str::to_owned);
+            return Some(vec![ConfigSynonym { name: name.to_owned(), value, source: ConfigSource::Default }]);
+        }
         let name = if name == "streams.assignor.name" { "streams.assignors" } else { name };
         find(BROKER, &format!("group.{name}")).map(|inherits| broker_synonyms(broker, &[inherits.name]))
-    })
+    });
+    if wanted.is_none() && !overrides.keys().any(|name| name.starts_with(queues::PREFIX)) {
+        rows.retain(|row| !row.name.starts_with(queues::PREFIX));
+    }
+    rows
 }
 
 /// Rows of a subscription to client metrics: all of them, or those of `wanted` that exist.

@@ -1,10 +1,12 @@
-//! Kafka's configurations of groups and of client metrics.
+//! The configurations of groups and of client metrics.
 
 use std::collections::BTreeMap;
 
 use super::broker::BrokerConfig;
 use super::broker_table::{OFFLOAD, WARMUP};
-use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, string};
+use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, nearest, string};
+use super::queues::{self, BACKOFF, BACKOFF_MAX, DELAY, ORDER, TAKEOVER};
+use crate::limits::{QUEUE_DELAY_MS_MAX, QUEUE_PAUSE_MS_MAX};
 
 /// The group setting that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -19,6 +21,10 @@ pub type GroupOverrides = BTreeMap<String, String>;
 pub enum InvalidGroupConfig {
     #[error("Unknown group config name: {0}")]
     UnknownName(String),
+    #[error("Unknown group config name: {0}. Did you mean {1}?")]
+    Misspelled(String, &'static str),
+    #[error("{BACKOFF} is {first_ms}, which is more than the {longest_ms} of {BACKOFF_MAX}; change one of them")]
+    FirstPauseTooLong { first_ms: u64, longest_ms: u64 },
     #[error("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '{RESERVED_PREFIX}'")]
     ReservedDeadLetterTopic,
     #[error("{name} {reason}")]
@@ -40,6 +46,11 @@ pub static GROUP: &[Definition] = &[
     boolean("consumer.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
     int("consumer.heartbeat.interval.ms").default("5000").at_least(1).acts(),
     int("consumer.session.timeout.ms").default("45000").at_least(1).acts(),
+    long(DELAY).default("0").between(0, QUEUE_DELAY_MS_MAX).acts(),
+    string(ORDER).default("none").one_of(&["none", "key"]).acts(),
+    int(TAKEOVER).between(0, QUEUE_PAUSE_MS_MAX).acts(),
+    int(BACKOFF_MAX).default("60000").between(1, QUEUE_PAUSE_MS_MAX).acts(),
+    int(BACKOFF).default("0").between(0, QUEUE_PAUSE_MS_MAX).acts(),
     boolean("errors.deadletterqueue.copy.record.enable").default("false").since_4_4().acts(),
     string("errors.deadletterqueue.topic.name").default("").since_4_4().acts(),
     int("share.assignment.interval.ms").default("1000").at_least(0).acts(),
@@ -86,12 +97,26 @@ pub fn validate_group_configs(broker: &BrokerConfig, all: &GroupOverrides) -> Re
             return Err(InvalidGroupConfig::SessionTooShort(kind));
         }
     }
+    let duration_ms = |name| queues::duration_ms(Some(all), name).unwrap_or_default();
+    let (first_ms, longest_ms) = (duration_ms(BACKOFF), duration_ms(BACKOFF_MAX));
+    if first_ms > longest_ms {
+        return Err(InvalidGroupConfig::FirstPauseTooLong { first_ms, longest_ms });
+    }
     Ok(())
+}
+
+/// Suggests only our own names, so that other refusals keep Kafka's words.
+fn unknown(name: &str) -> InvalidGroupConfig {
+    let prefixed = format!("corelane.{}", name.trim_start_matches("corelane."));
+    match nearest([DELAY, ORDER, TAKEOVER, BACKOFF_MAX, BACKOFF].into_iter(), &prefixed) {
+        Some(meant) => InvalidGroupConfig::Misspelled(name.to_owned(), meant),
+        None => InvalidGroupConfig::UnknownName(name.to_owned()),
+    }
 }
 
 fn validate_group_config(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidGroupConfig> {
     let known = find(GROUP, name).filter(|definition| definition.is_offered() || name.starts_with("streams."));
-    let definition = known.ok_or_else(|| InvalidGroupConfig::UnknownName(name.to_owned()))?;
+    let definition = known.ok_or_else(|| unknown(name))?;
     super::streams_groups::check_value(name, value)
         .map_err(|reason| InvalidGroupConfig::Streams { name: definition.name, reason })?;
     let value = definition.check_new(value)?;
@@ -131,7 +156,14 @@ mod tests {
             Ok(())
         );
         assert_eq!(check(&[("share.delivery.count.limit", "6")]), Ok(()), "kept for when there are such groups");
+        assert_eq!(check(&[(BACKOFF, "3600000"), (BACKOFF_MAX, "3600000"), (ORDER, "key"), (TAKEOVER, "0")]), Ok(()));
         for (refused, why) in [
+            ((ORDER, "keys"), "one of: none, key"),
+            ((DELAY, "-1"), "at least 0"),
+            ((TAKEOVER, "3600001"), "no more than 3600000"),
+            ((BACKOFF_MAX, "0"), "at least 1"),
+            ((BACKOFF, "60001"), "more than the 60000 of corelane.share.retry.backoff.max.ms"),
+            (("share.order", "key"), "Did you mean corelane.share.order?"),
             (
                 ("consumer.session.timeout.ms", "44999"),
                 "greater than or equal to group.consumer.min.session.timeout.ms",

@@ -26,6 +26,7 @@ mod log_levels;
 mod oauth;
 mod offset_reset;
 mod properties;
+pub mod queues;
 mod roles;
 mod sasl;
 mod security;

@@ -28,7 +28,7 @@ fn overrides(pairs: &[(&str, &str)]) -> TopicOverrides {
 
 #[test]
 fn every_row_is_in_order_and_its_default_is_valid() {
-    for (table, rows) in [(TOPIC, 38), (GROUP, 27), (CLIENT_METRICS, 3), (BROKER, 379 + 28)] {
+    for (table, rows) in [(TOPIC, 38), (GROUP, 27 + 5), (CLIENT_METRICS, 3), (BROKER, 379 + 28)] {
         assert_eq!(table.len(), rows);
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for row in table {
@@ -503,6 +503,6 @@ fn rows_say_where_a_value_comes_from() {
     assert!(by_name("log.roll.hours").read_only && !by_name("log.roll.ms").read_only);
     assert_eq!(
         describe_group(&config, &GroupOverrides::new(), None).len(),
-        GROUP.iter().filter(|row| !row.internal).count()
+        GROUP.iter().filter(|row| !row.internal && !row.name.starts_with("corelane.")).count()
     );
 }

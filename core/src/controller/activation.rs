@@ -5,7 +5,7 @@ use super::log_reports;
 use super::min_isr::elr_start_records;
 use super::registration::controller_record;
 use crate::base::Uuid;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, queues};
 use crate::failover::announced_feature;
 use crate::metadata::{
     ELR_VERSION, Endpoint, KRAFT_VERSION, METADATA_VERSION, MetadataImage, MetadataRecord, SupportedFeature,
@@ -76,6 +76,7 @@ pub fn controller_registration(
     });
     let announced = announced_feature(config).into_iter().chain(log_reports::announced_feature(config));
     let announced = announced.chain(config.takes_members().then(operations::feature));
+    let announced = announced.chain(config.takes_members().then(queues::feature));
     let features = controller_features().into_iter().chain(inherited).chain(announced).collect();
     controller_record(config.node_id, incarnation_id, endpoints, features).into()
 }

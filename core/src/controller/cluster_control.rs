@@ -9,10 +9,12 @@ use super::partition_change::{RECOVERING, is_isr_in_doubt};
 use super::requests::{Context, Request, Response, Sender};
 use super::sessions::{Sessions, registered};
 use super::suspects::Suspects;
-use super::{alter_partition, directories, elections, heartbeats, producer_ids, reassignment, registration, unclean};
+use super::{
+    alter_partition, directories, elections, heartbeats, producer_ids, queues, reassignment, registration, unclean,
+};
 use crate::base::Monotonic;
 use crate::failover::{Evidence, Suspicion};
-use crate::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS};
+use crate::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS, QUEUE_REFUSAL_WARNING_MS};
 use crate::metadata::{BrokerRegistration, ELR_VERSION, MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, ElectLeadersRequest};
@@ -35,6 +37,7 @@ pub struct ClusterControl {
     logs: KnownLogs,
     /// The warnings of the last decision.
     warnings: Vec<String>,
+    next_refusal_warning: Monotonic,
     next_check: Monotonic,
     preferred_elections: Option<Periodic>,
     unclean_elections: Periodic,
@@ -59,6 +62,7 @@ impl ClusterControl {
             suspects: Suspects::inherited(context, config.session_timeout_ms),
             logs: KnownLogs::new(context, config.session_timeout_ms),
             warnings: Vec::new(),
+            next_refusal_warning: context.now,
             next_check: context.now,
             preferred_elections: config.preferred_election_interval_ms.map(periodic),
             unclean_elections: periodic(config.unclean_election_interval_ms),
@@ -118,6 +122,7 @@ impl ClusterControl {
                 answer(registration::unregister_broker(context, &request), Response::UnregisterBroker)
             }
             Request::ControllerRegistration(request) => {
+                self.warnings.extend(queues::controller_warning(context.image, &request));
                 answer(registration::register_controller(context.image, request), Response::ControllerRegistration)
             }
         };
@@ -156,6 +161,8 @@ impl ClusterControl {
         let id = request.broker_id;
         let has_crashed = registered(context.image, id, request.previous_broker_epoch).is_none();
         let is_repeated = registration::same_incarnation(context.image, &request).is_some();
+        let is_warning_due = !is_repeated && self.next_refusal_warning <= context.now;
+        let refusal = is_warning_due.then(|| queues::refusal(context.image, &request)).flatten();
         let decided =
             registration::register_broker(context, &self.cluster_id, &mut self.sessions, request, version, sender);
         match decided.1.error_code {
@@ -166,6 +173,11 @@ impl ClusterControl {
             ErrorCode::NONE => {
                 self.logs.note_start(id, context.now);
                 self.warnings.extend(unclean::uncompared_warning(context.image, id, has_crashed));
+                self.warnings.extend(queues::return_warning(context.image, id));
+            }
+            ErrorCode::UNSUPPORTED_VERSION if refusal.is_some() => {
+                self.next_refusal_warning = context.now.plus_ms(QUEUE_REFUSAL_WARNING_MS);
+                self.warnings.extend(refusal);
             }
             _ => {}
         }
@@ -178,7 +190,7 @@ impl ClusterControl {
         elections::awaits_replica(context, &self.logs, request)
     }
 
-    /// The warnings of unclean elections, and of partitions that wait for one. Take them after each decision.
+    /// The warnings about unclean elections and about older nodes. Take them after each decision.
     pub fn take_warnings(&mut self) -> Vec<String> {
         std::mem::take(&mut self.warnings)
     }

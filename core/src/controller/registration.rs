@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::changes::{Cause, Changes};
 use super::log_reports::sends_reports;
 use super::only_broker::{is_only_broker, is_own_broker, retake_all};
+use super::queues;
 use super::requests::{Context, Sender};
 use super::sessions::{Sessions, offset_of_last};
 use crate::base::{BrokerEpoch, NodeId, Uuid};
@@ -87,6 +88,8 @@ pub(super) fn register_broker(
         Err(ErrorCode::BROKER_ID_NOT_REGISTERED)
     } else if has_rival {
         Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION)
+    } else if same.is_none() && queues::refusal(image, &request).is_some() {
+        Err(ErrorCode::UNSUPPORTED_VERSION)
     } else {
         new_registration(image, request, sender)
     };

@@ -62,6 +62,7 @@ kinds! {
     DiskFailed "disk_failed" Degraded,
     DiskFull "disk_full" Degraded,
     PartitionsOutOfSync "partitions_out_of_sync" Degraded,
+    QueueSettingsIgnored "queue_settings_ignored" Warning,
     DiskLow "disk_low" Warning,
     BrokerCordoned "broker_cordoned" Warning,
     CertificateExpires "certificate_expires" Warning,

@@ -29,6 +29,8 @@ json_struct! {
         busiest_shard: u64,
         busiest_shard_percent: u64,
         operations: Operations,
+        /// The brokers that ignore the order, back-off or delay of a share group.
+        ignoring_queue_settings: Vec<NodeId>,
     }
 }
 

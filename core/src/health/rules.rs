@@ -31,6 +31,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     partitions::add_findings(facts, &mut found);
     found.extend(of_single_replicas(facts, brokers));
     found.extend(of_versions(&nodes));
+    found.extend(of_queue_settings(&nodes));
     found.extend(of_throttles(facts, &nodes));
     if let Some(operations) = facts.operations() {
         add_operations(operations, &mut found);
@@ -195,6 +196,19 @@ fn of_versions(nodes: &BTreeMap<NodeId, &Broker>) -> Option<Finding> {
         let (title, remedy) = ("The brokers run different versions", "Install one version on all nodes, and then:");
         Finding::new(Kind::MixedVersions, &[], title, &each.join(" "), remedy, "cluster restart")
     })
+}
+
+fn of_queue_settings(nodes: &BTreeMap<NodeId, &Broker>) -> Option<Finding> {
+    let reports = nodes.values().filter_map(|node| node.report.as_ref());
+    let ids = reports.map(|report| &report.ignoring_queue_settings).find(|ids| !ids.is_empty())?;
+    Some(Finding::new(
+        Kind::QueueSettingsIgnored,
+        ids,
+        &format!("Settings of share groups are ignored by {}", named("broker", ids)),
+        "Kafka and older releases of Corelane deliver without order by key, back-off and delay.",
+        "Upgrade all brokers and voters, or delete the corelane.share settings. On an upgraded broker, this lists them:",
+        "configs describe --entity-type groups",
+    ))
 }
 
 fn of_throttles(facts: &Facts, nodes: &BTreeMap<NodeId, &Broker>) -> Option<Finding> {

@@ -71,6 +71,7 @@ fn each_fault_gives_one_finding() {
         (|it| first(it).disks[0].is_cordoned = true, "of broker 1 are cordoned"),
         (|it| first(it).is_throttled = true, "left on broker 1"),
         (|it| first(it).report = None, "different versions"),
+        (|it| own(it).ignoring_queue_settings.push(NodeId(2)), "ignored by broker 2"),
         (|it| own(it).version.push('x'), "different versions"),
         (|it| own(it).certificates[0].expires_seconds -= 1, "expires within 14 days"),
         (|it| own(it).certificates[0].expires_seconds = -1, "has expired"),

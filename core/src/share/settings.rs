@@ -1,6 +1,7 @@
 //! The settings that govern the delivery of a share group's records.
 
 use super::dead_letter::Target;
+use crate::config::queues::{self, BACKOFF, BACKOFF_MAX, DELAY, ORDER, TAKEOVER};
 use crate::config::{BrokerConfig, OffsetReset};
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 
@@ -45,6 +46,7 @@ impl DeliverySettings {
                 Err(_) => of_broker(""),
             }
         };
+        let duration_ms = |name| queues::duration_ms(overrides.map(|all| &**all), name);
         let lock_ms = number("record.lock.duration.ms").unsigned_abs();
         Self {
             lock_ms,
@@ -54,11 +56,11 @@ impl DeliverySettings {
             committed_only: text("share.isolation.level").eq_ignore_ascii_case("read_committed"),
             may_renew: !text("share.renew.acknowledge.enable").eq_ignore_ascii_case("false"),
             has_dead_letters: Target::of(metadata, group_id).is_some(),
-            is_ordered: text("corelane.share.order").eq_ignore_ascii_case("key"),
-            takeover_ms: text("corelane.share.order.takeover.ms").parse().unwrap_or(lock_ms),
-            backoff_ms: text("corelane.share.retry.backoff.ms").parse().unwrap_or(0),
-            backoff_ms_max: text("corelane.share.retry.backoff.max.ms").parse().unwrap_or(60_000),
-            delay_ms: text("corelane.share.delivery.delay.ms").parse().unwrap_or(0),
+            is_ordered: queues::turns_on(ORDER, text(ORDER)),
+            takeover_ms: duration_ms(TAKEOVER).unwrap_or(lock_ms),
+            backoff_ms: duration_ms(BACKOFF).unwrap_or_default(),
+            backoff_ms_max: duration_ms(BACKOFF_MAX).unwrap_or_default(),
+            delay_ms: duration_ms(DELAY).unwrap_or_default(),
         }
     }
 

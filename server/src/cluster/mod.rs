@@ -34,6 +34,7 @@ mod topic_creation;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
+use corelane_core::config::queues;
 use corelane_core::controller;
 use corelane_core::failover::announced_feature;
 use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS, HOUSEKEEPING_INTERVAL_MS};
@@ -162,6 +163,7 @@ fn registration<S: ShardSys>(
         controller::log_reports::announced_feature(&settings.config),
         no_room_feature(&settings.config),
         settings.config.takes_members().then(operations::feature),
+        Some(queues::feature()),
     ];
     let features = cluster_features().into_iter().chain(announced.into_iter().flatten()).map(|feature| Feature {
         name: feature.name,

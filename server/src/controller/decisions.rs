@@ -248,7 +248,7 @@ impl<S: ShardSys> Change<S> for AlterConfigs {
             incremental: false,
         });
         let wanted: Vec<_> = wanted.collect();
-        decided(controller::alter_configs(image, &wanted, &inputs.broker))
+        decided(alter_configs(inputs, image, &wanted)?)
     }
 }
 
@@ -275,10 +275,21 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
             incremental: true,
         });
         let wanted: Vec<_> = wanted.collect();
-        let decision = controller::alter_configs(image, &wanted, &inputs.broker);
+        let decision = alter_configs(inputs, image, &wanted)?;
         controller::check_voters(image, &inputs.members, &decision.records).map_err(ChangeError::Rejected)?;
         decided(decision)
     }
+}
+
+fn alter_configs(
+    inputs: &Inputs,
+    image: &MetadataImage,
+    wanted: &[ConfigAlteration<'_>],
+) -> Changed<Decision<Result<(), ApiError>>> {
+    let decision = controller::alter_configs(image, wanted, &inputs.broker);
+    controller::check_queue_voters(image, inputs.broker.node_id, &inputs.members, &decision.records)
+        .map_err(ChangeError::Rejected)?;
+    Ok(decision)
 }
 
 impl<S: ShardSys> Change<S> for CreateAcls {

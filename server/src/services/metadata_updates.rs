@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelane_core::config::queues;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::metadata::{self, MetadataDelta};
 use corelane_core::protocol::KafkaString;
@@ -36,6 +37,7 @@ impl<S: ShardSys> Services<S> {
             control.connection_quotas.limits_changed(&catalog);
             control.cluster.apply_cordons(&self.shard, &catalog);
             log_reports::metadata_changed(&control.cluster, delta, self.shard.settings.config.node_id);
+            warn_of_ignored_queues(&self.shard.catalog(), &catalog);
             return self.shard.set_catalog(catalog);
         }
         let _guard = self.publishing.lock().await;
@@ -56,6 +58,7 @@ impl<S: ShardSys> Services<S> {
         if may_have_settings || !delta.topics.is_empty() {
             self.following.settings_changed();
         }
+        self.shares.note_brokers(&before.image);
         if may_have_settings || !delta.configs.is_empty() {
             self.shares.metadata_changed(&before.image);
         }
@@ -214,5 +217,17 @@ impl<S: ShardSys> Services<S> {
             errors.extend(failure.map(|source| CloseError { partition: journal.name(), directory_index, source }));
         }
         (self.shard.partitions.checkpoint_offsets(&catalog), errors)
+    }
+}
+
+/// An older controller admits older brokers without a word, so every other node tells of them.
+fn warn_of_ignored_queues(before: &Catalog, now: &Catalog) {
+    if !Arc::ptr_eq(&before.image.brokers, &now.image.brokers)
+        && queues::unaware_brokers(&before.image) != queues::unaware_brokers(&now.image)
+        && let Some((brokers, setting)) = queues::ignored(&now.image, now.broker.node_id)
+    {
+        for broker in brokers {
+            tracing::warn!(%broker, "a broker runs Kafka or an older Corelane, and ignores {setting}; upgrade it");
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use corelane_core::config::queues;
 use corelane_core::health::{Certificate, Disk, NodeReport, Operations};
 
 use crate::settings::program_version;
@@ -53,6 +54,7 @@ pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<Disk
         disks: disks.collect(),
         certificates: certificates.collect(),
         operations: Operations::of(&catalog.image),
+        ignoring_queue_settings: queues::ignored(&catalog.image, catalog.broker.node_id).unwrap_or_default().0,
         ..NodeReport::default()
     }
 }

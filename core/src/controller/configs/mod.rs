@@ -11,12 +11,13 @@ use std::collections::BTreeMap;
 
 use super::min_isr::{check_min_isr_change, clear_elr_records};
 use super::operations::{cancellations, check_change, is_operation};
+use super::queues::check_brokers;
 use super::topics::{Decision, repeated, too_many_records};
 use crate::base::NodeId;
 use crate::compact::CompactCollect;
 use crate::config::{
     BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, InvalidTopicConfig, TOPIC, find,
-    list_elements, validate_group_configs, validate_node_config, validate_topic_config, validate_topic_configs,
+    list_elements, queues, validate_group_configs, validate_node_config, validate_topic_config, validate_topic_configs,
 };
 use crate::limits::CONFIG_TEXT_BYTES_MAX;
 use crate::metadata::{
@@ -24,6 +25,7 @@ use crate::metadata::{
 };
 use crate::protocol::records::ConfigRecord;
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
+use crate::share::state::check_topic_setting;
 use crate::telemetry::Subscription;
 
 /// Topic settings that only tune tiered storage, which our controller keeps off. No broker acts on them, so a cluster
@@ -180,9 +182,9 @@ fn alter(
     // Kafka validates the settings first, so an invalid one is the error even if the topic does not exist.
     check_existence(image, resource, broker.node_id)?;
     // As in Kafka, a broker setting gets a record even if its value is unchanged. That makes the broker reload a
-    // renewed certificate.
-    let is_renewed = resource.kind == ConfigResourceKind::BROKER;
-    let changed = changes.into_iter().filter(|(name, value)| is_renewed || present.get(*name) != value.as_ref());
+    // renewed certificate. A queue setting gets one for a node whose snapshot Kafka has written without it.
+    let is_renewed = |name: &str| resource.kind == ConfigResourceKind::BROKER || name.starts_with(queues::PREFIX);
+    let changed = changes.into_iter().filter(|(name, value)| is_renewed(name) || present.get(*name) != value.as_ref());
     // The records share the name of the resource, which may be long.
     let resource_name = KafkaString::copied(&resource.name);
     let record = |(name, value): (&str, Option<String>)| {
@@ -335,10 +337,12 @@ fn check(
     }
     match resource.kind {
         ConfigResourceKind::TOPIC => {
-            check_of_topic(broker, name, value).map_err(|error| invalid_config(error.to_string()))
+            check_of_topic(broker, name, value).map_err(|error| invalid_config(error.to_string()))?;
+            check_topic_setting(&resource.name, name, value)
         }
-        // `alter` validates these as a whole.
-        ConfigResourceKind::CLIENT_METRICS | ConfigResourceKind::GROUP => Ok(()),
+        // `alter` validates these two as a whole.
+        ConfigResourceKind::CLIENT_METRICS => Ok(()),
+        ConfigResourceKind::GROUP => check_brokers(image, name, value).map_err(invalid_config),
         _ => validate_node_config(image, broker, &resource.name, name, value)
             .map_err(|error| ApiError::new(error.code(), error.to_string())),
     }

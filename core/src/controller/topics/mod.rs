@@ -19,6 +19,7 @@ use crate::metadata::{
     check_topic_name,
 };
 use crate::protocol::{ApiError, ErrorCode};
+use crate::share::state::check_topic_setting;
 
 // Clients match Kafka's error texts ("already exists"), so ours begin with the same words.
 const DUPLICATE_NAME: &str = "Duplicate topic name.";
@@ -297,6 +298,9 @@ fn create_topic(
         return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
     }
     let configs = check_configs(&topic.configs, validate_configs)?;
+    for (name, value) in &configs {
+        check_topic_setting(topic.name, name, value)?;
+    }
     let partitions = assign_replicas(image, topic, defaults, random)?;
 
     let id = Uuid::from_random(random());
