@@ -1,4 +1,4 @@
-"""Does each record that a share group gives up reach its dead-letter topic, or else a metric and the log?"""
+"""Does each record that a share group gives up reach its dead-letter topic, even if it must wait for that?"""
 
 import pytest
 
@@ -20,6 +20,8 @@ pytestmark = pytest.mark.default_cases(broker_kind=["corelane-2"])
 REFERENCE = "kafka-4.4"
 ADMIN = "corelane.admin.address"
 ENABLED = {"errors.deadletterqueue.group.enable": "true"}
+NAME, PREFIX = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.topic.name.prefix"
+TOPIC_RESOURCE = 2
 REJECTED, EXCEEDED = "Offset rejected by client.", "Offset delivery count exceeded the threshold."
 
 
@@ -33,6 +35,21 @@ def driver():
     driver = Librdkafka()
     yield driver
     driver.close()
+
+
+@pytest.fixture
+def ours(broker):
+    if broker.is_reference:
+        pytest.skip("Kafka takes any name, and drops the letters that it cannot write")
+    return broker
+
+
+def alter(broker, kind, name, settings):
+    """None deletes a setting."""
+    configs = [{"name": key, "operation": int(value is None), "value": value} for key, value in settings.items()]
+    with Session(broker.address) as session:
+        resource = {"type": kind, "name": name, "configs": configs}
+        return session.call("IncrementalAlterConfigs", 1, resources=[resource]).results[0]
 
 
 class Queue:
@@ -57,6 +74,14 @@ class Queue:
             consumer.work(len(records) + repeats, decide)
             self.await_end(len(records))
 
+    def reject(self, records):
+        Confluent().produce(self.broker.address, self.name, records)
+        with self.consumer() as consumer:
+            consumer.work(len(records), lambda _: REJECT)
+
+    def await_waiting(self, partitions):
+        until_equal(lambda: self.samples()["corelane_dead_letters_waiting_partitions"], partitions)
+
     def await_end(self, end):
         until("all records are finished", lambda: sum(self.state.summary()[2:]) >= end)
 
@@ -67,8 +92,11 @@ class Queue:
         assert len(letters) == len(found)
         return dict(sorted(letters.items()))
 
+    def samples(self):
+        return scraped(int(self.broker.settings[ADMIN].split(":")[1]))
+
     def counts(self):
-        samples = scraped(int(self.broker.settings[ADMIN].split(":")[1]))
+        samples = self.samples()
         return [samples[f"corelane_dead_letters_{name}_total"] for name in ("written", "incomplete", "lost")]
 
     def assert_reported(self, *counts, words=""):
@@ -130,20 +158,86 @@ def test_a_deleted_record_gets_a_letter_without_its_value(broker, driver, topic)
     queue.assert_reported(2, 1, 0, words="check its retention")
 
 
-@pytest.mark.parametrize(("prefix", "settings", "words"), [
-    pytest.param("dlq.", None, "does not exist; create it", id="missing"),
-    pytest.param("dlq.", {}, "set errors.deadletterqueue.group.enable=true", id="not-enabled"),
-    pytest.param("other.", ENABLED, "does not begin with", id="prefix"),
-    pytest.param("dlq.", ENABLED | {"cleanup.policy": "compact"}, "set cleanup.policy=delete", id="compacted"),
-    pytest.param("dlq.", ENABLED | {"max.message.bytes": 100}, "raise max.message.bytes", id="tiny"),
-])
-def test_lost_letters_are_reported_and_the_group_goes_on(broker, driver, topic, prefix, settings, words):
-    queue = Queue(broker, driver, topic, copies=False, prefix=prefix)
-    if settings is not None:
-        create_topic(broker, queue.target, **settings)
-    queue.run(numbered(5))
-    assert settings is None or not queue.letters()
-    queue.assert_reported(0, 0, 5, words=words)
+def test_letters_wait_until_their_topic_is_mended(ours, driver, topic):
+    faults = {
+        "does not exist; create it": None,
+        "set errors.deadletterqueue.group.enable=true": {},
+        "set cleanup.policy=delete": ENABLED | {"cleanup.policy": "compact"},
+        "raise max.message.bytes": ENABLED | {"max.message.bytes": 100},
+    }
+    queues = [Queue(ours, driver, f"{topic}-{number}", copies=False) for number in range(len(faults))]
+    for queue, (words, settings) in zip(queues, faults.items(), strict=True):
+        if settings is not None:
+            create_topic(ours, queue.target, **settings)
+        queue.reject(numbered(5))
+        queue.assert_reported(0, 0, 0, words=words)
+        assert queue.state.start() == 0
+    queues[0].await_waiting(len(queues))
+    create_topic(ours, queues[0].target)
+    sound = ENABLED | {"cleanup.policy": None, "max.message.bytes": None}
+    assert not any(alter(ours, TOPIC_RESOURCE, queue.target, sound).error for queue in queues)
+    for queue in queues:
+        queue.await_end(5)
+        assert list(queue.letters()) == list(range(5))
+    queues[0].await_waiting(0)
+    queues[0].assert_reported(20, 0, 0)
+
+
+def test_waiting_letters_let_other_groups_pass_and_end_with_their_setting(ours, driver, topic):
+    stuck, sound = Queue(ours, driver, topic, partitions=20), Queue(ours, driver, f"{topic}-sound")
+    create_topic(ours, sound.target, **ENABLED)
+    records = [Record(index, each.timestamp, None, b"job") for index, each in enumerate(numbered(20))]
+    stuck.reject(records)
+    stuck.await_waiting(20)
+    stuck.reject(records)
+    sound.run(numbered(3))
+    assert alter(ours, GROUP_RESOURCE, topic, {NAME: None}).error == 0
+    stuck.await_end(2)
+    stuck.await_waiting(0)
+    stuck.assert_reported(3, 0, 40)
+
+
+def test_the_wait_ends_with_the_group(ours, driver, topic):
+    queue = Queue(ours, driver, topic)
+    queue.reject(numbered(1))
+    queue.await_waiting(1)
+    with Session(ours.address) as session:
+        until_equal(lambda: session.call("DeleteGroups", 2, groups=[topic]).results[0].error, 0)
+    queue.await_waiting(0)
+
+
+def test_a_stored_name_with_a_wrong_prefix_loads_and_can_be_mended(brokers, driver):
+    broker = brokers.create("corelane-2", **QUICK_GROUPS, **{ADMIN: f"127.0.0.1:{free_port()}", PREFIX: ""}).start()
+    queue = Queue(broker, driver, "jobs", prefix="failed-")
+    broker.stop()
+    del broker.settings[PREFIX]
+    broker.start()
+    assert alter(broker, GROUP_RESOURCE, "jobs", {NAME: queue.target, "share.delivery.count.limit": "3"}).error == 0
+    queue.reject(numbered(2))
+    queue.assert_reported(0, 0, 0, words="does not begin with")
+    create_topic(broker, "dlq.jobs", **ENABLED)
+    assert alter(broker, GROUP_RESOURCE, "jobs", {NAME: "dlq.jobs"}).error == 0
+    queue.assert_reported(2, 0, 0)
+
+
+@pytest.mark.parametrize("passes", [True, pytest.param(False, marks=pytest.mark.full_only)])
+def test_a_failed_read_is_repeated_for_a_while(ours, driver, topic, passes):
+    queue = Queue(ours, driver, topic)
+    create_topic(ours, queue.target, **ENABLED)
+    with Session(ours.address) as session, queue.consumer() as consumer:
+        assert session.produce(topic, small(b"a", b"b")).error == 0
+        assert len(consumer.take()) == 2
+        [segment] = (ours.directory / f"{topic}-0").glob("*.log")
+        whole = segment.read_bytes()
+        segment.write_bytes(whole[:-1])
+        consumer.settle([REJECT, REJECT])
+    queue.assert_reported(0, 0, 0, words="cannot be read from their source")
+    if not passes:
+        queue.await_end(2)
+    with segment.open("ab") as file:
+        file.write(whole[-1:])
+    queue.await_end(2)
+    assert [each.value for each in queue.letters().values()] == ([b"a", b"b"] if passes else [None, None])
 
 
 def test_the_broker_may_create_the_topic(brokers, broker_kind, driver):
@@ -175,9 +269,16 @@ def test_letters_that_a_crash_has_interrupted_are_written(brokers, driver):
 
 
 def test_an_internal_topic_cannot_be_named(broker):
-    configs = [{"name": "errors.deadletterqueue.topic.name", "value": "__consumer_offsets"}]
-    with Session(broker.address) as session:
-        resource = {"type": GROUP_RESOURCE, "name": "g", "configs": configs}
-        [result] = session.call("IncrementalAlterConfigs", 1, resources=[resource]).results
+    result = alter(broker, GROUP_RESOURCE, "g", {NAME: "__consumer_offsets"})
     assert result.error == INVALID_CONFIG
     assert "DLQ topic name must not start with '__'" in result.error_message
+
+
+@pytest.mark.parametrize("api", ["AlterConfigs", "IncrementalAlterConfigs"])
+@pytest.mark.parametrize(("name", "words"), [("jobs-dlq", 'must begin with "dlq."'), ("dlq.my jobs", NAME)])
+def test_a_name_that_cannot_work_is_refused(ours, api, name, words):
+    resource = {"type": GROUP_RESOURCE, "name": "g", "configs": [{"name": NAME, "value": name}]}
+    with Session(ours.address) as session:
+        [result] = session.call(api, 1, resources=[resource]).results
+    assert result.error == INVALID_CONFIG
+    assert words in result.error_message

@@ -124,7 +124,7 @@ def test_writes_go_past_a_silent_broker(pair, driver, state_leader):
 
 @pytest.mark.full_only
 @pytest.mark.parametrize("other", ["corelane"])
-def test_dead_letters_without_enough_replicas_are_given_up_in_the_end(pair, driver):
+def test_dead_letters_wait_for_enough_replicas(pair, driver):
     [state] = create_queue(pair, "jobs", [[1]], 1, 1)
     pair.create_topic("dlq.jobs", [1, 2], min_insync_replicas=2, **ENABLED)
     name_dead_letter_topic(pair, "jobs")
@@ -132,6 +132,8 @@ def test_dead_letters_without_enough_replicas_are_given_up_in_the_end(pair, driv
     pair.await_isr("dlq.jobs", 1)
     with ShareConsumer(driver, pair.brokers[1].address, "jobs", ["jobs"]) as consumer:
         consumer.work(3, lambda _: REJECT)
-        until_equal(state.start, 3)
     until("the cause is logged", lambda: "why=NOT_ENOUGH_REPLICAS" in pair.brokers[1].log_path.read_text())
-    assert dead_letters(pair, "jobs") == []
+    assert state.start() == 0
+    pair.start_broker(2)
+    until_equal(state.start, 3)
+    assert dead_letters(pair, "jobs") == [b"a", b"b", b"c"]

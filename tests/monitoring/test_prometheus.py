@@ -46,7 +46,7 @@ def expressions() -> list[str]:
     return [expression.replace("$cluster", "corelane").replace("$__rate_interval", "10s") for expression in found]
 
 
-def lose_a_dead_letter(broker, scripts) -> None:
+def hold_up_a_dead_letter(broker, scripts) -> None:
     group = ("--bootstrap-server", broker.address, "--group", "workers")
     settings = "share.auto.offset.reset=earliest,errors.deadletterqueue.topic.name=dlq.missing"
     assert scripts.run("kafka-configs", *group, "--alter", "--add-config", settings)[0] == 0
@@ -118,7 +118,10 @@ def test_a_broker_is_watched(brokers, tmp_path):
             StreamsGroup(session, "counter", subtopology("missing")).join("only")
             prometheus.wait("the alert of a streams group", lambda: "StreamsGroupIsNotReady" in prometheus.firing())
             scripts = Ours(tmp_path)
-            lose_a_dead_letter(broker, scripts)
+            hold_up_a_dead_letter(broker, scripts)
+            prometheus.wait("the alert of a waiting letter", lambda: "DeadLettersWait" in prometheus.firing())
+            unnamed = ("--group", "workers", "--alter", "--delete-config", "errors.deadletterqueue.topic.name")
+            assert scripts.run("kafka-configs", "--bootstrap-server", broker.address, *unnamed)[0] == 0
             prometheus.wait("the alert of a share group", lambda: "DeadLettersAreLost" in prometheus.firing())
             throttle = ("--broker", 1, "--alter", "--add-config", "leader.replication.throttled.rate=1000")
             assert scripts.run("kafka-configs", "--bootstrap-server", broker.address, *throttle)[0] == 0

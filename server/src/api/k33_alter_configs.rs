@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use corelane_core::compact::CompactCollect;
-use corelane_core::config::{BROKER, TOPIC, why_idle};
+use corelane_core::config::{BROKER, DEAD_LETTER_TOPIC, TOPIC, why_idle};
 use corelane_core::controller::ConfigOperation;
 use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -11,6 +11,7 @@ use corelane_core::protocol::messages::{AlterConfigsRequest, AlterConfigsRespons
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
+use corelane_core::share::dead_letter::Target;
 
 use super::{HandlerResult, forwarded, renewal};
 use crate::controller::pacing::TimeSlice;
@@ -33,7 +34,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
         let set: Vec<_> = set.collect();
-        *denied = renewal::change_error(shard, request, resource.resource_type, &name, &set, false).await;
+        *denied = renewal::change_error(shard, request, resource.resource_type, &name, &set, false)
+            .await
+            .or_else(|| dead_letter_error(shard, resource.resource_type, &name, &set));
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
@@ -90,6 +93,23 @@ pub(super) async fn denied<'a, S: ShardSys>(
         denied.push(access.configs(operation, kind, name).err().map(|code| (code, Some(words(code).into()))));
     }
     denied
+}
+
+/// Checks the name of a group's dead-letter topic. The brokers set its prefix, so a controller cannot judge it.
+pub(super) fn dead_letter_error<S: ShardSys>(
+    shard: &Shard<S>,
+    kind: i8,
+    group: &str,
+    changes: &[(&str, ConfigOperation<'_>)],
+) -> Option<Outcome> {
+    if ConfigResourceKind(kind) != ConfigResourceKind::GROUP || shard.is_control() {
+        return None;
+    }
+    let (_, operation) = changes.iter().find(|(name, _)| *name == DEAD_LETTER_TOPIC)?;
+    let ConfigOperation::Set(Some(topic)) = operation else { return None };
+    let catalog = shard.catalog();
+    let why = Target::check_new_name(&catalog.image, &catalog.broker, group, topic).err()?;
+    Some((ErrorCode::INVALID_CONFIG, Some(why.into())))
 }
 
 /// Logs accepted settings that do nothing here. The protocol has no field for a notice. The broker that forwards a

@@ -12,7 +12,7 @@ use corelane_core::protocol::messages::{IncrementalAlterConfigsRequest, Incremen
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
-use super::k33_alter_configs::{denied, in_order, log_idle, name_node, outcomes};
+use super::k33_alter_configs::{dead_letter_error, denied, in_order, log_idle, name_node, outcomes};
 use super::{HandlerResult, forwarded, renewal};
 use crate::controller::pacing::TimeSlice;
 use crate::request::Request;
@@ -37,7 +37,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
         let changes: Vec<_> = changes.collect();
-        *denied = renewal::change_error(shard, request, resource.resource_type, &name, &changes, true).await;
+        *denied = renewal::change_error(shard, request, resource.resource_type, &name, &changes, true)
+            .await
+            .or_else(|| dead_letter_error(shard, resource.resource_type, &name, &changes));
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);

@@ -1,10 +1,10 @@
 //! Writes dead letters (KIP-1191), on the shard that leads their source partition.
 //!
-//! A batch is sent again for [`DEAD_LETTER_RETRY_MS_MAX`] while its error may pass. After that the records are given
-//! up, as in Kafka, because they would hold up their share partition. They are counted and logged. An attempt that has
-//! timed out may still succeed, so a dead letter may appear twice.
+//! Letters that cannot be written wait until the cause is mended, where Kafka gives them up. They are lost only if
+//! their group no longer names a topic. An attempt that has timed out may still succeed, so a letter may appear twice.
 //!
-//! Bounds: a shard makes [`DEAD_LETTER_BATCHES_MAX`] attempts at a time. Between attempts it holds only offsets.
+//! Bounds: a shard makes [`DEAD_LETTER_BATCHES_MAX`] attempts at a time. Waiting letters have permits of their own, so
+//! they cannot starve the others. Between attempts a shard holds only offsets.
 //!
 //! Each record is written, counted as lost, or left to the next leader.
 
@@ -16,9 +16,12 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{LeaderEpoch, Offset};
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
 use corelane_core::fetch_session::Wanted;
-use corelane_core::limits::{DEAD_LETTER_BATCH_BYTES, DEAD_LETTER_BATCHES_MAX, DEAD_LETTER_RETRY_MS_MAX};
+use corelane_core::limits::{
+    DEAD_LETTER_BATCH_BYTES, DEAD_LETTER_BATCHES_MAX, DEAD_LETTER_READ_MS_MAX, DEAD_LETTER_RETRY_MS_MAX,
+    DEAD_LETTER_WAIT_MS, DEAD_LETTER_WAITING_BATCHES_MAX,
+};
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::messages::ProduceRequest;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
@@ -36,7 +39,7 @@ use crate::task_sync::{LockMutex, Mutex};
 /// A guess that keeps the read for a few records small. A read returns at least one whole batch.
 const USUAL_RECORD_BYTES: u64 = 16 * 1024;
 
-/// The broker stops, or no longer leads the source. The next leader writes the dead letters.
+/// The broker stops, no longer leads the source, or has dropped the share partition. Its next load writes the letters.
 #[derive(Debug)]
 pub(crate) struct Interrupted;
 
@@ -54,27 +57,40 @@ impl<S: ShardSys> DeadLetters<S> {
         Rc::new(Self { shard: Rc::clone(shard), peers, permits, next_permit, report: Report::new(shard) })
     }
 
-    /// Returns once each record has its dead letter, or is counted as lost.
+    /// Returns once each record has its dead letter, or is counted as lost. `is_current` tells whether the state that
+    /// the ranges come from is still loaded.
     pub(crate) async fn write(
         &self,
         group: &KafkaString,
         source: PartitionKey,
         ranges: Vec<DeadRange>,
+        is_current: &dyn Fn() -> bool,
     ) -> Result<(), Interrupted> {
         let sys = &self.shard.sys;
         let topic = KafkaString::copied(&self.shard.catalog().topic_by_id(source.topic).ok_or(Interrupted)?.image.name);
         let mut letters = Letters::new(group.clone(), topic, source.index, ranges);
-        let mut retries = None;
+        let check = || if is_current() { self.check_leads(source) } else { Err(Interrupted) };
+        let (mut retries, mut wait, mut read_deadline) = (None, None, None);
         while let Some(span) = letters.span() {
-            let permit = self.permit().await;
-            self.check_leads(source)?;
+            let permit = self.permit(wait.is_some()).await;
+            check()?;
             let begun = Retries::within(sys, DEAD_LETTER_RETRY_MS_MAX);
-            let attempt = self.attempt(source, &letters, span).await;
+            let attempt = self.attempt(source, &letters, span, &mut read_deadline).await;
             drop(permit);
             match attempt {
-                Ok(rest) => (letters, retries) = (rest, None),
+                Ok(rest) => {
+                    letters = rest;
+                    retries = None;
+                    wait = None;
+                    read_deadline = None;
+                }
+                Err(Failure::Unnamed) => return check().map(|()| self.report.lost(&letters, &Failure::Unnamed)),
                 Err(failure) if failure.is_retriable() && retries.get_or_insert(begun).pause(sys).await => {}
-                Err(failure) => return self.check_leads(source).map(|()| self.report.lost(&letters, &failure)),
+                Err(failure) => {
+                    check()?;
+                    wait.get_or_insert_with(|| self.report.begin_wait()).remind(&letters, &failure);
+                    sys.sleep_until(sys.now().plus_ms(DEAD_LETTER_WAIT_MS)).await;
+                }
             }
         }
         Ok(())
@@ -85,9 +101,11 @@ impl<S: ShardSys> DeadLetters<S> {
         self.peers.metadata_changed(image);
     }
 
-    fn permit(&self) -> LockMutex {
-        let next = self.next_permit.replace((self.next_permit.get() + 1) % self.permits.len());
-        self.permits.iter().find(|permit| !permit.is_locked()).unwrap_or(&self.permits[next]).lock()
+    fn permit(&self, is_waiting: bool) -> LockMutex {
+        let (of_waiting, of_others) = self.permits.split_at(DEAD_LETTER_WAITING_BATCHES_MAX);
+        let permits = if is_waiting { of_waiting } else { of_others };
+        let next = self.next_permit.replace(self.next_permit.get().wrapping_add(1)) % permits.len();
+        permits.iter().find(|permit| !permit.is_locked()).unwrap_or(&permits[next]).lock()
     }
 
     fn check_leads(&self, source: PartitionKey) -> Result<(), Interrupted> {
@@ -101,6 +119,7 @@ impl<S: ShardSys> DeadLetters<S> {
         source: PartitionKey,
         letters: &Letters,
         span: RangeInclusive<Offset>,
+        read_deadline: &mut Option<Monotonic>,
     ) -> Result<Letters, Failure> {
         let (sys, catalog) = (&self.shard.sys, self.shard.catalog());
         let target = Target::of(&catalog.image, &letters.group).ok_or(Failure::Unnamed)?;
@@ -112,7 +131,7 @@ impl<S: ShardSys> DeadLetters<S> {
         let bytes_max = usize::try_from(rules.max_message_bytes.min(rules.segment_bytes)).unwrap_or(usize::MAX);
         let (letters, now) = (letters.clone(), sys.wall());
         let LetterBatch { batch, too_large, unreadable, rest, .. } = if target.copies {
-            let stored = self.read(source, span).await.map_err(Failure::Refused)?;
+            let stored = self.read(source, span, read_deadline).await?;
             sys.spawn_blocking(move || letters.next_batch(Some(stored), bytes_max, now)).await
         } else {
             letters.next_batch(None, bytes_max, now)
@@ -134,9 +153,15 @@ impl<S: ShardSys> DeadLetters<S> {
         }
     }
 
-    /// Reads the stored batches from the start of `span` on. Returns none if the log cannot give them any more.
-    async fn read(&self, source: PartitionKey, span: RangeInclusive<Offset>) -> Result<Source, ApiError> {
-        let not_yet = |code| ApiError::new(code, "the source partition is not readable");
+    /// Reads the stored batches from the start of `span` on. Returns none if the log no longer has them, or if reads
+    /// have failed until `deadline`, which the first failure sets.
+    async fn read(
+        &self,
+        source: PartitionKey,
+        span: RangeInclusive<Offset>,
+        deadline: &mut Option<Monotonic>,
+    ) -> Result<Source, Failure> {
+        let not_yet = |code: ErrorCode| Failure::Unread(code.name().to_owned());
         let log = self.shard.partitions.served(source).map_err(not_yet)?;
         let log_start = log.machine.borrow().log_start();
         let offset = log_start.max(*span.start());
@@ -160,11 +185,22 @@ impl<S: ShardSys> DeadLetters<S> {
             follower: None,
             is_held_back: false,
         };
-        let Some(range) = read::find(Ok(log), &item).await.range else {
-            return Ok(Source { batches: Bytes::new(), log_start });
+        let found = read::find(Ok(log), &item).await;
+        let read = match found.range {
+            None if found.error.is_none() => Ok(Bytes::new()),
+            None => Err(not_yet(found.error)),
+            Some(range) => {
+                let len = usize::try_from(range.whole_bytes).unwrap_or_default();
+                match self.shard.sys.read_at(&range.file, range.position, len).await {
+                    Ok(batches) if batches.len() == len => Ok(batches),
+                    Ok(_) => Err(Failure::Unread("the segment file is too short".to_owned())),
+                    Err(error) => Err(Failure::Unread(error.to_string())),
+                }
+            }
         };
-        let len = usize::try_from(range.whole_bytes).unwrap_or_default();
-        let batches = self.shard.sys.read_at(&range.file, range.position, len).await.unwrap_or_default();
+        let now = self.shard.sys.now();
+        *deadline = read.is_err().then(|| deadline.unwrap_or(now.plus_ms(DEAD_LETTER_READ_MS_MAX)));
+        let batches = if deadline.is_some_and(|deadline| deadline <= now) { Bytes::new() } else { read? };
         Ok(Source { batches, log_start })
     }
 }

@@ -1,4 +1,4 @@
-//! Counts dead letters, and logs those that are lost or incomplete.
+//! Counts dead letters, and logs those that wait, are lost or are incomplete.
 //!
 //! Consumers decide how many records are rejected, so the lines in a second are limited. A summary covers the rest.
 
@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, Offset};
-use corelane_core::limits::DEAD_LETTER_LOG_LINES_MAX;
+use corelane_core::limits::{DEAD_LETTER_LOG_LINES_MAX, DEAD_LETTER_REMINDER_MS};
 use corelane_core::share::dead_letter::{Failure, Letters, Target};
 
 use crate::counters::DeadLetterCounts;
@@ -47,6 +47,11 @@ impl<S: ShardSys> Report<S> {
         self.log("records were not written to their dead-letter topic", letters, letters.count(), span, failure);
     }
 
+    pub(super) fn begin_wait(&self) -> Wait<'_, S> {
+        self.count(|it| &mut it.waiting_partitions, 1);
+        Wait { report: self, remind_at: self.shard.sys.now() }
+    }
+
     fn count(&self, counter: fn(&mut DeadLetterCounts) -> &mut u64, records: u64) {
         let mut counts = self.shard.counters.dead_letters.borrow_mut();
         let counter = counter(&mut counts);
@@ -81,7 +86,29 @@ impl<S: ShardSys> Report<S> {
         let (unlogged, due) = (Rc::clone(&self.unlogged), self.shard.sys.clone());
         self.shard.sys.spawn("dead letter summary", async move {
             due.sleep_until(end).await;
-            tracing::warn!(records = unlogged.take(), "more dead letters were lost or incomplete in the last second");
+            tracing::warn!(records = unlogged.take(), "more dead letters wait, were lost or are incomplete");
         });
+    }
+}
+
+/// Counts a share partition as waiting until it is dropped.
+pub(super) struct Wait<'a, S: ShardSys> {
+    report: &'a Report<S>,
+    remind_at: Monotonic,
+}
+
+impl<S: ShardSys> Wait<'_, S> {
+    pub(super) fn remind(&mut self, letters: &Letters, failure: &Failure) {
+        let now = self.report.shard.sys.now();
+        let Some(span) = letters.span().filter(|_| self.remind_at <= now) else { return };
+        self.remind_at = now.plus_ms(DEAD_LETTER_REMINDER_MS);
+        let message = "dead letters wait, and stop their share partition once its window is full";
+        self.report.log(message, letters, letters.count(), span, failure);
+    }
+}
+
+impl<S: ShardSys> Drop for Wait<'_, S> {
+    fn drop(&mut self) {
+        self.report.shard.counters.dead_letters.borrow_mut().waiting_partitions -= 1;
     }
 }

@@ -31,6 +31,8 @@ pub enum Failure {
     NotCreated(ApiError),
     #[error("{}: {}; {}", .0.code.name(), .0.message, remedy(.0.code))]
     Refused(ApiError),
+    #[error("the records cannot be read from their source: {0}; check its replicas and its disk")]
+    Unread(String),
 }
 
 fn remedy(code: ErrorCode) -> &'static str {
@@ -44,9 +46,13 @@ fn remedy(code: ErrorCode) -> &'static str {
 }
 
 impl Failure {
+    /// Whether it may pass without an operator.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
-        matches!(self, Self::NotCreated(error) | Self::Refused(error) if error.code.is_retriable())
+        match self {
+            Self::NotCreated(error) | Self::Refused(error) => error.code.is_retriable(),
+            other => matches!(other, Self::Unread(_)),
+        }
     }
 }
 
@@ -84,6 +90,27 @@ impl<'a> Target<'a> {
             None if !is_true(broker.value(CREATES)) => Err(Failure::Missing),
             _ => Ok(()),
         }
+    }
+
+    /// Checks a name that a client gives to a group. The name that the group has stays valid, because tools write back
+    /// all settings that they have read. The controller refuses a reserved name, in Kafka's words.
+    ///
+    /// # Errors
+    /// This broker would never write to such a topic.
+    pub fn check_new_name(image: &MetadataImage, broker: &BrokerConfig, group: &str, name: &str) -> Result<(), String> {
+        let (name, prefix) = (name.trim(), broker.value(PREFIX).unwrap_or_default());
+        let is_stored = Target::of(image, group).is_some_and(|target| target.topic == name);
+        if is_stored || name.is_empty() || name.starts_with(RESERVED_PREFIX) {
+            return Ok(());
+        }
+        check_topic_name(name).map_err(|error| format!("{TOPIC_SETTING}: {error}"))?;
+        if !name.starts_with(prefix) {
+            return Err(format!(
+                "{TOPIC_SETTING}: the name must begin with {prefix:?}; use {prefix}{name}, or change {PREFIX} of the \
+                 brokers"
+            ));
+        }
+        Ok(())
     }
 
     /// The topic as Kafka creates it.
