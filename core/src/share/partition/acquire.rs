@@ -173,7 +173,7 @@ impl SharePartition {
     /// Only the available offsets among these can be acquired.
     fn reach(&self) -> Range<Offset> {
         let start = self.takeover().map_or(self.window.start(), |takeover| takeover.end);
-        start..self.order.as_ref().map_or(Offset(i64::MAX), |order| order.admitted_end).min(self.horizon())
+        start..self.order.as_ref().map_or(Offset(i64::MAX), |order| order.deliverable_end()).min(self.horizon())
     }
 
     pub(super) fn ready(&self) -> impl Iterator<Item = (Range<Offset>, &Delivery)> {

@@ -167,6 +167,11 @@ impl Delivery {
         }
     }
 
+    /// The end of its pause, which may still wait for a write.
+    pub(super) fn pause_end(&self) -> Option<Monotonic> {
+        self.lock.as_ref().filter(|_| matches!(self.phase, Phase::Failing | Phase::Pausing)).map(|lock| lock.expires_at)
+    }
+
     /// The state that a new leader should find. An acquisition is not stored, and neither is its count.
     pub(super) fn to_store(&self) -> (Outcome, i16) {
         match self.phase {

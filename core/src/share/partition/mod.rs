@@ -97,6 +97,8 @@ pub struct SharePartition {
     log_start: Offset,
     stored: StoredMarks,
     order: Option<Box<Order>>,
+    /// The isolation level has changed since the last read for keys began.
+    is_opening_stale: bool,
     takeover: Option<Takeover>,
     sightings: Sightings,
     stop: Option<Stop>,
@@ -116,6 +118,7 @@ impl SharePartition {
             self.sightings = Sightings::default();
         }
         if settings.committed_only != before.committed_only {
+            self.is_opening_stale = true;
             // The next read finds the aborted records.
             self.shed(u64::MAX);
         }
@@ -133,8 +136,8 @@ impl SharePartition {
             });
         }
         let (backoff, mut shared) = (self.backoff(now), None);
-        self.window.change_all(Kind::Pausing, &mut |delivery| {
-            if Some(backoff.end(delivery.count)) < delivery.deadline() {
+        self.window.change_all(Kind::Open, &mut |delivery| {
+            if delivery.pause_end().is_some_and(|end| backoff.end(delivery.count) < end) {
                 delivery.set_expiry(backoff.end(delivery.count), &mut shared);
             }
         });
@@ -151,7 +154,11 @@ impl SharePartition {
         self.log_start = log_start;
         if self.window.start() < log_start && !self.holds_all_keys() {
             self.window.extend(log_start, Delivery::NEW);
-            self.losses.retention += self.archive(self.window.start()..log_start);
+            let archived = self.archive(self.window.start()..log_start);
+            self.losses.retention += archived;
+            if let Some(order) = self.order.as_mut().filter(|_| archived > 0) {
+                order.note_removal(log_start);
+            }
         }
     }
 

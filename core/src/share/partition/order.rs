@@ -4,11 +4,11 @@
 //! of its key. Only admitted records are delivered. A chain lets go of a record when a write has stored its end. The
 //! window cannot tell that, because it drops archived offsets at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use super::SharePartition;
-use super::delivery::{Delivery, Kind};
+use super::delivery::{Delivery, Kind, Outcome};
 use super::window::{Window, length, overlap};
 use crate::base::{Monotonic, Offset};
 use crate::limits::{SHARE_CONFINED_OFFSETS, SHARE_OPEN_RECORDS_MAX, SHARE_READ_OFFSETS};
@@ -34,20 +34,57 @@ pub(super) struct Order {
     pub(super) records: BTreeMap<Offset, KnownRecord>,
     /// The admitted records that have a key, by its hash.
     pub(super) chains: BTreeSet<(u64, Offset)>,
-    pub(super) admitted_end: Offset,
+    admitted_end: Offset,
     known_end: Offset,
+    /// The known gaps of compaction that are not admitted yet. They count as lost when they are archived.
+    removed: VecDeque<Range<Offset>>,
     pub(super) cached_bytes: u64,
     /// The log has lost a record of the takeover. Any later record may have its key.
     has_unknown_key: bool,
+    /// The end of the last offsets that compaction has removed.
+    removed_end: Offset,
+    /// The first offsets that were archived without a known key: for the next write, and for the one in flight. Another
+    /// replica may still have their records, and would deliver them late. So later offsets wait until that is stored.
+    unkeyed_due: Option<Offset>,
+    unkeyed_writing: Option<Offset>,
 }
 
 impl Order {
+    /// No offset from this one on may be delivered.
+    pub(super) fn deliverable_end(&self) -> Offset {
+        self.unkeyed_writing.or(self.unkeyed_due).unwrap_or(self.admitted_end)
+    }
+
+    /// The log lacks the offsets up to `end`, and some were archived for that.
+    pub(super) fn note_removal(&mut self, end: Offset) {
+        if self.admitted_end < end {
+            self.unkeyed_due.get_or_insert(self.admitted_end);
+        }
+    }
+
+    pub(super) fn begin_write(&mut self) {
+        self.unkeyed_writing = self.unkeyed_writing.or(self.unkeyed_due.take());
+    }
+
+    /// A write has stored this start.
+    pub(super) fn end_write(&mut self, start: Offset, window: &mut Window) {
+        self.unkeyed_writing = None;
+        let finished = window.all(Kind::Writing).filter(|(_, it)| it.to_store().0 != Outcome::Available);
+        let finished: Vec<_> = finished.map(|(offsets, _)| offsets).collect();
+        self.finish(Offset(i64::MIN)..start, window);
+        finished.into_iter().for_each(|offsets| self.finish(offsets, window));
+    }
+
     fn head(&self, key: u64) -> Option<Offset> {
         self.chains.range((key, Offset(i64::MIN))..).next().filter(|head| head.0 == key).map(|head| head.1)
     }
 
+    fn take_removed_below(&mut self, end: Offset) -> Option<Range<Offset>> {
+        if self.removed.front()?.start < end { self.removed.pop_front() } else { None }
+    }
+
     /// Lets the keys of these offsets go on. Their end is stored.
-    pub(super) fn finish(&mut self, offsets: Range<Offset>, window: &mut Window) {
+    fn finish(&mut self, offsets: Range<Offset>, window: &mut Window) {
         while let Some((&offset, _)) = self.records.range(offsets.clone()).next() {
             let record = self.records.remove(&offset).expect("it was just found");
             self.cached_bytes -= record.body.cached_bytes();
@@ -114,8 +151,14 @@ impl SharePartition {
             let next = order.records.range(offset..).next().map(|(offset, record)| (*offset, record.key));
             let Some((_, key)) = next.filter(|next| next.0 == offset) else {
                 let end = next.map_or(order.known_end, |next| next.0);
-                order.admitted_end = end;
                 self.window.extend(end, Delivery::NEW);
+                if offset < order.removed_end && self.window.first(Kind::Waiting, offset..end).is_some() {
+                    order.note_removal(end);
+                }
+                order.admitted_end = end;
+                while let Some(gap) = self.order.as_mut().and_then(|order| order.take_removed_below(end)) {
+                    self.losses.compaction += self.archive(gap);
+                }
                 self.archive(offset..end);
                 continue;
             };
@@ -133,6 +176,7 @@ impl SharePartition {
     /// The batches to open before a fetch: that of the next record if its bytes are not cached, or else new ones while
     /// fewer than `ready_min` records are ready.
     pub fn next_opening(&mut self, ready_min: i64) -> Option<Opening> {
+        self.is_opening_stale = false;
         self.admit();
         let order = self.order.as_ref()?;
         let is_missing = |offset| order.records.get(&offset).is_none_or(|it| matches!(it.body, Body::Dropped));
@@ -154,17 +198,21 @@ impl SharePartition {
             return;
         };
         // Order may have been switched off and on during the read.
-        if offsets.start > self.next_open(known_end) {
+        if offsets.start > self.next_open(known_end) || self.is_opening_stale {
             return;
         }
-        let mut has_unknown_key = false;
+        let (mut has_unknown_key, mut removed_end) = (false, Offset(0));
         for gap in gaps {
             let archived = self.archive(gap.offsets.start..gap.offsets.end.min(admitted_end));
             if gap.is_removed {
+                removed_end = gap.offsets.end;
                 let new = gap.offsets.start.max(known_end)..gap.offsets.end;
-                self.losses.compaction += archived + self.waiting_or_new(new.clone());
+                self.losses.compaction += archived;
                 has_unknown_key |=
                     self.takeover().is_some_and(|it| self.waiting_or_new(new.start..new.end.min(it.end)) > 0);
+                if let Some(order) = self.order.as_mut().filter(|_| !new.is_empty()) {
+                    order.removed.push_back(new);
+                }
             }
         }
         let Some(order) = self.order.as_deref_mut() else { return };
@@ -175,6 +223,7 @@ impl SharePartition {
             }
         }
         order.known_end = known_end.max(offsets.end);
+        order.removed_end = order.removed_end.max(removed_end);
         order.has_unknown_key |= has_unknown_key;
         self.admit();
     }

@@ -77,6 +77,7 @@ impl SharePartition {
             log_start: Offset(0),
             stored: StoredMarks { epoch, start, sent_start: start, is_write_awaited: false, has_failed: false },
             order: None,
+            is_opening_stale: false,
             takeover,
             sightings: Sightings::default(),
             stop: None,
@@ -130,6 +131,9 @@ impl SharePartition {
             delivery_complete_count: i32::try_from(complete).unwrap_or(i32::MAX),
             batches: changed.map(|(offsets, delivery)| state_batch(offsets, delivery, window.joins_final)).collect(),
         };
+        if let Some(order) = &mut self.order {
+            order.begin_write();
+        }
         self.stored.sent_start = start;
         self.stored.is_write_awaited = false;
         self.window.change_all(Kind::Due, &mut |delivery| delivery.storage = Storage::Writing);
@@ -146,10 +150,7 @@ impl SharePartition {
         }
         self.stored.start = self.stored.sent_start;
         if let Some(order) = &mut self.order {
-            let finished = self.window.all(Kind::Writing).filter(|(_, it)| it.to_store().0 != Outcome::Available);
-            let finished: Vec<_> = finished.map(|(offsets, _)| offsets).collect();
-            order.finish(Offset(i64::MIN)..self.stored.start, &mut self.window);
-            finished.into_iter().for_each(|offsets| order.finish(offsets, &mut self.window));
+            order.end_write(self.stored.start, &mut self.window);
         }
         self.window.change_all(Kind::Writing, &mut |delivery| {
             delivery.storage = Storage::Stored;

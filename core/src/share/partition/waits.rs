@@ -47,7 +47,7 @@ pub struct Waits {
     pub locked: u64,
     pub pausing: u64,
     pub behind_key: u64,
-    /// The window takes no further records.
+    /// The log has further records, and the window takes none.
     pub is_full: bool,
     /// The first offset that was never delivered. It may be the end of the log.
     pub first_undelivered: Offset,
@@ -55,6 +55,23 @@ pub struct Waits {
 }
 
 impl SharePartition {
+    /// Whether records before `log_end` find no room in the window.
+    #[must_use]
+    pub fn is_full(&self, log_end: Offset) -> bool {
+        self.room() == 0 && self.window.end() < log_end
+    }
+
+    /// A quick test. If it fails, the partition has no blocker and no delay.
+    #[must_use]
+    pub fn may_wait(&self, log_end: Offset) -> bool {
+        self.is_full(log_end)
+            || self.locks_left() == 0
+            || self.window.count(Kind::Waiting) > self.window.count(Kind::Available)
+            || self.takeover().is_some()
+            || self.stop.is_some()
+            || self.settings.delay_ms > 0
+    }
+
     /// It passes over all open records. `log_end` is the first offset that the group may not see.
     #[must_use]
     pub fn waits(&self, log_end: Offset) -> Waits {
@@ -65,9 +82,9 @@ impl SharePartition {
             locked: count(Kind::Locked),
             pausing: count(Kind::Pausing),
             behind_key: count(Kind::Waiting) - count(Kind::Pausing) - count(Kind::Available),
-            is_full: self.room() == 0,
+            is_full: self.is_full(log_end),
             first_undelivered: undelivered.map_or(self.window.end(), |(offsets, _)| offsets.start),
-            blocker: self.blocker(log_end),
+            blocker: if self.may_wait(log_end) { self.blocker(log_end) } else { None },
         }
     }
 
