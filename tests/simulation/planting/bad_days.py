@@ -66,10 +66,7 @@ MISTAKES = {
     ),
     "10": Mistake(
         "a share partition forgets to move its start, which its assertions see",
-        [Edit(
-            "core/src/share/partition/window.rs", "self.start = self.start_of(done);",
-            "if !PLANTED { self.start = self.start_of(done); }",
-        )],
+        [Edit("core/src/share/partition/window.rs", "if moves_start {", "if moves_start && !PLANTED {")],
         [Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")],
     ),
     "11": Mistake(

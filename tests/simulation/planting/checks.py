@@ -48,6 +48,8 @@ class Checks:
     def _failures(self, check: Check, mistake: str, seconds_max: float) -> list[str]:
         program = self.programs[check.suite]
         environment = {**os.environ, SWITCH: mistake, "CORELANE": program, "RUST_BACKTRACE": "0"}
+        if check.seeds:
+            environment["CORELANE_SIMULATION_SEEDS"] = str(check.seeds)
         if check.suite is Suite.PYTEST:
             pytest = [str(TESTS / ".work/venv/bin/pytest"), "--full", "--tb=short", "-p", "no:cacheprovider"]
             command, directory, failure = [*pytest, check.tests], TESTS, PYTEST_FAILURE

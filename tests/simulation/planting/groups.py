@@ -1,12 +1,14 @@
-"""Mistakes of share groups and streams groups: records are lost or repeated, and tasks get two owners or none."""
+"""Mistakes of share and streams groups: records are lost, repeated or reordered; tasks get two owners or none."""
 
 from .mistake import Check, Edit, Mistake, Suite
 
 STORING = "core/src/share/partition/storing.rs"
+RELEASING = "core/src/share/partition/releasing.rs"
 JOBS = "core/src/group/share/jobs.rs"
 RECONCILIATION = "core/src/group/streams/reconciliation.rs"
 SHARE = Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")
 SHARE_CLUSTER = Check(Suite.SIMULATION, "groups::share_groups_in_a_cluster")
+ORDERED = Check(Suite.SIMULATION, "ordered::keys_stay_in_order", seeds=16)
 STREAMS = Check(Suite.SIMULATION, "groups::streams_groups_with_drawn_crashes")
 STREAMS_CLUSTER = Check(Suite.SIMULATION, "groups::streams_groups_in_a_cluster")
 MODEL = Check(Suite.CORE, "group::tests::share::model")
@@ -72,5 +74,39 @@ MISTAKES = {
         "a streams member never gets the tasks that it had to wait for",
         before(RECONCILIATION, "unreleased.is_empty()", "PLANTED ||"),
         [STREAMS, STREAMS_CLUSTER],
+    ),
+    "11": Mistake(
+        "a key goes on before the end of its record is stored",
+        before(
+            STORING, "self.stored.sent_start = start;",
+            "let ended = self.window.all(Kind::Due).filter(|(_, it)| it.to_store().0 != Outcome::Available);"
+            "for offsets in ended.map(|(offsets, _)| offsets).collect::<Vec<_>>() {"
+            "if let Some(order) = &mut self.order && PLANTED { order.finish(offsets, &mut self.window); } }",
+        ),
+        [ORDERED],
+    ),
+    "12": Mistake(
+        "a new leader does not wait for the workers of the old one",
+        before(STORING, "partition.expire(now);", "if PLANTED { partition.takeover = None; }"),
+        [ORDERED],
+    ),
+    "13": Mistake("a lost connection frees its keys at once", never(RELEASING, "if settings.is_ordered"), [ORDERED]),
+    "14": Mistake(
+        "a released record lets its key go on",
+        [Edit(STORING, "all(Kind::Writing).filter(|(_, it)|", "all(Kind::Writing).filter(|(_, it)| PLANTED ||")],
+        [ORDERED],
+    ),
+    "15": Mistake(
+        "a pause does not grow",
+        before(RELEASING, "let pause_ms =", "let factor = if PLANTED { 1 } else { factor };"),
+        [ORDERED],
+    ),
+    "16": Mistake(
+        "a batch is due after half of the delay",
+        before(
+            "core/src/share/partition/delay.rs", "let due_ms =",
+            "let delay_ms = if PLANTED { delay_ms / 2 } else { delay_ms };",
+        ),
+        [ORDERED],
     ),
 }

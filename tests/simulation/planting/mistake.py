@@ -24,6 +24,8 @@ class Check(NamedTuple):
     suite: Suite
     # A filter of Rust tests, or a node id of pytest.
     tests: str
+    # The seeds of a simulation, if it needs more than those of CI.
+    seeds: int | None = None
 
 
 class Mistake(NamedTuple):

@@ -23,6 +23,7 @@ mod journal;
 mod links;
 mod members;
 mod metadata_snapshots;
+mod ordered;
 mod provoked;
 mod quorum;
 mod quorum_judge;

@@ -3,6 +3,8 @@
 //! Brokers are identified by their index, from 0. An impossible step panics, and the report of the run says so. After
 //! the script, the run ends with the usual checks.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
 use corelane_core::protocol::messages::ProduceRequest;
 use corelane_core::protocol::{ApiKey, ErrorCode, Request};
@@ -19,6 +21,7 @@ use crate::disk::Crash;
 use crate::executor::Executor;
 use crate::groups::GroupsPlan;
 use crate::machine::Machine;
+use crate::network::Network;
 use crate::promises::{Durability, Partition};
 
 /// Longest wait for a condition.
@@ -245,8 +248,15 @@ impl Script {
 
     /// Runs a workload of groups to its end.
     pub async fn run_groups(&self, plan: GroupsPlan) {
-        let brokers = self.0.nodes.iter().map(Node::address).collect();
-        plan.run(self.0.clients.network.clone(), brokers, self.0.common.seed).await;
+        plan.run(self.network().clone(), self.addresses(), self.0.common.seed).await;
+    }
+
+    pub(crate) fn network(&self) -> &Network {
+        &self.0.clients.network
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.0.nodes.iter().map(Node::address).collect()
     }
 
     /// Records a violation and continues, so that the report shows its consequences too.

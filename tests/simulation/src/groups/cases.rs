@@ -47,20 +47,23 @@ pub fn long_life(kind: Kind, seed: u64) -> Case {
 #[must_use]
 pub fn run_in_cluster(kind: Kind, seed: u64, restless_ms: u64) -> Report {
     let mut random = Random::new(seed, "plan of groups in a cluster");
-    let case = ClusterCase {
-        shards: draw_shards(&mut random),
-        is_combined: seed % 2 == 1,
-        topics: Vec::new(),
-        settings: SETTINGS.to_vec(),
-        controller_settings: SETTINGS.to_vec(),
-        rest_ms: 0,
-        ..ClusterCase::quiet(seed, Software::Corelane)
-    };
+    let case = ClusterCase { shards: draw_shards(&mut random), is_combined: seed % 2 == 1, ..cluster_case(seed) };
     let plan = draw_plan(kind, &mut random, restless_ms);
     case.run_script(async move |script| {
         script.executor().spawn_client("faults", strike_brokers(script.clone(), random, restless_ms));
         script.run_groups(plan).await;
     })
+}
+
+/// Three brokers without topics, clients or faults.
+pub(super) fn cluster_case(seed: u64) -> ClusterCase {
+    ClusterCase {
+        topics: Vec::new(),
+        settings: SETTINGS.to_vec(),
+        controller_settings: SETTINGS.to_vec(),
+        rest_ms: 0,
+        ..ClusterCase::quiet(seed, Software::Corelane)
+    }
 }
 
 async fn strike_brokers(script: Script, mut random: Random, restless_ms: u64) {

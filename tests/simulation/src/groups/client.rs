@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use corelane_core::base::{Monotonic, TopicId};
-use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
+use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest, MetadataRequest};
 use corelane_core::protocol::{ErrorCode, Request};
@@ -120,8 +120,23 @@ impl Client {
     }
 
     pub(super) async fn create_topic(&mut self, name: &'static str, num_partitions: i32) {
+        self.create_topic_with(name, num_partitions, &[]).await;
+    }
+
+    pub(super) async fn create_topic_with(
+        &mut self,
+        name: &'static str,
+        num_partitions: i32,
+        settings: &[(&'static str, String)],
+    ) {
+        let configs = settings
+            .iter()
+            .cloned()
+            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
+            .collect();
         let replication_factor = self.replication_factor();
-        let topic = CreatableTopic { name: name.into(), num_partitions, replication_factor, ..Default::default() };
+        let topic =
+            CreatableTopic { name: name.into(), num_partitions, replication_factor, configs, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
         loop {
             match self.call_any(7, &request).await.map(|response| response.topics[0].error_code) {

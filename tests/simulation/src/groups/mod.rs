@@ -6,6 +6,7 @@
 
 pub mod cases;
 mod client;
+pub mod ordered;
 mod share;
 mod share_consumer;
 mod streams;

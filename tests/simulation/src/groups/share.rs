@@ -46,7 +46,7 @@ pub(super) struct Ledger {
 
 pub(super) async fn run(mut client: Client, plan: GroupsPlan) {
     // A broker that knows the topic then also knows the settings.
-    configure(&mut client).await;
+    configure(&mut client, &GROUPS, &GROUP_SETTINGS.map(|(name, value)| (name, value.to_owned()))).await;
     client.create_topic(TOPIC, plan.partitions).await;
     let groups = GROUPS.map(|group| (group, Rc::<RefCell<Ledger>>::default()));
     for (group, ledger) in &groups {
@@ -78,18 +78,18 @@ pub(super) async fn run(mut client: Client, plan: GroupsPlan) {
     }
 }
 
-async fn configure(client: &mut Client) {
-    let configs = GROUP_SETTINGS.map(|(name, value)| AlterableConfig {
+pub(super) async fn configure(client: &mut Client, groups: &[&'static str], settings: &[(&'static str, String)]) {
+    let configs = settings.iter().cloned().map(|(name, value)| AlterableConfig {
         name: name.into(),
         value: Some(value.into()),
         ..Default::default()
     });
-    let resources = GROUPS.map(|group| AlterConfigsResource {
+    let resources = groups.iter().map(|&group| AlterConfigsResource {
         resource_type: GROUP_RESOURCE,
         resource_name: group.into(),
-        configs: configs.to_vec(),
+        configs: configs.clone().collect(),
     });
-    let request = IncrementalAlterConfigsRequest { resources: resources.into(), validate_only: false };
+    let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only: false };
     loop {
         match client.call_any(1, &request).await {
             Some(response) if response.responses.iter().all(|it| it.error_code.is_none()) => return,
@@ -113,7 +113,7 @@ async fn produce(client: &mut Client, partition: i32, produced: &mut BTreeMap<Po
     result.error_code.is_none().then(|| produced.extend(positions.zip(values)))
 }
 
-async fn await_no_lag(client: &mut Client, group: &'static str, partitions: i32) {
+pub(super) async fn await_no_lag(client: &mut Client, group: &'static str, partitions: i32) {
     let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
     let request = DescribeShareGroupOffsetsRequest { groups };
     loop {

@@ -16,14 +16,14 @@ use super::client::Client;
 use super::share::{Ledger, TOPIC};
 use crate::cluster::logs;
 
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
-const REJECT: i8 = 3;
+pub(super) const ACCEPT: i8 = 1;
+pub(super) const RELEASE: i8 = 2;
+pub(super) const REJECT: i8 = 3;
 /// The epoch that ends a membership or a session.
-const FINAL_EPOCH: i32 = -1;
+pub(super) const FINAL_EPOCH: i32 = -1;
 
 /// The type for each offset, by partition.
-type Acknowledgements = BTreeMap<i32, BTreeMap<i64, i8>>;
+pub(super) type Acknowledgements = BTreeMap<i32, BTreeMap<i64, i8>>;
 
 #[derive(Default)]
 struct Session {
@@ -114,15 +114,6 @@ impl Consumer {
     }
 
     async fn fetch(&mut self, leader: SocketAddr, topic_id: TopicId, session: Session) -> Option<Session> {
-        let batch = |(&offset, &kind)| share_fetch_request::AcknowledgementBatch {
-            first_offset: offset,
-            last_offset: offset,
-            acknowledge_types: vec![kind],
-        };
-        let partitions = session.unsent.iter().map(|(&partition_index, offsets)| FetchPartition {
-            partition_index,
-            acknowledgement_batches: offsets.iter().map(batch).collect(),
-        });
         let request = ShareFetchRequest {
             group_id: Some(self.group.into()),
             member_id: Some(self.id.clone()),
@@ -132,7 +123,7 @@ impl Consumer {
             max_records: [2, 10, 500][self.client.random.index(3)],
             batch_size: 4,
             share_acquire_mode: i8::from(self.client.random.chance(500)),
-            topics: vec![FetchTopic { topic_id, partitions: partitions.collect() }],
+            topics: vec![fetch_topic(topic_id, &session.unsent)],
             ..Default::default()
         };
         let sent_at = self.client.executor().now();
@@ -152,22 +143,13 @@ impl Consumer {
     }
 
     async fn acknowledge(&mut self, leader: SocketAddr, topic_id: TopicId, session: Session) -> Option<Session> {
-        let batch = |(&offset, &kind)| share_acknowledge_request::AcknowledgementBatch {
-            first_offset: offset,
-            last_offset: offset,
-            acknowledge_types: vec![kind],
-        };
-        let partitions = session.unsent.iter().map(|(&partition_index, offsets)| AcknowledgePartition {
-            partition_index,
-            acknowledgement_batches: offsets.iter().map(batch).collect(),
-        });
         let epoch = if self.client.misbehaves(100) { FINAL_EPOCH } else { session.epoch };
         let request = ShareAcknowledgeRequest {
             group_id: Some(self.group.into()),
             member_id: Some(self.id.clone()),
             share_session_epoch: epoch,
             is_renew_ack: false,
-            topics: vec![AcknowledgeTopic { topic_id, partitions: partitions.collect() }],
+            topics: vec![acknowledge_topic(topic_id, &session.unsent)],
         };
         let response = self.client.call(leader, 2, &request).await.filter(|it| it.error_code.is_none())?;
         for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
@@ -209,4 +191,30 @@ impl Consumer {
             }
         }
     }
+}
+
+pub(super) fn fetch_topic(topic_id: TopicId, unsent: &Acknowledgements) -> FetchTopic {
+    let batch = |(&offset, &kind)| share_fetch_request::AcknowledgementBatch {
+        first_offset: offset,
+        last_offset: offset,
+        acknowledge_types: vec![kind],
+    };
+    let partitions = unsent.iter().map(|(&partition_index, offsets)| FetchPartition {
+        partition_index,
+        acknowledgement_batches: offsets.iter().map(batch).collect(),
+    });
+    FetchTopic { topic_id, partitions: partitions.collect() }
+}
+
+pub(super) fn acknowledge_topic(topic_id: TopicId, unsent: &Acknowledgements) -> AcknowledgeTopic {
+    let batch = |(&offset, &kind)| share_acknowledge_request::AcknowledgementBatch {
+        first_offset: offset,
+        last_offset: offset,
+        acknowledge_types: vec![kind],
+    };
+    let partitions = unsent.iter().map(|(&partition_index, offsets)| AcknowledgePartition {
+        partition_index,
+        acknowledgement_batches: offsets.iter().map(batch).collect(),
+    });
+    AcknowledgeTopic { topic_id, partitions: partitions.collect() }
 }

@@ -31,6 +31,7 @@ pub use evidence::FalseEvidence;
 use evidence::Misled;
 use links::Links;
 use requests::Requests;
+pub(crate) use requests::api_of;
 pub use requests::{Fate, Sent, Trouble};
 
 /// Combined size of both socket buffers of one direction.

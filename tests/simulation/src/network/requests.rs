@@ -159,7 +159,7 @@ impl Network {
     }
 }
 
-fn api_of(frame: &[Bytes]) -> Option<ApiKey> {
+pub(crate) fn api_of(frame: &[Bytes]) -> Option<ApiKey> {
     let mut bytes = frame.iter().flat_map(|slice| slice.iter().copied()).skip(SIZE_BYTES);
     ApiKey::from_i16(i16::from_be_bytes([bytes.next()?, bytes.next()?]))
 }
