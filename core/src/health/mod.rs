@@ -7,6 +7,7 @@ mod facts;
 mod finding;
 mod json;
 mod partitions;
+mod queue_wait;
 mod report;
 mod rules;
 #[cfg(test)]
@@ -15,5 +16,6 @@ mod tests;
 pub use facts::{Broker, BrokerState, Facts, Quorum, request};
 pub use finding::{Finding, Kind, Severity, size};
 pub use partitions::Partitions;
+pub use queue_wait::QueueWait;
 pub use report::{Certificate, Disk, NodeReport, Operations, REPORT_KEY};
 pub use rules::findings;

@@ -9,7 +9,7 @@ use corelane_core::config::{
     ConfigRow, ConfigSource, ConfigType, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
 };
-use corelane_core::health::REPORT_KEY;
+use corelane_core::health::{QueueWait, REPORT_KEY};
 use corelane_core::limits::DESCRIBED_AT_ONCE_MAX;
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind};
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -45,6 +45,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         && services.security.access(request).may_follow()
     {
         return Box::pin(super::peer_queries::serve(&services.shard, request, query)).await;
+    }
+    if let Some((group, keys)) = QueueWait::asked_in(&body).filter(|_| !services.shard.is_control()) {
+        return Box::pin(super::k32_queue_waits::serve(services, request, group, keys)).await;
     }
     let access = services.security.access(request);
     let describe = |resource: &DescribeConfigsResource| {
@@ -92,7 +95,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 && names_key(resource, recent::KEY)
                 && access.cluster(Operation::ALTER_CONFIGS).is_ok()
             {
-                result.configs.push(unlisted_row(recent::KEY, Some(recent::text())));
+                result.configs.push(unlisted_row(recent::KEY.into(), Some(recent::text())));
             }
             let result = encode(result, request.version).map_err(ServeError::Encode)?;
             request.charge(result.len())?;
@@ -114,12 +117,12 @@ fn names_key(resource: &DescribeConfigsResource, wanted: &str) -> bool {
 }
 
 async fn report_row<S: ShardSys>(shard: &Shard<S>) -> DescribeConfigsResourceResult {
-    unlisted_row(REPORT_KEY, node_report::collect(shard).await.into_text())
+    unlisted_row(REPORT_KEY.into(), node_report::collect(shard).await.into_text())
 }
 
-fn unlisted_row(name: &'static str, value: Option<String>) -> DescribeConfigsResourceResult {
+pub(super) fn unlisted_row(name: KafkaString, value: Option<String>) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult {
-        name: name.into(),
+        name,
         value: value.map(Into::into),
         read_only: true,
         config_source: ConfigSource::Default as i8,

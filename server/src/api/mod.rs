@@ -49,6 +49,7 @@ mod k29_describe_acls;
 mod k30_create_acls;
 mod k31_delete_acls;
 mod k32_describe_configs;
+mod k32_queue_waits;
 mod k33_alter_configs;
 mod k34_alter_replica_log_dirs;
 mod k35_describe_log_dirs;

@@ -134,6 +134,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         }
     }
     services.coordination.add_share_progress(&mut groups).await;
+    let share = services.shares.report().await;
     let mut directories = Vec::new();
     if shard.sys.shard() == FIRST_SHARD {
         for (index, path) in shard.settings.directories().enumerate() {
@@ -152,7 +153,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         traffic,
         topics,
         connections: connections.by_listener(),
-        share: services.shares.report(),
+        share,
         fetch_sessions: services.fetches.sessions.borrow().len(),
         waiting_fetches: services.fetches.subscriptions.in_use(),
         dead_letters: *shard.counters.dead_letters.borrow(),

@@ -85,8 +85,9 @@ fn write(dialect: Dialect, reports: &Reports, broker_state: u8) -> String {
     let topics = traffic::write(&mut page, reports);
     let partitions = partitions::write(&mut page, reports);
     let groups = groups::write(&mut page, reports);
+    let waits = share_fetch::write_waits(&mut page, &reports.shards);
     let mut left_out = page.metric(&names::LEFT_OUT);
-    for (what, count) in [("topics", topics), ("partitions", partitions)].into_iter().chain(groups) {
+    for (what, count) in [("topics", topics), ("partitions", partitions), ("share_waits", waits)].into_iter().chain(groups) {
         left_out.add(&[("what", &what)], count);
     }
     page.into_text()

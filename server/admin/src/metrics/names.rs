@@ -177,6 +177,15 @@ metrics! {
         SHARE_LOCK_TIMEOUTS: Counter "lock_timeouts_total", "Records whose acquisition lock ran out.";
         SHARE_STATE_WRITES: Counter "state_writes_total", "Writes of share partitions to their coordinators.";
         SHARE_FAILED_STATE_WRITES: Counter "failed_state_writes_total", "Those of these writes that failed.";
+        SHARE_REWINDS: Counter "rewinds_total", "Share partitions that were set back because their log lost its end.";
+        SHARE_LOST_RECORDS: Counter "lost_records_total", "Offsets that ended without an outcome or a dead letter.";
+        SHARE_CACHED_BYTES: Gauge "cached_bytes", "Bytes of records that groups with order by key keep in memory.";
+        SHARE_FULL_WINDOWS: Gauge "full_windows", "Share partitions whose full window holds records back.";
+        SHARE_WINDOW_FULL: Gauge "window_full", "1 if the full window of a waiting share partition holds records back.";
+        SHARE_BLOCKING_OFFSET: Gauge "blocking_offset", "The offset that holds back the most records.";
+        SHARE_BLOCKED_RECORDS: Gauge "blocked_records", "Records behind the blocking offset.";
+        SHARE_BLOCKING_HOLDER: Gauge "blocking_holder", "1, with the member that keeps a full window waiting.";
+        SHARE_OVERDUE: Gauge "overdue_seconds", "Time since the oldest undelivered record of a delayed group was due.";
     }
     ["kafka_coordinator_group_groupmetadatamanager_"] {
         GROUPS: Gauge "numgroups", "Groups coordinated here.";
@@ -239,6 +248,8 @@ metrics! {
             "Dead letters written without the key and value that their group asks for.";
         DEAD_LETTERS_LOST: Counter "dead_letters_lost_total",
             "Records that could not be written to their dead-letter topic.";
+        DEAD_LETTERS_WAITING: Gauge "dead_letters_waiting_partitions",
+            "Share partitions whose dead letters cannot be written now.";
         SYNC_SECONDS: Histogram "sync_seconds", "Time that a sync of a log took.";
         UNSYNCED_BYTES: Gauge "unsynced_bytes", "Bytes of a topic that are not on the device.";
         UNSYNCED_AGE: Gauge "unsynced_age_seconds", "Age of the oldest record of a topic that is not on the device.";

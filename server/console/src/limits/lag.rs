@@ -61,6 +61,9 @@ pub(crate) const ROW_TOPICS_MAX: usize = 3;
 pub(crate) const CELL_BYTES_MAX: usize = 1 << 10;
 /// Members on the page of a group.
 pub(crate) const MEMBERS_MAX: usize = 1_000;
+/// Blocking records of a share group whose keys a refresh fetches, and the time for that.
+pub(crate) const WAIT_KEYS_MAX: usize = 3;
+pub(crate) const WAIT_KEYS_TIME_MAX: Duration = Duration::from_secs(1);
 /// Groups that a list describes at the same time.
 pub(crate) const DESCRIPTIONS_MAX: usize = 3;
 /// Groups without offsets whose assignment is read in the search for a topic.

@@ -21,6 +21,7 @@ use crate::failure::{Failure, Result, check, only};
 use crate::kafka::{EARLIEST, Topic, no_retry};
 use crate::limits::search::{EMPTY_FETCH_RETRIES_MAX, PREFETCHED_PARTITIONS_MAX};
 use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, TIME_SLICE_MAX, WARNINGS_MAX};
+use crate::text::Text;
 
 /// The last version of Fetch that names topics.
 const FETCH_VERSION_MAX: i16 = 12;
@@ -79,8 +80,12 @@ pub(crate) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(crate) async fn new(context: &'a Context) -> Result<Self> {
+        Self::of_topic(context, &context.input.name("topic")?).await
+    }
+
+    pub(crate) async fn of_topic(context: &'a Context, topic: &Text) -> Result<Self> {
         Ok(Self {
-            topic: Topic::find(&context.client, &context.input.name("topic")?).await?,
+            topic: Topic::find(&context.client, topic).await?,
             client: &context.client,
             is_committed: context.input.has("committed"),
             warnings: BTreeSet::new(),

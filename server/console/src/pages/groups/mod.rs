@@ -4,6 +4,7 @@ pub(super) mod list;
 pub(super) mod offset_reset;
 mod progress;
 mod requests;
+mod waits;
 
 use askama::Template;
 use axum::response::Response;

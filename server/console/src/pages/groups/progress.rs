@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use askama::Template;
 use corelane_client::{Assignment, GroupDescription, GroupType, MemberDescription};
+use corelane_core::base::NodeId;
 use corelane_core::compact::{CompactCollect, CompactSort};
+use futures_util::FutureExt;
 use tokio::time::timeout;
 
+use super::waits::Waits;
 use super::{Order, requests};
 use crate::context::Context;
 use crate::failure::{Failure, Result};
@@ -79,6 +82,8 @@ pub(super) struct Progress<'a> {
     members: Vec<Member>,
     /// The positions of this page, by topic.
     topics: Vec<(Text, Vec<Position>)>,
+    /// The waits of a share group in those partitions.
+    waits: Waits,
     pager: Pager,
 }
 
@@ -91,6 +96,11 @@ impl<'a> Progress<'a> {
         positions.compact_sort_by_key(|position| order.key(position.lag));
         let unreached = positions.iter().filter(|position| position.end.0.is_none()).count();
         let pager = Pager::paginate(input, &mut positions)?;
+        let waits = if description.kind == GroupType::Share {
+            Waits::read(context, &group.total.name, &description, lagging(&positions, &group)).boxed().await
+        } else {
+            Waits::default()
+        };
         let mut topics: Vec<(Text, Vec<_>)> = Vec::new();
         for position in positions {
             match topics.iter_mut().find(|(topic, _)| *topic == position.topic) {
@@ -107,6 +117,7 @@ impl<'a> Progress<'a> {
             member_count: (!requests::is_withheld(&description)).then_some(description.members.len()),
             members: description.members.iter().take(MEMBERS_MAX).map(Member::new).collect(),
             topics,
+            waits,
             pager,
         })
     }
@@ -147,6 +158,13 @@ fn positions(description: &GroupDescription, group: &OneGroup) -> Result<Vec<Pos
         Some(Position { topic, partition, offset, warning, end, lag, clients: cell(clients) })
     });
     Ok(positions.collect())
+}
+
+/// The partitions that may have lag, with their leaders, if those answer.
+fn lagging<'a>(positions: &'a [Position], group: &OneGroup) -> Vec<(NodeId, &'a str, i32)> {
+    let lagging = positions.iter().filter(|it| it.end.0.is_some() && it.lag.records.0 != Some(0));
+    let leader = |it: &Position| group.topics.get(it.topic.raw())?.log(it.partition)?.leader;
+    lagging.filter_map(|it| Some((leader(it)?, it.topic.raw(), it.partition))).collect()
 }
 
 fn clients_by_partition(group: &GroupDescription) -> Result<BTreeMap<(Text, i32), Vec<Text>>> {

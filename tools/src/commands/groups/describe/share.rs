@@ -3,7 +3,7 @@
 use corelane_client::GroupDescription;
 use serde::Serialize;
 
-use super::{StateRow, assignment_text, partition_count};
+use super::{Family, StateRow, assignment_text, partition_count, waits};
 use crate::commands::groups::columns::{Columns, or_dash};
 use crate::commands::groups::share_offsets::{self, Position, or_unknown};
 use crate::support::admin::{Admin, TopicPartition};
@@ -17,17 +17,36 @@ struct OffsetRow<'a> {
     partition: i32,
     #[serde(flatten)]
     position: Position,
+    wait: Option<serde_json::Value>,
 }
 
-pub(super) fn offsets(admin: &mut Admin, group: &str, verbose: bool, json: bool) -> Result<(), Failure> {
+pub(super) fn offsets(
+    admin: &mut Admin,
+    family: Family,
+    group: &str,
+    description: &GroupDescription,
+    verbose: bool,
+    json: bool,
+) -> Result<(), Failure> {
     let row = |(TopicPartition { topic, partition }, position)| OffsetRow {
         group,
         topic,
         partition,
         position: or_unknown(position),
+        wait: None,
     };
-    let rows: Vec<_> = share_offsets::read(admin, group)?.into_iter().map(row).collect();
+    let mut rows: Vec<_> = share_offsets::read(admin, group)?.into_iter().map(row).collect();
+    // Kafka's script knows no waits.
+    let lagging = rows.iter().filter(|row| family == Family::Any && row.position.lag != Some(0));
+    let lagging: Vec<_> = lagging.map(|row| TopicPartition::new(&row.topic, row.partition)).collect();
+    let waits = if lagging.is_empty() { Vec::new() } else { waits::read(admin, group, description, &lagging) };
     if json {
+        for wait in &waits {
+            let at = (&wait.at.topic, wait.at.partition);
+            if let Ok(place) = rows.binary_search_by_key(&at, |row| (&row.topic, row.partition)) {
+                rows[place].wait = Some(wait.to_json());
+            }
+        }
         return print_json(rows);
     }
     if rows.is_empty() {
@@ -39,7 +58,9 @@ pub(super) fn offsets(admin: &mut Admin, group: &str, verbose: bool, json: bool)
         .verbose("LEADER-EPOCH", 13, |row| or_dash(row.position.leader_epoch))
         .column("START-OFFSET", 13, |row| or_dash(row.position.start_offset))
         .column("LAG", 0, |row| or_dash(row.position.lag))
-        .print_after_blank_line()
+        .print_after_blank_line()?;
+    waits::print(&waits, verbose);
+    Ok(())
 }
 
 pub(super) fn members(name: &str, group: &GroupDescription, verbose: bool) -> Result<(), Failure> {
