@@ -2,10 +2,10 @@
 
 import pytest
 
-from harness.batch import small
+from harness.batch import Batch, small
 from harness.cluster import Cluster
 from harness.connection import FOR_EVER_MS
-from harness.errors import NOT_LEADER_OR_FOLLOWER
+from harness.errors import FENCED_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import Session
 from harness.share_session import ACCEPT, ShareSession, acquired, rows
@@ -24,7 +24,7 @@ def jobs(cluster_toolbox, tmp_path, request):
     here = cluster.brokers[1].address
     with Session(here) as session:
         topic_id = session.call("Metadata", 12, topics=[{"name": "jobs"}]).topics[0].topic_id
-        assert session.produce("jobs", small(b"a", b"b", b"c")).error == 0
+        assert session.produce("jobs", Batch([(key, b"job") for key in (b"a", b"b", b"c")])).error == 0
     assert ShareState(here, "g", topic_id).initialize(0) == 0
     return cluster, topic_id
 
@@ -57,3 +57,36 @@ def test_a_former_leader_forgets_its_locks_and_learns_of_later_acknowledgements(
         assert second.acknowledge((0, 0, ACCEPT)) == 0
         cluster.elect("jobs", 1, 2)
         assert first.take() == [(2, 2, 1)]
+
+
+@pytest.mark.parametrize("order", [pytest.param("none", marks=pytest.mark.full_only), "key"])
+def test_the_removal_of_a_follower_keeps_the_locks_and_begins_no_takeover(jobs, order):
+    cluster, topic_id = jobs
+    here = cluster.brokers[1].address
+    settings = f"corelane.share.order={order},corelane.share.order.takeover.ms=3600000,share.auto.offset.reset=earliest"
+    cluster.corelane("configs", "alter", "--group", "g", "--add-config", settings)
+    cluster.settle()
+    state = ShareState(here, "g", topic_id)
+    assert state.initialize(state_epoch=1) == 0
+    one = {"max_records": 1, "mode": 1}
+    with ShareSession(here, "g", "m", topic_id) as holder, ShareSession(here, "g", "n", topic_id) as other:
+        assert holder.take(**one) == [(0, 0, 1)]
+        epoch = state.summary()[1]
+        cluster.elect("jobs", 1)
+        until("the new epoch is registered", lambda: state.summary()[1] == epoch + 1)
+        assert other.take(**one) == [(1, 1, 1)]
+        assert holder.acknowledge((0, 0, ACCEPT)) == 0
+
+
+@pytest.mark.full_only
+def test_a_new_leader_rewinds_a_state_that_is_ahead_of_it(jobs):
+    cluster, topic_id = jobs
+    here, there = cluster.brokers[1].address, cluster.brokers[2].address
+    cluster.await_equal_logs("jobs")
+    # The state says that the first leader has delivered records that the second never got.
+    assert ShareState(here, "g", topic_id).write(5) == 0
+    cluster.elect("jobs", 2, 1)
+    with Session(there) as session, ShareSession(there, "g", "m", topic_id) as member:
+        assert session.produce("jobs", small(b"d", b"e", b"f")).error == 0
+        assert member.take() == [(3, 5, 1)]
+        assert ShareState(here, "g", topic_id).write(6) == FENCED_LEADER_EPOCH

@@ -14,6 +14,15 @@ pub const SHARE_STATE_LOADED_BYTES_MAX: usize = 4 * SHARE_STATE_BYTES_MAX;
 /// Ranges of offsets that are stored for one share partition. Each takes 20 bytes in a snapshot.
 pub const SHARE_STATE_BATCHES_MAX: usize = 32 * 1024;
 
+/// Ranges in a chunk of a coordinator's memory, or up to twice as many. A write copies only the chunks that it touches.
+pub const SHARE_STATE_CHUNK_BATCHES: usize = 128;
+
+/// Lines of one kind about skipped records, rewinds or short retention that a shard logs in a period.
+pub const SHARE_NOTICE_LINES_MAX: u32 = 20;
+
+/// That period.
+pub const SHARE_NOTICE_PERIOD_MS: u64 = 60_000;
+
 /// Bytes of requests that wait for a share coordinator's next append. More get a retriable error.
 pub const SHARE_STATE_QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
@@ -35,8 +44,17 @@ pub const SHARE_RETRY_MS_MIN: u64 = 5;
 /// The longest such pause.
 pub const SHARE_RETRY_MS_MAX: u64 = 250;
 
-/// Time for which a batch of dead letters is sent again before it counts as lost.
-pub const DEAD_LETTER_RETRY_MS_MAX: u64 = 30_000;
+/// Time for which a failed read of the source is repeated. Then the dead letters go without key and value.
+pub const DEAD_LETTER_READ_MS_MAX: u64 = 30_000;
+
+/// Time for which a passing error of dead letters is repeated quickly and without a report. After that they wait.
+pub const DEAD_LETTER_RETRY_MS_MAX: u64 = 5_000;
+
+/// Time between two attempts of dead letters that wait.
+pub const DEAD_LETTER_WAIT_MS: u64 = 1_000;
+
+/// Time between two log lines about the waiting dead letters of one share partition.
+pub const DEAD_LETTER_REMINDER_MS: u64 = 60_000;
 
 /// Time for which one attempt waits for the replicas of the dead-letter topic.
 pub const DEAD_LETTER_ATTEMPT_MS: u64 = 8_000;
@@ -47,11 +65,17 @@ pub const DEAD_LETTER_BATCH_BYTES: usize = 1024 * 1024;
 /// Batches of dead letters that one shard holds at a time.
 pub const DEAD_LETTER_BATCHES_MAX: usize = 8;
 
-/// Lines about lost or incomplete dead letters that one shard logs in a second.
+/// Those of them that are set aside for letters that wait, which may take no others.
+pub const DEAD_LETTER_WAITING_BATCHES_MAX: usize = 2;
+
+/// Lines about waiting, lost or incomplete dead letters that one shard logs in a second.
 pub const DEAD_LETTER_LOG_LINES_MAX: u32 = 20;
 
 // An append fits the smallest segment, even if it ends in the largest snapshot with the longest group id.
 const _: () = assert!(SHARE_STATE_APPEND_BYTES + 20 * SHARE_STATE_BATCHES_MAX + 64 * 1024 <= 1024 * 1024);
 // A request to a silent broker is repeated at least once.
 const _: () = assert!(SHARE_STATE_CALL_MS_MAX >= PEER_TIMEOUT_MS + COORDINATOR_TIMEOUT_MS);
+const _: () = assert!(DEAD_LETTER_WAITING_BATCHES_MAX < DEAD_LETTER_BATCHES_MAX);
+// Letters wait after one timeout, so they hold up those of other groups only once.
+const _: () = assert!(DEAD_LETTER_RETRY_MS_MAX < DEAD_LETTER_ATTEMPT_MS);
 const _: () = assert!(DEAD_LETTER_ATTEMPT_MS < PEER_TIMEOUT_MS);

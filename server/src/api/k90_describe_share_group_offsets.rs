@@ -141,7 +141,8 @@ fn fill(
         (Ok(Summary { start, leader_epoch, delivery_complete_count, .. }), Ok(end)) => {
             (partition.start_offset, partition.leader_epoch) = (start.0, leader_epoch.0);
             let done = start.0.saturating_add(delivery_complete_count.into());
-            partition.lag = end.map_or(-1, |end| end.0.saturating_sub(done));
+            // A reset may lie beyond the end, and the high watermark of a new leader lags.
+            partition.lag = end.map_or(-1, |end| end.0.saturating_sub(done).max(0));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! AlterShareGroupOffsets: sets start offsets of a share group without members, and forgets its delivery states there.
 //!
-//! As in Kafka, a missing group is created, and the offsets are not compared with the logs.
+//! As in Kafka, a missing group is created, and the offsets are not compared with the logs. The leader brings an
+//! offset beyond the end back when it loads the state.
 
 use std::collections::BTreeMap;
 

@@ -177,10 +177,17 @@ impl Catalog {
     /// Inserts or updates a topic from the image.
     fn put(&mut self, topic: &Arc<TopicImage>) {
         let settings = match (self.image.topic_config(&topic.name), self.topics.get(&topic.id)) {
-            (overrides, _) if *topic.name == *SHARE_STATE_TOPIC_NAME => {
+            (overrides, known) if *topic.name == *SHARE_STATE_TOPIC_NAME => {
                 // Only its coordinator knows which records are needed. A broker's `log.retention.bytes` must not apply.
                 let mut settings = TopicSettings::new(overrides.cloned().unwrap_or_default(), &self.broker);
                 settings.log.retention.deletes = false;
+                let is_new = known.is_none_or(|known| known.settings.overrides != settings.overrides);
+                if settings.log.compaction.take().is_some() && is_new {
+                    tracing::warn!(
+                        "{SHARE_STATE_TOPIC_NAME} is not compacted despite its cleanup.policy, because that would drop \
+                         acknowledgements; set cleanup.policy=delete on the topic"
+                    );
+                }
                 Arc::new(settings)
             }
             (None, _) => Arc::clone(&self.defaults),

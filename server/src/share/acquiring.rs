@@ -57,6 +57,8 @@ impl<S: ShardSys> Shares<S> {
             if matches!(result, Some(Err(_))) || !entry.has_records() {
                 feed.partitions.borrow_mut().ready.remove(&partition);
                 entry.subscribers.borrow_mut().parked.insert(id);
+                // A trim of the cache can confine an entry without announcing that.
+                entry.subscribers.borrow_mut().had_records &= entry.has_records();
             } else if result.is_none() && !allowance.limits.is_first {
                 // Its next batch does not fit, or must go alone. It comes first in the next request.
                 break;
@@ -191,7 +193,7 @@ async fn available_bytes<S: ShardSys>(entry: &Entry<S>) -> u64 {
     let Some((offset, active)) = entry.active().and_then(|active| Some((active.next_offset()?, active))) else {
         return entry.error().map_or(0, |_| u64::MAX);
     };
-    let (current_epoch, last_fetched_epoch) = (active.leader_epoch, LeaderEpoch::NONE);
+    let (current_epoch, last_fetched_epoch) = (active.leader_epoch.get(), LeaderEpoch::NONE);
     let item = ReadItem {
         partition: entry.partition,
         wanted: Wanted { offset, bytes_max: 0, current_epoch, last_fetched_epoch, log_start: Offset(-1) },

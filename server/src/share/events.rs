@@ -82,6 +82,7 @@ impl<S: ShardSys> Shares<S> {
             if machine.settings().delay_ms > 0 {
                 machine.follow_log_end(log.log_end(), self.shard.sys.now());
             }
+            entry.group.take_losses(&active, machine);
             active.charge.update(entry.key(), machine);
         }
         let (has_records, has_failed) = (entry.has_records(), entry.error().is_some());
@@ -147,11 +148,19 @@ impl<S: ShardSys> Shares<S> {
         }
     }
 
-    /// Watches the log of a loaded entry. In a new leader epoch the entry fails: another broker may have led meanwhile.
+    /// Watches the log of a loaded entry. The entry fails if another broker may have led since its load.
     pub(super) fn watch_log(&self, entry: &Entry<S>) {
         let Some(active) = entry.active() else { return };
         match self.led_log(entry.partition) {
-            Ok((log, epoch)) if Rc::ptr_eq(&log, &active.log) && epoch == active.leader_epoch => {
+            Ok((log, epoch))
+                if Rc::ptr_eq(&log, &active.log) && log.led_since_epoch.get() <= active.leader_epoch.get() =>
+            {
+                if active.leader_epoch.replace(epoch) != epoch {
+                    // Order: the check registers the epoch before any of its records is delivered. A later load would
+                    // take them for lost otherwise.
+                    entry.doubt();
+                    self.set_timer(entry, Monotonic(0));
+                }
                 log.watch(Rc::clone(&active.watcher), Interest::HighWatermark);
             }
             other => entry.fail(error_of(other.err().unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER))),
@@ -206,6 +215,9 @@ impl<S: ShardSys> Shares<S> {
                         .inspect(|active| active.machine.borrow_mut().set_settings(settings, self.shard.sys.now()));
                     self.changed(&entry);
                 }
+            }
+            if settings.delay_ms > 0 {
+                self.entries_of(&group).iter().for_each(|entry| self.warn_of_short_retention(entry));
             }
         }
     }

@@ -41,17 +41,23 @@
 //! | `opening` | the owner | reads keys and records for ordered groups |
 //! | `budget` | the owner | bounds the memory of all windows |
 //! | `events` | the owner | follows logs, metadata and time, and wakes requests |
+//! | `waits`, `losses` | the owner | report why records wait, and count those that are lost |
+//! | `loading`, `notices` | the owner | reads the stored state, fits it to the log, and logs surprises |
 //! | `persistence` | the owner | calls the share coordinator and the dead-letter writer |
 
 mod acquiring;
 mod budget;
 mod events;
 mod feeds;
+mod loading;
 pub(crate) mod long_poll;
+mod losses;
+mod notices;
 mod opening;
 mod persistence;
 pub(crate) mod sessions;
 mod state;
+mod waits;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,6 +69,8 @@ use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::share::session::SessionId;
 
 use self::budget::WindowBudget;
+use self::losses::LossLog;
+use self::notices::Notices;
 use self::state::{Entry, EntryKey, Feed, Group};
 use crate::coordination::share_client::ShareStateClient;
 use crate::counters::share::{ShareCounts, ShareReport};
@@ -86,7 +94,11 @@ pub(crate) struct Shares<S: ShardSys> {
     timers: RefCell<BTreeSet<(Monotonic, EntryKey)>>,
     waiting: RefCell<BTreeMap<SessionId, Rc<Signal>>>,
     counts: RefCell<ShareCounts>,
+    notices: Notices,
+    /// The last time at which the cluster had a broker of Kafka, or of a release without queue settings.
+    mixed_at: Cell<Option<Monotonic>>,
     budget: Rc<WindowBudget>,
+    losses: Rc<LossLog>,
     opening_permits: [Mutex; SHARE_OPENINGS_MAX],
 }
 
@@ -109,18 +121,25 @@ impl<S: ShardSys> Shares<S> {
             timers: RefCell::default(),
             waiting: RefCell::default(),
             counts: RefCell::default(),
+            notices: Notices::default(),
+            mixed_at: Cell::new(None),
             budget: Rc::default(),
+            losses: Rc::default(),
             opening_permits: Default::default(),
         })
     }
 
-    pub(crate) fn report(&self) -> ShareReport {
+    pub(crate) async fn report(&self) -> ShareReport {
+        let waits = self.report_waits().await;
         let catalog = self.shard.catalog();
         let directory = (self.shard.sys.shard() == FIRST_SHARD).then_some(&catalog.start.share_sessions);
         ShareReport {
             counts: *self.counts.borrow(),
             partitions: self.entries.borrow().len(),
             ranges: self.budget.ranges(),
+            cached_bytes: self.budget.cached_bytes(),
+            losses: *self.losses.total.borrow(),
+            waits,
             waiting_fetches: self.waiting.borrow().len(),
             sessions: directory.map_or(0, |directory| directory.session_count()),
             session_partitions: directory.map_or(0, |directory| directory.partition_count()),

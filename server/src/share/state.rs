@@ -13,6 +13,7 @@ use corelane_core::share::settings::DeliverySettings;
 use corelane_core::share::state::CoordinatorKeys;
 
 use super::budget::Charge;
+use super::losses::LossLog;
 use crate::storage::read::watches::Watcher;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Sys;
@@ -26,6 +27,7 @@ pub(super) struct Group {
     pub(super) keys: CoordinatorKeys,
     pub(super) settings: Cell<DeliverySettings>,
     pub(super) feed_count: Cell<usize>,
+    pub(super) losses: Rc<LossLog>,
 }
 
 /// The number of a group, and a partition.
@@ -72,6 +74,8 @@ pub(super) struct Entry<S: Sys> {
     pub(super) is_load_doubted: Cell<bool>,
     /// The wait for the holders of the locks that an earlier load has lost.
     pub(super) takeover: Cell<Option<Takeover>>,
+    /// The delay and the retention of the last warning, in milliseconds.
+    pub(super) warned_of_retention: Cell<(u64, u64)>,
 }
 
 #[derive(Default)]
@@ -99,7 +103,7 @@ pub(super) type WriteSlot = Rc<Slot<Result<(), ApiError>>>;
 pub(super) struct Active<S: Sys> {
     pub(super) log: Rc<PartitionLog<S>>,
     pub(super) watcher: Rc<dyn Watcher>,
-    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) leader_epoch: Cell<LeaderEpoch>,
     pub(super) machine: RefCell<SharePartition>,
     pub(super) charge: Charge,
     /// The acknowledgements that the next write stores.
@@ -134,6 +138,7 @@ impl<S: Sys> Entry<S> {
             timer_at: Cell::new(None),
             is_load_doubted: Cell::new(false),
             takeover: Cell::new(None),
+            warned_of_retention: Cell::default(),
         }
     }
 
@@ -181,6 +186,7 @@ impl<S: Sys> Entry<S> {
             let machine = &mut *active.machine.borrow_mut();
             self.takeover.set(machine.takeover_after_loss(active.log.sys.now()));
             machine.shed(u64::MAX);
+            self.group.take_losses(&active, machine);
             active.charge.update(self.key(), machine);
             active.log.unwatch(active.watcher.watch());
             active.awaiting.take().iter().for_each(|slot| slot.fill(Err(error.clone())));

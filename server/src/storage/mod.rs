@@ -82,7 +82,7 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use corelane_core::base::{Monotonic, NodeId, Offset};
+use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset};
 use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{LogSettings, Partition};
 pub(crate) use corelane_core::replication::PartitionKey;
@@ -150,8 +150,10 @@ pub(crate) struct PartitionLog<S: Sys> {
 
     /// Decides on appends, and knows the log's segments and offsets.
     pub(crate) machine: RefCell<Partition>,
-    /// The time and the log's end at the last change of the leadership, or at the opening.
+    /// The time and the log's end at the last possible change of the leader, or at the opening.
     pub(crate) led_since: Cell<(Monotonic, Offset)>,
+    /// The leader epoch at that time.
+    pub(crate) led_since_epoch: Cell<LeaderEpoch>,
     state: Cell<State>,
     /// The log is fenced for its content, not for its device.
     is_refused: Cell<bool>,

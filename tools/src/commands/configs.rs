@@ -16,6 +16,7 @@ use corelane_core::protocol::messages::{
 };
 use serde::Serialize;
 
+use super::groups::note_stored_starts;
 use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::{ClusterArguments, may_hold_secret, plain_value, read_properties};
 use crate::support::failure::Failure;
@@ -486,7 +487,11 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
     match entity {
         Entity::AllBrokers => line("Completed updating default config for brokers in the cluster."),
         entity => line(format!("Completed updating config for {entity}.")),
+    }?;
+    if let (Entity::Group(group), Some(reset)) = (entity, additions.get("share.auto.offset.reset")) {
+        note_stored_starts(admin, group, reset);
     }
+    Ok(())
 }
 
 pub(crate) fn send_changes(

@@ -263,9 +263,10 @@ impl ShareCoordinator {
 
     fn facts<'a>(&self, now: Now, key: &StateKey, entry: Option<&'a Entry>) -> Facts<'a> {
         let index = key.partition.index;
+        let partition = self.metadata.topic_by_id(key.partition.topic).and_then(|topic| topic.partition(index));
         Facts {
             index,
-            exists: self.metadata.topic_by_id(key.partition.topic).is_some_and(|it| it.partition(index).is_some()),
+            current_epoch: partition.map(|it| it.leader_epoch),
             entry,
             has_failed_appends: self.has_failed_appends,
             state_bytes: self.entries.bytes(),

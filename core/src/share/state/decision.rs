@@ -35,8 +35,8 @@ type Decision = Result<(Outcome, Option<Change>), ApiError>;
 /// Everything that a decision depends on.
 pub(super) struct Facts<'a> {
     pub(super) index: PartitionIndex,
-    /// The metadata has the topic and the partition.
-    pub(super) exists: bool,
+    /// The leader epoch of the partition, if the metadata has it.
+    pub(super) current_epoch: Option<LeaderEpoch>,
     pub(super) entry: Option<&'a Entry>,
     /// The log may have state that the coordinator lacks.
     pub(super) has_failed_appends: bool,
@@ -77,10 +77,12 @@ impl Facts<'_> {
         if self.entry.is_none() && self.state_bytes >= SHARE_STATE_BYTES_MAX {
             return Err(full());
         }
+        // Kafka stores epoch 0. A leader would then take a reset for the state of records that the log has lost.
+        let is_reset = start.0 > 0 || (start != NO_START && self.entry.is_some());
         let snapshot = ShareSnapshotValue {
             snapshot_epoch: self.entry.map_or(0, |entry| entry.snapshot_epoch.wrapping_add(1)),
             state_epoch: state_epoch.0,
-            leader_epoch: 0,
+            leader_epoch: self.current_epoch.filter(|_| is_reset).map_or(0, |epoch| epoch.0),
             start_offset: start.0,
             delivery_complete_count: if start == NO_START { -1 } else { 0 },
             create_timestamp: self.now.0,
@@ -102,7 +104,7 @@ impl Facts<'_> {
             state_batches: Vec::new(),
         };
         let change = (leader_epoch != entry.leader_epoch || entry.needs_snapshot).then(|| self.change(entry, update));
-        let state = StoredState { state_epoch: entry.state_epoch, start: entry.start, batches: entry.batches.clone() };
+        let state = StoredState { state_epoch: entry.state_epoch, start: entry.start, batches: entry.batches.to_vec() };
         Ok((Outcome::State(state), change))
     }
 
@@ -163,7 +165,7 @@ impl Facts<'_> {
     }
 
     fn check_exists(&self) -> Result<(), ApiError> {
-        require(self.exists, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        require(self.current_epoch.is_some(), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::merge::{apply, normalize};
+use super::merge::normalize;
 use super::message::{StateBatch, StateEpoch, StateKey, state_batches};
+use super::ranges::Ranges;
 use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::protocol::records::{ShareSnapshotValue, ShareUpdateValue, share_snapshot_value};
 
@@ -19,7 +20,7 @@ pub(super) struct Entry {
     pub(super) fencing_epoch: LeaderEpoch,
     pub(super) start: Offset,
     pub(super) delivery_complete_count: i32,
-    pub(super) batches: Vec<StateBatch>,
+    pub(super) batches: Ranges,
     /// The time of the last snapshot that was not a cold one.
     pub(super) created: Timestamp,
     /// The first record that a load needs. `None` until the snapshot is appended.
@@ -40,7 +41,7 @@ impl Entry {
             fencing_epoch: before.map_or(leader_epoch, |before| before.fencing_epoch.max(leader_epoch)),
             start,
             delivery_complete_count: snapshot.delivery_complete_count,
-            batches: normalize(&state_batches!(from snapshot.state_batches), start),
+            batches: Ranges::new(normalize(&state_batches!(from snapshot.state_batches), start)),
             created: Timestamp(snapshot.create_timestamp),
             ..Self::default()
         }
@@ -54,7 +55,7 @@ impl Entry {
             fencing_epoch: self.fencing_epoch.max(leader_epoch),
             start,
             delivery_complete_count: update.delivery_complete_count,
-            batches: apply(&self.batches, &normalize(&state_batches!(from update.state_batches), start), start),
+            batches: self.batches.updated(&normalize(&state_batches!(from update.state_batches), start), start),
             updates: self.updates + 1,
             ..*self
         }
@@ -62,8 +63,7 @@ impl Entry {
 
     /// These hold for any record, because its batches were normalized.
     fn assert_invariants(&self) {
-        assert!(self.batches.iter().all(|it| self.start <= it.first && it.first <= it.last), "no batch is obsolete");
-        assert!(self.batches.is_sorted_by(|before, after| before.last < after.first), "batches do not overlap");
+        assert!(self.batches.iter().next().is_none_or(|it| self.start <= it.first), "no batch is obsolete");
         assert!(self.fencing_epoch >= self.leader_epoch, "earlier leaders are fenced");
     }
 
@@ -114,7 +114,7 @@ impl Entries {
     /// Stores or removes an entry. A new snapshot of it lies at `offset` or later.
     pub(super) fn set(&mut self, key: StateKey, entry: Option<Entry>, offset: Offset) {
         let fixed_bytes = size_of::<(StateKey, Entry)>() + key.group.len();
-        let bytes = |entry: &Entry| fixed_bytes + size_of_val(entry.batches.as_slice());
+        let bytes = |entry: &Entry| fixed_bytes + entry.batches.len() * size_of::<StateBatch>();
         let before = match entry {
             Some(mut entry) => {
                 entry.assert_invariants();

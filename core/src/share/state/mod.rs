@@ -21,6 +21,8 @@ mod load;
 mod log_record;
 mod merge;
 mod message;
+mod ranges;
+mod rewind;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -34,7 +36,7 @@ pub use message::{
     Answer, DeliveryState, Effect, Initialize, Operation, Outcome, Prune, Request, StateBatch, StateEpoch, StateKey,
     StatePartition, StoredState, Summary, Write, refusal, standard_message,
 };
-pub use settings::ShareStateSettings;
+pub use settings::{ShareStateSettings, check_topic_setting};
 pub use wire::StateRequest;
 
 /// The internal topic that holds the state of share coordinators.

@@ -1,6 +1,8 @@
-//! The broker settings for share coordinators.
+//! The settings of share coordinators and of their topic.
 
+use super::SHARE_STATE_TOPIC_NAME;
 use crate::config::BrokerConfig;
+use crate::protocol::{ApiError, ErrorCode};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareStateSettings {
@@ -22,4 +24,17 @@ impl ShareStateSettings {
             prune_interval_ms: number("share.coordinator.state.topic.prune.interval.ms"),
         }
     }
+}
+
+/// Checks a valid setting of any topic against the needs of share coordinators.
+///
+/// # Errors
+/// It would compact their topic.
+pub fn check_topic_setting(topic: &str, name: &str, value: &str) -> Result<(), ApiError> {
+    if topic == SHARE_STATE_TOPIC_NAME && name == "cleanup.policy" && value.contains("compact") {
+        let message = "Compaction of __share_group_state would drop acknowledgements. Set cleanup.policy=delete; the \
+                       share coordinators remove old records themselves.";
+        return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
+    }
+    Ok(())
 }

@@ -83,8 +83,16 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     fn switch_to(&self, leadership: Leadership) {
+        // Each epoch has one leader, so nobody has led between two consecutive epochs of this node.
+        let goes_on = matches!(
+            (self.machine.borrow().leadership(), leadership),
+            (Leadership::Ours(before), Leadership::Ours(after)) if before.0.checked_add(1) == Some(after.0)
+        );
         self.machine.borrow_mut().set_leadership(leadership);
-        self.led_since.set((self.sys.now(), self.machine.borrow().log_end()));
+        if !goes_on {
+            self.led_since.set((self.sys.now(), self.machine.borrow().log_end()));
+            self.led_since_epoch.set(leadership.epoch());
+        }
         self.notify_readers();
         if let Leadership::Theirs(_) = leadership {
             // The new leader may or may not have these batches, so their producers must retry there.

@@ -147,6 +147,7 @@ pub(crate) fn open<'a, S: Sys>(
             name: format!("{topic}-{}", key.index),
             directory,
             led_since: Cell::new((sys.now(), machine.log_end())),
+            led_since_epoch: Cell::new(machine.leader_epoch()),
             state: Cell::new(State::Serving),
             is_refused: Cell::new(false),
             queue: AppendQueue::default(),

@@ -28,7 +28,7 @@ pub(crate) use self::reset::{
     Mode, PLAN_WIDTHS, Plan, Reset, ResetTarget, Scope, commit, failure_of_active, offsets_at, parse_plan, print_plans,
     reset, reset_group,
 };
-pub(crate) use self::share_offsets::delete as delete_share_offsets;
+pub(crate) use self::share_offsets::{delete as delete_share_offsets, note_stored_starts};
 
 use crate::support::admin::{Admin, TopicPartition, by_topic};
 use crate::support::arguments::{ClusterArguments, read_text};

@@ -35,7 +35,7 @@ fn key(group: &str, topic: u8) -> StateKey {
     StateKey { partition, group: KafkaString::copied(group) }
 }
 
-fn range(first: i64, last: i64) -> StateBatch {
+pub(super) fn range(first: i64, last: i64) -> StateBatch {
     StateBatch { first: Offset(first), last: Offset(last), state: DeliveryState::ACKNOWLEDGED, delivery_count: 1 }
 }
 

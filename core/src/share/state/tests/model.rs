@@ -22,7 +22,7 @@ impl State {
     fn of(entry: &Entry) -> Self {
         let Entry { state_epoch, leader_epoch, start, delivery_complete_count, .. } = *entry;
         let summary = Summary { state_epoch, leader_epoch, start, delivery_complete_count };
-        Self { summary, offsets: each_offset(&entry.batches).collect() }
+        Self { summary, offsets: each_offset(&entry.batches.to_vec()).collect() }
     }
 
     fn new(Initialize { state_epoch, start }: Initialize) -> Self {

@@ -1,0 +1,202 @@
+//! Loads a share partition: reads its stored state, chooses a new group's start, and rewinds a state that is ahead of
+//! its log.
+//!
+//! A loss of power or an unclean election can shorten a log, and new records then get offsets that the group has
+//! finished. No write can lower a state, so a rewind initializes it again. It keeps the state epoch, which belongs to
+//! the group coordinator: a reset wins, whether it comes earlier or later.
+//!
+//! | step | after a kill |
+//! | --- | --- |
+//! | read the state in its own leader epoch, which changes nothing | the same load |
+//! | initialize it at its start, or at the cut if that is lower | finished records from there on come again |
+//! | register this leader's epoch | the same |
+//! | write the ranges below the cut | nothing is left to do |
+//!
+//! Leader epochs do not fence an initialization. A leader that is deposed between the first two steps can therefore
+//! make its successor repeat records.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use corelane_core::base::{LeaderEpoch, Offset, Timestamp};
+use corelane_core::config::OffsetReset;
+use corelane_core::config::queues::unaware_brokers;
+use corelane_core::metadata::MetadataImage;
+use corelane_core::protocol::{ApiError, ErrorCode};
+use corelane_core::share::partition::{SharePartition, Takeover};
+use corelane_core::share::state::{Initialize, StoredState};
+
+use super::budget::Charge;
+use super::persistence::{for_client, state_partition};
+use super::state::{Active, Entry, Phase};
+use super::{Shares, error_of};
+use crate::shard::ShardSys;
+use crate::storage::PartitionLog;
+use crate::storage::read::{ListItem, ListTarget};
+use crate::task_sync::Mutex;
+
+impl<S: ShardSys> Shares<S> {
+    pub(super) async fn load(self: &Rc<Self>, entry: &Entry<S>) {
+        match self.read_state(entry).await {
+            Ok(active) => {
+                entry.phase.replace(Phase::Active(Rc::new(active)));
+                self.watch_log(entry);
+                self.warn_of_short_retention(entry);
+            }
+            Err(error) => {
+                self.back_off(entry, &error);
+                // Java's consumer throws if a fetch has this error, so fetches wait for the next attempt instead.
+                if error.code != ErrorCode::COORDINATOR_NOT_AVAILABLE {
+                    entry.fail(error);
+                }
+            }
+        }
+    }
+
+    async fn read_state(self: &Rc<Self>, entry: &Entry<S>) -> Result<Active<S>, ApiError> {
+        let (log, leader_epoch) = self.led_log(entry.partition).map_err(error_of)?;
+        entry.is_load_doubted.set(false);
+        let mut stored = self.read_within_log(entry, &log, leader_epoch).await.map_err(for_client)?;
+        // A group without a start has got no record yet.
+        let (since, end) = log.led_since.get();
+        let takeover = (stored.start >= Offset(0)).then(|| Takeover { since, end }.and(entry.takeover.get()));
+        if stored.start < Offset(0) {
+            // Kafka stores the start only with the first acknowledgement. With `latest`, a restart before that skips
+            // all records that have come meanwhile.
+            stored.start = self.first_offset(entry, leader_epoch).await?;
+            self.write_whole(entry, &stored, leader_epoch).await.map_err(for_client)?;
+            self.note_first_start(entry, &log, stored.start);
+        }
+        Ok(Active {
+            log,
+            watcher: self.watcher(entry.key()),
+            leader_epoch: Cell::new(leader_epoch),
+            machine: RefCell::new(SharePartition::load(
+                &stored,
+                entry.group.settings.get(),
+                takeover,
+                self.shard.sys.random(),
+                self.shard.sys.now(),
+            )),
+            charge: Charge::new(&self.budget),
+            awaiting: RefCell::default(),
+            reading: Mutex::default(),
+            doubts: Cell::new(entry.is_load_doubted.get().into()),
+            check_at: Cell::new(self.next_check(entry)),
+            writes_dead_letters: Cell::new(false),
+        })
+    }
+
+    /// Registers the leader epoch, and returns a state that knows only records of this log.
+    async fn read_within_log(
+        &self,
+        entry: &Entry<S>,
+        log: &PartitionLog<S>,
+        epoch: LeaderEpoch,
+    ) -> Result<StoredState, ApiError> {
+        let inherited = match self.read_inherited(entry, log).await? {
+            // Order: the registration overwrites the stored epoch, which is the only trace of the loss.
+            Some((stored, end)) if stored.end() > end => return self.rewind(entry, log, epoch, stored, end).await,
+            other => other.map(|(stored, end)| (stored.state_epoch, end)),
+        };
+        let stored = self.read(entry, epoch).await?;
+        // The former leader could write until now. The high watermark is no bound: that of a new leader lags.
+        let inherited = inherited.filter(|(state_epoch, _)| *state_epoch == stored.state_epoch);
+        let end = inherited.map_or(log.machine.borrow().log_end(), |(_, end)| end);
+        if stored.end() > end { self.rewind(entry, log, epoch, stored, end).await } else { Ok(stored) }
+    }
+
+    /// The state, if it is from an earlier leadership, and the offset from which the log's records are newer than it.
+    async fn read_inherited(
+        &self,
+        entry: &Entry<S>,
+        log: &PartitionLog<S>,
+    ) -> Result<Option<(StoredState, Offset)>, ApiError> {
+        if log.led_since_epoch.get() == LeaderEpoch(0) {
+            return Ok(None);
+        }
+        let (partitions, retries) = (vec![state_partition(entry.partition)], self.coordinator.retries());
+        let summary = self.coordinator.summaries(&entry.group.id, partitions, retries).await.pop().transpose()?;
+        let Some(summary) = summary.filter(|it| it.start >= Offset(0)) else { return Ok(None) };
+        let Some(end) = self.first_unknown_in(summary.leader_epoch, log) else { return Ok(None) };
+        match self.read(entry, summary.leader_epoch).await {
+            Ok(stored) => Ok((stored.state_epoch == summary.state_epoch).then_some((stored, end))),
+            Err(error) if error.code == ErrorCode::FENCED_LEADER_EPOCH => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The first record that a state with this leader epoch cannot know. A wrong answer would repeat finished jobs.
+    fn first_unknown_in(&self, stored: LeaderEpoch, log: &PartitionLog<S>) -> Option<Offset> {
+        let (image, machine) = (&self.shard.catalog().image, log.machine.borrow());
+        let ((since, inherited_end), first_epoch) = (log.led_since.get(), log.led_since_epoch.get());
+        if !(LeaderEpoch(0)..first_epoch).contains(&stored) {
+            return None;
+        }
+        if stored == LeaderEpoch(0) {
+            // The coordinators of Kafka and of earlier releases store 0 at a reset, whatever the epoch is.
+            self.note_brokers(image);
+            return (self.mixed_at.get() < Some(since)).then(|| inherited_end.min(machine.log_end()));
+        }
+        // A Kafka leader goes on in its old epoch after a reassignment. So a cluster can rely only on our own epochs.
+        let last = if image.brokers.len() <= 1 { stored } else { LeaderEpoch(first_epoch.0 - 1) };
+        machine.epochs().end_of(last, machine.log_end()).map(|it| it.end_offset)
+    }
+
+    /// Must see each image that the shard replaces.
+    pub(crate) fn note_brokers(&self, image: &MetadataImage) {
+        let own = self.shard.settings.config.node_id;
+        if unaware_brokers(image).iter().any(|id| *id != own) {
+            self.mixed_at.set(Some(self.shard.sys.now()));
+        }
+    }
+
+    async fn rewind(
+        &self,
+        entry: &Entry<S>,
+        log: &PartitionLog<S>,
+        epoch: LeaderEpoch,
+        mut stored: StoredState,
+        end: Offset,
+    ) -> Result<StoredState, ApiError> {
+        if !self.led_log(entry.partition).is_ok_and(|(_, current)| current == epoch) {
+            return Err(error_of(ErrorCode::FENCED_LEADER_EPOCH));
+        }
+        // Order: an initialization that fails may still be stored, and no later load would tell of it.
+        self.note_rewind(entry, log, end..stored.end());
+        stored.cut(end);
+        let initialize = Initialize { state_epoch: stored.state_epoch, start: stored.start };
+        let partitions = vec![(state_partition(entry.partition), initialize)];
+        self.coordinator.initialize(&entry.group.id, partitions).await.pop().transpose()?;
+        if self.read(entry, epoch).await?.end() > end {
+            // A reset has come in between, or a write of the former leader. The next load sees it.
+            return Err(error_of(ErrorCode::FENCED_STATE_EPOCH));
+        }
+        self.write_whole(entry, &stored, epoch).await.map(|()| stored)
+    }
+
+    async fn write_whole(&self, entry: &Entry<S>, stored: &StoredState, epoch: LeaderEpoch) -> Result<(), ApiError> {
+        let partition = state_partition(entry.partition);
+        self.coordinator.write(&entry.group.id, entry.group.keys, partition, stored.to_write(epoch)).await
+    }
+
+    async fn first_offset(&self, entry: &Entry<S>, current_epoch: LeaderEpoch) -> Result<Offset, ApiError> {
+        let partition = entry.partition;
+        let list = async |target| {
+            let item = ListItem { partition, target, current_epoch, committed_only: false, is_follower: false };
+            let found = self.leading.list_offset(item).await;
+            if found.error.is_none() { Ok(found.offset) } else { Err(error_of(found.error)) }
+        };
+        match entry.group.settings.get().offset_reset {
+            OffsetReset::Earliest => list(ListTarget::Earliest).await,
+            OffsetReset::Latest => list(ListTarget::Latest).await,
+            OffsetReset::ByDuration { age_ms } => {
+                // Kafka fails a partition without a young record, so every request tries all idle partitions again.
+                // The end is read first, because records may come during the search.
+                let end = list(ListTarget::Latest).await?;
+                let found = list(ListTarget::AtOrAfter((self.shard.sys.wall() + -age_ms).max(Timestamp(0)))).await?;
+                Ok(if found < Offset(0) { end } else { found })
+            }
+        }
+    }
+}

@@ -1,0 +1,112 @@
+"""Does a share group get the new records of a log that has lost its end, and repeat nothing otherwise?"""
+
+import os
+
+import pytest
+
+from harness.broker import free_port
+from harness.monitoring import scraped
+from harness.newest_kafka import QUICK_GROUPS
+from harness.session import Session
+from harness.share_group import ShareGroup
+from harness.share_queue import Queue
+from harness.share_session import ACCEPT, RELEASE, acquired
+from harness.waiting import until_equal
+
+
+class Jobs(Queue):
+    def __init__(self, brokers):
+        self.port = free_port()
+        settings = QUICK_GROUPS | {"corelane.admin.address": f"localhost:{self.port}"}
+        super().__init__(brokers.create("corelane-2", **settings).start(), "jobs")
+        self.group = ShareGroup(self.broker.address, "jobs")
+
+    def finish(self, first, last):
+        member = self.member()
+        assert member.take() == [(first, last, 1)]
+        assert member.acknowledge((first, last, ACCEPT)) == 0
+
+    def lose_all_but_the_first_batch(self):
+        self.broker.kill()
+        segment = self.broker.directory / "jobs-0" / f"{0:020}.log"
+        os.truncate(segment, 12 + int.from_bytes(segment.read_bytes()[8:12], "big"))
+        self.broker.start()
+        self.admin = self.enter_context(Session(self.broker.address))
+
+    def rewinds(self):
+        return scraped(self.port)["corelane_share_rewinds_total"]
+
+
+@pytest.fixture
+def jobs(brokers):
+    with Jobs(brokers) as queue:
+        yield queue
+
+
+@pytest.mark.parametrize(("new", "restarts"), [(5, False), (100, False), (100, True)])
+def test_new_records_at_finished_offsets_are_delivered(jobs, new, restarts):
+    if restarts:
+        jobs.kill_and_start()
+    jobs.produce(10, 90)
+    jobs.finish(0, 99)
+    jobs.lose_all_but_the_first_batch()
+    jobs.produce(new)
+    if restarts:
+        jobs.kill_and_start()
+    jobs.finish(10, 9 + new)
+    until_equal(jobs.rewinds, 1)
+    assert "goes back from offset 100 to 10" in jobs.broker.log_path.read_text()
+
+    jobs.kill_and_start()
+    jobs.produce(1)
+    jobs.finish(10 + new, 10 + new)
+    assert jobs.rewinds() == 0
+
+
+def test_a_rewind_keeps_the_state_of_surviving_records_and_allows_a_reset(jobs):
+    assert jobs.group.reset("jobs", {0: 0}).error == 0
+    jobs.produce(10, 10)
+    member = jobs.member()
+    member.take()
+    assert member.acknowledge((0, 1, ACCEPT), (2, 2, RELEASE), (3, 19, ACCEPT)) == 0
+    jobs.lose_all_but_the_first_batch()
+    jobs.produce(20)
+    for _ in range(2):
+        assert jobs.member().take() == [(2, 2, 2), (10, 29, 1)]
+        assert jobs.group.offsets() == {("jobs", 0): (2, 21)}
+        jobs.kill_and_start()
+    assert jobs.group.reset("jobs", {0: 25}).error == 0
+    jobs.finish(25, 29)
+
+
+def test_a_reset_in_a_later_leader_epoch_is_no_loss(jobs):
+    jobs.produce(10)
+    jobs.kill_and_start()
+    jobs.produce(10)
+    assert jobs.group.reset("jobs", {0: 15}).error == 0
+    jobs.finish(15, 19)
+    assert jobs.rewinds() == 0
+
+
+def test_a_reset_by_the_last_release_is_no_loss(jobs, released_program):
+    program, jobs.broker.binary = jobs.broker.binary, released_program
+    jobs.produce(10)
+    jobs.kill_and_start()
+    jobs.produce(10)
+    assert jobs.group.reset("jobs", {0: 15}).error == 0
+    jobs.broker.stop()
+    jobs.broker.binary = program
+    jobs.broker.start()
+    jobs.finish(15, 19)
+
+
+def test_a_reset_beyond_the_end_has_no_lag_and_goes_on_at_the_end(jobs):
+    jobs.produce(10)
+    assert jobs.group.reset("jobs", {0: 2**63 - 1}).error == 0
+    assert jobs.group.offsets() == {("jobs", 0): (2**63 - 1, 0)}
+    assert scraped(jobs.port)['kafka_consumergroup_lag_sum{consumergroup="jobs",topic="jobs"}'] == 0
+    member = jobs.member()
+    assert acquired(member.fetch()) == []
+    until_equal(jobs.states[0].start, 10)
+    jobs.produce(2)
+    assert member.take() == [(10, 11, 1)]
