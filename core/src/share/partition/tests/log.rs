@@ -87,10 +87,18 @@ impl Log {
         }
         let vanishes = batch.form != Form::Current || random.once_in(4);
         indexes(&batch.offsets).for_each(|at| self.records[at].is_compacted |= vanishes || random.once_in(3));
+        if vanishes {
+            self.batches[index].bytes.clear();
+        } else {
+            self.rewrite(offset, Timestamp(random.below(2) as i64));
+        }
+    }
+
+    /// Writes a batch again without its compacted records.
+    pub(super) fn rewrite(&mut self, offset: usize, base_timestamp: Timestamp) {
+        let (index, batch) = (self.index_of(offset), self.batch_of(offset));
         let kept: Vec<_> = indexes(&batch.offsets).filter(|at| !self.records[*at].is_compacted).collect();
-        let horizon = Timestamp(random.below(2) as i64);
-        self.batches[index].bytes =
-            if vanishes { Bytes::new() } else { self.encode(batch, &kept, batch.codec, horizon) };
+        self.batches[index].bytes = self.encode(batch, &kept, batch.codec, base_timestamp);
     }
 
     fn encode(&self, batch: &StoredBatch, offsets: &[usize], codec: Codec, base_timestamp: Timestamp) -> Bytes {

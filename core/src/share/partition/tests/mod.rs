@@ -3,7 +3,7 @@
 //! Members remember only the responses that reach them, and acknowledge late, twice and after crashes. A write
 //! succeeds, fails, or is stored and then reported as failed.
 
-mod bounds;
+mod cases;
 mod leader;
 mod log;
 mod malformed;

@@ -1,4 +1,4 @@
-//! The limits of a window that counts open records, at their real sizes.
+//! The cases that short random histories miss: the limits at their real sizes, and rare coincidences.
 
 use super::leader::{Fetch, Leader, holder};
 use super::log::{Form, LogRecord};
@@ -101,4 +101,43 @@ fn a_ration_is_a_share_of_the_ready_and_locked_records() {
     let mut leader = filled(ORDERED, 500, |offset| offset % 100);
     work(&mut leader, |_| true);
     assert_eq!([0, 1, 10, 200].map(|sessions| leader.machine.ration(sessions)), [100, 100, 10, 1]);
+}
+
+#[test]
+fn records_from_before_and_after_a_delete_horizon_keep_their_timestamps() {
+    let mut leader = filled(ORDERED, 3, |offset| offset);
+    work(&mut leader, |_| true);
+    leader.log.rewrite(0, Timestamp(5_000));
+    leader.machine.shed(1);
+    // The first round reads the last record again, and the second sends all three together.
+    for _ in 0..2 {
+        leader.pass_time(PLAIN.lock_ms);
+        assert_eq!(work(&mut leader, |_| true), [0, 1, 2]);
+    }
+}
+
+#[test]
+fn a_takeover_holds_all_keys_only_if_compaction_has_removed_one_of_its_records() {
+    for (is_compacted, during, after) in [(false, &[3][..], [0, 1, 2]), (true, &[], [1, 2, 3])] {
+        let mut leader = filled(ORDERED, 4, |offset| if offset == 2 { 0 } else { offset });
+        leader.log.records[0].is_compacted = is_compacted;
+        leader.log.rewrite(0, Timestamp(0));
+        leader.load(Some(Takeover { since: leader.now, end: Offset(2) }));
+        leader.pass_time(PLAIN.takeover_ms - 1);
+        assert_eq!(work(&mut leader, |_| false), during);
+        leader.pass_time(1);
+        assert_eq!(work(&mut leader, |_| false), after);
+    }
+}
+
+#[test]
+fn a_change_to_read_committed_during_a_read_hides_its_aborted_records() {
+    let mut leader = Leader::new(DeliverySettings { committed_only: false, ..ORDERED }, 2, 0);
+    leader.log.append(Form::Aborted, Codec::None, vec![record(0)]);
+    leader.log.append(Form::Current, Codec::None, vec![record(0)]);
+    let opening = leader.machine.next_opening(1).unwrap();
+    let (listed, stored) = leader.log.read(&opening.needed, false, usize::MAX);
+    leader.machine.set_settings(ORDERED, leader.now);
+    leader.machine.learn(opening.open(&listed, stored));
+    assert_eq!(work(&mut leader, |_| false), [1]);
 }
