@@ -49,3 +49,52 @@ impl Pace {
         (self.held > 0).then(|| now.plus_ms(tenth_ms.max(SHARE_HOLDER_POLL_MS_MIN)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCK_MS: u64 = 30_000;
+
+    /// Takes a full ration, and finishes it.
+    fn work(pace: &mut Pace, now: &mut Monotonic, record_ms: u64) {
+        let records = pace.records_max().unsigned_abs();
+        pace.delivered(records, LOCK_MS, *now);
+        *now = now.plus_ms(records * record_ms);
+        pace.acknowledged(records, *now);
+    }
+
+    #[test]
+    fn the_ration_follows_the_work_of_a_second_and_ignores_idle_time() {
+        let (mut pace, mut now) = (Pace::default(), Monotonic(0));
+        assert_eq!(pace.records_max(), 1);
+        for (record_ms, rounds, records) in [(10, 12, 100), (1, 8, 1_000), (250, 1, 4), (5_000, 1, 1), (100, 8, 10)] {
+            for _ in 0..rounds {
+                now = now.plus_ms(10_000);
+                work(&mut pace, &mut now, record_ms);
+            }
+            assert_eq!(pace.records_max(), records, "{record_ms} ms for a record");
+        }
+    }
+
+    #[test]
+    fn a_poll_ends_early_only_while_records_are_held() {
+        let (mut pace, at) = (Pace::default(), |ms| Monotonic(0).plus_ms(ms));
+        assert_eq!(pace.poll_end(at(0)), None);
+        pace.delivered(2, LOCK_MS, at(1_000));
+        assert_eq!([1_000, 3_000].map(|ms| pace.poll_end(at(ms))), [Some(at(1_010)), Some(at(3_200))]);
+        pace.acknowledged(1, at(3_000));
+        assert_eq!(pace.poll_end(at(3_000)), Some(at(3_010)));
+        pace.acknowledged(1, at(3_000));
+        assert_eq!(pace.poll_end(at(3_000)), None);
+    }
+
+    #[test]
+    fn expired_locks_and_surplus_acknowledgements_do_not_count() {
+        let (mut pace, later) = (Pace::default(), Monotonic(0).plus_ms(LOCK_MS + 1));
+        pace.delivered(50, LOCK_MS, Monotonic(0));
+        pace.delivered(3, LOCK_MS, later);
+        pace.acknowledged(u64::MAX, later);
+        assert_eq!((pace.records_max(), pace.poll_end(later)), (3, None));
+    }
+}
