@@ -26,6 +26,7 @@ COMMANDS = {
     "scrapes": "the cost of scraping the metrics",
     "groups": "rebalances of many consumer groups",
     "queues": "share groups",
+    "ordered": "share groups with order by key, back-off and delay",
     "failover": "the wait of clients when a node is lost",
     "balance": "latency while replicas move to a new node",
     "controller": "creating topics and failing over partitions",

@@ -1,11 +1,12 @@
 """Ten share consumers on one partition, on Corelane and on Apache Kafka 4.4.0: records a second, and CPU for each.
 
-docs/benchmarks/README.md describes the method.
+bench/README.md describes the method.
 """
 
 import argparse
 import json
 import os
+import shutil
 import signal
 import statistics
 import subprocess
@@ -191,7 +192,7 @@ def rounded(value: float) -> str:
 
 def table(title: str, rounds: dict[str, list[Figures]]) -> str:
     rows = [[title, *rounds], ["---", *["---:"] * len(rounds)]]
-    for name in rounds[NewestKafka.kind][0]:
+    for name in next(iter(rounds.values()))[0]:
         rows.append([name])
         for of_broker in rounds.values():
             values = [figures[name] for figures in of_broker]
@@ -207,13 +208,26 @@ def parse_options(argv: list[str]) -> argparse.Namespace:
     add("--seconds", type=float, default=1.5, help="of one measurement")
     add("--warm-up", type=float, default=45, help="seconds that Kafka serves each load before its rounds")
     add("--shards", type=int, nargs="*", default=[1, 4, 16], help="one Corelane runs for each number")
+    add("--against", type=Path, help="another build of Corelane, which takes Kafka's place with one shard")
+    add("--no-idle", action="store_true", help="leave out the load with idle partitions")
     add("--results", type=Path, default=results, help="the file for the figures of every round")
     options = parser.parse_args(argv)
     if min(options.rounds, options.seconds, *options.shards) <= 0:
         parser.error("--rounds, --seconds and --shards must be above 0")
     if options.shards and not Corelane.binary.exists():
         parser.error(f"{Corelane.binary} is missing: run `cargo build --release -p corelane`, or set CORELANE")
+    if options.against and not shutil.which(options.against.absolute()):
+        parser.error(f"there is no program {options.against}")
     return options
+
+
+def baseline(directory: Path, binary: Path | None) -> Broker:
+    if not binary:
+        return NewestKafka(directory, SETTINGS)
+    broker = Corelane(directory, 1, SETTINGS)
+    broker.binary = binary.absolute()
+    broker.kind = str(broker.binary)
+    return broker
 
 
 def main(argv: list[str]) -> None:
@@ -222,13 +236,14 @@ def main(argv: list[str]) -> None:
     os.environ["KAFKA_JAVA_OPTIONS"] = STEADY_COMPILERS
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=WORK)))
-        brokers: list[Broker] = [NewestKafka(directory / "kafka", SETTINGS)]
+        brokers = [baseline(directory / "baseline", options.against)]
         brokers += [Corelane(directory / f"corelane-{shards}", shards, SETTINGS) for shards in options.shards]
         for broker in brokers:
             stack.callback(kill, broker)
             broker.start()
         clients = stack.enter_context(start_clients())
-        results = {load.name: run(clients, brokers, load, options) for load in LOADS}
+        loads = [load for load in LOADS if not (options.no_idle and load.idle_partitions)]
+        results = {load.name: run(clients, brokers, load, options) for load in loads}
     options.results.parent.mkdir(parents=True, exist_ok=True)
     options.results.write_text(json.dumps({"commit": commit(), "machine": machine(), "rounds": results}, indent=1))
     print(f"\nCommit {commit()}. {machine()}. Medians of {options.rounds} rounds; all are in {options.results}.\n")

@@ -22,6 +22,7 @@ with pytest.MonkeyPatch.context() as patch:
     import soak
     import watch
     import workloads
+    from ordered.workers import Job, check
     from results import Results, turns
 
 
@@ -64,6 +65,14 @@ def test_missing_records_and_half_the_rate_are_noticed():
         loads.summary([1, 1, -1, 1], 2, 1, 100)
     trial = loads.summary([10_000 * number for number in range(100)], 100, 0, 100)
     assert not trial["kept_up"] and trial["published_rate"] == 50
+
+
+def test_missing_repeated_and_overlapping_jobs_are_noticed():
+    first = Job(offset=0, worker=0, begun_us=10, ended_us=20)
+    check([Job(1, 1, 20, 30), Job(2, 2, 0, 15), first], keys=[7, 7, 8])
+    for others in ([], [first], [Job(1, 1, 20, 30)] * 2, [Job(1, 1, 19, 30)], [Job(1, 1, 0, 5)]):
+        with pytest.raises(AssertionError):
+            check([first, *others], keys=[7, 7])
 
 
 def test_batches_are_counted_in_the_segments(tmp_path):
