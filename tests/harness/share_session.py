@@ -4,13 +4,15 @@ from collections.abc import Iterable
 from types import SimpleNamespace
 from uuid import UUID
 
-from harness.connection import Connection
+from harness.connection import FOR_EVER_MS, Connection
 from harness.waiting import until
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 FINAL_EPOCH = -1
 GROUP_RESOURCE = 32
 POLL_MS = 100
+# The group settings that Kafka lacks.
+OWN_SETTINGS = ("order", "order_takeover_ms", "retry_backoff_ms", "retry_backoff_max_ms", "delivery_delay_ms")
 
 # First offset, last offset, and one type or one for each offset.
 Acknowledgement = tuple[int, ...]
@@ -27,9 +29,21 @@ def acquired(answer: SimpleNamespace) -> list[Acquired]:
     return [(each.first, each.last, each.deliveries) for row in rows(answer) for each in row.acquired]
 
 
+def offsets(ranges: Iterable[Acquired]) -> list[int]:
+    return [offset for first, last, _ in ranges for offset in range(first, last + 1)]
+
+
+def all_as(kind: int, ranges: Iterable[Acquired]) -> list[Acknowledgement]:
+    return [(first, last, kind) for first, last, _ in ranges]
+
+
+def setting_name(name: str) -> str:
+    return ("corelane.share." if name in OWN_SETTINGS else "share.") + name.replace("_", ".")
+
+
 def configure_group(connection: Connection, group: str, **settings: object) -> int:
-    """Sets `share.*` settings, waits until the broker describes them, and returns the error."""
-    values = {f"share.{name.replace('_', '.')}": str(value) for name, value in settings.items()}
+    """Sets `[corelane.]share.*` settings, waits until the broker describes them, and returns the error."""
+    values = {setting_name(name): str(value) for name, value in settings.items()}
     resource = {"type": GROUP_RESOURCE, "name": group}
     configs = [{"name": name, "value": value} for name, value in values.items()]
     [result] = connection.call("IncrementalAlterConfigs", 1, resources=[{**resource, "configs": configs}]).results
@@ -74,6 +88,38 @@ class ShareSession(Connection):
     def take(self, **fields: object) -> list[Acquired]:
         """Fetches until there are records."""
         return until("the member gets records", lambda: acquired(self.fetch(**fields)), seconds=20)
+
+    def poll(self, **fields: object) -> SimpleNamespace:
+        """The next answer with records. No fetch times out, so a lost wake-up fails the test."""
+
+        def with_records() -> SimpleNamespace | None:
+            answer = self.fetch(max_wait_ms=FOR_EVER_MS, **fields)
+            return answer if acquired(answer) else None
+
+        return until("the member gets records", with_records, seconds=20)
+
+    def hold(self, count: int = 1, **fields: object) -> dict[int, int]:
+        """Polls until it has at least so many further records. Returns their delivery counts by offset."""
+        held: dict[int, int] = {}
+        while len(held) < count:
+            held |= {offset: each[2] for each in acquired(self.poll(**fields)) for offset in offsets([each])}
+        return held
+
+    def work(self, count: int, **fields: object) -> list[SimpleNamespace]:
+        """Polls and accepts at least so many records of one partition. Returns the answers."""
+        answers = []
+        while count > 0:
+            answers.append(self.poll(**fields))
+            assert self.acknowledge(*all_as(ACCEPT, acquired(answers[-1]))) == 0
+            count -= len(offsets(acquired(answers[-1])))
+        return answers
+
+    def finished(self, count: int, **fields: object) -> list[int]:
+        """The offsets of such `work`, in the order of their delivery."""
+        return [offset for answer in self.work(count, **fields) for offset in offsets(acquired(answer))]
+
+    def gets_nothing(self) -> bool:
+        return not acquired(self.fetch())
 
     def acknowledge(self, *acknowledgements: Acknowledgement, **fields: object) -> int:
         """The error of the request, or else the first one of a partition."""

@@ -8,19 +8,14 @@ from harness import errors
 from harness.batch import Batch, decode_all, small
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import NOT_READY, until_ready
-from harness.share_queue import Queue
-from harness.share_session import ACCEPT, GAP, REJECT, RELEASE, RENEW, acquired, configure_group, rows
+from harness.share_queue import HOUR_MS, Queue
+from harness.share_session import ACCEPT, GAP, REJECT, RELEASE, RENEW, acquired, configure_group, offsets, rows
 from harness.share_state import ACKNOWLEDGED, AVAILABLE
 from harness.waiting import until, until_equal
 from protocol.test_transactional_requests import END_RAISING, producer_of, write
 
 REFERENCE = "kafka-4.4"
 BROKER_SETTINGS = QUICK_GROUPS | {"log.cleaner.backoff.ms": 50}
-HOUR_MS = 3_600_000
-
-
-def offsets(ranges) -> list[int]:
-    return [offset for first, last, _ in ranges for offset in range(first, last + 1)]
 
 
 @pytest.mark.parametrize("value", [b"job", b"job" * 10_000], ids=["copied", "from-file"])
