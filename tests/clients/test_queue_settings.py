@@ -34,7 +34,8 @@ def test_they_are_listed_only_for_a_group_that_has_one(broker):
     settings = f"{PREFIX}delivery.delay.ms=10m,share.record.lock.duration.ms=20s"
     assert alter(broker, "g", "--add-config", settings).returncode == 0
     defaults = {"order": "none", "retry.backoff.ms": "0", "retry.backoff.max.ms": "60000"}
-    until_equal(lambda: described(broker, "g"), defaults | {"delivery.delay.ms": "600000", "order.takeover.ms": "20000"})
+    expected = defaults | {"delivery.delay.ms": "600000", "order.takeover.ms": "20000"}
+    until_equal(lambda: described(broker, "g"), expected)
     assert alter(broker, "g", "--delete-config", f"{PREFIX}delivery.delay.ms").returncode == 0
     until_equal(lambda: described(broker, "g"), {})
 
