@@ -12,6 +12,8 @@ from harness.batch import Batch
 from harness.broker import free_port
 from harness.monitoring import FILES, PROGRAMS, Prometheus
 from harness.session import Session
+from harness.share_group import ShareGroup
+from harness.share_queue import PATIENT_QUEUES, Queue
 from harness.streams_group import StreamsGroup, subtopology
 from harness.topics import create_topic
 
@@ -83,6 +85,23 @@ def test_panels_by_topic_show_ten_series(brokers, tmp_path):
             prometheus.wait("ten series each", lambda: all(len(drawn(panel)) == 10 for panel in panels))
     finally:
         prometheus.end()
+
+
+@pytest.mark.full_only
+def test_a_queue_is_watched(brokers, tmp_path, request):
+    port = free_port()
+    broker = brokers.create("corelane-2", **PATIENT_QUEUES, **{"corelane.admin.address": f"localhost:{port}"}).start()
+    with Queue(broker, "jobs", message_timestamp_type="LogAppendTime") as queue:
+        assert ShareGroup(broker.address, "jobs").reset("jobs", {0: 0}).error == 0
+        queue.configure(partition_max_record_locks=100, delivery_delay_ms=1)
+        queue.produce(100, 5)
+        queue.member().hold(100)
+        prometheus = Prometheus(tmp_path / "prometheus", port, rules())
+        request.addfinalizer(prometheus.end)
+        prometheus.wait("alerts of the wait", lambda: {"QueueWindowIsFull", "QueueIsOverdue"} <= prometheus.firing())
+        assert not {"GroupIsLate", "QueueLosesRecords"} & prometheus.firing()
+        queue.delete_before(105)
+        prometheus.wait("the alert of the loss", lambda: "QueueLosesRecords" in prometheus.firing())
 
 
 @pytest.mark.alone

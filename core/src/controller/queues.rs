@@ -31,7 +31,8 @@ pub fn check_queue_voters(
     members: &[Member],
     records: &[MetadataRecord],
 ) -> Result<(), ApiError> {
-    let is_aware = |id| id == own || image.controller(id).is_some_and(|it| it.features.iter().any(|it| it.name == FEATURE));
+    let is_aware =
+        |id| id == own || image.controller(id).is_some_and(|it| it.features.iter().any(|it| it.name == FEATURE));
     let Some(Member { id, .. }) = members.iter().find(|it| it.is_voter && !is_aware(it.id)) else { return Ok(()) };
     for record in records {
         if let MetadataRecord::Config(setting) = record

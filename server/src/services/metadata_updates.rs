@@ -59,7 +59,9 @@ impl<S: ShardSys> Services<S> {
             self.following.settings_changed();
         }
         self.shares.note_brokers(&before.image);
-        if may_have_settings || !delta.configs.is_empty() {
+        let has_topic_settings =
+            delta.topics.iter().any(|it| before.image.topic_config(&it.name) != metadata.topic_config(&it.name));
+        if may_have_settings || has_topic_settings || !delta.configs.is_empty() {
             self.shares.metadata_changed(&before.image);
         }
         if let Some(node) = &self.node {
