@@ -1,11 +1,12 @@
 //! Order by key, back-off and delay while workers and brokers are killed. `src/groups/ordered` has the workload.
 //!
-//! `CORELANE_SIMULATION_SEEDS=200` makes 1,000 kills of brokers, and more of workers. `--nocapture` shows the counts.
+//! `tests/run --full ordered` runs 200 seeds, with 1,000 kills of brokers and more of workers, and prints the counts.
 
 use corelane_simulation::groups::ordered::{Event, OUT_OF_ORDER, OrderedCase, Tally};
 
 use crate::chosen::{base_seed, seeds};
 
+const SHORT_SEEDS: u64 = 3;
 const SEEDS: u64 = 4;
 /// Most seeds of any tier.
 const SEEDS_MAX: usize = 200;
@@ -34,9 +35,9 @@ const RARE: [Event; 5] = [
 ];
 
 #[expect(clippy::print_stdout, reason = "the counts are the result of a long run")]
-fn keeps_its_promises(seeds: impl Iterator<Item = u64>) {
+fn keeps_its_promises(cases: impl Iterator<Item = OrderedCase>) {
     let (mut total, mut failures, mut runs) = (Tally::new(), Vec::new(), 0);
-    for case in seeds.map(OrderedCase::drawn) {
+    for case in cases {
         let (report, tally) = case.run();
         println!("seed {}: {} violations, {tally:?}", case.seed, report.violations.len());
         if !report.violations.is_empty() || tally.get(&Event::BrokerKilled) != Some(&case.broker_kills) {
@@ -54,8 +55,15 @@ fn keeps_its_promises(seeds: impl Iterator<Item = u64>) {
 }
 
 #[test]
+fn one_kill_keeps_the_order() {
+    let short = |seed| OrderedCase { broker_kills: 1, has_long_outage: false, ..OrderedCase::drawn(seed) };
+    keeps_its_promises(seeds(SHORT_SEEDS).take(SHORT_SEEDS as usize).map(short));
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
 fn keys_stay_in_order_through_kills() {
-    keeps_its_promises(seeds(SEEDS).take(SEEDS_MAX));
+    keeps_its_promises(seeds(SEEDS).take(SEEDS_MAX).map(OrderedCase::drawn));
 }
 
 /// Runs plain cases with one protection removed, until a key is out of order.
@@ -72,11 +80,13 @@ fn the_check_fails_without_order() {
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn the_check_fails_without_a_takeover_after_a_lost_connection() {
     gets_out_of_order(|case| OrderedCase { takeover_ms: 0, broker_kills: 0, ..case });
 }
 
 #[test]
+#[ignore = "slow: tests/run --wide"]
 fn the_check_fails_without_a_takeover_after_a_lost_leader() {
     gets_out_of_order(|case| OrderedCase { takeover_ms: 0, loses_connections: false, ..case });
 }
