@@ -73,7 +73,9 @@ groups:
           summary: "{{ $labels.instance }} cannot use the changed stores of {{ $labels.listener }}"
 
       - alert: GroupIsLate
-        expr: max by (strimzi_io_cluster, consumergroup, topic) (corelane_consumergroup_lag_seconds) > 300
+        expr: >-
+          max by (strimzi_io_cluster, consumergroup, topic) (corelane_consumergroup_lag_seconds) > 300
+          unless on (strimzi_io_cluster, consumergroup, topic) corelane_share_overdue_seconds
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -85,6 +87,33 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumergroup }} lacks a topic, or one has the wrong number of partitions"
+
+      - alert: QueueLosesRecords
+        expr: increase(corelane_share_lost_records_total{cause!="compaction"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a queue on {{ $labels.instance }} lost records to {{ $labels.cause }}; the log names the group"
+
+      - alert: QueueWindowIsFull
+        expr: corelane_share_window_full > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumergroup }} has a full window in {{ $labels.topic }}-{{ $labels.partition }}"
+
+      - alert: QueueIsOverdue
+        expr: max by (strimzi_io_cluster, consumergroup, topic) (corelane_share_overdue_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} overdue in {{ $labels.topic }}"
+
+      - alert: DeadLettersWait
+        expr: corelane_dead_letters_waiting_partitions > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write dead letters, which stops their queue; its log names the remedy"
 
       - alert: DeadLettersAreLost
         expr: increase(corelane_dead_letters_lost_total[10m]) > 0

@@ -3,7 +3,7 @@
 from harness import errors
 from harness.newest_kafka import QUICK_GROUPS
 from harness.share_queue import Queue
-from harness.share_session import ACCEPT, acquired, rows
+from harness.share_session import ACCEPT, GROUP_RESOURCE, acquired, rows
 from harness.waiting import until_equal
 
 REFERENCE = "kafka-4.4"
@@ -12,7 +12,7 @@ BROKER_SETTINGS = QUICK_GROUPS | {
     "allow.everyone.if.no.acl.found": "true",
 }
 TOPIC, GROUP = 2, 3
-READ, WRITE, DESCRIBE = 3, 4, 8
+READ, WRITE, DESCRIBE, DESCRIBE_CONFIGS = 3, 4, 8, 10
 ALLOW = 3
 
 
@@ -46,3 +46,18 @@ def test_a_member_needs_read_on_the_group_and_on_the_topic(broker, topic):
         assert member.acknowledge((0, 1, ACCEPT)) == errors.GROUP_AUTHORIZATION_FAILED
         allow(queue, GROUP, READ)
         until_equal(lambda: member.acknowledge((0, 1, ACCEPT)), 0)
+
+
+def test_a_wait_needs_describe_on_the_group_and_on_the_topic(broker, topic):
+    def ask():
+        keys = [f"corelane.share.wait:{topic}:0"]
+        resource = {"resource_type": GROUP_RESOURCE, "resource_name": topic, "configuration_keys": keys}
+        [result] = queue.admin.call("DescribeConfigs", 4, resources=[resource]).results
+        return result.error, len(result.configs)
+
+    with Queue(broker, topic) as queue:
+        assert ask() == (0, 0 if broker.is_reference else 1)
+        allow(queue, TOPIC, DESCRIBE_CONFIGS)
+        until_equal(ask, (0, 0))
+        allow(queue, GROUP, DESCRIBE_CONFIGS)
+        until_equal(ask, (0 if broker.is_reference else errors.GROUP_AUTHORIZATION_FAILED, 0))

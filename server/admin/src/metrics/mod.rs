@@ -87,7 +87,9 @@ fn write(dialect: Dialect, reports: &Reports, broker_state: u8) -> String {
     let groups = groups::write(&mut page, reports);
     let waits = share_fetch::write_waits(&mut page, &reports.shards);
     let mut left_out = page.metric(&names::LEFT_OUT);
-    for (what, count) in [("topics", topics), ("partitions", partitions), ("share_waits", waits)].into_iter().chain(groups) {
+    for (what, count) in
+        [("topics", topics), ("partitions", partitions), ("share_waits", waits)].into_iter().chain(groups)
+    {
         left_out.add(&[("what", &what)], count);
     }
     page.into_text()

@@ -39,7 +39,9 @@ pub(crate) fn describe(
     let mut failures = Vec::new();
     for name in groups {
         let outcome = family.describe(admin, name).and_then(|group| match view {
-            View::Offsets if group.kind == GroupType::Share => share::offsets(admin, family, name, &group, verbose, json),
+            View::Offsets if group.kind == GroupType::Share => {
+                share::offsets(admin, family, name, &group, verbose, json)
+            }
             View::Offsets => offsets(admin, name, &group, verbose, json),
             View::Members if json && group.kind == GroupType::Streams => streams::members_as_json(name, &group),
             View::Members if json => members_as_json(name, &group),
