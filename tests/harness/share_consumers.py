@@ -50,10 +50,11 @@ class ShareConsumer:
 
     def __init__(
         self, client: JsonLines, address: str, group: str, topics: list[str], mode: str = "explicit",
-        records_max: int = 500, record_limit: bool = False,
+        records_max: int = 500, record_limit: bool = False, wait_ms: int = WAIT_MS,
     ):
         self.client, self.address, self.id, self.is_open = client, address, next(self._ids), True
-        self._step("open", group=group, topics=topics, mode=mode, records_max=records_max, record_limit=record_limit)
+        limits = {"records_max": records_max, "record_limit": record_limit, "wait_ms": wait_ms}
+        self._step("open", group=group, topics=topics, mode=mode, **limits)
 
     def __enter__(self) -> Self:
         return self
