@@ -1,32 +1,39 @@
-"""Takes addresses from the topic `jobs`, and pretends to send mail to them. Several workers share the jobs."""
+"""Pretends to send the mails of the topic `jobs`. A key is an address, and a value a subject.
+
+Several workers share the jobs. Order, back-off and delay are settings of their group, and need no code here.
+"""
 
 import argparse
 import math
 import sys
+import time
 from contextlib import suppress
 
 from confluent_kafka import AcknowledgeType, Message, ShareConsumer
 
 
-def send_mail(address: str, attempt: int | None) -> None:
+def send_mail(address: str, subject: str, attempt: int | None) -> None:
     if "@" not in address:
         raise ValueError("not an address")
-    if address.endswith("@down.example") or (address.endswith("@busy.example") and attempt == 1):
+    is_busy = address.endswith("@busy.example") and subject == "invoice" and attempt == 1
+    if is_busy or address.endswith("@down.example"):
         raise ConnectionError("no answer")
 
 
 def handle(job: Message) -> AcknowledgeType:
-    address, attempt = (job.value() or b"").decode(errors="replace"), job.delivery_count()
+    address, subject = ((part or b"").decode(errors="replace") for part in (job.key(), job.value()))
+    attempt = job.delivery_count()
+    age_seconds = time.time() - job.timestamp()[1] / 1000
     try:
-        send_mail(address, attempt)
+        send_mail(address, subject, attempt)
         result, verdict = "sent", AcknowledgeType.ACCEPT
     except ConnectionError as error:
-        # The broker delivers it again. At the group's delivery limit, it goes to the dead-letter topic.
+        # The broker delivers it again after a pause. At the group's delivery limit, it goes to the dead-letter topic.
         result, verdict = f"{error}, released", AcknowledgeType.RELEASE
     except ValueError as error:
         # Another attempt cannot help, so it goes there at once.
         result, verdict = f"{error}, rejected", AcknowledgeType.REJECT
-    print(f"{address!r}, attempt {attempt}: {result}", flush=True)
+    print(f"{age_seconds:.1f} s: {subject!r} to {address!r}, attempt {attempt}: {result}", flush=True)
     return verdict
 
 

@@ -30,13 +30,23 @@ def shell(tmp_path):
     return run
 
 
+def by_address(output):
+    """The lines without their times. Only those of one key have a fixed order."""
+    lines = [line.split(" s: ")[-1] for line in output.splitlines()]
+    return sorted(lines, key=lambda line: re.findall(r"\w+@|nonsense", line))
+
+
 @pytest.mark.default_cases(is_first_run=[False])
 @pytest.mark.parametrize("is_first_run", [False, True])
 def test_the_example_prints_what_the_page_shows(shell, tmp_path, is_first_run):
     if not is_first_run:
         (tmp_path / "examples" / ".venv").symlink_to(WORK / "venv")
     [(command, shown)] = re.findall(r"^\$ (.*)\n([^`]+)", PAGE, re.MULTILINE)
-    assert shell(command, CORELANE_PROFILE="of-the-user") == shown
+    printed = shell(command, CORELANE_PROFILE="of-the-user")
+    assert by_address(printed) == by_address(shown)
+    # The delay and the pauses. A busy machine only lengthens them.
+    for age, attempt in re.findall(r"^(\S+) s: .* attempt (\d)", printed, re.MULTILINE):
+        assert float(age) >= {"1": 1.0, "2": 1.4, "3": 2.2}[attempt], printed
     assert not list((tmp_path / "tmp").iterdir())
 
 
