@@ -61,7 +61,7 @@ def nodes(tmp_path, cluster_toolbox, monkeypatch):
         cluster.start().create_spread_topic(NAME, PARTITIONS)
         secure = ",".join(node.listeners["CLIENTS"] for node in cluster.nodes.values())
         monkeypatch.setitem(SECURED.listeners, cluster.address, (secure, SECURITY))
-        with pytest.raises(KafkaError, match="(?i)authorization"):
+        with pytest.raises(KafkaError, match=r"(?i)authorization"):
             Confluent().describe_topic(cluster.address, NAME)
         allowed = {"resource_pattern_type": 3, "principal": f"User:{USER}", "host": "*", "permission_type": 3}
         rights = [(TOPIC, READ), (TOPIC, WRITE), (GROUP, READ)]
