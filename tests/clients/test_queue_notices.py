@@ -7,6 +7,7 @@ import pytest
 
 from harness.batch import Batch
 from harness.broker import Corelane
+from harness.cleaning import LOG_PASSES
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import Session
 from harness.share_group import ShareGroup
@@ -107,7 +108,8 @@ def check_that_the_state_is_not_compacted(node, state):
     assert state.read() == (0, ranges)
 
 
-def test_the_default_of_the_broker_compacts_no_state(brokers):
+def test_the_default_of_the_broker_compacts_no_state(brokers, monkeypatch):
+    monkeypatch.setenv("RUST_LOG", LOG_PASSES)
     node = brokers.create("corelane-1", **CLEANING, **{"log.cleanup.policy": "compact"}).start()
     state = ShareState(node.address, "g" * 30_000, create_topic(node, "jobs"))
     assert state.initialize(0) == 0
@@ -115,7 +117,8 @@ def test_the_default_of_the_broker_compacts_no_state(brokers):
     check_that_the_state_is_not_compacted(node, state)
 
 
-def test_a_policy_that_the_last_release_accepted_compacts_no_state(brokers, released_program):
+def test_a_policy_that_the_last_release_accepted_compacts_no_state(brokers, released_program, monkeypatch):
+    monkeypatch.setenv("RUST_LOG", LOG_PASSES)
     node = brokers.create("corelane-1", **CLEANING)
     node.binary = released_program
     state = ShareState(node.address, "g" * 30_000, create_topic(node.start(), "jobs"))

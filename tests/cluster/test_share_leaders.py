@@ -1,8 +1,11 @@
 """Does a share partition follow its leader to another broker and back, and notice a reset there?"""
 
+import subprocess
+
 import pytest
 
 from harness.batch import Batch, small
+from harness.broker import Corelane
 from harness.cluster import Cluster
 from harness.connection import FOR_EVER_MS
 from harness.errors import FENCED_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER
@@ -64,7 +67,8 @@ def test_the_removal_of_a_follower_keeps_the_locks_and_begins_no_takeover(jobs, 
     cluster, topic_id = jobs
     here = cluster.brokers[1].address
     settings = f"corelane.share.order={order},corelane.share.order.takeover.ms=3600000,share.auto.offset.reset=earliest"
-    cluster.corelane("configs", "alter", "--group", "g", "--add-config", settings)
+    alter = ["configs", "alter", "--bootstrap-server", here, "--group", "g", "--add-config", settings]
+    subprocess.run([Corelane.binary, *alter], check=True, timeout=60)
     cluster.settle()
     state = ShareState(here, "g", topic_id)
     assert state.initialize(state_epoch=1) == 0
@@ -79,14 +83,17 @@ def test_the_removal_of_a_follower_keeps_the_locks_and_begins_no_takeover(jobs, 
 
 
 @pytest.mark.full_only
-def test_a_new_leader_rewinds_a_state_that_is_ahead_of_it(jobs):
+@pytest.mark.parametrize("leader", [2, 1])
+def test_a_later_leader_rewinds_a_state_that_was_ahead_of_the_log(jobs, leader):
     cluster, topic_id = jobs
     here, there = cluster.brokers[1].address, cluster.brokers[2].address
     cluster.await_equal_logs("jobs")
     # The state says that the first leader has delivered records that the second never got.
     assert ShareState(here, "g", topic_id).write(5) == 0
     cluster.elect("jobs", 2, 1)
-    with Session(there) as session, ShareSession(there, "g", "m", topic_id) as member:
+    with Session(there) as session, ShareSession(cluster.brokers[leader].address, "g", "m", topic_id) as member:
         assert session.produce("jobs", small(b"d", b"e", b"f")).error == 0
+        cluster.await_equal_logs("jobs")
+        cluster.elect("jobs", leader, 3 - leader)
         assert member.take() == [(3, 5, 1)]
         assert ShareState(here, "g", topic_id).write(6) == FENCED_LEADER_EPOCH

@@ -55,6 +55,13 @@ def test_a_reset_drops_the_ranges_and_fences_earlier_writes(state):
     assert state.read() == (4, [])
 
 
+@pytest.mark.parametrize("start", [3, 5])
+def test_an_initialization_in_the_same_epoch_rewinds_the_state(state, start):
+    assert state.initialize(0, state_epoch=2) == state.write(5, (7, 9, ACKNOWLEDGED, 1), state_epoch=2) == 0
+    assert state.initialize(start, state_epoch=2) == 0
+    assert state.read() == (start, [])
+
+
 def test_a_repeated_initialization_keeps_the_progress_unlike_in_kafka(state, broker):
     assert state.initialize() == state.write(10) == state.initialize() == 0
     assert state.start() == (-1 if broker.is_reference else 10)

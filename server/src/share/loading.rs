@@ -55,6 +55,7 @@ impl<S: ShardSys> Shares<S> {
 
     async fn read_state(self: &Rc<Self>, entry: &Entry<S>) -> Result<Active<S>, ApiError> {
         let (log, leader_epoch) = self.led_log(entry.partition).map_err(error_of)?;
+        let confirmed_at = Cell::new(self.shard.sys.now());
         entry.is_load_doubted.set(false);
         let mut stored = self.read_within_log(entry, &log, leader_epoch).await.map_err(for_client)?;
         // A group without a start has got no record yet.
@@ -83,6 +84,7 @@ impl<S: ShardSys> Shares<S> {
             reading: Mutex::default(),
             doubts: Cell::new(entry.is_load_doubted.get().into()),
             check_at: Cell::new(self.next_check(entry)),
+            confirmed_at,
             writes_dead_letters: Cell::new(false),
         })
     }
@@ -133,13 +135,18 @@ impl<S: ShardSys> Shares<S> {
         if !(LeaderEpoch(0)..first_epoch).contains(&stored) {
             return None;
         }
-        if stored == LeaderEpoch(0) {
-            // The coordinators of Kafka and of earlier releases store 0 at a reset, whatever the epoch is.
-            self.note_brokers(image);
+        // The stored epoch may be too low. Kafka and earlier releases store 0 at a reset, and a Kafka leader goes on in
+        // its old epoch after a reassignment. So only epochs without such brokers count as later than the state.
+        self.note_brokers(image);
+        let last = if stored > LeaderEpoch(0) && image.brokers.len() <= 1 {
+            stored
+        } else if self.mixed_at.get().is_none() && log.opened_epoch < first_epoch {
+            stored.max(log.opened_epoch)
+        } else if stored > LeaderEpoch(0) {
+            LeaderEpoch(first_epoch.0 - 1)
+        } else {
             return (self.mixed_at.get() < Some(since)).then(|| inherited_end.min(machine.log_end()));
-        }
-        // A Kafka leader goes on in its old epoch after a reassignment. So a cluster can rely only on our own epochs.
-        let last = if image.brokers.len() <= 1 { stored } else { LeaderEpoch(first_epoch.0 - 1) };
+        };
         machine.epochs().end_of(last, machine.log_end()).map(|it| it.end_offset)
     }
 

@@ -5,9 +5,10 @@ use std::ops::Range;
 
 use corelane_core::base::{Monotonic, Offset};
 use corelane_core::limits::{SHARE_NOTICE_LINES_MAX, SHARE_NOTICE_PERIOD_MS};
+use corelane_core::protocol::ErrorCode;
 
 use super::Shares;
-use super::state::Entry;
+use super::state::{Active, Entry};
 use crate::logging::Printable;
 use crate::shard::ShardSys;
 use crate::storage::PartitionLog;
@@ -18,6 +19,7 @@ pub(super) struct Notices {
     first_starts: Allowance,
     rewinds: Allowance,
     retentions: Allowance,
+    unreadable: Allowance,
 }
 
 #[derive(Default)]
@@ -41,7 +43,7 @@ impl<S: ShardSys> Shares<S> {
         let skipped = start.0 - log.machine.borrow().log_start().0;
         if skipped > 0 && self.notices.first_starts.take(self.shard.sys.now()) {
             // The group's id stays out of the command, because a client chooses it and an operator pastes it.
-            tracing::info!(
+            tracing::warn!(
                 group = %Printable::name(&entry.group.id), partition = %log.name, skipped,
                 "a new share group skips older records, and a later change of share.auto.offset.reset does not bring \
                  them back; to deliver them, stop its members and run `corelane groups reset-offsets GROUP --topic {} \
@@ -60,6 +62,15 @@ impl<S: ShardSys> Shares<S> {
                  the group was reset beyond it",
                 offsets.end, offsets.start
             );
+        }
+    }
+
+    /// Also stops the deliveries from that offset on, until it is time for another read.
+    pub(super) fn note_unreadable(&self, entry: &Entry<S>, active: &Active<S>, offset: Offset, message: &str) {
+        active.machine.borrow_mut().hold_unreadable(offset, self.shard.sys.now());
+        active.log.traffic.fetched(ErrorCode::KAFKA_STORAGE_ERROR);
+        if self.notices.unreadable.take(self.shard.sys.now()) {
+            tracing::error!(group = %Printable::name(&entry.group.id), partition = %active.log.name, %offset, "{message}");
         }
     }
 

@@ -154,6 +154,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     pub(crate) led_since: Cell<(Monotonic, Offset)>,
     /// The leader epoch at that time.
     pub(crate) led_since_epoch: Cell<LeaderEpoch>,
+    /// The leader epoch of the last record at the opening, or that of the partition if there was none.
+    pub(crate) opened_epoch: LeaderEpoch,
     state: Cell<State>,
     /// The log is fenced for its content, not for its device.
     is_refused: Cell<bool>,

@@ -148,6 +148,7 @@ pub(crate) fn open<'a, S: Sys>(
             directory,
             led_since: Cell::new((sys.now(), machine.log_end())),
             led_since_epoch: Cell::new(machine.leader_epoch()),
+            opened_epoch: machine.epochs().epoch_of(machine.log_end().plus(-1)).unwrap_or(machine.leader_epoch()),
             state: Cell::new(State::Serving),
             is_refused: Cell::new(false),
             queue: AppendQueue::default(),
