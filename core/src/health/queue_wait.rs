@@ -91,6 +91,7 @@ impl QueueWait {
             other => &format!("waits for the cause '{}'", other.escape_default()),
         };
         match self.remaining_ms {
+            Some(ms @ 36_000_000..) => format!("{state}, with {} h left", ms.div_ceil(3_600_000)),
             Some(ms) => format!("{state}, with {} s left", ms.div_ceil(1_000)),
             None => state.to_owned(),
         }

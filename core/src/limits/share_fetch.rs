@@ -41,6 +41,13 @@ pub const SHARE_SPAN_OFFSETS_MAX: i64 = i32::MAX as i64;
 /// A record whose key is kept for order counts as so many ranges of its shard.
 pub const SHARE_KNOWN_RECORD_RANGES: u64 = 4;
 
+/// Once a shard has half of its ranges, a partition reads the keys of so many records, and only while it has fewer.
+pub const SHARE_FEW_KEYS: i64 = 128;
+
+/// In a cluster, an ordered partition delivers for a quarter of the takeover time after its coordinator has confirmed
+/// the leader epoch, but at least for this long.
+pub const SHARE_LEASE_MS_MIN: u64 = 1_000;
+
 /// Offsets that a fetch passes over between the available ones. The next fetch jumps over a larger hole.
 pub const SHARE_HOLE_OFFSETS_MAX: i64 = 2_000;
 

@@ -96,11 +96,14 @@ impl Opening {
         for batch in listed.iter().take_while(|batch| batch.offsets.start < self.end) {
             let bytes = stored.split_to(usize::try_from(batch.bytes).unwrap_or(usize::MAX).min(stored.len()));
             let end = batch.offsets.end.min(self.end);
-            if batch.is_deliverable() && end > opened.offsets.end {
-                match self.open_batch(bytes, end, &mut opened) {
+            if batch.bytes > 0 && end > opened.offsets.end {
+                match self.open_batch(bytes, batch.is_deliverable(), end, &mut opened) {
                     Ok(true) => {}
                     Ok(false) => break,
-                    Err(error) => return OpenedBatches { error: Some(error.to_string()), ..opened },
+                    Err(error) => {
+                        let error = format!("{error} (the next batch begins at offset {})", batch.offsets.end);
+                        return OpenedBatches { error: Some(error), ..opened };
+                    }
                 }
             }
             opened.skip_to(end, batch.content != Content::Hidden);
@@ -112,11 +115,16 @@ impl Opening {
     fn open_batch(
         &self,
         mut bytes: Bytes,
+        is_deliverable: bool,
         end: Offset,
         opened: &mut OpenedBatches,
     ) -> Result<bool, Box<dyn std::error::Error>> {
         let batch = Batch::split_stored(&mut bytes)?;
+        // Damage to a header can make records look like a marker.
         batch.verify()?;
+        if !is_deliverable {
+            return Ok(true);
+        }
         let batch = batch.upgraded()?;
         let (header, mut records) = (Arc::new(*batch.header()), RecordStream::new(&batch)?);
         let mut previous = -1;

@@ -58,6 +58,12 @@ impl<File> Rows<File> {
         self.0.iter().filter_map(|(partition, row)| Some((*partition, row.error.as_ref()?.code)))
     }
 
+    /// Whether the client may send one of its acknowledgements again.
+    pub(super) fn has_unstored_acknowledgement(&self) -> bool {
+        let mut errors = self.0.values().flat_map(|row| &row.acknowledge_error);
+        errors.any(|error| error.code == ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    }
+
     pub(super) fn record_bytes(&self) -> usize {
         let acquired = self.0.values().flat_map(|row| &row.acquired);
         usize::try_from(acquired.map(|acquired| acquired.bytes).sum::<u64>()).unwrap_or(usize::MAX)

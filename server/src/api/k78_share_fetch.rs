@@ -175,7 +175,8 @@ impl<S: ShardSys> ShareFetch<'_, S> {
     async fn acquire(&mut self, body: &ShareFetchRequest, deadline: Monotonic) {
         let (allowance, peer) = (self.allowance(body), &*self.request.peer);
         let partitions = self.session.state().partitions.count().saturating_sub(self.rows.errors().count());
-        if allowance.is_used_up() || partitions == 0 {
+        // franz-go repeats a release that has failed. That must not end the lock of the record's next delivery.
+        if allowance.is_used_up() || partitions == 0 || self.rows.has_unstored_acknowledgement() {
             return;
         }
         let deadline = if self.rows.errors().any(|(_, code)| ends_wait(code)) { Monotonic(0) } else { deadline };

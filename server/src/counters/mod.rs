@@ -21,6 +21,8 @@ pub struct DeadLetterCounts {
     /// Those of `written` that lack the key and value which their group asks for.
     pub incomplete: u64,
     pub lost: u64,
+    /// Share partitions whose letters cannot be written now.
+    pub waiting_partitions: u64,
 }
 
 /// The counters of one shard.

@@ -14,8 +14,8 @@ use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
     CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
     ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Producers, Publish, Read, RecordTimes,
-    RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, TakeStartFacts, TakeTokenKeys, Transaction,
-    WriteCheckpoints, WriteMarkers,
+    RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, ShareWaits, TakeStartFacts, TakeTokenKeys,
+    Transaction, WriteCheckpoints, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -69,6 +69,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         AcquireShared(AcquireShared(session, allowance)) => services.shares.acquire(session, allowance).await,
         MeasureShared(MeasureShared(session, bytes_min)) => services.shares.measure(session, bytes_min).await,
         OldestShareLock(OldestShareLock(session)) => services.shares.oldest_lock(session),
+        ShareWaits(ShareWaits(group, keys)) => services.shares.waits(&group, &keys).await,
         CloseShareFeed(CloseShareFeed(session, end)) => services.shares.close_feed(session, end),
         CheckSharePartitions(CheckSharePartitions(group, keys)) => services.shares.check_state(&group, &keys),
 

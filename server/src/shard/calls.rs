@@ -25,6 +25,7 @@ use corelane_core::controller::{
 };
 use corelane_core::failover::Suspicion;
 use corelane_core::group::{self, RequestContext};
+use corelane_core::health::QueueWait;
 use corelane_core::id_map::IdMap;
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
@@ -185,6 +186,8 @@ calls! { <File>
     MeasureShared(SessionId, u64) -> u64;
     /// Finds the time of the oldest lock of a share session.
     OldestShareLock(SessionId) -> Option<Monotonic>;
+    /// Tells why a group waits in those of the partitions that the shard leads, by their places in the list.
+    ShareWaits(KafkaString, Vec<PartitionKey>) -> Vec<(usize, Option<QueueWait>)>;
     /// Forgets a share session.
     CloseShareFeed(SessionId, SessionEnd) -> ();
     /// Has these share partitions of a group compare their state with the stored one before they deliver again.

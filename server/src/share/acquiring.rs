@@ -149,8 +149,7 @@ impl<S: ShardSys> Shares<S> {
             return Ok(None);
         }
         let list = list.map_err(|error| {
-            tracing::error!(partition = %active.log.name, %error, "log could not be searched");
-            active.log.traffic.fetched(ErrorCode::KAFKA_STORAGE_ERROR);
+            self.note_unreadable(entry, active, query.offsets.start, &format!("log could not be searched: {error}"));
             error_of(ErrorCode::KAFKA_STORAGE_ERROR)
         })?;
         active.log.traffic.fetched(ErrorCode::NONE);

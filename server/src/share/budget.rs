@@ -23,6 +23,8 @@ pub(super) struct WindowBudget {
     ranges: Cell<u64>,
     /// They must be looked at again when there is room.
     confined: RefCell<BTreeSet<EntryKey>>,
+    /// The same for those that wait until half of the budget is free.
+    short_of_keys: RefCell<BTreeSet<EntryKey>>,
     warn_at: Cell<Monotonic>,
     cached_bytes: Cell<u64>,
     /// The share partitions that cache records, by their bytes.
@@ -41,12 +43,20 @@ impl WindowBudget {
         self.ranges.get()
     }
 
+    pub(super) fn cached_bytes(&self) -> u64 {
+        self.cached_bytes.get()
+    }
+
     fn is_full(&self) -> bool {
         self.ranges.get() >= SHARE_SHARD_RANGES_MAX
     }
 
     pub(super) fn has_room_to_read_ahead(&self) -> bool {
-        self.cached_bytes.get() < SHARE_CACHE_BYTES_MAX / 2 && self.ranges.get() < SHARE_SHARD_RANGES_MAX / 2
+        self.cached_bytes.get() < SHARE_CACHE_BYTES_MAX / 2 && !self.is_half_full()
+    }
+
+    fn is_half_full(&self) -> bool {
+        self.ranges.get() >= SHARE_SHARD_RANGES_MAX / 2
     }
 
     /// The largest cache and the bytes that it must drop, while all together are too large.
@@ -57,11 +67,16 @@ impl WindowBudget {
 
     /// Takes the confined share partitions, if there is room again.
     pub(super) fn take_freed(&self) -> BTreeSet<EntryKey> {
-        if self.is_full() { BTreeSet::new() } else { self.confined.take() }
+        let mut freed = if self.is_full() { BTreeSet::new() } else { self.confined.take() };
+        if !self.is_half_full() {
+            freed.extend(self.short_of_keys.take());
+        }
+        freed
     }
 
     pub(super) fn forget(&self, key: EntryKey) {
         self.confined.borrow_mut().remove(&key);
+        self.short_of_keys.borrow_mut().remove(&key);
     }
 
     pub(super) fn warn_if_confining(&self, now: Monotonic) {
@@ -89,6 +104,10 @@ impl Charge {
             self.budget.cached_bytes.update(|total| total - before + bytes);
             self.budget.caches.borrow_mut().remove(&(before, key));
             self.budget.caches.borrow_mut().extend((bytes > 0).then_some((bytes, key)));
+        }
+        machine.is_short_of_keys = self.budget.is_half_full();
+        if machine.lacks_room_for_keys() {
+            self.budget.short_of_keys.borrow_mut().insert(key);
         }
         machine.is_confined = self.budget.is_full();
         if machine.is_confined {

@@ -65,7 +65,14 @@ impl<S: ShardSys> Shares<S> {
         groups.get(id).and_then(Weak::upgrade).unwrap_or_else(|| {
             let number = self.next_group.replace(self.next_group.get() + 1);
             let (keys, settings) = (CoordinatorKeys::of(id), Cell::new(self.settings_of(id)));
-            let group = Rc::new(Group { id: id.clone(), number, keys, settings, feed_count: Cell::new(0) });
+            let group = Rc::new(Group {
+                id: id.clone(),
+                number,
+                keys,
+                settings,
+                losses: Rc::clone(&self.losses),
+                feed_count: Cell::new(0),
+            });
             groups.insert(id.clone(), Rc::downgrade(&group));
             group
         })

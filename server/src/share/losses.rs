@@ -15,6 +15,8 @@ const RETENTION: &str = "retention or DeleteRecords has removed records that a s
                          retention.ms or retention.bytes of the topic, or add workers";
 const COMPACTION: &str = "compaction has removed records that a share group had not finished; if each record counts, \
                           set cleanup.policy=delete or raise min.compaction.lag.ms of the topic";
+const MISSING: &str = "records that a share group had not finished are missing from a log that is not compacted; check \
+                       the disk, let another replica lead, and reset the group's offsets";
 const DELIVERY_LIMIT: &str = "a share group has given up records at share.delivery.count.limit; to keep such records, \
                               set errors.deadletterqueue.topic.name for the group";
 
@@ -30,6 +32,9 @@ pub(super) struct LossLog {
 impl Group {
     pub(super) fn take_losses<S: Sys>(&self, active: &Active<S>, machine: &mut SharePartition) {
         if machine.losses != Losses::default() {
+            if active.log.machine.borrow().settings().compaction.is_none() {
+                machine.losses.missing = std::mem::take(&mut machine.losses.compaction);
+            }
             self.losses.add(&self.id, &active.log.name, std::mem::take(&mut machine.losses), active.log.sys.now());
         }
     }
@@ -45,6 +50,7 @@ impl LossLog {
         for (sum, offsets, warning) in [
             (&mut total.retention, losses.retention, RETENTION),
             (&mut total.compaction, losses.compaction, COMPACTION),
+            (&mut total.missing, losses.missing, MISSING),
             (&mut total.delivery_limit, losses.delivery_limit, DELIVERY_LIMIT),
         ] {
             *sum = sum.saturating_add(offsets);

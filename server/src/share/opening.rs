@@ -4,14 +4,13 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::limits::SHARE_READ_BYTES;
+use corelane_core::limits::{SHARE_LEASE_MS_MIN, SHARE_READ_BYTES};
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::share::opening::{OpenedBatches, Opening, is_cheap_to_open};
 use corelane_core::share::partition::Slim;
 
 use super::Shares;
 use super::state::{Active, Entry, Feed};
-use crate::logging::Printable;
 use crate::shard::ShardSys;
 use crate::shard::share_calls::Allowance;
 use crate::storage::read::batches::BatchQuery;
@@ -36,18 +35,22 @@ impl<S: ShardSys> Shares<S> {
             let (error, offset) = (opened.error.take(), opened.offsets.end);
             active.machine.borrow_mut().learn(opened);
             if let Some(error) = error {
-                active.machine.borrow_mut().hold_unreadable(offset, self.shard.sys.now());
-                active.log.traffic.fetched(ErrorCode::KAFKA_STORAGE_ERROR);
                 let message = format!(
                     "The keys of {} cannot be read from offset {offset} on, so order by key stops there: {error}. \
                      Let another replica lead, or reset the group's offset past that batch.",
                     active.log.name
                 );
-                tracing::error!(group = %Printable::name(&entry.group.id), "{message}");
+                self.note_unreadable(entry, active, offset, &message);
                 return Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
             }
         }
         if !entry.is_current(active) || feed.session.is_closed() {
+            return Ok(Slim::Nothing);
+        }
+        let lease_end = active.confirmed_at.get().plus_ms((settings.takeover_ms / 4).max(SHARE_LEASE_MS_MIN));
+        if lease_end < self.shard.sys.now() && self.shard.catalog().image.brokers.len() > 1 {
+            // This broker may have been paused or cut off, while a successor has finished these records.
+            entry.doubt();
             return Ok(Slim::Nothing);
         }
         let machine = &mut *active.machine.borrow_mut();

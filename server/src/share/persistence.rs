@@ -95,11 +95,14 @@ impl<S: ShardSys> Shares<S> {
 
     /// Loads an entry again if its state was reset or deleted. No message of the protocol tells a leader of that.
     async fn check(&self, entry: &Entry<S>, active: &Rc<Active<S>>) {
-        let doubts = active.doubts.get();
+        let (doubts, begun_at) = (active.doubts.get(), self.shard.sys.now());
         active.check_at.set(self.next_check(entry));
         match self.read(entry, active.leader_epoch.get()).await {
             _ if !entry.is_current(active) => {}
-            Ok(stored) if active.machine.borrow().continues(&stored) => active.doubts.update(|all| all - doubts),
+            Ok(stored) if active.machine.borrow().continues(&stored) => {
+                active.doubts.update(|all| all - doubts);
+                active.confirmed_at.set(begun_at);
+            }
             Ok(_) => entry.reload(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
             Err(error) => self.call_failed(entry, for_client(error)),
         }
@@ -107,7 +110,7 @@ impl<S: ShardSys> Shares<S> {
 
     async fn write(&self, entry: &Entry<S>, active: &Rc<Active<S>>) {
         let write = active.machine.borrow_mut().begin_write(active.leader_epoch.get());
-        let awaiting = active.awaiting.take();
+        let (awaiting, begun_at) = (active.awaiting.take(), self.shard.sys.now());
         let result =
             self.coordinator.write(&entry.group.id, entry.group.keys, state_partition(entry.partition), write).await;
         let result = result.map_err(for_client);
@@ -116,7 +119,10 @@ impl<S: ShardSys> Shares<S> {
         self.counts.borrow_mut().failed_state_writes += u64::from(result.is_err());
         awaiting.iter().for_each(|slot| slot.fill(result.clone()));
         match result {
-            Ok(()) => active.check_at.set(self.next_check(entry)),
+            Ok(()) => {
+                active.check_at.set(self.next_check(entry));
+                active.confirmed_at.set(begun_at);
+            }
             Err(error) if entry.is_current(active) => self.call_failed(entry, error),
             Err(_) => {}
         }

@@ -114,6 +114,8 @@ pub(super) struct Active<S: Sys> {
     pub(super) doubts: Cell<u64>,
     /// The time of the next routine check for a reset.
     pub(super) check_at: Cell<Monotonic>,
+    /// The beginning of the last call in which the coordinator has accepted the leader epoch.
+    pub(super) confirmed_at: Cell<Monotonic>,
     pub(super) writes_dead_letters: Cell<bool>,
 }
 

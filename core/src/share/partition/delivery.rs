@@ -194,6 +194,17 @@ impl Delivery {
         self.count -= 1;
     }
 
+    /// Takes back the count of a last attempt. This happens once, or a poison record might never be given up.
+    pub(super) fn spare(&mut self) {
+        self.count -= 1;
+        // A last attempt goes out alone, and needs no length.
+        self.first_length = 0;
+    }
+
+    pub(super) fn is_spared(&self) -> bool {
+        self.count > 0 && self.first_length == 0
+    }
+
     /// Moves the end of its lock or pause.
     pub(super) fn set_expiry(&mut self, expires_at: Monotonic, shared: &mut SharedLock) {
         let Some(lock) = &mut self.lock else { return };

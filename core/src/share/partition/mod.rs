@@ -72,6 +72,8 @@ pub struct Losses {
     /// The start of the log has passed them.
     pub retention: u64,
     pub compaction: u64,
+    /// The log lacks them, although it is not compacted. Only the caller can tell these from the last.
+    pub missing: u64,
     pub delivery_limit: u64,
 }
 
@@ -88,6 +90,8 @@ struct Stop {
 pub struct SharePartition {
     /// Memory is short, so only the first few offsets of the window can be acquired. That is enough to move its start.
     pub is_confined: bool,
+    /// Memory is half used, so an ordered group keeps few keys. The rest is left to locks and to other groups.
+    pub is_short_of_keys: bool,
     /// The caller takes them.
     pub losses: Losses,
     settings: DeliverySettings,
@@ -102,6 +106,8 @@ pub struct SharePartition {
     takeover: Option<Takeover>,
     sightings: Sightings,
     stop: Option<Stop>,
+    /// It has [spared](Delivery::spare) a record. That is not stored.
+    has_spared: bool,
 }
 
 impl SharePartition {
@@ -146,12 +152,14 @@ impl SharePartition {
     /// Whether it must stay in memory without sessions. A new load would begin its pauses and delays again.
     #[must_use]
     pub fn remembers_waits(&self) -> bool {
-        self.settings.delay_ms > 0 || (self.settings.backoff_ms > 0 && self.window.count(Kind::Waiting) > 0)
+        self.settings.delay_ms > 0
+            || ((self.settings.backoff_ms > 0 || self.has_spared) && self.window.count(Kind::Waiting) > 0)
     }
 
     /// Archives the waiting offsets that retention or DeleteRecords has removed. Locks below the start stay.
     pub fn follow_log_start(&mut self, log_start: Offset) {
         self.log_start = log_start;
+        self.stop.take_if(|stop| stop.offset < log_start);
         if self.window.start() < log_start && !self.holds_all_keys() {
             self.window.extend(log_start, Delivery::NEW);
             let archived = self.archive(self.window.start()..log_start);

@@ -11,7 +11,7 @@ use super::SharePartition;
 use super::delivery::{Delivery, Kind, Outcome};
 use super::window::{Window, length, overlap};
 use crate::base::{Monotonic, Offset};
-use crate::limits::{SHARE_CONFINED_OFFSETS, SHARE_OPEN_RECORDS_MAX, SHARE_READ_OFFSETS};
+use crate::limits::{SHARE_CONFINED_OFFSETS, SHARE_FEW_KEYS, SHARE_OPEN_RECORDS_MAX, SHARE_READ_OFFSETS};
 use crate::share::opening::{Body, KnownRecord, OpenedBatches, Opening};
 
 /// Locks were lost, so workers that nobody knows of may still run the records below `end`.
@@ -140,7 +140,16 @@ impl SharePartition {
     /// The next offset to admit, if there is room for it.
     pub(super) fn admissible(&self) -> Option<Offset> {
         let offset = self.next_open(self.order.as_ref()?.admitted_end);
-        (offset < self.horizon() && (offset < self.window.end() || self.room() > 0)).then_some(offset)
+        let has_room = (offset < self.window.end() || self.room() > 0) && !self.lacks_room_for_keys();
+        (offset < self.horizon() && has_room).then_some(offset)
+    }
+
+    /// Whether it has admitted all known records, and memory allows no more.
+    #[must_use]
+    pub fn lacks_room_for_keys(&self) -> bool {
+        self.order.as_ref().filter(|_| self.is_short_of_keys).is_some_and(|order| {
+            order.records.len() as i64 >= SHARE_FEW_KEYS && self.next_open(order.admitted_end) >= order.known_end
+        })
     }
 
     /// Admits known records while there is room.
@@ -187,7 +196,13 @@ impl SharePartition {
             None => (self.admissible()?, Offset(i64::MAX)),
         };
         let open_end = self.window.first(Kind::Final, from..end).map_or(end, |(finished, _)| finished.start);
-        let records_max = if self.is_confined { SHARE_CONFINED_OFFSETS } else { SHARE_OPEN_RECORDS_MAX };
+        let records_max = if self.is_confined {
+            SHARE_CONFINED_OFFSETS
+        } else if self.is_short_of_keys {
+            SHARE_FEW_KEYS
+        } else {
+            SHARE_OPEN_RECORDS_MAX
+        };
         let needed = from..from.plus(SHARE_READ_OFFSETS).min(open_end).min(self.horizon());
         Some(Opening { needed, end, records_max, seed: Some(self.seed) })
     }

@@ -109,9 +109,13 @@ impl SharePartition {
             let Ending::Lost { oldest } = ending else { return delivery.unlock(settings.released(delivery.count)) };
             // A member that loses one connection after the other must not keep a lock for ever.
             let latest = if lock.holder == *ended { Monotonic(u64::MAX) } else { lock.expires_at };
-            if lock.acquired_at > oldest && delivery.count == settings.delivery_count_max.max(2) {
+            if lock.acquired_at > oldest
+                && delivery.count == settings.delivery_count_max.max(2)
+                && !delivery.is_spared()
+            {
                 // The client has fetched it ahead, and an earlier record is the likely cause of the crash.
-                delivery.count -= 1;
+                delivery.spare();
+                self.has_spared = true;
             }
             if settings.is_ordered {
                 // The worker may still run the job.

@@ -81,6 +81,8 @@ impl SharePartition {
             takeover,
             sightings: Sightings::default(),
             stop: None,
+            has_spared: false,
+            is_short_of_keys: false,
         };
         partition.set_settings(settings, now);
         partition.expire(now);

@@ -1,7 +1,7 @@
 //! Tells why the records of a share partition wait.
 
-use super::SharePartition;
 use super::delivery::{Kind, State};
+use super::{SharePartition, Takeover};
 use crate::base::{Monotonic, Offset};
 use crate::protocol::KafkaString;
 
@@ -58,7 +58,7 @@ impl SharePartition {
     /// Whether records before `log_end` find no room in the window.
     #[must_use]
     pub fn is_full(&self, log_end: Offset) -> bool {
-        self.room() == 0 && self.window.end() < log_end
+        (self.room() == 0 || self.lacks_room_for_keys()) && self.window.end() < log_end
     }
 
     /// A quick test. If it fails, the partition has no blocker and no delay.
@@ -92,8 +92,12 @@ impl SharePartition {
         let between = |from: Offset, end: Offset| (end - from).max(0).unsigned_abs();
         let stop =
             |cause, offset, behind, until| Blocker { cause, offset, holder: None, delivery_count: 0, behind, until };
-        let (start, is_full) = (self.window.start(), self.room() == 0);
-        if let Some(takeover) = self.takeover() {
+        let is_full = self.room() == 0 || self.lacks_room_for_keys();
+        let held = |takeover: Takeover| {
+            let first = self.window.all(Kind::Waiting).next().map_or(self.window.end(), |(offsets, _)| offsets.start);
+            (first < takeover.end || self.holds_all_keys()).then_some((takeover, first))
+        };
+        if let Some((takeover, start)) = self.takeover().and_then(held) {
             let end = if is_full || self.holds_all_keys() { log_end } else { takeover.end };
             let finished: u64 =
                 self.window.within(Kind::Final, start..end).map(|(it, _)| between(it.start, it.end)).sum();
@@ -108,8 +112,8 @@ impl SharePartition {
         let is_stopped = is_full || self.locks_left() == 0;
         let outside = if is_stopped { between(self.window.end(), log_end) } else { 0 };
         let kind = if outside > 0 { Kind::Open } else { Kind::Pausing };
-        let first =
-            self.longest_chain().or_else(|| self.window.all(kind).next().map(|(offsets, _)| (offsets.start, 0)));
+        let first_of = |kind| self.window.all(kind).next().map(|(offsets, _)| (offsets.start, 0));
+        let first = self.longest_chain().or_else(|| first_of(kind)).or_else(|| first_of(Kind::DeadLetter));
         first.map(|(offset, behind)| self.blocker_at(offset, behind + outside)).or(stopped)
     }
 

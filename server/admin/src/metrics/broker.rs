@@ -64,6 +64,7 @@ fn write_of_broker(page: &mut Page, shards: &[ShardReport], broker_state: u8) {
     page.single(&n::DEAD_LETTERS_WRITTEN, dead_letters().map(|it| it.written).sum::<u64>());
     page.single(&n::DEAD_LETTERS_INCOMPLETE, dead_letters().map(|it| it.incomplete).sum::<u64>());
     page.single(&n::DEAD_LETTERS_LOST, dead_letters().map(|it| it.lost).sum::<u64>());
+    page.single(&n::DEAD_LETTERS_WAITING, dead_letters().map(|it| it.waiting_partitions).sum::<u64>());
     let mut waiting = page.metric(&n::WAITING);
     waiting.add(&[("delayedOperation", &"Fetch")], sum(|shard| shard.waiting_fetches));
     waiting.add(&[("delayedOperation", &"ShareFetch")], sum(|shard| shard.share.waiting_fetches));

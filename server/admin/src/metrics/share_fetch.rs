@@ -36,6 +36,7 @@ pub(super) fn write(page: &mut Page, shards: &[ShardReport]) {
     let mut lost = page.metric(&n::SHARE_LOST_RECORDS);
     lost.add(&[("cause", &"retention")], sum(&|share| share.losses.retention));
     lost.add(&[("cause", &"compaction")], sum(&|share| share.losses.compaction));
+    lost.add(&[("cause", &"missing")], sum(&|share| share.losses.missing));
     lost.add(&[("cause", &"delivery_limit")], sum(&|share| share.losses.delivery_limit));
 }
 

@@ -89,6 +89,14 @@ impl<File> BatchList<File> {
     }
 }
 
+/// Offsets are archived for their header alone, so it must at least agree with itself.
+fn is_plausible(header: &BatchHeader) -> bool {
+    let is_marker = header.attributes().is_transactional() && header.last_offset_delta() == 0;
+    let has_count =
+        header.record_count() > 0 || (header.record_count() == 0 && header.batch_bytes() == Some(HEADER_BYTES));
+    header.is_legacy() || (has_count && (is_marker || !header.attributes().is_control()))
+}
+
 impl<S: Sys> PartitionLog<S> {
     /// The first offset that a consumer may not see.
     pub(crate) fn visible_end(&self, committed_only: bool) -> Offset {
@@ -116,14 +124,31 @@ impl<S: Sys> PartitionLog<S> {
                 next = self.machine.borrow().next_extent(extent.segment);
                 continue;
             };
+            // No checksum covers the offsets of a batch. Wrong ones would make healthy records look removed.
+            let segment_end = {
+                let machine = self.machine.borrow();
+                machine.next_extent(extent.segment).map_or(machine.log_end(), |next| next.segment)
+            };
+            if first.last_offset >= segment_end {
+                return Err(self.damaged(first.position));
+            }
             if first.base_offset >= visible_end {
                 break;
             }
             let behind_bytes = extent.visible_bytes.saturating_sub(first.position.0);
             self.note_reader(behind_bytes);
             let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
-            let add = |at: BatchAt, header: &BatchHeader| at.base_offset < visible_end && list.add(query, at, header);
-            self.visit_headers(&file, &cached, first, FilePosition(extent.visible_bytes), add).await?;
+            let mut is_damaged = false;
+            let add = |at: BatchAt, header: &BatchHeader| {
+                is_damaged = at.last_offset >= segment_end || !is_plausible(header);
+                !is_damaged && at.base_offset < visible_end && list.add(query, at, header)
+            };
+            match self.visit_headers(&file, &cached, first, FilePosition(extent.visible_bytes), add).await {
+                // The healthy batches go out, and the next list begins at the damage.
+                _ if list.bytes > 0 => {}
+                Ok(()) if is_damaged => return Err(self.damaged(first.position)),
+                other => other?,
+            }
             if !list.transactional.is_empty() {
                 self.mark_aborted(extent.segment, from, &mut list).await?;
             }

@@ -29,6 +29,7 @@ struct Attempts {
     /// The earliest and the latest end of its pause.
     pause_end: Range<Monotonic>,
     has_ended: bool,
+    is_spared: bool,
     /// It was delivered since order was switched on, so the partition knows its key.
     is_ordered: bool,
     /// Its last delivery came before order was switched on. Its key may go on before its end is stored.
@@ -334,8 +335,11 @@ impl Queue {
             self.leader.now,
         );
         for (offset, (_, times)) in locks {
-            let count = &mut self.attempts[offset].count;
-            *count -= i16::from(is_lost && times.start > oldest && *count == settings.delivery_count_max);
+            let Attempts { count, is_spared, .. } = &mut self.attempts[offset];
+            if is_lost && times.start > oldest && *count == settings.delivery_count_max && !*is_spared {
+                *count -= 1;
+                *is_spared = true;
+            }
             if is_lost && settings.is_ordered {
                 self.set_expiry(offset, settings.takeover_ms);
             } else {
