@@ -3,6 +3,7 @@
 from .mistake import Check, Edit, Mistake, Suite
 
 STORING = "core/src/share/partition/storing.rs"
+ORDER = "core/src/share/partition/order.rs"
 RELEASING = "core/src/share/partition/releasing.rs"
 JOBS = "core/src/group/share/jobs.rs"
 RECONCILIATION = "core/src/group/streams/reconciliation.rs"
@@ -77,12 +78,11 @@ MISTAKES = {
     ),
     "11": Mistake(
         "a key goes on before the end of its record is stored",
-        before(
-            STORING, "self.stored.sent_start = start;",
-            "let ended = self.window.all(Kind::Due).filter(|(_, it)| it.to_store().0 != Outcome::Available);"
-            "for offsets in ended.map(|(offsets, _)| offsets).collect::<Vec<_>>() {"
-            "if let Some(order) = &mut self.order && PLANTED { order.finish(offsets, &mut self.window); } }",
-        ),
+        [Edit(
+            STORING, "delivery.storage = Storage::Writing);",
+            "delivery.storage = Storage::Writing);"
+            "if let Some(order) = &mut self.order && PLANTED { order.end_write(start, &mut self.window); }",
+        )],
         [ORDERED],
     ),
     "12": Mistake(
@@ -93,7 +93,7 @@ MISTAKES = {
     "13": Mistake("a lost connection frees its keys at once", never(RELEASING, "if settings.is_ordered"), [ORDERED]),
     "14": Mistake(
         "a released record lets its key go on",
-        [Edit(STORING, "all(Kind::Writing).filter(|(_, it)|", "all(Kind::Writing).filter(|(_, it)| PLANTED ||")],
+        [Edit(ORDER, "all(Kind::Writing).filter(|(_, it)|", "all(Kind::Writing).filter(|(_, it)| PLANTED ||")],
         [ORDERED],
     ),
     "15": Mistake(
