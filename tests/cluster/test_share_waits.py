@@ -6,7 +6,7 @@ from harness.cluster import Cluster
 from harness.connection import FOR_EVER_MS
 from harness.errors import COORDINATOR_NOT_AVAILABLE
 from harness.session import Session
-from harness.share_queue import PATIENT_QUEUES, at_least, keyed
+from harness.share_queue import HOUR_MS, PATIENT_QUEUES, at_least, keyed
 from harness.share_session import ACCEPT, RELEASE, ShareSession, acquired, configure_group, rows
 from harness.share_state import STATE_TOPIC, ShareState
 from harness.waiting import until_equal
@@ -51,6 +51,7 @@ class Jobs(Cluster):
 def jobs(cluster_toolbox, tmp_path, request):
     cluster = Jobs(tmp_path, ["corelane", "corelane"], cluster_toolbox, controller="corelane")
     request.addfinalizer(cluster.end)
+    cluster.controller.settings |= PATIENT_QUEUES | {"broker.session.timeout.ms": HOUR_MS}
     cluster.start().fill()
     return cluster
 

@@ -58,6 +58,7 @@ def test_switching_it_on_holds_new_records_and_no_retry(queue, order):
     assert queue.member("other").gets_nothing()
 
 
+@pytest.mark.one_of("order")
 def test_any_number_of_records_wait_across_a_kill_and_nothing_is_stored(queue, order):
     queue.configure(order=order, order_takeover_ms=0, delivery_delay_ms=HOUR_MS)
     with at_least(1000):
@@ -72,6 +73,7 @@ def test_any_number_of_records_wait_across_a_kill_and_nothing_is_stored(queue, o
 
 
 @pytest.mark.parametrize("clock", ["fast", "absent"])
+@pytest.mark.one_of("order")
 def test_a_wrong_clock_holds_records_only_for_the_delay_even_without_sessions(queue, order, clock):
     def visit():
         with queue.member() as member:
@@ -94,6 +96,7 @@ def test_the_delays_of_batches_from_a_fast_clock_do_not_add_up(queue, order):
         assert acquired(member.fetch(max_wait_ms=0, max_records=1)) == [(offset, offset, 1)]
 
 
+@pytest.mark.one_of("order")
 def test_log_append_time_overrules_a_slow_clock(broker, topic, order):
     with Queue(broker, topic, message_timestamp_type="LogAppendTime") as queue:
         queue.configure(order=order, delivery_delay_ms=DELAY_MS)

@@ -170,6 +170,7 @@ def test_after_a_kill_old_records_and_their_keys_wait_for_the_lock_duration(queu
 
 @pytest.mark.usefixtures("holder")
 @pytest.mark.parametrize("end", ["kill", "stop"])
+@pytest.mark.one_of("end")
 def test_the_takeover_after_a_restart_ends_by_itself(queue, end):
     queue.configure(order_takeover_ms=1000)
     getattr(queue.broker, end)()

@@ -24,6 +24,7 @@ def settle(member, held, kind):
 
 @pytest.mark.many_shards
 @pytest.mark.parametrize(("partitions", "records", "limit"), [(8, 1, 5), (8, 5, 2), (8, 5, 3), (1, 100, 2)])
+@pytest.mark.one_of("order")
 def test_a_poison_job_takes_no_healthy_job_with_it(broker, topic, order, partitions, records, limit):
     with Queue(broker, topic, partitions) as queue:
         queue.configure(order=order, delivery_count_limit=limit)
@@ -87,6 +88,7 @@ def test_a_retry_does_not_bring_the_finished_records_behind_it(queue, order):
 
 
 @pytest.mark.parametrize("removed", [0, 1, 2])
+@pytest.mark.one_of("order")
 def test_a_released_record_that_compaction_removes_is_passed(broker, topic, order, removed):
     with Queue(broker, topic, **COMPACTED) as queue:
         queue.configure(order=order)

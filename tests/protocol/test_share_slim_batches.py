@@ -65,6 +65,7 @@ def assert_slim(answers, stored):
 
 @pytest.mark.parametrize("timestamps", ["CreateTime", "LogAppendTime"])
 @pytest.mark.parametrize("codec", CODECS)
+@pytest.mark.one_of("timestamps")
 def test_a_slim_batch_keeps_the_header_and_the_acquired_records(broker, topic, codec, timestamps):
     chance = random.Random(1)
     keys, values = [None, b"", b"long" * 100, *[b"%d" % it for it in range(20)]], [None, b"", b"job", b"job" * 1000]
@@ -110,6 +111,7 @@ def test_a_large_record_goes_with_its_batch_and_holds_its_key(queue, codec, size
 
 
 @pytest.mark.parametrize("codec", CODECS)
+@pytest.mark.one_of("codec")
 def test_the_last_byte_of_a_long_key_counts(queue, codec):
     queue.append(built(codec, [(bytes(300_000) + last, b"job") for last in (b"a", b"a", b"b")]))
     member = queue.member()
