@@ -180,8 +180,8 @@ impl<S: ShardSys> Shares<S> {
             SessionEnd::Closed(ending) if !self.shard.stopping.get() => Some(ending),
             SessionEnd::Closed(_) | SessionEnd::Replaced => None,
         };
-        // As in Kafka, the last session of a group leaves no locks in the partitions that it has forgotten. But a member
-        // may close a session that has become empty while it still works, and order must survive that.
+        // As in Kafka, the last session of a group leaves no locks in the partitions that it has forgotten. But
+        // Java 4.4 closes a session that has become empty while it still works, and order must survive that.
         if feed.group.feed_count.get() == 0 && ending.is_some() && !feed.group.settings.get().is_ordered {
             partitions.extend(self.entries_of(&feed.group).iter().map(|entry| entry.partition));
         }
