@@ -165,6 +165,7 @@ def test_the_window_counts_offsets_again_without_back_off(queue, holder):
     assert holder.hold() == {301: 1}
 
 
+@pytest.mark.full_only
 def test_the_most_open_records_stop_the_partition_and_survive_a_kill(queue):
     queue.configure(**ENDLESS_BACKOFF)
     queue.append(*[keyed("-" * 1000).encode()] * 21)

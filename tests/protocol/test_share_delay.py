@@ -58,7 +58,7 @@ def test_switching_it_on_holds_new_records_and_no_retry(queue, order):
     assert queue.member("other").gets_nothing()
 
 
-@pytest.mark.one_of("order")
+@pytest.mark.full_only
 def test_any_number_of_records_wait_across_a_kill_and_nothing_is_stored(queue, order):
     queue.configure(order=order, order_takeover_ms=0, delivery_delay_ms=HOUR_MS)
     with at_least(1000):

@@ -179,6 +179,25 @@ def test_the_takeover_after_a_restart_ends_by_itself(queue, end):
         assert queue.member().hold() == {0: 1}
 
 
+@pytest.mark.full_only
+def test_the_keys_of_a_large_takeover_leave_room_for_other_groups(brokers):
+    broker = brokers.create("corelane-1", **PATIENT_QUEUES).start()
+    with Queue(broker, "ordered", partitions=66) as ordered:
+        ordered.configure(order="key")
+        batch = keyed(range(10_000)).encode()
+        for partition in range(66):
+            ordered.append(batch, partition=partition)
+        ordered.kill_and_start()
+        member = ordered.member()
+        for _ in range(3):
+            assert acquired(member.fetch(max_wait_ms=1000)) == []
+        with Queue(broker, "plain") as plain:
+            plain.produce(500)
+            assert plain.member().take() == [(0, 499, 1)]
+        ordered.configure(order_takeover_ms=0)
+        assert {row.index for _ in range(66) for row in rows(member.poll()) if row.acquired} == set(range(66))
+
+
 def test_the_first_load_of_a_group_has_no_takeover(broker, topic):
     with Queue(broker, topic, start=-1) as queue:
         queue.configure(order="key", auto_offset_reset="earliest")

@@ -1,5 +1,7 @@
 """Does a record that comes again leave the other records alone?"""
 
+from itertools import pairwise
+
 import pytest
 
 from harness.share_queue import COMPACTED, PATIENT_QUEUES, Queue, keyed
@@ -72,6 +74,19 @@ def test_a_crash_does_not_count_a_last_attempt_that_was_fetched_ahead(broker, to
         crashing.socket.close()
         assert jobs(member.poll()) == {healthy: 2}
         until_equal(queue.states[0].start, 1)
+
+
+def test_a_last_attempt_that_is_always_fetched_ahead_is_spared_only_once(queue, order):
+    queue.configure(order=order, order_takeover_ms=0, delivery_count_limit=2)
+    queue.append(keyed(["poison", "b", "c"]))
+    members = [queue.member(f"m{number}") for number in range(3)]
+    for offset, member in enumerate(members):
+        assert member.hold(mode=1, max_records=1) == {offset: 1}
+    for crashing, following in pairwise(members):
+        crashing.socket.close()
+        assert following.hold() == {0: 2}
+    members[-1].socket.close()
+    until_equal(queue.states[0].start, 1)
 
 
 def test_a_retry_does_not_bring_the_finished_records_behind_it(queue, order):

@@ -1,0 +1,47 @@
+"""Does a damaged header stop a queue? It could otherwise pass for a marker or a gap, and healthy jobs would be lost."""
+
+import pytest
+
+from harness import errors
+from harness.connection import FOR_EVER_MS
+from harness.share_queue import PATIENT_QUEUES, Queue, keyed
+from harness.share_session import acquired, offsets, rows
+from harness.waiting import until
+
+ASKS_KAFKA = False
+BROKER_SETTINGS = PATIENT_QUEUES
+# A byte of the header, and its bit.
+FLIPS = {"base-offset": (5, 1), "control": (22, 0x20), "last-offset": (24, 1), "count": (57, 0x80)}
+
+
+@pytest.mark.parametrize("order", ["none", "key"])
+@pytest.mark.parametrize("field", FLIPS)
+@pytest.mark.one_of("order")
+def test_a_flipped_bit_in_a_sealed_segment_skips_no_job(broker, topic, order, field):
+    batch = keyed("--", bytes(150_000)).encode()
+
+    def flip():
+        """Changes the second of the segment's three batches."""
+        segment, (index, bit) = broker.directory / f"{topic}-0" / f"{0:020}.log", FLIPS[field]
+        broker.stop()
+        stored = bytearray(segment.read_bytes())
+        stored[len(batch) + index] ^= bit
+        segment.write_bytes(stored)
+        broker.start()
+
+    with Queue(broker, topic, segment_bytes=1 << 20) as queue:
+        queue.configure(order=order, order_takeover_ms=0)
+        queue.append(*[batch] * 4)
+        flip()
+        member, held, failures = queue.member(), [], set()
+
+        def has_stopped():
+            answer = member.fetch(max_wait_ms=FOR_EVER_MS)
+            held.extend(offsets(acquired(answer)))
+            failures.update(row.error for row in rows(answer) if row.error)
+            return len(held) > 2 or (len(held) == 2 and failures)
+
+        until("the first batch is delivered, and a fetch fails", has_stopped, seconds=20)
+        assert (held, failures) == ([0, 1], {errors.KAFKA_STORAGE_ERROR})
+        flip()
+        assert queue.member().finished(8) == list(range(8))
