@@ -55,7 +55,7 @@ impl WindowBudget {
         self.cached_bytes.get() < SHARE_CACHE_BYTES_MAX / 2 && !self.is_half_full()
     }
 
-    fn is_half_full(&self) -> bool {
+    pub(super) fn is_half_full(&self) -> bool {
         self.ranges.get() >= SHARE_SHARD_RANGES_MAX / 2
     }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::limits::{SHARE_LEASE_MS_MIN, SHARE_READ_BYTES};
+use corelane_core::limits::{SHARE_FEW_KEYS, SHARE_LEASE_MS_MIN, SHARE_READ_BYTES};
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::share::opening::{OpenedBatches, Opening, is_cheap_to_open};
 use corelane_core::share::partition::Slim;
@@ -72,6 +72,10 @@ impl<S: ShardSys> Shares<S> {
 
     async fn read_and_open(&self, active: &Active<S>, mut opening: Opening) -> io::Result<OpenedBatches> {
         let (sys, committed_only) = (&self.shard.sys, active.machine.borrow().settings().committed_only);
+        if opening.seed.is_some() && self.budget.is_half_full() {
+            // Other share partitions may have filled the budget since this one was last charged.
+            opening.records_max = opening.records_max.min(SHARE_FEW_KEYS);
+        }
         let offsets = opening.needed.clone();
         let query = BatchQuery { offsets, committed_only, bytes_max: SHARE_READ_BYTES, is_first_batch_whole: true };
         let list = active.log.list_batches(&query).await?;
