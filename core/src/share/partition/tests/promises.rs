@@ -62,15 +62,6 @@ struct Queue {
     deliveries: usize,
 }
 
-impl Drop for Queue {
-    #[allow(clippy::print_stderr, reason = "any failed assertion needs the seed")]
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("seed {} at {:?}: {:?}", self.seed, self.leader.now, self.settings());
-        }
-    }
-}
-
 fn any_settings(random: &mut Random) -> DeliverySettings {
     DeliverySettings {
         delivery_count_max: *random.pick(&[2, 3, 5]),
@@ -510,11 +501,16 @@ impl Queue {
 fn random_histories_keep_order_and_are_neither_early_nor_late() {
     let (mut deliveries, mut offsets) = (0, 0);
     for seed in seeds(800) {
-        let mut queue = Queue::new(seed);
-        queue.play();
-        deliveries += queue.deliveries;
-        offsets += queue.jobs.len();
-        queue.drain();
+        let played = std::panic::catch_unwind(|| {
+            let mut queue = Queue::new(seed);
+            queue.play();
+            let counts = (queue.deliveries, queue.jobs.len());
+            queue.drain();
+            counts
+        });
+        let (delivered, produced) = played.unwrap_or_else(|_| panic!("seed {seed} fails"));
+        deliveries += delivered;
+        offsets += produced;
     }
     assert!(deliveries > offsets / 2, "only {deliveries} deliveries for {offsets} offsets");
 }
