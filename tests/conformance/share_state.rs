@@ -50,8 +50,10 @@ pub(crate) async fn life_of_a_share_partition(api: ApiKey, version: i16, link: &
 
     let lacks_count = matches!(tested, (ApiKey::WriteShareGroupState | ApiKey::ReadShareGroupStateSummary, 0));
     let delivery_complete_count = if lacks_count { -1 } else { 4 };
-    let summary = call::<ReadShareGroupStateSummaryRequest>(link, tested, key, Operation::Summarize).await;
-    assert_eq!(summary, Ok(Outcome::Summary(Summary { state_epoch, leader_epoch, start, delivery_complete_count })));
+    let summarize = Operation::Summarize { asks_if_exact: true };
+    let summary = call::<ReadShareGroupStateSummaryRequest>(link, tested, key, summarize).await;
+    let expected = Summary { state_epoch, leader_epoch, is_epoch_exact: false, start, delivery_complete_count };
+    assert_eq!(summary, Ok(Outcome::Summary(expected)));
 
     assert_eq!(call::<DeleteShareGroupStateRequest>(link, tested, key, Operation::Delete).await, Ok(Outcome::Done));
     let read = call::<ReadShareGroupStateRequest>(link, tested, key, Operation::Read(leader_epoch)).await;

@@ -43,9 +43,9 @@ def jobs(brokers):
         yield queue
 
 
-@pytest.mark.parametrize(("new", "restarts"), [(5, False), (100, False), (100, True)])
+@pytest.mark.parametrize(("new", "restarts"), [(5, 0), (100, 0), (100, 1), (100, 2)])
 def test_new_records_at_finished_offsets_are_delivered(jobs, new, restarts):
-    if restarts:
+    if restarts == 2:
         jobs.kill_and_start()
     jobs.produce(10, 90)
     jobs.finish(0, 99)
@@ -61,6 +61,27 @@ def test_new_records_at_finished_offsets_are_delivered(jobs, new, restarts):
     jobs.produce(1)
     jobs.finish(10 + new, 10 + new)
     assert jobs.rewinds() == 0
+
+
+def test_an_epoch_is_exact_only_while_it_is_known_and_its_leader_writes(jobs):
+    [state] = jobs.states
+
+    def is_exact():
+        return state.call("ReadShareGroupStateSummary", {"leader_epoch": -2}).error_message == "exact leader epoch"
+
+    assert state.initialize(state_epoch=1) == 0
+    jobs.kill_and_start()
+    assert is_exact()
+    assert state.write(0, state_epoch=1, leader_epoch=99) == 0
+    jobs.kill_and_start()
+    assert state.read(0) == (0, [])
+    assert not is_exact()
+    jobs.produce(1)
+    jobs.finish(0, 0)
+    assert is_exact()
+    assert state.read(99) == (1, [])
+    jobs.kill_and_start()
+    assert not is_exact()
 
 
 def test_a_rewind_keeps_the_state_of_surviving_records_and_allows_a_reset(jobs):
@@ -98,6 +119,16 @@ def test_a_reset_by_the_last_release_is_no_loss(jobs, released_program):
     jobs.broker.binary = program
     jobs.broker.start()
     jobs.finish(15, 19)
+    assert "covers offsets 10 to 14, which are newer than its leader epoch" in jobs.broker.log_path.read_text()
+
+
+def test_the_last_release_continues_with_a_marked_state(jobs, released_program):
+    program = jobs.broker.binary
+    for turn, following in enumerate([released_program, program, program]):
+        jobs.produce(10)
+        jobs.finish(10 * turn, 10 * turn + 9)
+        jobs.broker.binary = following
+        jobs.kill_and_start()
 
 
 def test_a_reset_beyond_the_end_has_no_lag_and_goes_on_at_the_end(jobs):

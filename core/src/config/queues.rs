@@ -56,8 +56,13 @@ pub fn in_use(image: &MetadataImage) -> Option<String> {
 /// The registered brokers without [`FEATURE`]. A fenced one counts, because it may return without a new registration.
 #[must_use]
 pub fn unaware_brokers(image: &MetadataImage) -> Vec<NodeId> {
-    let unaware = image.brokers.values().filter(|broker| !broker.features.iter().any(|it| it.name == FEATURE));
-    unaware.map(|broker| broker.broker_id).collect()
+    image.brokers.values().map(|broker| broker.broker_id).filter(|id| !is_aware(image, *id)).collect()
+}
+
+/// Whether this broker is registered with [`FEATURE`].
+#[must_use]
+pub fn is_aware(image: &MetadataImage, id: NodeId) -> bool {
+    image.brokers.get(&id).is_some_and(|broker| broker.features.iter().any(|it| it.name == FEATURE))
 }
 
 /// The brokers other than `own` that ignore a setting in use, and that setting. Only a controller without [`FEATURE`]

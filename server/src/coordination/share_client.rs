@@ -110,7 +110,7 @@ impl<S: ShardSys> ShareStateClient<S> {
         partitions: Vec<StatePartition>,
         retries: Retries,
     ) -> Vec<Result<Summary, ApiError>> {
-        let operations = partitions.into_iter().map(|partition| (partition, Operation::Summarize));
+        let operations = partitions.into_iter().map(|it| (it, Operation::Summarize { asks_if_exact: true }));
         let summary = |outcome| match outcome {
             Outcome::Summary(summary) => summary,
             _ => unreachable!("an outcome belongs to its operation"),
@@ -237,7 +237,7 @@ impl<S: ShardSys> ShareStateClient<S> {
             Operation::Read(_) => self.send(&self.reads, leader, request).await,
             Operation::Write(_) => self.send(&self.writes, leader, request).await,
             Operation::Delete => self.send(&self.deletions, leader, request).await,
-            Operation::Summarize => self.send(&self.summaries, leader, request).await,
+            Operation::Summarize { .. } => self.send(&self.summaries, leader, request).await,
         }
     }
 

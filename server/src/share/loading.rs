@@ -24,7 +24,7 @@ use corelane_core::config::queues::unaware_brokers;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::share::partition::{SharePartition, Takeover};
-use corelane_core::share::state::{Initialize, StoredState};
+use corelane_core::share::state::{Initialize, StoredState, Summary};
 
 use super::budget::Charge;
 use super::persistence::{for_client, state_partition};
@@ -120,20 +120,29 @@ impl<S: ShardSys> Shares<S> {
         let (partitions, retries) = (vec![state_partition(entry.partition)], self.coordinator.retries());
         let summary = self.coordinator.summaries(&entry.group.id, partitions, retries).await.pop().transpose()?;
         let Some(summary) = summary.filter(|it| it.start >= Offset(0)) else { return Ok(None) };
-        let Some(end) = self.first_unknown_in(summary.leader_epoch, log) else { return Ok(None) };
-        match self.read(entry, summary.leader_epoch).await {
-            Ok(stored) => Ok((stored.state_epoch == summary.state_epoch).then_some((stored, end))),
-            Err(error) if error.code == ErrorCode::FENCED_LEADER_EPOCH => Ok(None),
-            Err(error) => Err(error),
+        if !(LeaderEpoch(0)..log.led_since_epoch.get()).contains(&summary.leader_epoch) {
+            return Ok(None);
         }
+        let (epoch_end, end) = (end_of_epoch(log, summary.leader_epoch), self.first_unknown_in(summary, log));
+        let stored = match self.read(entry, summary.leader_epoch).await {
+            Ok(stored) if stored.state_epoch == summary.state_epoch => stored,
+            Err(error) if error.code != ErrorCode::FENCED_LEADER_EPOCH => return Err(error),
+            _ => return Ok(None),
+        };
+        let kept_end = stored.end().min(end.unwrap_or(log.machine.borrow().log_end()));
+        if let Some(first) = epoch_end.filter(|it| *it < kept_end) {
+            self.note_possible_skip(entry, log, first..kept_end);
+        }
+        Ok(end.map(|end| (stored, end)))
     }
 
-    /// The first record that a state with this leader epoch cannot know. A wrong answer would repeat finished jobs.
-    fn first_unknown_in(&self, stored: LeaderEpoch, log: &PartitionLog<S>) -> Option<Offset> {
-        let (image, machine) = (&self.shard.catalog().image, log.machine.borrow());
+    /// The first record that an inherited state cannot know. A wrong answer would repeat finished jobs.
+    fn first_unknown_in(&self, summary: Summary, log: &PartitionLog<S>) -> Option<Offset> {
+        let (image, log_end) = (&self.shard.catalog().image, log.machine.borrow().log_end());
         let ((since, inherited_end), first_epoch) = (log.led_since.get(), log.led_since_epoch.get());
-        if !(LeaderEpoch(0)..first_epoch).contains(&stored) {
-            return None;
+        let stored = summary.leader_epoch;
+        if summary.is_epoch_exact {
+            return end_of_epoch(log, stored);
         }
         // The stored epoch may be too low. Kafka and earlier releases store 0 at a reset, and a Kafka leader goes on in
         // its old epoch after a reassignment. So only epochs without such brokers count as later than the state.
@@ -145,9 +154,9 @@ impl<S: ShardSys> Shares<S> {
         } else if stored > LeaderEpoch(0) {
             LeaderEpoch(first_epoch.0 - 1)
         } else {
-            return (self.mixed_at.get() < Some(since)).then(|| inherited_end.min(machine.log_end()));
+            return (self.mixed_at.get() < Some(since)).then(|| inherited_end.min(log_end));
         };
-        machine.epochs().end_of(last, machine.log_end()).map(|it| it.end_offset)
+        end_of_epoch(log, last)
     }
 
     /// Must see each image that the shard replaces.
@@ -206,4 +215,9 @@ impl<S: ShardSys> Shares<S> {
             }
         }
     }
+}
+
+fn end_of_epoch<S: ShardSys>(log: &PartitionLog<S>, epoch: LeaderEpoch) -> Option<Offset> {
+    let machine = log.machine.borrow();
+    machine.epochs().end_of(epoch, machine.log_end()).map(|it| it.end_offset)
 }

@@ -18,6 +18,7 @@ use crate::storage::PartitionLog;
 pub(super) struct Notices {
     first_starts: Allowance,
     rewinds: Allowance,
+    possible_skips: Allowance,
     retentions: Allowance,
     unreadable: Allowance,
 }
@@ -61,6 +62,18 @@ impl<S: ShardSys> Shares<S> {
                 "a share group is ahead of its log, and goes back from offset {} to {}; the log has lost its end, or \
                  the group was reset beyond it",
                 offsets.end, offsets.start
+            );
+        }
+    }
+
+    pub(super) fn note_possible_skip(&self, entry: &Entry<S>, log: &PartitionLog<S>, offsets: Range<Offset>) {
+        if self.notices.possible_skips.take(self.shard.sys.now()) {
+            tracing::warn!(
+                group = %Printable::name(&entry.group.id), partition = %log.name,
+                "the state of a share group covers offsets {} to {}, which are newer than its leader epoch; that is \
+                 normal after a reset or a reassignment under Kafka or an earlier release; if the log has lost its end \
+                 instead, the group skips them: stop its members and run `corelane groups reset-offsets`",
+                offsets.start, offsets.end.plus(-1)
             );
         }
     }

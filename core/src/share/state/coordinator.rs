@@ -72,7 +72,7 @@ impl Staged {
 
     fn add(&mut self, key: StateKey, Change { record, entry }: Change) {
         // Only a loaded group id that is not UTF-8 can have become too long. No request can name it.
-        let Ok(encoded) = record.encode(&key) else { return };
+        let Ok(encoded) = record.encode(&key, entry.as_ref().is_some_and(|it| it.is_epoch_exact)) else { return };
         self.bytes += encoded.size_bytes_max();
         self.records.push(encoded);
         self.record_count += 1;
@@ -111,7 +111,7 @@ impl ShareCoordinator {
         if is_too_long(&key.group) || queued.bytes() > SHARE_STATE_QUEUE_BYTES_MAX {
             return vec![refuse(id, ErrorCode::INVALID_REQUEST)];
         }
-        if *operation == Operation::Summarize {
+        if matches!(operation, Operation::Summarize { .. }) {
             let decision = self.facts(now, key, self.entries.get(key)).decide(operation);
             return vec![Effect::Answer(id, decision.map(|(outcome, _)| outcome))];
         }
@@ -249,9 +249,7 @@ impl ShareCoordinator {
     fn stage_cleanup(&self, now: Now, key: StateKey, staged: &mut Staged) {
         let Some(entry) = self.latest(&key, staged) else { return };
         let change = match self.metadata.topic_by_id(key.partition.topic) {
-            Some(_) => {
-                Change::snapshot(Some(entry), entry.next_snapshot(entry.created, now.wall.max(entry.created + 1)))
-            }
+            Some(_) => Change::snapshot_of(entry, entry.created, now.wall.max(entry.created + 1)),
             None => Change::DELETION,
         };
         staged.add(key, change);
@@ -261,12 +259,14 @@ impl ShareCoordinator {
         staged.entries.get(key).map_or_else(|| self.entries.get(key), Option::as_ref)
     }
 
-    fn facts<'a>(&self, now: Now, key: &StateKey, entry: Option<&'a Entry>) -> Facts<'a> {
+    fn facts<'a>(&'a self, now: Now, key: &StateKey, entry: Option<&'a Entry>) -> Facts<'a> {
         let index = key.partition.index;
         let partition = self.metadata.topic_by_id(key.partition.topic).and_then(|topic| topic.partition(index));
         Facts {
             index,
             current_epoch: partition.map(|it| it.leader_epoch),
+            leader: partition.and_then(|it| it.leader),
+            metadata: &self.metadata,
             entry,
             has_failed_appends: self.has_failed_appends,
             state_bytes: self.entries.bytes(),

@@ -8,8 +8,10 @@ use super::entry::{Entry, NO_START};
 use super::log_record::StateRecord;
 use super::merge::normalize;
 use super::message::{Initialize, Operation, Outcome, StateEpoch, StoredState, Summary, Write, refusal, state_batches};
-use crate::base::{LeaderEpoch, PartitionIndex, Timestamp};
+use crate::base::{LeaderEpoch, NodeId, PartitionIndex, Timestamp};
+use crate::config::queues::is_aware;
 use crate::limits::{SHARE_STATE_BATCHES_MAX, SHARE_STATE_BYTES_MAX, SHARE_STATE_GROWN_BYTES_MAX};
+use crate::metadata::MetadataImage;
 use crate::protocol::records::{ShareSnapshotValue, ShareUpdateValue, share_update_value};
 use crate::protocol::{ApiError, ErrorCode};
 
@@ -25,8 +27,13 @@ pub(super) struct Change {
 impl Change {
     pub(super) const DELETION: Self = Self { record: StateRecord::Tombstone, entry: None };
 
-    pub(super) fn snapshot(before: Option<&Entry>, snapshot: ShareSnapshotValue) -> Self {
-        Self { entry: Some(Entry::of_snapshot(before, &snapshot)), record: StateRecord::Snapshot(snapshot) }
+    fn snapshot(before: Option<&Entry>, snapshot: ShareSnapshotValue, is_epoch_exact: bool) -> Self {
+        let entry = Some(Entry::of_snapshot(before, &snapshot, is_epoch_exact));
+        Self { entry, record: StateRecord::Snapshot(snapshot) }
+    }
+
+    pub(super) fn snapshot_of(entry: &Entry, created: Timestamp, written: Timestamp) -> Self {
+        Self::snapshot(Some(entry), entry.next_snapshot(created, written), entry.is_epoch_exact)
     }
 }
 
@@ -37,6 +44,8 @@ pub(super) struct Facts<'a> {
     pub(super) index: PartitionIndex,
     /// The leader epoch of the partition, if the metadata has it.
     pub(super) current_epoch: Option<LeaderEpoch>,
+    pub(super) leader: Option<NodeId>,
+    pub(super) metadata: &'a MetadataImage,
     pub(super) entry: Option<&'a Entry>,
     /// The log may have state that the coordinator lacks.
     pub(super) has_failed_appends: bool,
@@ -56,12 +65,14 @@ impl Facts<'_> {
                 self.check_exists()?;
                 Ok((Outcome::Done, (self.entry.is_some() || self.has_failed_appends).then_some(Change::DELETION)))
             }
-            Operation::Summarize => {
+            Operation::Summarize { asks_if_exact } => {
                 self.check_exists()?;
                 let absent = Entry { start: NO_START, delivery_complete_count: -1, ..Entry::default() };
                 let Entry { state_epoch, leader_epoch, start, delivery_complete_count, .. } =
                     *self.entry.unwrap_or(&absent);
-                Ok((Outcome::Summary(Summary { state_epoch, leader_epoch, start, delivery_complete_count }), None))
+                let is_epoch_exact = *asks_if_exact && self.entry.is_some_and(|entry| entry.is_epoch_exact);
+                let summary = Summary { state_epoch, leader_epoch, is_epoch_exact, start, delivery_complete_count };
+                Ok((Outcome::Summary(summary), None))
             }
         }
     }
@@ -72,7 +83,7 @@ impl Facts<'_> {
         self.check_exists()?;
         // A repeated request that arrives late must not erase acknowledgements. Kafka lets it.
         if let Some(entry) = self.entry.filter(|entry| entry.state_epoch == state_epoch && start == NO_START) {
-            return Ok((Outcome::Done, Some(Change::snapshot(self.entry, entry.next_snapshot(self.now, self.now)))));
+            return Ok((Outcome::Done, Some(Change::snapshot_of(entry, self.now, self.now))));
         }
         if self.entry.is_none() && self.state_bytes >= SHARE_STATE_BYTES_MAX {
             return Err(full());
@@ -89,7 +100,8 @@ impl Facts<'_> {
             write_timestamp: self.now.0,
             state_batches: Vec::new(),
         };
-        Ok((Outcome::Done, Some(Change::snapshot(self.entry, snapshot))))
+        let is_epoch_exact = self.stays_exact(LeaderEpoch(snapshot.leader_epoch));
+        Ok((Outcome::Done, Some(Change::snapshot(self.entry, snapshot, is_epoch_exact))))
     }
 
     fn read(&self, leader_epoch: LeaderEpoch) -> Decision {
@@ -103,7 +115,10 @@ impl Facts<'_> {
             delivery_complete_count: entry.delivery_complete_count,
             state_batches: Vec::new(),
         };
-        let change = (leader_epoch != entry.leader_epoch || entry.needs_snapshot).then(|| self.change(entry, update));
+        let needs_record = leader_epoch != entry.leader_epoch
+            || entry.needs_snapshot
+            || (!entry.is_epoch_exact && self.stays_exact(leader_epoch));
+        let change = needs_record.then(|| self.change(entry, update, leader_epoch));
         let state = StoredState { state_epoch: entry.state_epoch, start: entry.start, batches: entry.batches.to_vec() };
         Ok((Outcome::State(state), change))
     }
@@ -131,7 +146,7 @@ impl Facts<'_> {
             },
             state_batches: state_batches!(for share_update_value, batches),
         };
-        let change = self.change(entry, update);
+        let change = self.change(entry, update, write.leader_epoch);
         let count = change.entry.as_ref().map_or(0, |entry| entry.batches.len());
         if count.max(batches.len()) > SHARE_STATE_BATCHES_MAX.max(entry.batches.len()) {
             let message = format!("A share partition may have at most {SHARE_STATE_BATCHES_MAX} state batches.");
@@ -144,12 +159,19 @@ impl Facts<'_> {
     }
 
     /// Stores an update as it is, or as a snapshot if one is due.
-    fn change(&self, entry: &Entry, update: ShareUpdateValue) -> Change {
+    fn change(&self, entry: &Entry, update: ShareUpdateValue, sent_in: LeaderEpoch) -> Change {
         let updated = entry.updated(&update);
-        if entry.needs_snapshot || entry.updates >= self.updates_per_snapshot {
-            return Change::snapshot(Some(&updated), updated.next_snapshot(self.now, self.now));
+        let is_epoch_exact = sent_in == updated.leader_epoch && (updated.is_epoch_exact || self.stays_exact(sent_in));
+        let is_due = entry.needs_snapshot || entry.updates >= self.updates_per_snapshot;
+        if is_due || is_epoch_exact != updated.is_epoch_exact {
+            return Change::snapshot_of(&Entry { is_epoch_exact, ..updated }, self.now, self.now);
         }
         Change { record: StateRecord::Update(update), entry: Some(updated) }
+    }
+
+    /// Whether no later epoch exists, and the leader will register one before it delivers its records. Kafka does not.
+    fn stays_exact(&self, epoch: LeaderEpoch) -> bool {
+        self.current_epoch == Some(epoch) && self.leader.is_some_and(|leader| is_aware(self.metadata, leader))
     }
 
     fn entry_for_leader(&self, operation: &str, leader_epoch: LeaderEpoch) -> Result<&Entry, ApiError> {

@@ -16,6 +16,8 @@ pub(super) struct Entry {
     pub(super) snapshot_epoch: i32,
     pub(super) state_epoch: StateEpoch,
     pub(super) leader_epoch: LeaderEpoch,
+    /// The state knows no record of a later epoch than `leader_epoch`. Only a snapshot can set this.
+    pub(super) is_epoch_exact: bool,
     /// The highest leader epoch so far. An initialization resets only `leader_epoch`.
     pub(super) fencing_epoch: LeaderEpoch,
     pub(super) start: Offset,
@@ -32,12 +34,13 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn of_snapshot(before: Option<&Self>, snapshot: &ShareSnapshotValue) -> Self {
+    pub(super) fn of_snapshot(before: Option<&Self>, snapshot: &ShareSnapshotValue, is_epoch_exact: bool) -> Self {
         let (start, leader_epoch) = (Offset(snapshot.start_offset), LeaderEpoch(snapshot.leader_epoch));
         Self {
             snapshot_epoch: snapshot.snapshot_epoch,
             state_epoch: StateEpoch(snapshot.state_epoch),
             leader_epoch,
+            is_epoch_exact,
             fencing_epoch: before.map_or(leader_epoch, |before| before.fencing_epoch.max(leader_epoch)),
             start,
             delivery_complete_count: snapshot.delivery_complete_count,
@@ -52,6 +55,7 @@ impl Entry {
         let leader_epoch = if update.leader_epoch < 0 { self.leader_epoch } else { LeaderEpoch(update.leader_epoch) };
         Self {
             leader_epoch,
+            is_epoch_exact: self.is_epoch_exact && leader_epoch == self.leader_epoch,
             fencing_epoch: self.fencing_epoch.max(leader_epoch),
             start,
             delivery_complete_count: update.delivery_complete_count,

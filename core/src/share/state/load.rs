@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::coordinator::ShareCoordinator;
 use super::entry::{Entries, Entry, NO_START};
-use super::log_record::{ShareRecordError, StateRecord, decode_state_record};
+use super::log_record::{ShareRecordError, StateRecord, decode_state_record, has_exact_mark};
 use super::message::StateKey;
 use super::settings::ShareStateSettings;
 use crate::base::Offset;
@@ -46,8 +46,9 @@ impl ShareLoader {
         coordinator::each_record(batch, &payload, |offset, key, value| {
             self.report.records += 1;
             self.entries.end = offset.plus(1);
+            let is_marked = value.as_deref().is_some_and(has_exact_mark);
             match decode_state_record(key, value).map_err(|error| ShareLoadError::Record(offset, error))? {
-                Some((key, record)) => self.replay(offset, key, &record),
+                Some((key, record)) => self.replay(offset, key, &record, is_marked),
                 None => self.report.unknown_records += 1,
             }
             if self.entries.bytes() > SHARE_STATE_LOADED_BYTES_MAX {
@@ -57,9 +58,9 @@ impl ShareLoader {
         })
     }
 
-    fn replay(&mut self, offset: Offset, key: StateKey, record: &StateRecord) {
+    fn replay(&mut self, offset: Offset, key: StateKey, record: &StateRecord, is_marked: bool) {
         let entry = match (record, self.entries.get(&key)) {
-            (StateRecord::Snapshot(snapshot), before) => Some(Entry::of_snapshot(before, snapshot)),
+            (StateRecord::Snapshot(snapshot), before) => Some(Entry::of_snapshot(before, snapshot, is_marked)),
             (StateRecord::Update(update), Some(before)) => Some(before.updated(update)),
             // Its snapshot was pruned, so a newer one or a tombstone should follow.
             (StateRecord::Update(update), None) => Some(Entry { start: NO_START, ..Entry::default() }.updated(update)),

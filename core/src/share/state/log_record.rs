@@ -9,6 +9,10 @@ use crate::protocol::records::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdate
 use crate::protocol::wire::{DecodeError, EncodeError, Reader};
 use crate::protocol::{KafkaString, Message, Record};
 
+/// The last tagged field of a snapshot whose leader epoch is exact: tag 10,000, a size, and a text with which no other
+/// snapshot can end. Kafka and earlier releases skip it, and leave it out of their own snapshots.
+const EXACT_MARK: &[u8] = b"\x90\x4e\x08corelane";
+
 /// The value of a record.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StateRecord {
@@ -35,8 +39,9 @@ impl StateRecord {
         matches!(self, Self::Snapshot(it) if it.create_timestamp != it.write_timestamp)
     }
 
-    pub(super) fn encode(&self, key: &StateKey) -> Result<LogRecord, EncodeError> {
+    pub(super) fn encode(&self, key: &StateKey, is_epoch_exact: bool) -> Result<LogRecord, EncodeError> {
         let (kind, value) = match self {
+            Self::Snapshot(snapshot) if is_epoch_exact => (ShareSnapshotKey::ID, Some(marked_bytes(snapshot)?)),
             Self::Snapshot(snapshot) => (ShareSnapshotKey::ID, Some(record_bytes(snapshot, 0, 0)?)),
             Self::Update(update) => (ShareUpdateKey::ID, Some(record_bytes(update, 0, 0)?)),
             Self::Tombstone => (ShareSnapshotKey::ID, None),
@@ -46,6 +51,19 @@ impl StateRecord {
         let key = ShareSnapshotKey { group_id: key.group.clone(), topic_id: topic, partition: index.0 };
         Ok(LogRecord { key: record_bytes(&key, kind, 0)?, value })
     }
+}
+
+fn marked_bytes(snapshot: &ShareSnapshotValue) -> Result<Bytes, EncodeError> {
+    let mut bytes = Vec::from(record_bytes(snapshot, 0, 0)?);
+    // The value ends with the number of its tagged fields, and then Kafka's only one: a tag, a size and an `i32`.
+    let tagged_bytes = if snapshot.delivery_complete_count == -1 { 0 } else { 6 };
+    *bytes.iter_mut().nth_back(tagged_bytes).expect("a snapshot counts its tagged fields") += 1;
+    bytes.extend_from_slice(EXACT_MARK);
+    Ok(bytes.into())
+}
+
+pub(super) fn has_exact_mark(value: &[u8]) -> bool {
+    value.ends_with(EXACT_MARK)
 }
 
 /// Returns `None` for a type that no known release writes. Kafka's loader skips such records too.

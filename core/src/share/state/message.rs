@@ -71,6 +71,8 @@ pub struct StoredState {
 pub struct Summary {
     pub state_epoch: StateEpoch,
     pub leader_epoch: LeaderEpoch,
+    /// The state knows no record of a later epoch. Kafka and earlier releases never say so.
+    pub is_epoch_exact: bool,
     pub start: Offset,
     pub delivery_complete_count: i32,
 }
@@ -90,7 +92,9 @@ pub enum Operation {
     Read(LeaderEpoch),
     Write(Write),
     Delete,
-    Summarize,
+    Summarize {
+        asks_if_exact: bool,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

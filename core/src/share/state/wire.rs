@@ -15,6 +15,10 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{self, ApiError, ErrorCode, KafkaString};
 
+/// Kafka ignores the leader epoch in a request for a summary. With this one, a success may have the message [`EXACT`].
+const ASKS_IF_EXACT: i32 = -2;
+const EXACT: &str = "exact leader epoch";
+
 /// A request with one operation for each of some partitions of a group.
 pub trait StateRequest: protocol::Request + 'static {
     /// # Panics
@@ -175,15 +179,17 @@ state_request! {
 
 state_request! {
     ReadShareGroupStateSummaryRequest, summary_request::ReadStateSummaryData, summary_response::ReadStateSummaryResult;
-    send Operation::Summarize => { leader_epoch: 0 };
-    receive _ => Operation::Summarize;
+    send Operation::Summarize { asks_if_exact } => { leader_epoch: if *asks_if_exact { ASKS_IF_EXACT } else { 0 } };
+    receive it => Operation::Summarize { asks_if_exact: it.leader_epoch == ASKS_IF_EXACT };
     respond Outcome::Summary(it) => {
+        error_message: it.is_epoch_exact.then(|| EXACT.into()),
         state_epoch: it.state_epoch.0,
         leader_epoch: it.leader_epoch.0,
         start_offset: it.start.0,
         delivery_complete_count: it.delivery_complete_count
     };
     read it => Outcome::Summary(Summary {
+        is_epoch_exact: it.error_message.as_deref() == Some(EXACT),
         state_epoch: StateEpoch(it.state_epoch),
         leader_epoch: LeaderEpoch(it.leader_epoch),
         start: Offset(it.start_offset),

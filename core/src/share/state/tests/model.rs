@@ -21,7 +21,7 @@ fn each_offset(batches: &[StateBatch]) -> impl Iterator<Item = (i64, (i16, Deliv
 impl State {
     fn of(entry: &Entry) -> Self {
         let Entry { state_epoch, leader_epoch, start, delivery_complete_count, .. } = *entry;
-        let summary = Summary { state_epoch, leader_epoch, start, delivery_complete_count };
+        let summary = Summary { state_epoch, leader_epoch, is_epoch_exact: false, start, delivery_complete_count };
         Self { summary, offsets: each_offset(&entry.batches.to_vec()).collect() }
     }
 
@@ -63,7 +63,7 @@ impl Model {
     fn apply(&mut self, Request { key, operation }: &Request) -> Result<Outcome, ErrorCode> {
         let fence = self.fences.entry(key.clone()).or_default();
         match (operation, self.states.get_mut(key)) {
-            (Operation::Summarize, state) => {
+            (Operation::Summarize { .. }, state) => {
                 let absent = State::new(Initialize { state_epoch: StateEpoch(0), start: Offset(-1) });
                 return Ok(Outcome::Summary(state.map_or(absent.summary, |state| state.summary)));
             }
@@ -98,7 +98,7 @@ impl Model {
                 }
                 answer => {
                     assert_eq!(answer, self.apply(&request), "seed {}: {request:?}", self.seed);
-                    if answer.is_ok() && request.operation != Operation::Summarize {
+                    if answer.is_ok() && !matches!(request.operation, Operation::Summarize { .. }) {
                         self.in_doubt.remove(&request.key);
                     }
                 }
@@ -139,7 +139,7 @@ fn random_operation(random: &mut Random, step: usize) -> Operation {
         0 => Operation::Delete,
         1 | 2 => Operation::Initialize(Initialize { state_epoch, start }),
         3 | 4 => Operation::Read(leader_epoch),
-        5 => Operation::Summarize,
+        5 => Operation::Summarize { asks_if_exact: true },
         _ => {
             let delivery_complete_count = *random.pick(&[-1, 0, 3, 7]);
             let batches = (0..random.below(5)).map(|_| batch(random)).collect();
