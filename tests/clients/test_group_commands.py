@@ -69,6 +69,18 @@ def test_a_share_group(broker, terminal):
     assert "GROUP_ID_NOT_FOUND" in refusal(broker, "groups describe workers")
 
 
+def test_a_missing_dead_letter_topic_is_noted(broker):
+    def notes(topic):
+        setting = f"errors.deadletterqueue.topic.name={topic}"
+        line = [Corelane.binary, "configs", "alter", "-b", broker.address, "--group", "noted", "--add-config", setting]
+        return subprocess.run(line, capture_output=True, text=True, check=True).stderr
+
+    note, remedy = notes("dlq.noted").splitlines()
+    assert "the dead-letter topic does not exist" in note
+    Commands(broker.address).run(*remedy.split()[1:])
+    assert notes("dlq.noted") == notes("") == ""
+
+
 def test_a_streams_group(broker, terminal):
     terminal.topic("app-in", 1, 5)
     with Session(broker.address) as session:

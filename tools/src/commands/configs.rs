@@ -7,6 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
 use corelane_core::compact::{CompactCollect, CompactSort};
+use corelane_core::config::DEAD_LETTER_TOPIC;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult as ConfigRow;
@@ -17,10 +18,11 @@ use corelane_core::protocol::messages::{
 use serde::Serialize;
 
 use super::groups::note_stored_starts;
+use crate::kafka_tools::quoted;
 use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::{ClusterArguments, may_hold_secret, plain_value, read_properties};
 use crate::support::failure::Failure;
-use crate::support::output::{OutputArguments, line, print_json};
+use crate::support::output::{OutputArguments, line, note, print_json};
 
 /// Resource types.
 const TOPIC: i8 = 2;
@@ -491,7 +493,26 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
     if let (Entity::Group(group), Some(reset)) = (entity, additions.get("share.auto.offset.reset")) {
         note_stored_starts(admin, group, reset);
     }
+    if let (Entity::Group(_), Some(topic)) = (entity, additions.get(DEAD_LETTER_TOPIC)) {
+        note_missing_dead_letter_topic(admin, topic.trim());
+    }
     Ok(())
+}
+
+/// The setting is changed, so a failure here is none of the command.
+fn note_missing_dead_letter_topic(admin: &mut Admin, topic: &str) {
+    let is_missing = !topic.is_empty()
+        && admin
+            .metadata(Some(&[topic.to_owned()]))
+            .is_ok_and(|found| found.topics.iter().any(|it| it.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    if is_missing {
+        note(format!(
+            "note: the dead-letter topic does not exist. Unless the brokers have \
+             errors.deadletterqueue.auto.create.topics.enable=true, run:\n  \
+             corelane topics create {} --config errors.deadletterqueue.group.enable=true",
+            quoted(topic)
+        ));
+    }
 }
 
 pub(crate) fn send_changes(
