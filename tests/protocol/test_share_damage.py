@@ -45,3 +45,40 @@ def test_a_flipped_bit_in_a_sealed_segment_skips_no_job(broker, topic, order, fi
         assert (held, failures) == ([0, 1], {errors.KAFKA_STORAGE_ERROR})
         flip()
         assert queue.member().finished(8) == list(range(8))
+
+
+# The true and the damaged base offset of a batch. The sealed segment has the offsets 0 to 11, in batches of two.
+MOVES = {"raised": (2, 6), "raised-by-one": (2, 3), "first-raised": (0, 4), "lowered": (4, 0), "last-lowered": (10, 2)}
+
+
+@pytest.mark.parametrize("order", ["none", "key"])
+@pytest.mark.parametrize("max_records", [1, 500])
+@pytest.mark.parametrize("move", MOVES)
+@pytest.mark.default_cases(move=["raised", "lowered"])
+@pytest.mark.one_of("order")
+def test_a_base_offset_that_moves_within_its_segment_skips_no_job(broker, topic, order, max_records, move):
+    batch, (true, damaged) = keyed("--", bytes(80_000)).encode(), MOVES[move]
+
+    def set_base_offset(offset):
+        broker.stop()
+        with (broker.directory / f"{topic}-0" / f"{0:020}.log").open("r+b") as segment:
+            segment.seek(true // 2 * len(batch))
+            segment.write(offset.to_bytes(8, "big"))
+        broker.start()
+
+    with Queue(broker, topic, segment_bytes=1 << 20) as queue:
+        queue.configure(order=order, order_takeover_ms=0)
+        queue.append(*[batch] * 7)
+        set_base_offset(damaged)
+        member, held = queue.member(), []
+
+        def has_stopped():
+            answer = member.fetch(max_records=max_records)
+            held.extend(offsets(acquired(answer)))
+            has_failed = any(row.error == errors.KAFKA_STORAGE_ERROR for row in rows(answer))
+            return has_failed or len(held) > true
+
+        until("a fetch fails", has_stopped, seconds=20)
+        assert held == list(range(true))[: len(held)]
+        set_base_offset(true)
+        assert queue.member().finished(14) == list(range(14))

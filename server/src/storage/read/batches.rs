@@ -9,6 +9,7 @@ use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{TASK_BUDGET_US, WALK_BYTES};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::read_plan::{BatchAt, HeaderWalk};
+use corelane_core::partition::Extent;
 use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::share::partition::{Content, LogBatch};
@@ -37,6 +38,8 @@ pub(crate) struct BatchList<File> {
     position: FilePosition,
     end: Offset,
     bytes: u64,
+    /// A batch does not begin at the end of the one before.
+    has_jump: bool,
 }
 
 impl<File> BatchList<File> {
@@ -59,10 +62,20 @@ impl<File> BatchList<File> {
         }
     }
 
+    /// Keeps the batches within so many bytes, and no gap behind them.
+    fn truncate(&mut self, bytes: u64) {
+        while let Some(last) = self.batches.pop_if(|last| self.bytes > bytes || last.bytes == 0) {
+            self.bytes -= last.bytes;
+            self.end = last.offsets.start;
+        }
+        self.transactional.retain(|(index, _)| *index < self.batches.len());
+    }
+
     /// Adds a batch if the query selects it. Returns whether the query may select more.
     fn add(&mut self, query: &BatchQuery, at: BatchAt, header: &BatchHeader) -> bool {
         // A wrapper of format 0 or 1 does not tell its first offset.
         if !header.is_legacy() {
+            self.has_jump |= at.base_offset > self.end || (at.base_offset < self.end && self.bytes > 0);
             self.skip_to(at.base_offset);
         }
         let bytes = self.bytes + (at.end.0 - at.position.0);
@@ -116,25 +129,27 @@ impl<S: Sys> PartitionLog<S> {
             position: FilePosition(0),
             end: from,
             bytes: 0,
+            has_jump: false,
         };
         let Ok(mut next) = self.machine.borrow().locate(from) else { return Ok(list) };
         while let Some(extent) = next {
-            let file = self.segment_file(extent.segment, SegmentFileKind::Log).await?;
-            let Some(first) = self.find_batch(&file, extent, from).await? else {
-                next = self.machine.borrow().next_extent(extent.segment);
-                continue;
-            };
             // No checksum covers the offsets of a batch. Wrong ones would make healthy records look removed.
             let segment_end = {
                 let machine = self.machine.borrow();
-                machine.next_extent(extent.segment).map_or(machine.log_end(), |next| next.segment)
+                machine.next_extent(extent.segment).map_or(machine.end_for_followers(), |next| next.segment)
             };
-            if first.last_offset >= segment_end {
-                return Err(self.damaged(first.position));
-            }
-            if first.base_offset >= visible_end {
-                break;
-            }
+            let file = self.segment_file(extent.segment, SegmentFileKind::Log).await?;
+            let found = self.find_batch(&file, extent, from).await?;
+            let Some(first) = found.filter(|first| first.base_offset < visible_end) else {
+                let last = found.map_or(FilePosition(extent.visible_bytes), |first| first.position);
+                if from < visible_end
+                    && let Some(suspect) = Box::pin(self.find_disorder(&file, extent, from..segment_end, last)).await?
+                {
+                    return Err(self.disordered(extent, suspect));
+                }
+                next = self.machine.borrow().next_extent(extent.segment).filter(|_| found.is_none());
+                continue;
+            };
             let behind_bytes = extent.visible_bytes.saturating_sub(first.position.0);
             self.note_reader(behind_bytes);
             let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
@@ -149,6 +164,15 @@ impl<S: Sys> PartitionLog<S> {
                 Ok(()) if is_damaged => return Err(self.damaged(first.position)),
                 other => other?,
             }
+            let last = first.position.plus(list.bytes);
+            if list.has_jump
+                && let Some(suspect) = Box::pin(self.find_disorder(&file, extent, from..segment_end, last)).await?
+            {
+                list.truncate(suspect.0.saturating_sub(first.position.0));
+                if list.bytes == 0 {
+                    return Err(self.disordered(extent, suspect));
+                }
+            }
             if !list.transactional.is_empty() {
                 self.mark_aborted(extent.segment, from, &mut list).await?;
             }
@@ -156,6 +180,33 @@ impl<S: Sys> PartitionLog<S> {
         }
         list.skip_to(visible_end);
         Ok(list)
+    }
+
+    /// Tells damage from compaction: a batch with a wrong base offset leaves a gap on one side, and overlaps on the
+    /// other. Checks the batches from the one before `offsets` to the one behind position `last`, and returns the
+    /// position of the first that may be wrong. `offsets` ends with the extent.
+    async fn find_disorder(
+        &self,
+        file: &S::File,
+        extent: Extent,
+        offsets: Range<Offset>,
+        last: FilePosition,
+    ) -> io::Result<Option<FilePosition>> {
+        let start = self.scan_start(extent.segment, extent.active, offsets.start.plus(-1).max(extent.segment)).await?;
+        let (mut previous, mut suspect) = (None::<BatchAt>, None);
+        let is_done = |batch: &BatchAt, _: &BatchHeader| {
+            let overlapped = previous.replace(*batch).filter(|previous| batch.base_offset <= previous.last_offset);
+            let is_outside = !(extent.segment..offsets.end).contains(&batch.last_offset);
+            suspect = overlapped.map(|previous| previous.position).or(is_outside.then_some(batch.position));
+            suspect.is_some() || batch.position > last
+        };
+        self.scan_headers(file, start, FilePosition(extent.visible_bytes), is_done).await?;
+        Ok(suspect)
+    }
+
+    fn disordered(&self, Extent { segment, .. }: Extent, position: FilePosition) -> io::Error {
+        let message = format!("offsets are out of order from position {position} of segment {segment} of {}", self.name);
+        io::Error::new(io::ErrorKind::InvalidData, message)
     }
 
     /// Visits headers until `visit` returns false. After a large batch it reads only the next header, so that records
