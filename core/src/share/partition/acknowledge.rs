@@ -102,7 +102,8 @@ fn invalid_state(message: &str) -> ApiError {
 }
 
 impl SharePartition {
-    /// Applies all [valid](validate) batches, or none. Offsets below the start are ignored.
+    /// Applies all [valid](validate) batches, or none. Offsets below the start are ignored. So are those below the
+    /// log's start that the member does not hold: Kafka's start has passed them, while ours waits for locks.
     ///
     /// # Errors
     /// The member does not hold one of the offsets, or may not renew.
@@ -122,6 +123,10 @@ impl SharePartition {
             let runs = batch.runs().map(|(offsets, kind)| (overlap(&offsets, &window), kind));
             parts.extend(runs.filter(|(offsets, _)| !offsets.is_empty()));
         }
+        if window.start < self.log_start {
+            // The end of an ignored offset may not be stored yet.
+            acknowledged.awaits_write = self.ignore_removed(member, &mut parts);
+        }
         parts.iter().try_for_each(|(offsets, kind)| self.check_held(member, offsets.clone(), *kind))?;
         for (offsets, kind) in &parts {
             if *kind == AcknowledgeType::Renew && !self.settings.may_renew {
@@ -139,6 +144,23 @@ impl SharePartition {
         self.stored.is_write_awaited |= acknowledged.awaits_write;
         self.settle(parts, now);
         Ok(acknowledged)
+    }
+
+    /// Takes out the offsets below the log's start that the member does not hold. Returns whether there were any.
+    fn ignore_removed(&self, member: &str, parts: &mut Vec<(Range<Offset>, AcknowledgeType)>) -> bool {
+        let mut has_ignored = false;
+        for (offsets, kind) in std::mem::take(parts) {
+            for (mut run, _) in self.window.within(Kind::Any, offsets) {
+                if run.start < self.log_start && self.check_held(member, run.clone(), kind).is_err() {
+                    run.start = self.log_start;
+                    has_ignored = true;
+                }
+                if !run.is_empty() {
+                    parts.push((run, kind));
+                }
+            }
+        }
+        has_ignored
     }
 
     fn check_known(&self, batch: &AcknowledgementBatch) -> Result<(), ApiError> {

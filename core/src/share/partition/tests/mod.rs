@@ -233,14 +233,15 @@ impl History {
     fn acknowledge(&mut self, member: &str, offsets: Range<usize>, types: Vec<i8>) {
         let (start, settings) = (self.start(), self.machine.settings);
         let kinds = types.iter().cycle().map(|number| AcknowledgeType::ALL[*number as usize]);
-        let open: Vec<_> = offsets.clone().zip(kinds).filter(|(offset, _)| *offset >= start).collect();
-        let is_valid = open.iter().all(|(offset, kind)| {
-            let (record, renews) = (&self.records[*offset], *kind == AcknowledgeType::Renew);
-            let repeats = self.has_write_failed && !renews && record.repeats(*kind, &settings);
+        let is_held = |&(offset, kind): &(usize, AcknowledgeType)| {
+            let record = &self.records[offset];
+            let repeats = self.has_write_failed && kind != AcknowledgeType::Renew && record.repeats(kind, &settings);
             record.lock.as_ref().is_some_and(|(holder, _)| holder.member == member)
                 && (record.pending.is_none() || repeats)
-                && (settings.may_renew || !renews)
-        });
+        };
+        let open: Vec<_> =
+            offsets.clone().zip(kinds).filter(|it| it.0 >= start.max(self.log_start) || is_held(it)).collect();
+        let is_valid = open.iter().all(|it| is_held(it) && (settings.may_renew || it.1 != AcknowledgeType::Renew));
         let batch =
             AcknowledgementBatch { first: Offset(offsets.start as i64), last: Offset(offsets.end as i64 - 1), types };
         let weight = self.machine.weight();
@@ -248,7 +249,7 @@ impl History {
         assert!(self.machine.weight() <= weight, "seed {}: an acknowledgement needs memory", self.seed);
         assert_eq!(result.is_ok(), is_valid, "seed {}: {result:?}", self.seed);
         let Ok(acknowledged) = result else { return };
-        let mut promised: Vec<_> = offsets.filter(|offset| *offset < start).collect();
+        let mut promised: Vec<_> = offsets.filter(|offset| self.records[*offset].state != AVAILABLE).collect();
         for (offset, kind) in open {
             let record = &mut self.records[offset];
             if kind == AcknowledgeType::Renew {
