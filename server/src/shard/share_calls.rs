@@ -32,6 +32,8 @@ pub struct Allowance {
     pub(crate) bytes_max: u64,
     /// Slim batches cannot be sent from a file, so they need the memory of the connection's shard.
     pub(crate) slim_bytes_max: usize,
+    /// The member of an ordered group still holds records of an earlier fetch.
+    pub(crate) fetches_ahead: bool,
 }
 
 impl Allowance {

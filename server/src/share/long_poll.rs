@@ -70,6 +70,7 @@ impl<S: ShardSys> Shares<S> {
     fn pace(&self, poll: &mut LongPoll<'_>) {
         let (now, state) = (self.shard.sys.now(), poll.session.state());
         poll.allowance.limits.records_max = poll.allowance.limits.records_max.min(state.pace.records_max());
+        poll.allowance.fetches_ahead = state.pace.holds_records();
         poll.deadline = poll.deadline.min(state.pace.poll_end(now).unwrap_or(poll.deadline));
         // librdkafka polls one broker at a time.
         if self.shard.catalog().image.brokers.len() > 1 && is_librdkafka(&poll.peer.software()) {

@@ -22,7 +22,7 @@ impl<S: ShardSys> Shares<S> {
         feed: &Feed,
         entry: &Entry<S>,
         active: &Rc<Active<S>>,
-        Allowance { mut limits, bytes_max, slim_bytes_max }: Allowance,
+        Allowance { mut limits, bytes_max, slim_bytes_max, fetches_ahead }: Allowance,
     ) -> Result<Slim, ApiError> {
         let sessions = i64::try_from(entry.subscribers.borrow().all.len()).unwrap_or(i64::MAX);
         let settings = entry.group.settings.get();
@@ -54,7 +54,7 @@ impl<S: ShardSys> Shares<S> {
             return Ok(Slim::Nothing);
         }
         let machine = &mut *active.machine.borrow_mut();
-        limits.records_max = limits.records_max.min(machine.ration(sessions));
+        limits.records_max = limits.records_max.min(machine.ration(sessions, fetches_ahead));
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX).min(slim_bytes_max);
         Ok(machine.acquire_slim(&feed.session.holder(), limits, bytes_max, self.shard.sys.now()))
     }

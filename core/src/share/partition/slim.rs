@@ -41,10 +41,14 @@ fn put_batch(into: &mut Vec<u8>, records: &[Chosen<'_>]) {
 
 impl SharePartition {
     /// The fair share of one of so many sessions. librdkafka would otherwise take all ready records.
+    ///
+    /// A session that fetches ahead, as franz-go does, holds two rations. Both must fit into its share of the locks.
+    /// Otherwise half the sessions take all locks, and each gets its own back with the fetch that acknowledges them.
     #[must_use]
-    pub fn ration(&self, sessions: i64) -> i64 {
+    pub fn ration(&self, sessions: i64, fetches_ahead: bool) -> i64 {
+        let locks = if fetches_ahead { self.settings.locks_max / 2 } else { self.settings.locks_max };
         let records = self.window.count(Kind::Available) + self.window.count(Kind::Locked);
-        (records.min(self.settings.locks_max) / sessions.max(1)).max(1)
+        (records.min(locks) / sessions.max(1)).max(1)
     }
 
     /// Acquires the first ready records, as far as they are cached and fit into `bytes_max`.

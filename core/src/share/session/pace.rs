@@ -41,12 +41,17 @@ impl Pace {
         i64::try_from((self.finished + 500) / 1000).unwrap_or(i64::MAX).max(1)
     }
 
+    #[must_use]
+    pub fn holds_records(&self) -> bool {
+        self.held > 0
+    }
+
     /// The end of a fetch while it holds records. franz-go fetches ahead, and cannot acknowledge until that fetch
     /// returns. The fetch would wait for the very record that the acknowledgement frees.
     #[must_use]
     pub fn poll_end(&self, now: Monotonic) -> Option<Monotonic> {
         let tenth_ms = now.since_ns(self.working_since) / NS_PER_MS / 10;
-        (self.held > 0).then(|| now.plus_ms(tenth_ms.max(SHARE_HOLDER_POLL_MS_MIN)))
+        self.holds_records().then(|| now.plus_ms(tenth_ms.max(SHARE_HOLDER_POLL_MS_MIN)))
     }
 }
 

@@ -100,7 +100,9 @@ fn a_batch_of_too_many_records_or_bytes_is_opened_in_parts() {
 fn a_ration_is_a_share_of_the_ready_and_locked_records() {
     let mut leader = filled(ORDERED, 500, |offset| offset % 100);
     work(&mut leader, |_| true);
-    assert_eq!([0, 1, 10, 200].map(|sessions| leader.machine.ration(sessions)), [100, 100, 10, 1]);
+    assert_eq!([0, 1, 10, 200].map(|sessions| leader.machine.ration(sessions, true)), [100, 100, 10, 1]);
+    leader.machine.settings.locks_max = 100;
+    assert_eq!([false, true].map(|fetches_ahead| leader.machine.ration(10, fetches_ahead)), [10, 5]);
 }
 
 #[test]
@@ -127,6 +129,32 @@ fn a_takeover_holds_all_keys_only_if_compaction_has_removed_one_of_its_records()
         assert_eq!(work(&mut leader, |_| false), during);
         leader.pass_time(1);
         assert_eq!(work(&mut leader, |_| false), after);
+    }
+}
+
+#[test]
+fn records_behind_a_removed_one_wait_until_its_end_is_stored() {
+    for is_compacted in [false, true] {
+        let mut leader = filled(ORDERED, 2, |_| 0);
+        // This write is too early to store the removal.
+        leader.machine.begin_write(LeaderEpoch(0));
+        leader.log.records[0].is_compacted = is_compacted;
+        leader.log.rewrite(0, Timestamp(0));
+        leader.log.start = Offset((!is_compacted).into());
+        leader.follow_log();
+        let limits = AcquireLimits { records_max: 2, range_length: 2, is_strict: false, is_first: true };
+        let fetch = Fetch { holder: holder("a"), limits, bytes_max: SHARE_SLIM_BYTES_MAX };
+        let opened = leader.begin_fetch(&fetch);
+        assert_eq!(leader.end_fetch(&fetch, opened), []);
+        for is_stored in [true, false] {
+            leader.machine.end_write(is_stored);
+            assert_eq!(leader.next_offset(), None);
+            assert!(leader.machine.has_changes());
+            assert_eq!(leader.machine.begin_write(LeaderEpoch(0)).start, Offset(1));
+            assert_eq!(leader.next_offset(), None);
+        }
+        leader.machine.end_write(true);
+        assert_eq!(work(&mut leader, |_| false), [1]);
     }
 }
 
