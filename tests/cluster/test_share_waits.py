@@ -1,10 +1,12 @@
 """Do the records of a queue wait while its state cannot be stored, and after an election?"""
 
+import time
+
 import pytest
 
 from harness.cluster import Cluster
 from harness.connection import FOR_EVER_MS
-from harness.errors import COORDINATOR_NOT_AVAILABLE
+from harness.errors import COORDINATOR_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER
 from harness.session import Session
 from harness.share_queue import HOUR_MS, PATIENT_QUEUES, at_least, keyed
 from harness.share_session import ACCEPT, RELEASE, ShareSession, acquired, configure_group, rows
@@ -118,3 +120,21 @@ def test_a_fetch_whose_release_has_failed_does_not_wait_for_that_record(jobs):
         assert (row.acknowledge_error, row.acquired) == (COORDINATOR_NOT_AVAILABLE, [])
         jobs.start_broker(2)
         assert holder.hold() == {0: 2}
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("is_deposed", [True, False], ids=["deposed", "current"])
+def test_a_leader_without_recent_contact_asks_its_coordinator_before_it_delivers(jobs, is_deposed):
+    jobs.configure(order="key", order_takeover_ms=0)
+    with jobs.member("m") as member:
+        assert member.finished(1) == [0]
+        if is_deposed:
+            # Only the coordinator knows of this successor, which finishes the second record.
+            epoch = jobs.state.summary()[1] + 1
+            assert jobs.state.read(epoch) == (1, [])
+            assert jobs.state.write(2, leader_epoch=epoch) == 0
+        # The last contact counts for a second.
+        time.sleep(1.1)
+        answer = member.fetch(max_wait_ms=FOR_EVER_MS)
+        [row] = rows(answer)
+        assert (row.error, acquired(answer)) == ((NOT_LEADER_OR_FOLLOWER, []) if is_deposed else (0, [(1, 1, 1)]))

@@ -14,10 +14,11 @@ from harness import errors
 from harness.batch import TRANSACTIONAL
 from harness.connection import FOR_EVER_MS
 from harness.session import produce_values, until_ready
-from harness.share_queue import COMPACTED, ENDLESS_BACKOFF, PATIENT_QUEUES, Queue, at_least, keyed
+from harness.share_queue import COMPACTED, ENDLESS_BACKOFF, HOUR_MS, PATIENT_QUEUES, Queue, at_least, keyed
 from harness.share_session import ACCEPT, FINAL_EPOCH, GAP, REJECT, RELEASE, acquired, all_as, offsets, rows
+from harness.share_state import ARCHIVED
 from harness.transactor import END_RAISING, PRODUCE_ADDING, Transactor
-from harness.waiting import CHANGE_SECONDS_MAX, until_equal
+from harness.waiting import CHANGE_SECONDS_MAX, until, until_equal
 
 ASKS_KAFKA = False
 BROKER_SETTINGS = PATIENT_QUEUES
@@ -109,6 +110,33 @@ def test_retention_does_not_free_the_key_of_a_locked_record(queue, holder):
     assert other.gets_nothing()
     assert holder.acknowledge((0, 0, RELEASE)) == 0
     assert other.hold() == {2: 1}
+
+
+def test_an_ignored_acknowledgement_leaves_the_lock_of_another_member(queue, holder):
+    queue.delete_before(1)
+    other = queue.member()
+    assert other.gets_nothing()
+    assert other.acknowledge((0, 0, ACCEPT)) == 0
+    assert other.gets_nothing()
+    assert holder.acknowledge((0, 0, ACCEPT)) == 0
+    assert other.hold() == {1: 1}
+
+
+@pytest.mark.parametrize("order", ["none", "key"])
+@pytest.mark.one_of("order")
+def test_expired_offsets_below_the_log_start_are_ignored_while_an_older_lock_holds(queue, holder, order):
+    queue.configure(order=order, record_lock_duration_ms=1000)
+    queue.append(keyed("b"))
+    slow = queue.member()
+    assert 2 in slow.hold()
+    queue.configure(record_lock_duration_ms=HOUR_MS)
+    queue.delete_before(3)
+    until("the lock has run out", lambda: any(it[1:3] == (2, ARCHIVED) for it in queue.states[0].read()[1]))
+    queue.append(keyed("c"))
+    assert slow.hold() == {3: 1}
+    assert slow.acknowledge((2, 3, ACCEPT)) == 0
+    assert holder.acknowledge((0, 0, ACCEPT)) == 0
+    until_equal(queue.states[0].start, 4)
 
 
 def test_aborted_records_hold_no_key_and_open_ones_wait(queue):
@@ -279,6 +307,17 @@ def test_a_fetch_gets_no_more_than_its_share_of_the_sessions(queue):
         queue.member(f"idle{number}").fetch(max_wait_ms=0)
     queue.append(keyed([*range(40)] * 10))
     assert max(sizes(member.work(400))) == 10
+
+
+def test_members_that_fetch_ahead_leave_locks_to_the_others(queue):
+    queue.configure(partition_max_record_locks=100)
+    queue.append(keyed(range(1000)))
+    members = [queue.member(f"m{number}") for number in range(4)]
+    for member in members:
+        member.work(100)
+    for member in members[:2] * 2:
+        member.poll()
+    assert members[2].take()
 
 
 @pytest.mark.parametrize("min_bytes", [1, 100_000])
