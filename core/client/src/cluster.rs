@@ -142,6 +142,10 @@ impl Client {
         &self.cluster
     }
 
+    pub(crate) fn cluster_mut(&mut self) -> &mut ClusterMetadata {
+        &mut self.cluster
+    }
+
     #[must_use]
     pub fn config(&self) -> &ClientConfig {
         &self.config

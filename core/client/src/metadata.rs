@@ -163,6 +163,19 @@ impl ClusterMetadata {
         }
     }
 
+    /// Takes the leader that came with an error (KIP-951). Returns whether it is the cached leader now.
+    pub(crate) fn learn_leader(&mut self, topic: &str, index: PartitionIndex, id: NodeId, epoch: LeaderEpoch) -> bool {
+        let Some(Ok(topic)) = self.topics.get_mut(topic) else { return false };
+        let Ok(at) = topic.partitions.binary_search_by_key(&index, |partition| partition.index) else { return false };
+        let Some(partition) = topic.partitions.get_mut(at) else { return false };
+        if epoch > partition.leader_epoch && self.brokers.contains_key(&id) {
+            partition.leader = Some(id);
+            partition.leader_epoch = epoch;
+            self.changes += 1;
+        }
+        partition.leader == Some(id)
+    }
+
     /// Removes a topic from the cache.
     pub fn forget(&mut self, name: &str) {
         self.changes += 1;

@@ -524,7 +524,7 @@ impl Producer {
                         }
                     }
                     for key in &sent.partitions {
-                        self.handle_partition(now, client, key, parts.remove(key));
+                        self.handle_partition(now, client, sent.node, key, parts.remove(key));
                     }
                 }
                 Err(error) => self.handle_failure(now, client, &sent, &error),
@@ -626,6 +626,7 @@ impl Producer {
         &mut self,
         now: Monotonic,
         client: &mut Client,
+        node: NodeId,
         key: &PartitionKey,
         response: Option<PartitionProduceResponse>,
     ) {
@@ -645,6 +646,11 @@ impl Producer {
             return self.deliver(key, batch, Ok(response.base_offset));
         }
         if is_stale_metadata(code) {
+            // As in Kafka's clients, a batch goes to a new leader without a backoff.
+            let (leader, epoch) = (response.current_leader.leader_id, response.current_leader.leader_epoch);
+            if leader != node && client.cluster_mut().learn_leader(&key.0, key.1, leader, epoch) {
+                return queue.repeat(batch, now, true);
+            }
             client.refresh_metadata();
         }
         if code.is_retriable() || is_behind {

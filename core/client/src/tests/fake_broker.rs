@@ -15,7 +15,9 @@ use corelane_core::protocol::messages::list_offsets_response::{
 use corelane_core::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use corelane_core::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use corelane_core::protocol::messages::produce_response::{
+    LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse,
+};
 use corelane_core::protocol::messages::*;
 use corelane_core::protocol::wire::{Reader, Writer};
 use corelane_core::protocol::{ApiKey, ErrorCode, KafkaString, Message};
@@ -60,6 +62,8 @@ pub(super) struct FakeBroker {
     /// The number of Metadata responses before the topic exists.
     pub(super) topic_appears_after: usize,
     pub(super) is_deleted: bool,
+    /// The leader that responses to producers name.
+    pub(super) leader_hint: LeaderIdAndEpoch,
     pub(super) group: FakeGroup,
 }
 
@@ -74,6 +78,7 @@ impl FakeBroker {
             seen: Vec::new(),
             topic_appears_after: 0,
             is_deleted: false,
+            leader_hint: LeaderIdAndEpoch::default(),
             group: FakeGroup::default(),
         }
     }
@@ -229,6 +234,7 @@ impl FakeBroker {
                     index: data.index,
                     error_code: outcome.err().unwrap_or_default(),
                     base_offset: Offset(outcome.unwrap_or(-1)),
+                    current_leader: self.leader_hint.clone(),
                     ..Default::default()
                 });
             }

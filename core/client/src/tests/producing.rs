@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fake_broker::{FakeBroker, FakePartition, Fault, TOPIC};
 use super::world::{Random, World, options};
 use crate::*;
-use corelane_core::base::{Monotonic, Offset, Timestamp};
+use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
 use corelane_core::protocol::ApiKey;
 use corelane_core::record::Header;
 use corelane_core::test_support::seeds;
@@ -37,6 +37,25 @@ fn records_reach_the_partition_of_their_key_in_order() {
     }
     for delivery in &deliveries {
         assert!(delivery.result.is_ok(), "{delivery:?}");
+    }
+}
+
+#[test]
+fn a_batch_skips_the_backoff_only_for_another_known_leader_in_a_newer_epoch() {
+    for (leader, epoch, is_immediate) in [(2, 1, true), (2, 0, false), (1, 1, false), (3, 1, false), (-1, -1, false)] {
+        let refusal = Fault::Refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        let mut world = World::new(FakeBroker::new(1).fault(ApiKey::Produce, refusal));
+        world.broker.leader_hint.leader_id = NodeId(leader);
+        world.broker.leader_hint.leader_epoch = LeaderEpoch(epoch);
+        world.connect();
+        world.client.learn_broker(NodeId(2), Address::parse("other:9092").unwrap());
+        let mut producer = Producer::new(options());
+        let after_backoff = world.now.plus_ms(world.client.config().retry_backoff_ms);
+        world.append(&mut producer, Some(0), b"value").unwrap();
+        world.settle(&mut producer);
+        assert_eq!(world.broker.partitions[0].records().len(), 1);
+        let seen = (world.now < after_backoff, world.links.len() == 2);
+        assert_eq!(seen, (is_immediate, is_immediate), "leader {leader} in epoch {epoch}");
     }
 }
 
