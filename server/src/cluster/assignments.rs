@@ -69,8 +69,11 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
         // The catalog of this thread may have partitions whose logs no shard has opened yet.
         let image = cluster.quorum.published_image();
         let changes = start.refused_logs.changes() + start.late_openings.load(Ordering::Acquire);
+        let has_faults = has_lost_assignment
+            || start.refused_logs.changes() > 0
+            || start.directories.0.iter().any(|it| it.is_stalled());
         // New partitions of a broker with one directory are assigned by the controllers themselves.
-        let ignores_image = changes == 0 && !has_lost_assignment && start.directories.of_partitions().count() == 1;
+        let ignores_image = !has_faults && start.directories.of_partitions().count() == 1;
         if looked_at.as_ref().is_some_and(|(seen, at)| *at == changes && (ignores_image || Arc::ptr_eq(seen, &image))) {
             first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;

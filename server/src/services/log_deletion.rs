@@ -1,8 +1,8 @@
 //! Removes the logs that a shard no longer holds: those of deleted topics, and replicas that have moved away.
 //!
 //! The directory is renamed first, and its files are removed in the background. The rename waits for pending writes to
-//! the log. A publication of metadata waits only [a while](super::slow_logs) for that. Until the rename, no other log
-//! of that name is opened.
+//! the log. A publication of metadata waits only [a while](super::slow_logs) for that, and only if the topic is
+//! deleted. Until the rename, no other log of that name is opened.
 
 use std::io;
 use std::path::PathBuf;
@@ -55,10 +55,25 @@ impl<S: ShardSys> Files<S> {
 impl<S: ShardSys> Services<S> {
     /// Deletes the logs of partitions that `before` still has.
     pub(crate) async fn delete_logs(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
-        // Order: remove all logs before the first await, so that none is checkpointed after its successor was opened.
-        let gone = keys.into_iter().filter_map(|key| self.begin_deletion(before, key)).collect();
-        let this = Rc::clone(self);
+        Rc::clone(self).delete_all(self.begin_deletions(before, keys)).await;
+    }
+
+    /// As [`delete_logs`](Self::delete_logs), without a wait for the disk.
+    pub(super) fn delete_in_background(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
+        let gone = self.begin_deletions(before, keys);
+        if !gone.is_empty() {
+            self.shard.sys.spawn("deletions", Rc::clone(self).delete_all(gone));
+        }
+    }
+
+    async fn delete_all(self: Rc<Self>, gone: Vec<Deletion<S>>) {
+        let this = Rc::clone(&self);
         while_progressing(&self.shard.sys, "deletions", gone, move |deletion| Rc::clone(&this).delete(deletion)).await;
+    }
+
+    fn begin_deletions(&self, before: &Catalog, keys: Vec<PartitionKey>) -> Vec<Deletion<S>> {
+        // Order: remove all logs before the first await, so that none is checkpointed after its successor was opened.
+        keys.into_iter().filter_map(|key| self.begin_deletion(before, key)).collect()
     }
 
     fn begin_deletion(&self, before: &Catalog, key: PartitionKey) -> Option<Deletion<S>> {

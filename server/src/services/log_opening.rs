@@ -1,7 +1,7 @@
 //! Opens or creates the logs that a shard gets.
 //!
 //! The start waits for every log. Any later publication of metadata waits only [a while](super::slow_logs). A log that
-//! takes longer is opened late, in the background:
+//! takes longer is opened late, in the background. So is every new replica of a reassignment:
 //!
 //! | the log is | on disk | requests for it | newer metadata |
 //! | --- | --- | --- | --- |
@@ -45,6 +45,8 @@ const LOGGER: &str = "corelane_server::shard::metadata_updates";
 /// A log, or the index of its data directory and why it could not be opened.
 pub(super) type Opened<S> = Result<Rc<PartitionLog<S>>, (usize, io::Error)>;
 
+type Wanted = Vec<(PartitionKey, Arc<Topic>)>;
+
 /// The logs that one state of the metadata brings.
 struct NewLogs<S: ShardSys> {
     catalog: Arc<Catalog>,
@@ -63,16 +65,25 @@ struct Attempt<S: ShardSys> {
 impl<S: ShardSys> Services<S> {
     /// Opens or creates the logs of partitions, and serves them. Requests for a log that cannot be opened are refused,
     /// and the broker logs the cause. The caller holds the mutex of publications, and gives the logs their roles.
-    pub(super) async fn open_logs(self: &Rc<Self>, catalog: &Arc<Catalog>, partitions: &[(PartitionKey, Arc<Topic>)]) {
-        let wanted: Vec<_> =
-            partitions.iter().filter(|(key, topic)| self.begin_opening(catalog, *key, topic)).collect();
-        if wanted.is_empty() {
-            return;
+    pub(super) async fn open_logs(self: &Rc<Self>, catalog: &Arc<Catalog>, mut wanted: Wanted) {
+        wanted.retain(|(key, topic)| self.begin_opening(catalog, *key, topic));
+        if !wanted.is_empty() {
+            Rc::clone(self).open_all(Arc::clone(catalog), wanted, false).await;
         }
-        let new =
-            Rc::new(NewLogs { catalog: Arc::clone(catalog), ended: RefCell::default(), is_late: Cell::new(false) });
-        let (sys, items) = (&self.shard.sys, wanted.iter().copied().cloned().collect());
-        let (this, shared) = (Rc::clone(self), Rc::clone(&new));
+    }
+
+    /// Opens logs late from the beginning. The caller holds the mutex of publications.
+    pub(super) fn open_in_background(self: &Rc<Self>, catalog: &Arc<Catalog>, mut wanted: Wanted) {
+        wanted.retain(|(key, topic)| self.begin_opening(catalog, *key, topic));
+        if !wanted.is_empty() {
+            self.shard.sys.spawn("openings", Rc::clone(self).open_all(Arc::clone(catalog), wanted, true));
+        }
+    }
+
+    async fn open_all(self: Rc<Self>, catalog: Arc<Catalog>, wanted: Wanted, is_late: bool) {
+        let new = Rc::new(NewLogs { catalog, ended: RefCell::default(), is_late: Cell::new(is_late) });
+        let (sys, items) = (&self.shard.sys, wanted.clone());
+        let (this, shared) = (Rc::clone(&self), Rc::clone(&new));
         let are_awaited = Rc::new(Cell::new(true));
         let gathers = Rc::clone(&are_awaited);
         let open = move |(key, topic): (PartitionKey, Arc<Topic>)| {
@@ -88,11 +99,11 @@ impl<S: ShardSys> Services<S> {
         };
         if publication::is_first(&self.shard) {
             for_each_at_most(LOGS_AT_ONCE_MAX, items, open).await;
-            return Rc::clone(self).complete(new).await;
+            return self.complete(new).await;
         }
         while_progressing(sys, "openings", items, open).await;
         are_awaited.set(false);
-        let this = Rc::clone(self);
+        let this = Rc::clone(&self);
         while_progressing(sys, "openings", vec![Rc::clone(&new)], move |new| Rc::clone(&this).complete(new)).await;
         new.is_late.set(true);
         let mut late = wanted.iter().filter(|(key, _)| self.shard.partitions.is_being_opened(*key));
@@ -188,7 +199,7 @@ impl<S: ShardSys> Services<S> {
                 && !self.shard.stopping.get();
             let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| is_due) else { continue };
             let one = [(key, Arc::clone(topic))];
-            self.open_logs(&catalog, &one).await;
+            self.open_logs(&catalog, one.to_vec()).await;
             drop(guard);
             self.take_first_roles(&one).await;
         }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use corelane_core::config::queues;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
-use corelane_core::metadata::{self, MetadataDelta};
+use corelane_core::metadata::{MetadataDelta, Partition};
 use corelane_core::protocol::KafkaString;
 
 use super::Services;
 use crate::catalog::{Catalog, Topic};
 use crate::cluster::log_reports;
+use crate::metadata::publication;
+use crate::replication::throttling::is_copy;
 use crate::shard::ShardSys;
 use crate::shard::errors::CloseError;
 use crate::shard::partitions::OpenFailure;
@@ -29,6 +31,7 @@ impl<S: ShardSys> Services<S> {
 
     /// Applies new metadata: opens or creates new partitions, deletes removed ones, and only then publishes the catalog
     /// to requests. Handles only the changes in `delta`. A log on a slow disk is opened or deleted afterwards.
+    /// So is a replica that a reassignment adds or removes: no client needs it, but they all need the new leaders.
     ///
     /// The control thread has no partitions, and takes the catalog without a wait.
     pub(crate) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
@@ -43,10 +46,16 @@ impl<S: ShardSys> Services<S> {
         let _guard = self.publishing.lock().await;
         let before = self.shard.catalog();
         // Delete first, so that a recreated topic finds its name free.
-        let (gone, new) = self.gone_and_new(&catalog, delta);
+        let (mut gone, mut new) = self.gone_and_new(&catalog, delta);
+        let moved = gone.extract_if(.., |key| catalog.topic_by_id(key.topic).is_some()).collect();
+        self.delete_in_background(&before, moved);
         self.delete_logs(&before, gone).await;
         self.apply_settings(&before, &catalog, delta);
-        self.open_logs(&catalog, &new).await;
+        if !publication::is_first(&self.shard) {
+            let copies = new.extract_if(.., |(key, _)| is_copy(&catalog, *key, self.shard.settings.config.node_id));
+            self.open_in_background(&catalog, copies.collect());
+        }
+        self.open_logs(&catalog, new).await;
         let may_have_settings =
             !Arc::ptr_eq(&before.broker, &catalog.broker) || before.image.features != catalog.image.features;
         self.quotas.set(!catalog.image.quotas.is_empty());
@@ -106,15 +115,20 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Whether this broker begins to lead a replicated partition, on any shard.
+    /// Whether followers are about to add a partition of this broker to their fetches, on any shard. A new leader epoch
+    /// makes them do so even if the leader stays.
     fn gains_followers(&self, delta: &MetadataDelta) -> bool {
         let node = Some(self.shard.settings.config.node_id);
-        let leads = |topic: Option<&metadata::Topic>, index| {
-            topic.and_then(|topic| topic.partition(index)).is_some_and(|it| it.leader == node && it.replicas.len() > 1)
-        };
+        let leads = |it: &&Partition| it.leader == node && it.replicas.len() > 1;
         delta.topics.iter().any(|change| {
-            let (before, after) = (change.before.as_deref(), change.after.as_deref());
-            change.partitions.iter().any(|index| leads(after, *index) && !leads(before, *index))
+            change.partitions.iter().any(|index| {
+                let [before, after] =
+                    [&change.before, &change.after].map(|topic| topic.as_ref()?.partition(*index).filter(leads));
+                after.is_some_and(|after| {
+                    before.is_none_or(|it| it.leader_epoch != after.leader_epoch || !it.adding_replicas.is_empty())
+                        || !after.adding_replicas.is_empty()
+                })
+            })
         })
     }
 
