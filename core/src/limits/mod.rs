@@ -221,14 +221,14 @@ pub const REPLICA_STEP_WAIT_MS_MAX: u16 = 10;
 /// A follower's first wait for a leader that has not heard of its election. It doubles up to the usual back-off.
 pub const REPLICA_BACKOFF_MS_MIN: u64 = 5;
 
-/// For this long after a broker has gained a partition, it holds a follower's Fetch for only
-/// [`REPLICA_STEP_WAIT_MS_MAX`]. The follower learns of the election in that time.
+/// For this long after a broker has gained a partition or a follower, it holds a follower's Fetch for only
+/// [`REPLICA_STEP_WAIT_MS_MAX`]. The follower learns of the change in that time.
 pub const NEW_LEADER_SHORT_POLLS_MS: u64 = 500;
 
 /// Maximum-size responses of one leader that a shard may hold for unfinished appends. At this limit it stops fetching.
 pub const REPLICA_UNSTORED_RESPONSES_MAX: usize = 3;
 
-/// Response bytes that all fetchers of a broker may request together. They share it evenly.
+/// Response bytes that all fetchers of a broker may request together, in equal parts. Copies get as much again.
 pub const REPLICA_FETCH_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Response bytes that each fetcher may request, however many fetchers there are.

@@ -15,8 +15,11 @@ pub const SIZE_REPORT_AGE_MS_MAX: u64 = 30_000;
 /// The rate at which a broker receives copies, unless the operator names one.
 pub const MOVE_BYTES_PER_SECOND: u64 = 50 * 1024 * 1024;
 
-/// A single copy reaches the rate with so many fetches. Larger fetches would delay the live partitions beside it.
+/// A single copy reaches the rate with so many fetches. Larger fetches would keep a shard from its clients.
 pub const MOVE_FETCHES_PER_SECOND: u64 = 400;
+
+/// Copies may be this far ahead of their rate. They catch up at full speed, which delays clients.
+pub const MOVE_AHEAD_MS_MAX: u64 = 20;
 
 /// A fetch asks at least this much of a copy, however low the rate is.
 pub const MOVE_FETCH_BYTES_MIN: i32 = 128 * 1024;

@@ -237,8 +237,22 @@ impl Fetcher {
 
     /// The partitions whose logs end below the leader's high watermark, or that do not know it yet.
     pub fn lagging(&self) -> impl Iterator<Item = PartitionKey> {
-        let lags = |followed: &Followed| followed.high_watermark.is_none_or(|offset| offset > followed.log.end);
-        self.partitions.iter().filter(move |(_, followed)| lags(followed)).map(|(key, _)| *key)
+        self.partitions.iter().filter(|(_, followed)| followed.lags()).map(|(key, _)| *key)
+    }
+
+    /// Moves a partition to another connection to the same leader, if it is between two steps and does not lag.
+    pub fn hand_over_if_caught_up(&mut self, partition: PartitionKey, to: &mut Self) -> bool {
+        let Some(followed) = self.partitions.get(&partition).filter(|it| it.phase == Phase::Fetching && !it.lags())
+        else {
+            return false;
+        };
+        to.follow(partition, followed.topic.clone(), followed.leader_epoch, followed.log);
+        if let Some(taken) = to.partitions.get_mut(&partition) {
+            // A throttle would otherwise take it for lagging.
+            taken.high_watermark = followed.high_watermark;
+        }
+        self.unfollow(partition);
+        true
     }
 
     /// Leaves these partitions out of the requests to come, and asks for all others.
@@ -579,6 +593,10 @@ impl Fetcher {
 }
 
 impl Followed {
+    fn lags(&self) -> bool {
+        self.high_watermark.is_none_or(|offset| offset > self.log.end)
+    }
+
     fn wanted(&self, settings: &FetcherSettings) -> Option<Wanted> {
         (self.phase == Phase::Fetching).then_some(Wanted {
             leader_epoch: self.leader_epoch,

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::base::Monotonic;
+use crate::limits::MOVE_AHEAD_MS_MAX;
 
 /// A copy may be this far ahead of its rate. A fetch that is held back ends after half a second at the latest
 /// (`replica.fetch.wait.max.ms`), so the rate is reached nevertheless.
@@ -45,8 +46,17 @@ impl Throttle {
 
     /// Until when nothing more may be copied; `None` if something may be now.
     pub fn closed_until(&self, rate: u64, now: Monotonic) -> Option<Monotonic> {
+        self.closed_beyond(AHEAD_MS, rate, now)
+    }
+
+    /// As [`closed_until`](Self::closed_until), but without bursts. The caller must ask again on time.
+    pub fn paced_until(&self, rate: u64, now: Monotonic) -> Option<Monotonic> {
+        self.closed_beyond(MOVE_AHEAD_MS_MAX, rate, now)
+    }
+
+    fn closed_beyond(&self, ahead_ms: u64, rate: u64, now: Monotonic) -> Option<Monotonic> {
         self.set_rate(rate, now);
-        let open_at = Monotonic(self.paid_at_ns.load(Ordering::Relaxed).saturating_sub(AHEAD_MS * 1_000_000));
+        let open_at = Monotonic(self.paid_at_ns.load(Ordering::Relaxed).saturating_sub(ahead_ms * 1_000_000));
         (open_at > now).then_some(open_at)
     }
 
@@ -82,6 +92,19 @@ mod tests {
         assert!((6_000_000..=6_120_000).contains(&copied), "{copied}");
         let copied = copied_in(&throttle, 100_000, 60_000, 120_000);
         assert!((5_990_000..=6_010_000).contains(&copied), "{copied}");
+    }
+
+    #[test]
+    fn a_paced_copy_reaches_the_rate_without_a_burst() {
+        let (throttle, mut now, mut copied) = (Throttle::default(), Monotonic(0), 0);
+        while now < Monotonic(0).plus_ms(10_000) {
+            throttle.add(1_000_000, 2_500, now);
+            copied += 2_500;
+            assert!(copied <= now.0 / 1_000 + 25_000, "{copied} bytes at {now:?}");
+            // The timer is late.
+            now = throttle.paced_until(1_000_000, now).map_or(now, |at| at.plus_ms(10));
+        }
+        assert!(copied >= 10_000_000, "{copied}");
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! The follower's side of replication: one connection and one fetch loop for each leader.
 //!
+//! Copies get a second connection. Their old records come from the leader's disk, and a response waits for its slowest
+//! partition. A partition is always in one fetcher only, and changes it in memory, between two steps.
+//!
 //! A connection belongs to one registration of its leader, and lasts while that broker leads a partition here. A broker
 //! that vanishes closes no connection, so only the metadata shows in time that a request will get no response.
 
@@ -19,9 +22,9 @@ use corelane_core::replication::{
     Fetcher, FetcherSettings, FollowerTask, NO_ROOM_BYTES, ReplicaRequest, serves_followers_without_room,
 };
 
-use super::roles::{Following, Leader};
+use super::roles::{Following, Leader, Traffic};
 use super::steps::{self, state_of};
-use super::throttling::{copies_held_back, held_back_from, limits_of_copies};
+use super::throttling::{copies_held_back, held_back_from, is_copy, limits_of_copies};
 use crate::inter_node::channel::{Channel, within};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
@@ -30,19 +33,21 @@ use crate::task_sync::{Either, first_of};
 impl<S: ShardSys> Following<S> {
     /// Starts fetching a partition from its leader. The log must already be in the new leader epoch.
     pub(crate) fn follow(&self, log: &PartitionLog<S>, leader: NodeId, epoch: LeaderEpoch) {
-        let leader = self.leader(leader);
+        let is_copy = is_copy(&self.shard.catalog(), log.key, self.shard.settings.config.node_id);
+        let leader = self.leader(leader, if is_copy { Traffic::Copies } else { Traffic::Live });
         let topic = KafkaString::copied(&log.topic);
         leader.fetcher.borrow_mut().follow(log.key, topic, epoch, state_of(log));
         leader.changed.raise();
     }
 
     /// The connection to a leader; the first partition opens it.
-    fn leader(&self, id: NodeId) -> Rc<Leader> {
-        if let Some(known) = self.leaders.borrow().get(&id) {
+    fn leader(&self, id: NodeId, traffic: Traffic) -> Rc<Leader> {
+        if let Some(known) = self.leaders.borrow().get(&(id, traffic)) {
             return Rc::clone(known);
         }
-        let leader = Rc::new(Leader::new(id, Fetcher::new(fetcher_settings(&self.shard))));
-        self.leaders.borrow_mut().insert(id, Rc::clone(&leader));
+        let live = (traffic == Traffic::Copies).then(|| self.leader(id, Traffic::Live));
+        let leader = Rc::new(Leader::new(id, live, Fetcher::new(fetcher_settings(&self.shard))));
+        self.leaders.borrow_mut().insert((id, traffic), Rc::clone(&leader));
         self.shard.sys.spawn("replica fetcher", fetch(Rc::clone(&self.shard), Rc::clone(&leader)));
         leader
     }

@@ -80,12 +80,23 @@ impl<S: ShardSys> Leading<S> {
 /// The leaders that a shard fetches from.
 pub(crate) struct Following<S: ShardSys> {
     pub(super) shard: Rc<Shard<S>>,
-    pub(super) leaders: RefCell<BTreeMap<NodeId, Rc<Leader>>>,
+    pub(super) leaders: RefCell<BTreeMap<(NodeId, Traffic), Rc<Leader>>>,
 }
 
-/// A broker that leads partitions of this shard.
+/// The partitions that share a connection to a leader.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Traffic {
+    /// Producers may wait for these.
+    Live,
+    /// The new replicas of a reassignment, until they have caught up.
+    Copies,
+}
+
+/// A broker that leads partitions of this shard, for one kind of [`Traffic`].
 pub(super) struct Leader {
     pub(super) id: NodeId,
+    /// Only copies have this. They continue there once they have caught up.
+    live: Option<Rc<Leader>>,
     pub(super) fetcher: RefCell<Fetcher>,
     /// Raised when its partitions have changed, and when a step that had to wait has ended.
     pub(super) changed: Signal,
@@ -98,14 +109,29 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    pub(super) fn new(id: NodeId, fetcher: Fetcher) -> Self {
+    pub(super) fn new(id: NodeId, live: Option<Rc<Self>>, fetcher: Fetcher) -> Self {
         Self {
             id,
+            live,
             fetcher: RefCell::new(fetcher),
             changed: Signal::default(),
             is_forbidden: Cell::new(false),
             warned: RefCell::default(),
             unstored: Cell::default(),
+        }
+    }
+
+    pub(super) fn is_for_copies(&self) -> bool {
+        self.live.is_some()
+    }
+
+    /// Moves a copy to the live connection.
+    pub(super) fn hand_over_if_caught_up(&self, key: PartitionKey) {
+        if let Some(live) = &self.live
+            && self.fetcher.borrow_mut().hand_over_if_caught_up(key, &mut live.fetcher.borrow_mut())
+        {
+            live.changed.raise();
+            self.changed.raise();
         }
     }
 

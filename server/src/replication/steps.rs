@@ -176,7 +176,9 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
     fetcher.performed(key, leader_epoch, state_of(&log));
     let Err(error) = performed else {
         leader.warned.borrow_mut().remove(&key);
-        return;
+        drop(fetcher);
+        // Order: before the next fetch, which may make the leader wait for this replica.
+        return leader.hand_over_if_caught_up(key);
     };
     if matches!(log.state(), State::Fenced | State::Closed) {
         fetcher.stop(key, leader_epoch);

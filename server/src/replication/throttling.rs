@@ -64,7 +64,8 @@ pub(super) fn copies_held_back<S: ShardSys>(
     let catalog = shard.catalog();
     let rate = catalog.broker.replication_rates.moves?;
     let (directories, now) = (&catalog.start.directories, shard.sys.now());
-    let closed_until = catalog.start.throttles.moves.closed_until(rate, now);
+    // A copy on the live connection has caught up. A long poll there would miss the moments at which it may go on.
+    let closed_until = catalog.start.throttles.moves.paced_until(rate, now).filter(|_| leader.is_for_copies());
     if closed_until.is_none() && !directories.0.iter().any(|directory| directory.pauses_copies()) {
         return None;
     }
@@ -76,10 +77,12 @@ pub(super) fn copies_held_back<S: ShardSys>(
     Some((held_back, closed_until.unwrap_or(now.plus_ms(MOVE_RETRY_MS))))
 }
 
-/// The bytes that a fetch asks of each copy. Live partitions wait for the same responses, so these stay small.
+/// The bytes that a fetch asks of each copy. Clients wait while a shard handles the response, so it stays small.
 pub(super) fn limits_of_copies<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> IdMap<PartitionKey, i32> {
     let catalog = shard.catalog();
-    let Some(rate) = catalog.broker.replication_rates.moves else { return IdMap::default() };
+    let Some(rate) = catalog.broker.replication_rates.moves.filter(|_| leader.is_for_copies()) else {
+        return IdMap::default();
+    };
     let bytes = i32::try_from(rate / MOVE_FETCHES_PER_SECOND).unwrap_or(i32::MAX).max(MOVE_FETCH_BYTES_MIN);
     let fetcher = leader.fetcher.borrow();
     let copies = fetcher.lagging().filter(|key| is_copy(&catalog, *key, shard.settings.config.node_id));

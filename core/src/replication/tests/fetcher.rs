@@ -327,3 +327,20 @@ fn a_new_connection_waits_for_nothing_of_the_last_one() {
     fetcher.disconnected();
     assert_eq!(next_fetch(&mut fetcher, NOW).session_epoch, 0, "it was resting");
 }
+
+#[test]
+fn a_partition_is_handed_over_only_between_steps_and_when_it_has_caught_up() {
+    let (mut copies, mut live) = (fetcher(2), fetcher(0));
+    assert!(!copies.hand_over_if_caught_up(key(0), &mut live), "the high watermark is unknown");
+    next_fetch(&mut copies, NOW);
+    let far_behind = PartitionData { high_watermark: Offset(900), ..with_records(1) };
+    copies.fetched(response(7, vec![with_records(0), far_behind]), NOW);
+    assert!(!copies.hand_over_if_caught_up(key(0), &mut live), "its append is in progress");
+    copies.performed(key(0), EPOCH, log(110));
+    copies.performed(key(1), EPOCH, log(110));
+    assert!(copies.hand_over_if_caught_up(key(0), &mut live));
+    assert!(!copies.hand_over_if_caught_up(key(1), &mut live));
+    assert_eq!(live.lagging().count(), 0);
+    assert_eq!(requested(&next_fetch(&mut live, NOW)), (vec![(0, 110)], vec![]));
+    assert_eq!(requested(&next_fetch(&mut copies, NOW)), (vec![(1, 110)], vec![0]));
+}
