@@ -7,7 +7,12 @@ from threading import Event
 
 import pytest
 
-from cluster.test_followers import EPOCHS_IN_WRITING, TOPIC_ID_IN_WRITING, folder, produce
+from cluster.test_followers import (
+    EPOCHS_IN_WRITING,
+    TOPIC_ID_IN_WRITING,
+    folder,
+    produce,
+)
 from cluster.test_moving import await_move, move
 from harness.connection import FOR_EVER_MS
 from harness.session import FETCH_VERSION, Session
