@@ -4,13 +4,15 @@ import os
 
 import pytest
 
-from harness.broker import free_port
+from harness.broker import KINDS, free_port
 from harness.monitoring import scraped
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import Session
 from harness.share_group import ShareGroup
 from harness.share_queue import Queue
 from harness.share_session import ACCEPT, RELEASE, acquired
+from harness.share_state import ShareState
+from harness.topics import create_topic
 from harness.waiting import until_equal
 
 
@@ -141,3 +143,20 @@ def test_a_reset_beyond_the_end_has_no_lag_and_goes_on_at_the_end(jobs):
     until_equal(jobs.states[0].start, 10)
     jobs.produce(2)
     assert member.take() == [(10, 11, 1)]
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("kafka", ["kafka", "kafka-4.4"])
+def test_kafka_ignores_the_mark_and_its_reset_removes_it(brokers, tmp_path, kafka):
+    topic_id, seen = None, []
+    for turn, kind in enumerate(["corelane-2", kafka, "corelane-2"]):
+        brokers.started.append(KINDS[kind](tmp_path / "data", {"share.coordinator.state.topic.num.partitions": 1}))
+        broker = brokers.started[-1].start()
+        topic_id = topic_id or create_topic(broker, "jobs")
+        state = ShareState(broker.address, "g", topic_id)
+        assert turn > 0 or state.initialize(3) == 0
+        found = state.call("ReadShareGroupStateSummary", {"leader_epoch": -2})
+        seen.append((found.error, found.start, found.error_message))
+        assert turn == 0 or state.initialize(7, state_epoch=turn) == 0
+        broker.stop()
+    assert seen == [(0, 3, "exact leader epoch"), (0, 3, None), (0, 7, None)]
