@@ -11,7 +11,13 @@ from harness.waiting import until
 ASKS_KAFKA = False
 BROKER_SETTINGS = PATIENT_QUEUES
 # A byte of the header, and its bit.
-FLIPS = {"base-offset": (5, 1), "control": (22, 0x20), "last-offset": (24, 1), "count": (57, 0x80)}
+FLIPS = {
+    "base-offset": (5, 1),
+    "control": (22, 0x20),
+    "last-offset": (24, 1),
+    "lower-last-offset": (26, 1),
+    "count": (57, 0x80),
+}
 
 
 @pytest.mark.parametrize("order", ["none", "key"])
@@ -47,8 +53,15 @@ def test_a_flipped_bit_in_a_sealed_segment_skips_no_job(broker, topic, order, fi
         assert queue.member().finished(8) == list(range(8))
 
 
-# The true and the damaged base offset of a batch. The sealed segment has the offsets 0 to 11, in batches of two.
-MOVES = {"raised": (2, 6), "raised-by-one": (2, 3), "first-raised": (0, 4), "lowered": (4, 0), "last-lowered": (10, 2)}
+# The true and the damaged base offset of a batch. Each of two sealed segments has 12 offsets, in batches of two.
+MOVES = {
+    "raised": (2, 6),
+    "raised-by-one": (2, 3),
+    "first-raised": (0, 4),
+    "lowered": (4, 0),
+    "last-lowered": (10, 2),
+    "below-its-segment": (12, 11),
+}
 
 
 @pytest.mark.parametrize("order", ["none", "key"])
@@ -56,19 +69,19 @@ MOVES = {"raised": (2, 6), "raised-by-one": (2, 3), "first-raised": (0, 4), "low
 @pytest.mark.parametrize("move", MOVES)
 @pytest.mark.default_cases(move=["raised", "lowered"])
 @pytest.mark.one_of("order")
-def test_a_base_offset_that_moves_within_its_segment_skips_no_job(broker, topic, order, max_records, move):
+def test_a_base_offset_that_moves_a_little_skips_no_job(broker, topic, order, max_records, move):
     batch, (true, damaged) = keyed("--", bytes(80_000)).encode(), MOVES[move]
 
     def set_base_offset(offset):
         broker.stop()
-        with (broker.directory / f"{topic}-0" / f"{0:020}.log").open("r+b") as segment:
-            segment.seek(true // 2 * len(batch))
+        with (broker.directory / f"{topic}-0" / f"{true - true % 12:020}.log").open("r+b") as segment:
+            segment.seek(true % 12 // 2 * len(batch))
             segment.write(offset.to_bytes(8, "big"))
         broker.start()
 
     with Queue(broker, topic, segment_bytes=1 << 20) as queue:
         queue.configure(order=order, order_takeover_ms=0)
-        queue.append(*[batch] * 7)
+        queue.append(*[batch] * 13)
         set_base_offset(damaged)
         member, held = queue.member(), []
 
@@ -81,4 +94,4 @@ def test_a_base_offset_that_moves_within_its_segment_skips_no_job(broker, topic,
         until("a fetch fails", has_stopped, seconds=20)
         assert held == list(range(true))[: len(held)]
         set_base_offset(true)
-        assert queue.member().finished(14) == list(range(14))
+        assert queue.member().finished(26) == list(range(26))

@@ -105,8 +105,10 @@ impl<File> BatchList<File> {
 /// Offsets are archived for their header alone, so it must at least agree with itself.
 fn is_plausible(header: &BatchHeader) -> bool {
     let is_marker = header.attributes().is_transactional() && header.last_offset_delta() == 0;
-    let has_count =
-        header.record_count() > 0 || (header.record_count() == 0 && header.batch_bytes() == Some(HEADER_BYTES));
+    let has_count = match header.record_count() {
+        0 => header.batch_bytes() == Some(HEADER_BYTES),
+        count => count > 0 && count - 1 <= header.last_offset_delta(),
+    };
     header.is_legacy() || (has_count && (is_marker || !header.attributes().is_control()))
 }
 
@@ -153,9 +155,11 @@ impl<S: Sys> PartitionLog<S> {
             let behind_bytes = extent.visible_bytes.saturating_sub(first.position.0);
             self.note_reader(behind_bytes);
             let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
+            // Only a log's first segment may begin within a batch.
+            let lowest = if extent.segment > self.machine.borrow().log_start() { extent.segment } else { Offset(0) };
             let mut is_damaged = false;
             let add = |at: BatchAt, header: &BatchHeader| {
-                is_damaged = at.last_offset >= segment_end || !is_plausible(header);
+                is_damaged = at.base_offset < lowest || at.last_offset >= segment_end || !is_plausible(header);
                 !is_damaged && at.base_offset < visible_end && list.add(query, at, header)
             };
             match self.visit_headers(&file, &cached, first, FilePosition(extent.visible_bytes), add).await {
@@ -205,7 +209,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     fn disordered(&self, Extent { segment, .. }: Extent, position: FilePosition) -> io::Error {
-        let message = format!("offsets are out of order from position {position} of segment {segment} of {}", self.name);
+        let message =
+            format!("offsets are out of order from position {position} of segment {segment} of {}", self.name);
         io::Error::new(io::ErrorKind::InvalidData, message)
     }
 
