@@ -203,9 +203,13 @@ impl<K: Ord> InProgress<K> {
         !was_requested_again
     }
 
+    pub(crate) fn contains(&self, key: &K) -> bool {
+        self.running.borrow().contains_key(key)
+    }
+
     /// Waits until nothing runs for this key.
     pub(crate) async fn ended(&self, key: &K) {
-        while self.running.borrow().contains_key(key) {
+        while self.contains(key) {
             self.ended.next().await;
         }
     }

@@ -9,6 +9,7 @@ use corelane_core::metadata::{MetadataDelta, Partition};
 use corelane_core::protocol::KafkaString;
 
 use super::Services;
+use super::slow_logs::while_progressing;
 use crate::catalog::{Catalog, Topic};
 use crate::cluster::log_reports;
 use crate::metadata::publication;
@@ -25,6 +26,7 @@ use crate::task_sync::all_of;
 impl<S: ShardSys> Services<S> {
     /// Deletes the logs that are gone in a new state of the metadata, ahead of [`apply`](Self::apply).
     pub(crate) async fn delete_ahead(self: &Rc<Self>, catalog: &Catalog, delta: &MetadataDelta) {
+        self.await_folders(catalog, delta).await;
         let _guard = self.publishing.lock().await;
         self.delete_logs(&self.shard.catalog(), self.gone_and_new(catalog, delta).0).await;
     }
@@ -43,6 +45,7 @@ impl<S: ShardSys> Services<S> {
             warn_of_ignored_queues(&self.shard.catalog(), &catalog);
             return self.shard.set_catalog(catalog);
         }
+        self.await_folders(&catalog, delta).await;
         let _guard = self.publishing.lock().await;
         let before = self.shard.catalog();
         // Delete first, so that a recreated topic finds its name free.
@@ -115,6 +118,33 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
+    /// Waits a while for the background work of earlier moves on folders whose names may be needed again: a replica
+    /// returns, or its topic is deleted. That work may need the mutex of publications.
+    async fn await_folders(&self, catalog: &Catalog, delta: &MetadataDelta) {
+        let (partitions, before, mut busy) = (&self.shard.partitions, self.shard.catalog(), Vec::new());
+        if partitions.deletions.is_empty() && partitions.opening_count() == 0 {
+            return;
+        }
+        let arrives = |key| partitions.is_being_opened(key) && is_copy(&before, key, catalog.broker.node_id);
+        let leaves = |key| partitions.deletions.contains(&key) && !before.holds(key);
+        for change in &delta.topics {
+            let keys = change.partitions.iter().map(|index| PartitionKey { topic: change.id, index: *index });
+            busy.extend(keys.filter(|key| match change.after {
+                Some(_) => leaves(*key) && catalog.holds(*key),
+                None => leaves(*key) || arrives(*key),
+            }));
+        }
+        let shard = Rc::clone(&self.shard);
+        let wait = move |key| {
+            let shard = Rc::clone(&shard);
+            async move {
+                shard.partitions.await_opening(key).await;
+                shard.partitions.deletions.ended(&key).await;
+            }
+        };
+        while_progressing(&self.shard.sys, "deletions", busy, wait).await;
+    }
+
     /// Whether followers are about to add a partition of this broker to their fetches, on any shard. A new leader epoch
     /// makes them do so even if the leader stays.
     fn gains_followers(&self, delta: &MetadataDelta) -> bool {
@@ -125,8 +155,7 @@ impl<S: ShardSys> Services<S> {
                 let [before, after] =
                     [&change.before, &change.after].map(|topic| topic.as_ref()?.partition(*index).filter(leads));
                 after.is_some_and(|after| {
-                    before.is_none_or(|it| it.leader_epoch != after.leader_epoch || !it.adding_replicas.is_empty())
-                        || !after.adding_replicas.is_empty()
+                    before.is_none_or(|it| it.leader_epoch != after.leader_epoch || it.replicas != after.replicas)
                 })
             })
         })

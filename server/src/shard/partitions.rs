@@ -136,12 +136,16 @@ impl<S: ShardSys> Partitions<S> {
         }
     }
 
+    pub(crate) async fn await_opening(&self, key: PartitionKey) {
+        while self.is_being_opened(key) {
+            self.opening_ended.next().await;
+        }
+    }
+
     /// Waits for those of these logs that are being opened, and counts the logs that are not open then.
     pub(crate) async fn count_failed_openings(&self, keys: &[PartitionKey]) -> usize {
         for key in keys {
-            while self.is_being_opened(*key) {
-                self.opening_ended.next().await;
-            }
+            self.await_opening(*key).await;
         }
         keys.iter().filter(|key| self.get(**key).is_none()).count()
     }
