@@ -1,5 +1,6 @@
 """Do other partitions and new metadata go on while a reassignment copies, creates and removes replicas?"""
 
+import re
 import select
 from contextlib import contextmanager
 from itertools import count
@@ -15,6 +16,7 @@ from cluster.test_followers import (
 )
 from cluster.test_moving import await_move, move
 from harness.connection import FOR_EVER_MS
+from harness.controller_session import ControllerSession
 from harness.session import FETCH_VERSION, Session
 from harness.slow_disk import stalling
 from harness.waiting import until
@@ -64,6 +66,50 @@ def test_a_copy_delays_neither_old_replicas_nor_finished_copies(cluster):
         assert cluster.partition("copied-now").isr == [1]
     await_move(cluster, "copied-now", 1, 2)
     cluster.await_equal_logs("copied-now")
+
+
+def test_a_follower_polls_briefly_only_while_it_has_copies(cluster):
+    """Producers may wait for a copy from its hand-over on, and only the next fetch can have it."""
+    cluster.create_topic("idle", [1, 2])
+    cluster.create_topic("held", [1])
+    produce(cluster, 1, "held", MARK * 2)
+    waits_ms = []
+
+    def note_waits(piece):
+        found = re.findall(rb"broker-2-fetcher-0\0(....)", piece, re.DOTALL)
+        waits_ms.extend(int.from_bytes(wait, "big") for wait in found)
+        return piece
+
+    with withholding_marked_records(cluster, 1, 2) as is_withheld:
+        move(cluster, "held", 1, 2)
+        until("the leader sends the copy", is_withheld)
+        withhold = cluster.links.rewrite
+        cluster.links.rewrite = lambda piece: withhold(note_waits(piece))
+        until("the follower asks for short waits", lambda: waits_ms.count(10) >= 20)
+    await_move(cluster, "held", 1, 2)
+    waits_ms.clear()
+    cluster.links.rewrite = note_waits
+    until("the follower asks for long waits", lambda: waits_ms[-4:] == [500] * 4)
+    cluster.links.rewrite = bytes
+
+
+@pytest.mark.full_only
+def test_a_replica_that_returns_at_once_finds_its_name_free(cluster):
+    """The broker waits 2 s for the old folder. That may not be enough on a busy machine."""
+    cluster.create_topic("returning", [1])
+    folder(cluster, 2, "returning").mkdir()
+    output = cluster.brokers[2].log_path
+    before = output.stat().st_size
+    with stalling(folder(cluster, 2, "returning") / TOPIC_ID_IN_WRITING) as is_creating:
+        move(cluster, "returning", 1, 2)
+        until("the new log is being created", is_creating)
+        move(cluster, "returning", 1)
+        with ControllerSession(cluster.controller.address) as session:
+            back = [{"name": "returning", "partitions": [{"index": 0, "replicas": [1, 2]}]}]
+            session.call("AlterPartitionReassignments", 0, topics=back)
+        until("the leader knows", lambda: 2 in cluster.partition("returning", told_by=cluster.brokers[1]).replicas)
+    await_move(cluster, "returning", 1, 2)
+    assert b"could not be opened" not in output.read_bytes()[before:]
 
 
 def test_metadata_waits_neither_for_an_arriving_nor_for_a_leaving_replica(cluster):

@@ -317,6 +317,12 @@ impl Fetcher {
         }
     }
 
+    /// Whether a request is in flight that the leader may hold for longer than [`REPLICA_STEP_WAIT_MS_MAX`].
+    #[must_use]
+    pub fn is_in_long_poll(&self) -> bool {
+        self.in_flight.is_some() && self.settings.wait_ms_max > REPLICA_STEP_WAIT_MS_MAX.into()
+    }
+
     /// When to call [`next_request`](Self::next_request) again if nothing else happens.
     #[must_use]
     pub fn retry_at(&self) -> Option<Monotonic> {
@@ -495,6 +501,8 @@ impl Fetcher {
                 Some(FollowerStep::Append { from: followed.log.end, records, offsets })
             }
             ErrorCode::OFFSET_OUT_OF_RANGE => {
+                // A log that begins anew beyond the last high watermark has not caught up.
+                self.partitions.get_mut(&key)?.high_watermark = None;
                 self.enter(key, Phase::ListingEnd);
                 None
             }

@@ -1,7 +1,8 @@
 //! The follower's side of replication: one connection and one fetch loop for each leader.
 //!
 //! Copies get a second connection. Their old records come from the leader's disk, and a response waits for its slowest
-//! partition. A partition is always in one fetcher only, and changes it in memory, between two steps.
+//! partition. A partition is always in one fetcher only, and changes it in memory, between two steps. The leader may
+//! already wait for it then, so the live connection makes no long polls while copies are fetched.
 //!
 //! A connection belongs to one registration of its leader, and lasts while that broker leads a partition here. A broker
 //! that vanishes closes no connection, so only the metadata shows in time that a request will get no response.
@@ -13,8 +14,8 @@ use std::rc::Rc;
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{
-    REPLICA_BACKOFF_MS_MIN, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_TIMEOUT_MS,
-    REPLICA_UNSTORED_RESPONSES_MAX, RESUME_INTERVAL_MS,
+    REPLICA_BACKOFF_MS_MIN, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_STEP_WAIT_MS_MAX,
+    REPLICA_TIMEOUT_MS, REPLICA_UNSTORED_RESPONSES_MAX, RESUME_INTERVAL_MS,
 };
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
@@ -46,7 +47,7 @@ impl<S: ShardSys> Following<S> {
             return Rc::clone(known);
         }
         let live = (traffic == Traffic::Copies).then(|| self.leader(id, Traffic::Live));
-        let leader = Rc::new(Leader::new(id, live, Fetcher::new(fetcher_settings(&self.shard))));
+        let leader = Leader::new(id, live, Fetcher::new(fetcher_settings(&self.shard)));
         self.leaders.borrow_mut().insert((id, traffic), Rc::clone(&leader));
         self.shard.sys.spawn("replica fetcher", fetch(Rc::clone(&self.shard), Rc::clone(&leader)));
         leader
@@ -202,8 +203,16 @@ async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<
     let has_capacity = |(responses, bytes)| responses <= 1 || bytes < REPLICA_UNSTORED_RESPONSES_MAX * response_bytes;
     leader.until(|| has_capacity(leader.unstored.get())).await;
     while !shard.stopping.get() {
+        if leader.is_live_in_long_poll() && !leader.fetcher.borrow().is_empty() {
+            shard.sys.sleep_until(shard.sys.now().plus_ms(REPLICA_STEP_WAIT_MS_MAX.into())).await;
+            continue;
+        }
         let changed = leader.changed.next();
-        leader.fetcher.borrow_mut().set_settings(fetcher_settings(shard));
+        let mut settings = fetcher_settings(shard);
+        if leader.expects_copies() {
+            settings.wait_ms_max = settings.wait_ms_max.min(REPLICA_STEP_WAIT_MS_MAX.into());
+        }
+        leader.fetcher.borrow_mut().set_settings(settings);
         let Unwritable { without_room, offline } = unwritable_from(shard, leader);
         let mut limits = limits_of_copies(shard, leader);
         limits.extend(without_room.into_iter().map(|key| (key, NO_ROOM_BYTES)));

@@ -3,7 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use corelane_core::base::{Monotonic, NodeId, Offset};
 use corelane_core::id_map::{IdMap, IdSet};
@@ -97,6 +97,8 @@ pub(super) struct Leader {
     pub(super) id: NodeId,
     /// Only copies have this. They continue there once they have caught up.
     live: Option<Rc<Leader>>,
+    /// The other direction of `live`.
+    copies: RefCell<Weak<Leader>>,
     pub(super) fetcher: RefCell<Fetcher>,
     /// Raised when its partitions have changed, and when a step that had to wait has ended.
     pub(super) changed: Signal,
@@ -109,16 +111,31 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    pub(super) fn new(id: NodeId, live: Option<Rc<Self>>, fetcher: Fetcher) -> Self {
-        Self {
+    pub(super) fn new(id: NodeId, live: Option<Rc<Self>>, fetcher: Fetcher) -> Rc<Self> {
+        let this = Rc::new(Self {
             id,
             live,
+            copies: RefCell::default(),
             fetcher: RefCell::new(fetcher),
             changed: Signal::default(),
             is_forbidden: Cell::new(false),
             warned: RefCell::default(),
             unstored: Cell::default(),
+        });
+        if let Some(live) = &this.live {
+            live.copies.replace(Rc::downgrade(&this));
         }
+        this
+    }
+
+    /// Whether a copy may be handed to this connection at any time.
+    pub(super) fn expects_copies(&self) -> bool {
+        self.copies.borrow().upgrade().is_some_and(|copies| !copies.fetcher.borrow().is_empty())
+    }
+
+    /// Whether a copy that is handed over now would wait long for its next fetch.
+    pub(super) fn is_live_in_long_poll(&self) -> bool {
+        self.live.as_ref().is_some_and(|live| live.fetcher.borrow().is_in_long_poll())
     }
 
     pub(super) fn is_for_copies(&self) -> bool {

@@ -177,7 +177,6 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
     let Err(error) = performed else {
         leader.warned.borrow_mut().remove(&key);
         drop(fetcher);
-        // Order: before the next fetch, which may make the leader wait for this replica.
         return leader.hand_over_if_caught_up(key);
     };
     if matches!(log.state(), State::Fenced | State::Closed) {

@@ -15,6 +15,7 @@ use corelane_core::compact::CompactCollect;
 use corelane_core::config::ReplicaList;
 use corelane_core::id_map::IdMap;
 use corelane_core::limits::{MOVE_FETCH_BYTES_MIN, MOVE_FETCHES_PER_SECOND, MOVE_RETRY_MS};
+use corelane_core::replication::Throttle;
 
 use super::roles::Leader;
 use crate::catalog::Catalog;
@@ -64,8 +65,9 @@ pub(super) fn copies_held_back<S: ShardSys>(
     let catalog = shard.catalog();
     let rate = catalog.broker.replication_rates.moves?;
     let (directories, now) = (&catalog.start.directories, shard.sys.now());
-    // A copy on the live connection has caught up. A long poll there would miss the moments at which it may go on.
-    let closed_until = catalog.start.throttles.moves.paced_until(rate, now).filter(|_| leader.is_for_copies());
+    // A copy may fall behind again on the live connection, whose long polls cannot keep an even pace.
+    let until = if leader.is_for_copies() { Throttle::paced_until } else { Throttle::closed_until };
+    let closed_until = until(&catalog.start.throttles.moves, rate, now);
     if closed_until.is_none() && !directories.0.iter().any(|directory| directory.pauses_copies()) {
         return None;
     }

@@ -344,3 +344,15 @@ fn a_partition_is_handed_over_only_between_steps_and_when_it_has_caught_up() {
     assert_eq!(requested(&next_fetch(&mut live, NOW)), (vec![(0, 110)], vec![]));
     assert_eq!(requested(&next_fetch(&mut copies, NOW)), (vec![(1, 110)], vec![0]));
 }
+
+#[test]
+fn a_log_that_begins_anew_beyond_an_old_high_watermark_still_lags() {
+    let mut fetcher = fetcher(1);
+    next_fetch(&mut fetcher, NOW);
+    fetcher.fetched(response(7, vec![PartitionData { high_watermark: Offset(900), ..with_records(0) }]), NOW);
+    fetcher.performed(key(0), EPOCH, log(110));
+    next_fetch(&mut fetcher, NOW);
+    fetcher.fetched(response(7, vec![refused(0, ErrorCode::OFFSET_OUT_OF_RANGE)]), NOW);
+    fetcher.performed(key(0), EPOCH, log(5_000));
+    assert_eq!(fetcher.lagging().count(), 1);
+}
