@@ -103,7 +103,8 @@ def test_a_replica_that_returns_at_once_finds_its_name_free(cluster):
     with stalling(folder(cluster, 2, "returning") / TOPIC_ID_IN_WRITING) as is_creating:
         move(cluster, "returning", 1, 2)
         until("the new log is being created", is_creating)
-        move(cluster, "returning", 1)
+        cancel = [{"name": "returning", "partitions": [{"index": 0, "replicas": None}]}]
+        cluster.change("AlterPartitionReassignments", 0, topics=cancel)
         with ControllerSession(cluster.controller.address) as session:
             back = [{"name": "returning", "partitions": [{"index": 0, "replicas": [1, 2]}]}]
             session.call("AlterPartitionReassignments", 0, topics=back)
