@@ -44,7 +44,7 @@ MISTAKES = {
     ),
     "7": Mistake(
         "the controller does not learn the directory of a log whose creation hangs",
-        [Edit("server/src/cluster/assignments.rs", "it.is_stalled()", "it.is_stalled() && !PLANTED")],
+        [Edit("server/src/cluster/assignments.rs", "find(|it| it.is_stalled", "find(|it| !PLANTED && it.is_stalled")],
         [Check(Suite.SIMULATION, "failover::disks::syncs_hang_before_a_topic_is_created_in_two")],
     ),
     "8": Mistake(
