@@ -66,6 +66,8 @@ def test_a_fourth_node_gets_its_share_and_then_the_vote_of_the_active_controller
 
     run(new, "cluster", "balance", "--throttle", 1, "--no-wait")
     until("copies begin", lambda: 4 in shares(new))
+    told = ["leaves out the copies that have begun", "The throttle is 1 B/s"]
+    until("a repeat tells of both", lambda: all(it in run(new, "cluster", "balance", "--dry-run") for it in told))
     assert "is cancelled" in run(new, "cluster", "balance", "--cancel")
     until_equal(lambda: shares(new), dict.fromkeys([1, 2, 3], (12, 4)))
     assert "is balanced" in run(new, "cluster", "balance")

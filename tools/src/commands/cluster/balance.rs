@@ -6,6 +6,7 @@ use clap::Args;
 use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
+use corelane_core::limits::MOVE_BYTES_PER_SECOND;
 use corelane_core::metadata::operations::{
     BALANCE, BALANCED, LACKED_ROOM, NodeState, Operations, RATE, STALL, STATE, node_key, removed_key,
 };
@@ -15,7 +16,7 @@ use super::moves::progress;
 use super::quorum::describe_quorum;
 use super::{describe_registered_brokers, operations};
 use crate::commands::format::random_id;
-use crate::commands::reassignment::plan::Survey;
+use crate::commands::reassignment::plan::{Survey, in_mib};
 use crate::support::admin::{Admin, TopicPartition};
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note};
@@ -82,6 +83,16 @@ impl BalanceArguments {
         }
         write(admin, &changes, true)?;
         let (survey, planned) = job.show_plan(admin, before)?;
+        if before.is_moving()
+            && let Ok(Some(copies)) = progress(admin)
+        {
+            note(format!("The plan leaves out the copies that have begun: {copies}."));
+        }
+        if planned > 0 || before.is_moving() {
+            let rate = self.throttle.or(before.rate()).unwrap_or(MOVE_BYTES_PER_SECOND);
+            let rate = if rate < 1 << 20 { format!("{rate} B") } else { in_mib(rate) };
+            note(format!("The throttle is {rate}/s for each broker."));
+        }
         if self.dry_run {
             note("Nothing was changed. Leave out --dry-run to carry this out.");
             return Ok(());
