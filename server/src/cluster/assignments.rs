@@ -25,7 +25,7 @@ use corelane_core::protocol::messages::assign_replicas_to_dirs_request::{Directo
 use super::membership::Cluster;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
-use crate::task_sync::first_of;
+use crate::task_sync::{Either, first_of};
 
 /// Logs whose directory is missing or wrong in the metadata: by directory, then by topic.
 type Misplaced = BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionIndex>>>;
@@ -98,8 +98,10 @@ async fn send<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Mi
     let published = cluster.quorum.published.next();
     if !misplaced.is_empty() {
         let request = request(shard, cluster, misplaced);
-        let response =
-            cluster.requests.decide(shard, &request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
+        let sent = cluster.requests.decide(shard, &request, CONTROLLER_TIMEOUT_MS, |response| response.error_code);
+        // A controller that has lost power closes no connection, and may lead again. Until it has the assignments, it
+        // does not know the logs of a disk that fails.
+        let Either::First(response) = first_of(sent, next_epoch(shard, cluster)).await else { return };
         match response.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),
@@ -107,6 +109,13 @@ async fn send<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Mi
         }
     }
     first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
+}
+
+async fn next_epoch<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
+    let epoch = cluster.quorum.status().epoch;
+    while cluster.quorum.status().epoch == epoch {
+        shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS)).await;
+    }
 }
 
 async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Survey {
