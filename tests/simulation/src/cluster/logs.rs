@@ -13,6 +13,7 @@ use corelane_core::metadata::MetadataImage;
 use corelane_core::record::{Batch, Batches, EndMarker};
 
 use super::nodes::{DIRECTORIES, DIRECTORY};
+use crate::disk::file::SECTOR_BYTES;
 use crate::machine::Machine;
 
 /// Uncompressed bytes that a batch may open to.
@@ -111,9 +112,26 @@ fn read_by(machine: &Machine, partition: Partition, file: impl Fn(String) -> Opt
     let directory = folder_of(machine, partition);
     let mut log = ReplicaLog::new();
     for name in machine.names(&directory).into_iter().filter(|name| name.ends_with(".log")) {
-        log.extend(parse(file(format!("{directory}/{name}")).unwrap_or_default()));
+        log.extend(parse(before_torn_offset(file(format!("{directory}/{name}")).unwrap_or_default())));
     }
     log
+}
+
+/// A loss of power may zero the end of a sector, and keep the next one. No checksum covers a base offset there, so
+/// that batch seems to go back. It stays on the disk until its node starts, and cuts the segment as this does.
+fn before_torn_offset(mut segment: Bytes) -> Bytes {
+    const OFFSET_AND_LENGTH_BYTES: usize = 12;
+    let (mut position, mut previous) = (0, None);
+    for batch in Batches::new(segment.clone()).map_while(Result::ok) {
+        let may_be_torn = SECTOR_BYTES - position % SECTOR_BYTES < OFFSET_AND_LENGTH_BYTES;
+        let offset = Some(batch.header().base_offset());
+        if may_be_torn && offset <= previous {
+            return segment.split_to(position);
+        }
+        position += batch.bytes().len();
+        previous = offset;
+    }
+    segment
 }
 
 /// Parses a segment or a fetch response. Empty blocks or a partial batch may follow the last batch.
@@ -250,6 +268,24 @@ pub(super) fn transactions(log: &ReplicaLog) -> BTreeMap<Bytes, Option<bool>> {
 mod tests {
     use super::*;
     use crate::machine::Simulation;
+
+    #[test]
+    fn only_an_offset_that_goes_back_at_the_end_of_a_sector_counts_as_torn() {
+        let batch = |offset: i64, bytes: usize| {
+            let mut batch = vec![0; bytes];
+            batch[..8].copy_from_slice(&offset.to_be_bytes());
+            batch[8..12].copy_from_slice(&u32::try_from(bytes - 12).unwrap().to_be_bytes());
+            // The magic byte.
+            batch[16] = 2;
+            batch
+        };
+        for (position, offset, kept_bytes) in
+            [(504, 0, 504), (501, 0, 501), (500, 0, 600), (512, 0, 612), (504, 1, 604)]
+        {
+            let segment = [batch(0, position), batch(offset, 100)].concat();
+            assert_eq!(before_torn_offset(segment.into()).len(), kept_bytes, "offset {offset} at {position}");
+        }
+    }
 
     #[test]
     fn a_recovery_point_may_pass_unsynced_batches_only_up_to_the_start_of_the_log() {

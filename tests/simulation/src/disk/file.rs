@@ -11,7 +11,7 @@ use crate::random::Random;
 /// The kernel's unit of writeback.
 const PAGE_BYTES: usize = 4096;
 /// The device's unit of atomic writes.
-const SECTOR_BYTES: usize = 512;
+pub(crate) const SECTOR_BYTES: usize = 512;
 
 /// A change of a file that no sync has covered yet.
 #[derive(Debug, Clone)]
