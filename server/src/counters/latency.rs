@@ -107,7 +107,8 @@ impl Stages {
                     p99: at(0.99),
                     p999: at(0.999),
                     p9999: at(0.9999),
-                    max: histogram.max() as f64 / 1e3,
+                    // `max()` is 0 if all times are in the first bucket, while a quantile is the end of that bucket.
+                    max: at(1.0),
                 }
             })
             .collect()
@@ -132,6 +133,14 @@ mod tests {
             assert!((measured / expected - 1.0).abs() < 0.01, "{append:?}");
         }
         assert_eq!((whole.stage, whole.count), ("whole", 1), "a time beyond all bounds is the longest");
+    }
+
+    #[test]
+    fn the_maximum_of_times_below_the_resolution_is_their_median() {
+        let stages = Stages::default();
+        stages.add(Stage::Queue, Monotonic(7), Monotonic(7));
+        let [queue] = stages.times()[..] else { panic!("one stage was passed") };
+        assert!((queue.max - queue.p50).abs() < f64::EPSILON, "{queue:?}");
     }
 
     #[test]
