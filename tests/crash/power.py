@@ -1,7 +1,7 @@
 """Nodes that lose their unsynced data for real, on ext4 or XFS on a loop device.
 
-The page cache and the uncommitted part of the file system's log are lost. The device keeps each write that has reached
-it, so only the simulation finds a missing flush of a device's own cache.
+The page cache, the uncommitted part of the file system's log and the device's cache are lost. The disk's image lies in
+a second file system, whose page cache acts as the device's cache: a loop device turns a flush into an fsync.
 """
 
 import fcntl
@@ -10,11 +10,12 @@ import struct
 import subprocess
 import uuid
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 from harness.broker import Broker, Corelane
 from harness.default_cluster import DefaultCluster
-from harness.machine import SmallDisk
+from harness.machine import SmallDisk, disk_image
 from harness.toolbox import Toolbox
 from harness.topics import create_topic
 from harness.voting_cluster import BROKERS, CorelaneMember
@@ -30,28 +31,49 @@ class Machine(SmallDisk):
     """A disk and a boot id, which only the processes `inside` see."""
 
     def __init__(self, mount_point: Path, file_system: str):
-        super().__init__(mount_point, DISK_BYTES, file_system)
+        mount_point.mkdir(parents=True)
+        formatted = disk_image(mount_point.with_suffix(".image"), DISK_BYTES, file_system)
+        self.cache = mount_point.with_name(f"{mount_point.name}-cache")
+        super().__init__(self.cache, 2 * DISK_BYTES, "ext4")
+        self.cache_image = self.image
+        # From here on, the methods of `SmallDisk` work on the disk inside the cache.
+        self.image = self.cache / "disk.image"
+        self.mount_point = mount_point
+        self.filled = mount_point / self.filled.name
         self.data = self.outside(mount_point / "data")
+        # A change takes effect at the next boot.
+        self.mount_options = "loop"
+        self._run("cp", "--sparse=always", formatted, self.image)
+        self._run("sync", "--file-system", self.image)
+        formatted.unlink()
+        self._run("mount", "-o", self.mount_options, self.image, mount_point)
 
     def shut_down(self) -> None:
-        descriptor = os.open(self.outside(self.mount_point), os.O_RDONLY)
-        try:
-            fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
-        finally:
-            os.close(descriptor)
+        # The cache goes first, so that it keeps nothing that the disk's file system still flushes.
+        for mount_point in self.cache, self.mount_point:
+            descriptor = os.open(self.outside(mount_point), os.O_RDONLY)
+            try:
+                fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+            finally:
+                os.close(descriptor)
 
     def boot(self) -> None:
-        def is_unmounted() -> bool:
-            return subprocess.run([*self.inside, "umount", self.mount_point], check=False).returncode == 0
+        def is_unmounted(mount_point: Path) -> bool:
+            return subprocess.run([*self.inside, "umount", mount_point], check=False).returncode == 0
 
         # The kernel closes the files of an io_uring after its process has ended.
-        until("the disk is unmounted", is_unmounted)
+        for mount_point in self.mount_point, self.cache:
+            until(f"{mount_point.name} is unmounted", partial(is_unmounted, mount_point))
         boot_id = self.mount_point.with_suffix(".boot")
         if not boot_id.exists():
             boot_id.touch()
-            subprocess.run([*self.inside, "mount", "--bind", boot_id, "/proc/sys/kernel/random/boot_id"], check=True)
+            self._run("mount", "--bind", boot_id, "/proc/sys/kernel/random/boot_id")
         boot_id.write_text(f"{uuid.uuid4()}\n")
-        subprocess.run([*self.inside, "mount", "-o", "loop", self.image, self.mount_point], check=True)
+        self._run("mount", "-o", "loop", self.cache_image, self.cache)
+        self._run("mount", "-o", self.mount_options, self.image, self.mount_point)
+
+    def _run(self, *command: str | Path) -> None:
+        subprocess.run([*self.inside, *command], check=True)
 
 
 class Rack(ExitStack):
