@@ -3,26 +3,21 @@
 import argparse
 import math
 import re
-from collections import Counter
 from pathlib import Path
 
 import cost
 import machine
-from capacity import LOWER_BOUND, RISING
 from results import Results, markdown, number, paragraphs, spread
-from workloads import CAPACITY, COST_ROWS, CPU, CURVE, HEADLINES, MEMORY, METHOD, P50, P99, ROWS, WORKLOAD_ROWS, ratios
+from workloads import CAPACITY, COST_ROWS, CPU, CURVE, MEMORY, METHOD, NOT_HELD, P50, P99, ROWS, WORKLOAD_ROWS, ratios
 
 from harness.paths import REPOSITORY
 
 FOLDER = "docs/benchmarks"
 SUBJECTS = {"corelane": ("Corelane", "#2c6fb0"), "kafka": ("Apache Kafka", "#b0552c")}
-TITLES = {
-    "keys": "keys, 100 partitions",
-    "bulk": "bulk: large batches, 16 partitions",
-    "keys,tls": "keys with TLS",
-    "keys,replicas": "keys with three replicas, all on that core",
-    "durable": "durable: keys, synced before the acknowledgement",
-}
+RECORD_TITLES = {"keys,java": "default settings", "durable,java": "fsync before each acknowledgement"}
+BATCH_TITLES = {f"{cost.PREFIX}16KiB": "8 batches of 16 KiB", f"{cost.PREFIX}1MB": "1 batch of 1 MB"}
+# The workload of the fixed rates in CURVE.
+CURVE_CAPACITY = "keys,capacity"
 
 
 def objections(results: Results) -> list[str]:
@@ -37,22 +32,34 @@ def objections(results: Results) -> list[str]:
     return found
 
 
+def disproofs(results: Results) -> list[str]:
+    """The fixed rates above a subject's capacity at which it met the objective in every round."""
+    limit_ms = float(results.method["slo"].removeprefix("p99<").removesuffix("ms"))
+    return [
+        f"`{CURVE_CAPACITY}` is left out: {subject} held `{row}`, which is above the capacity that the search found."
+        for subject in SUBJECTS
+        for rate, row in CURVE.items()
+        if rate > results.median(CURVE_CAPACITY, CAPACITY, subject)
+        and max(results.rounds[row][P99][subject]) < limit_ms
+        and f"{subject}: {NOT_HELD}" not in results.notes[row]
+    ]
+
+
 def headlines(results: Results) -> str:
-    def capacity(row: str, subject: str) -> str:
-        if not (rate := results.median(row, CAPACITY, subject)):
-            return "no rate"
-        notes = Counter(results.notes[row])
-        is_bound = 2 * sum(notes[f"{subject}: {note}"] for note in (LOWER_BOUND, RISING)) > results.method["rounds"]
-        return f"{'at least ' if is_bound else ''}{number(rate)}"
+    """Only rows in which both brokers do equal work."""
 
-    def cpu(row: str, subject: str) -> str:
-        return number(results.median(row, CPU, subject)) if results.median(row, CAPACITY, subject) else ""
+    def table(head: str, titles: dict[str, str], figures: dict[str, str]) -> str:
+        rows = [[head, *(cell for label in figures.values() for cell in (f"{label}: Corelane", "Kafka"))]]
+        rows += [[title, *(number(results.median(row, figure, each)) for figure in figures for each in SUBJECTS)]
+                 for row, title in titles.items()]
+        return str(markdown(rows))
 
-    rows = [[f"one core, records of 1 KiB, `{results.method['slo']}`", "Corelane, records/s", "Kafka, records/s",
-             "Corelane, CPU µs/record at that rate", "Kafka, CPU µs/record at that rate"]]
-    rows += [[TITLES[row], *(cell(f"{row},capacity", each) for cell in (capacity, cpu) for each in SUBJECTS)]
-             for row in HEADLINES]
-    return f"{markdown(rows)}\n\n![Latency from producer to consumer, against the rate]({FOLDER}/latency.svg)"
+    return str(paragraphs(
+        table("Java clients, 10,000 keyed records/s of 1 KiB", RECORD_TITLES, {CPU: "CPU, µs/record", P99: "p99, ms"}),
+        table("large batches, identical requests", BATCH_TITLES,
+              {cost.CPU: "CPU, µs/batch", cost.STEP: "produce and fetch, ms"}),
+        f"![Latency from producer to consumer, against the rate]({FOLDER}/latency.svg)",
+    ))
 
 
 def costs(results: Results) -> str:
@@ -109,7 +116,9 @@ def publish(results: Results, repository: Path) -> None:
     if found := objections(results):
         raise SystemExit("\n".join(["these results cannot be published:", *found]))
     folder = repository / FOLDER
-    table = paragraphs(results.only(WORKLOAD_ROWS).table((CAPACITY, CPU, MEMORY, P50, P99)), ratios(results))
+    refusals = disproofs(results)
+    rows = [row for row in WORKLOAD_ROWS if row != CURVE_CAPACITY or not refusals]
+    table = paragraphs(results.only(rows).table((CAPACITY, CPU, MEMORY, P50, P99)), *refusals, ratios(results))
     texts = {
         repository / "README.md": filled(repository / "README.md", headlines=headlines(results)),
         folder / "README.md": filled(folder / "README.md", figures=table, cost=costs(results)),

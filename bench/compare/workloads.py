@@ -31,13 +31,13 @@ from loads import Driver, Json
 from results import Figures, Results, new_parser, turns
 
 CLIENTS = ("java", "librdkafka")
-HEADLINES = ("keys", "bulk", "keys,tls", "keys,replicas", "durable")
+SEARCHED = ("keys", "bulk", "keys,tls", "keys,replicas", "durable")
 CURVE = {2_000: "keys,rate=2000", 5_000: "keys,rate=5000", 10_000: "keys", 20_000: "keys,rate=20000"}
 # The workloads' eight clients can fill the load's core, which then adds to their latency.
 JAVA_ROWS = tuple(f"{row},java{clients}" for clients in (",producers=1,consumers=1", "") for row in ("keys", "durable"))
 WORKLOAD_ROWS = (
     # The first row warms Kafka, which a high rate does sooner.
-    *reversed(CURVE.values()), *JAVA_ROWS, *(f"{row},capacity" for row in HEADLINES),
+    *reversed(CURVE.values()), *JAVA_ROWS, *(f"{row},capacity" for row in SEARCHED),
 )
 COST_ROWS = tuple(cost.PREFIX + shape for shape in (
     "keys", "keys-strict", "keys-5-readers", "keys-separate", "keys-zstd", "keys-tls", "16KiB", "1MB",
@@ -58,6 +58,7 @@ MEMORY = "resident memory, MB"
 P50 = "end to end p50, ms"
 P99 = "end to end p99, ms"
 DRAIN = "reading the backlog, s"
+NOT_HELD = "the rate was not held"
 
 
 @dataclass(frozen=True)
@@ -130,7 +131,7 @@ def figures_of(trial: Json, samples: list[watch.Sample]) -> tuple[Figures, list[
         DRAIN: (trial.get("backlog") or {}).get("drain_seconds"),
     }
     doubts = {
-        "the rate was not held": not trial["kept_up"],
+        NOT_HELD: not trial["kept_up"],
         "records arrived twice": trial["duplicated"],
         "the load's core was full": used["load_core"] > LOAD_MAX,
     }

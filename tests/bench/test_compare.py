@@ -192,11 +192,15 @@ def test_only_a_whole_run_is_published(tmp_path):
             results.add(row, "corelane", ours, [capacity.LOWER_BOUND])
             results.add(row, "kafka", {workloads.CAPACITY: 0} if row == "durable,capacity" else kafkas)
     publish.publish(results, tmp_path)
-    assert "TLS | at least 12,300 | 5,000 | 2 | 8 |" in (tmp_path / "README.md").read_text()
-    assert "| at least 12,300 | no rate | 2 |  |" in (tmp_path / "README.md").read_text()
+    assert "| default settings | 2 | 8 | 2 | 8 |" in (tmp_path / "README.md").read_text()
+    assert "kafka held `keys`, which is above the capacity" in (folder / "README.md").read_text()
+    assert "**keys,capacity**" not in (folder / "README.md").read_text()
     for label in (workloads.P99, "`keys-strict`"):
         assert f"| {label} | 2 (1 to 9) | 8 (4 to 36) | 0.25 |" in (folder / "README.md").read_text()
     assert len(ElementTree.parse(folder / "latency.svg").findall("{*}polyline")) == 2
     assert Results.read(folder) == results
+    results.rounds["keys"][workloads.P99]["kafka"][0] = 100
+    results.notes["keys,rate=20000"] += [f"{each}: {workloads.NOT_HELD}" for each in results.subjects]
+    assert not publish.disproofs(results)
     results.method |= workloads.QUICK
     assert "rounds is not 5" in publish.objections(results)
