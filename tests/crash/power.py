@@ -49,12 +49,14 @@ class Machine(SmallDisk):
         self._run("mount", "-o", self.mount_options, self.image, mount_point)
 
     def shut_down(self) -> None:
-        # The cache goes first, so that it keeps nothing that the disk's file system still flushes.
-        for mount_point in self.cache, self.mount_point:
-            descriptor = os.open(self.outside(mount_point), os.O_RDONLY)
-            try:
+        # The cache goes first, so that it keeps nothing that the disk's file system still flushes. XFS may refuse to
+        # open anything from then on.
+        descriptors = [os.open(self.outside(it), os.O_RDONLY) for it in (self.cache, self.mount_point)]
+        try:
+            for descriptor in descriptors:
                 fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
-            finally:
+        finally:
+            for descriptor in descriptors:
                 os.close(descriptor)
 
     def boot(self) -> None:
