@@ -155,6 +155,16 @@ impl Partition {
         self.directories.get(self.replicas.iter().position(|replica| *replica == node)?).copied()
     }
 
+    /// The number of replicas that caps `min.insync.replicas`.
+    ///
+    /// The new replicas of a reassignment begin empty, so they do not count. Controllers count them all the same, and
+    /// may keep a replica eligible although enough others are in sync. The high watermark must not pass that one.
+    #[must_use]
+    pub fn min_isr_cap(&self) -> usize {
+        let has_eligible = self.eligible_leader_replicas.iter().any(|id| self.replicas.contains(id));
+        self.replicas.iter().filter(|id| has_eligible || !self.adding_replicas.contains(id)).count().max(1)
+    }
+
     /// Whether controllers may elect `node` without the permission for an unclean election.
     #[must_use]
     pub fn counts_on(&self, node: NodeId) -> bool {

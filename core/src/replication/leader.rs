@@ -91,6 +91,8 @@ pub struct LeaderReplicas {
     isr: Vec<NodeId>,
     /// The eligible leader replicas (KIP-966); unknown between a change of the ISR and its metadata record.
     elr: Option<Vec<NodeId>>,
+    /// See [`Partition::min_isr_cap`].
+    min_isr_cap: usize,
     /// Followers without room have shown that no earlier leader had a higher high watermark.
     is_confirmed: bool,
     /// Proposed to the controller, and not known to be rejected.
@@ -142,6 +144,7 @@ impl LeaderReplicas {
             followers: before.map(|before| before.followers).unwrap_or_default(),
             isr: partition.isr.clone(),
             elr: Some(partition.eligible_leader_replicas.clone()),
+            min_isr_cap: partition.min_isr_cap(),
             is_confirmed: false,
             pending: None,
         };
@@ -157,6 +160,7 @@ impl LeaderReplicas {
     fn update(&mut self, partition: &Partition) {
         self.set_replicas(&partition.replicas);
         self.elr = Some(partition.eligible_leader_replicas.clone());
+        self.min_isr_cap = partition.min_isr_cap();
         // A record with the epoch of the last response adds nothing, so a change proposed since stays pending.
         if partition.partition_epoch > self.partition_epoch {
             self.partition_epoch = partition.partition_epoch;
@@ -325,6 +329,10 @@ impl LeaderReplicas {
         match answer {
             IsrAnswer::Committed { leader_epoch, partition_epoch, isr } => {
                 if leader_epoch == self.leader_epoch && partition_epoch >= self.partition_epoch {
+                    if self.isr.iter().any(|id| !isr.contains(id)) {
+                        // Only the metadata record tells whether the replica that left is eligible.
+                        self.min_isr_cap = self.followers.len().saturating_add(1);
+                    }
                     self.elr.take_if(|_| partition_epoch > self.partition_epoch);
                     self.partition_epoch = partition_epoch;
                     self.settle(isr);
@@ -428,7 +436,7 @@ impl LeaderReplicas {
     }
 
     fn min_isr(&self, rules: &ReplicaRules) -> usize {
-        rules.min_isr.min(self.followers.len().saturating_add(1))
+        rules.min_isr.min(self.min_isr_cap)
     }
 
     /// The committed ISR, plus the replicas that a pending change adds.

@@ -73,6 +73,38 @@ fn below_the_minimum_nothing_is_committed() {
 }
 
 #[test]
+fn new_replicas_raise_the_minimum_only_while_a_replica_is_eligible() {
+    let removed = NodeId(9);
+    for (adding, eligible, commits) in [
+        (vec![B, C], vec![], true),
+        (vec![B, C], vec![removed], true),
+        (vec![B, C], vec![B], false),
+        (vec![C], vec![], false),
+    ] {
+        let mut view = view(&[ME]);
+        view.partition.adding_replicas = adding;
+        view.partition.eligible_leader_replicas = eligible;
+        let mut replicas = lead(&view);
+        assert_eq!(replicas.check_acks_all(&RULES).is_ok(), commits, "{:?}", view.partition);
+        assert_eq!(replicas.advance_high_watermark(Offset(200), &RULES, &view.image, NOW), commits);
+    }
+}
+
+#[test]
+fn a_new_replica_that_leaves_the_isr_counts_as_eligible_until_the_record_arrives() {
+    let mut view = view(&[ME, B]);
+    view.partition.adding_replicas = vec![B, C];
+    let mut replicas = lead(&view);
+    let later = NOW.plus_ms(2 * RULES.lag_ms_max);
+    let change = replicas.shrink(Offset(200), &RULES, later).unwrap();
+    replicas.answered(&change, committed(1, &[ME]));
+    assert!(!replicas.advance_high_watermark(Offset(200), &RULES, &view.image, later));
+    let record = Partition { isr: vec![ME], partition_epoch: PartitionEpoch(1), ..view.partition.clone() };
+    let mut replicas = LeaderReplicas::lead(ME, &record, LOG, Some(replicas), later);
+    assert!(replicas.advance_high_watermark(Offset(200), &RULES, &view.image, later));
+}
+
+#[test]
 fn a_replica_joins_with_everything_that_may_be_committed() {
     let view = view(&[ME, C]);
     let mut replicas = lead(&view);

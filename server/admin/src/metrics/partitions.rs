@@ -31,9 +31,9 @@ struct Replica<'a> {
 }
 
 impl Replica<'_> {
-    /// As in Kafka, `min.insync.replicas` is capped at the number of replicas.
+    /// The minimum that the leader applies.
     fn min_isr(&self) -> usize {
-        self.min_isr.min(self.partition.replicas.len())
+        self.min_isr.min(self.partition.min_isr_cap())
     }
 
     fn is_under_replicated(&self) -> bool {
