@@ -11,7 +11,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use corelane_core::base::Monotonic;
 use corelane_core::limits::REQUESTED_AT_ONCE_MAX;
+
+use crate::sys::Sys;
 
 /// A boxed future that stays on its shard.
 pub(crate) type LocalBoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -327,6 +330,32 @@ pub(crate) async fn all_of<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
         Poll::Ready(futures.iter_mut().map(|(_, result)| result.take().expect("each future has ended")).collect())
     })
     .await
+}
+
+/// The time of the last step of some work, for a timeout that each step renews.
+#[derive(Default)]
+pub(crate) struct Progress(Cell<Option<Monotonic>>);
+
+impl Progress {
+    pub(crate) fn step(&self, now: Monotonic) {
+        self.0.set(Some(now));
+    }
+
+    /// Forgets the steps so far, and returns whether there were any.
+    pub(crate) fn reset(&self) -> bool {
+        self.0.take().is_some()
+    }
+
+    /// Resolves after `step_ms` without a step, and after `total_ms` at the latest.
+    pub(crate) async fn timeout<S: Sys>(&self, sys: &S, step_ms: u64, total_ms: u64) {
+        let begun = sys.now();
+        let due = || self.0.get().unwrap_or(begun).plus_ms(step_ms).min(begun.plus_ms(total_ms));
+        let mut reached = begun;
+        while due() > reached {
+            reached = due();
+            sys.sleep_until(reached).await;
+        }
+    }
 }
 
 #[cfg(test)]

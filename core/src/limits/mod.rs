@@ -13,6 +13,7 @@ mod failover;
 mod full_disk;
 mod health;
 mod journal;
+mod logins;
 mod maintenance;
 mod open_files;
 mod operations;
@@ -40,6 +41,7 @@ pub use failover::*;
 pub use full_disk::*;
 pub use health::*;
 pub use journal::*;
+pub use logins::*;
 pub use maintenance::*;
 pub use open_files::*;
 pub use operations::*;
@@ -308,9 +310,6 @@ pub const PIPELINE_REQUESTS_MAX: usize = 64;
 /// client usually has in flight (five requests of 128 KiB); otherwise client and broker would wait for each other.
 pub const GATHERED_BYTES_MAX: usize = 256 * 1024;
 
-/// Time that a client has for logging in. Kafka gives it as much as `connections.max.idle.ms`.
-pub const LOGIN_MS_MAX: u64 = 10_000;
-
 /// Minimum time between two re-authentications on one connection, as in Kafka.
 pub const LOGIN_RENEWAL_MS_MIN: u64 = 1_000;
 
@@ -354,9 +353,6 @@ pub const KEY_RENEWAL_MS_MIN: u64 = 5_000;
 
 /// Bytes of a key store or a trust store that is read while the broker runs.
 pub const STORE_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// Time for a TLS handshake.
-pub const TLS_HANDSHAKE_MS_MAX: u64 = 10_000;
 
 /// Time for the last record of a TLS session to reach its client.
 pub const TLS_FAREWELL_MS_MAX: u64 = 1_000;

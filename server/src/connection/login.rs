@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::Timestamp;
 use corelane_core::config::SaslConfig;
-use corelane_core::limits::LOGIN_MS_MAX;
+use corelane_core::limits::{LOGIN_MS_MAX, LOGIN_TOTAL_MS_MAX};
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::wire::{Frame, next_frame};
 use corelane_core::protocol::{ApiKey, ErrorCode, KafkaString};
@@ -35,6 +35,7 @@ use crate::request::{Request, ServeError};
 use crate::shard::calls::RenewTokenKeys;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
+use crate::task_sync::Progress;
 use crate::transport::Transport;
 
 /// The credentials that logins on one listener are checked against.
@@ -97,6 +98,7 @@ pub(super) struct Login<'a, S: ShardSys> {
     pub(super) sasl: &'a SaslConfig,
     /// The memory of large frames. The handshake and the mechanism may keep these until the login ends.
     pub(super) memory: RefCell<Vec<RequestMemory>>,
+    pub(super) progress: Progress,
 }
 
 impl<S: ShardSys> Login<'_, S> {
@@ -110,6 +112,10 @@ impl<S: ShardSys> Login<'_, S> {
                     ApiKey::ApiVersions if allows_api_versions => {
                         allows_api_versions = !api::is_served(&request);
                         self.serve(request).await;
+                        // An unsupported version may be repeated, so it gains no time.
+                        if !allows_api_versions {
+                            self.progress.step(self.shard.sys.now());
+                        }
                     }
                     ApiKey::SaslHandshake => return self.authenticate(request, buffer).await,
                     _ => return Err(self.refuse(format!("{} came before the login", request.key.name())).await),
@@ -129,7 +135,7 @@ impl<S: ShardSys> Login<'_, S> {
     /// Closes the connection if `login` takes too long.
     async fn within_time<T>(&self, login: impl Future<Output = Result<T, End<S>>>) -> Result<T, End<S>> {
         let sys = &self.shard.sys;
-        let mut due = pin!(sys.sleep_until(sys.now().plus_ms(LOGIN_MS_MAX)));
+        let mut due = pin!(self.progress.timeout(sys, LOGIN_MS_MAX, LOGIN_TOTAL_MS_MAX));
         let mut login = pin!(login);
         let mut is_late = false;
         let outcome = poll_fn(|context| {
@@ -332,6 +338,7 @@ impl<S: ShardSys> Login<'_, S> {
 
     async fn respond(&self, request: &Request, response: Response<S::File>) {
         let now = self.shard.sys.now();
+        self.progress.step(now);
         self.shard.counters.requests.begun(request.key, request.version);
         let number = self.responses.push(request.key, now);
         self.responses.complete(number, response, now);

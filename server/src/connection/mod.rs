@@ -136,7 +136,16 @@ async fn log_in<S: ShardSys>(
         _ => return Ok((peer, received)),
     };
     // The future is large, and most connections do without it.
-    let login = Login { shard, connections, transport, responses, peer: &peer, sasl, memory: RefCell::default() };
+    let login = Login {
+        shard,
+        connections,
+        transport,
+        responses,
+        peer: &peer,
+        sasl,
+        memory: RefCell::default(),
+        progress: Default::default(),
+    };
     let (principal, session) = Box::pin(login.run(&mut received)).await?;
     let client = Peer::new(peer.origin, Arc::new(principal), Some(session));
     client.set_software(peer.software());

@@ -432,6 +432,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             peer,
             sasl,
             memory: RefCell::default(),
+            progress: Default::default(),
         };
         peer.login.set(Some(login.renew(handshake, &mut self.buffer).await?));
         self.now = shard.sys.now();

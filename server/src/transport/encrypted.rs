@@ -10,12 +10,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::FilePosition;
-use corelane_core::limits::{TLS_FAREWELL_MS_MAX, TLS_HANDSHAKE_MS_MAX, TLS_RECEIVE_BYTES, TLS_SEND_BYTES};
+use corelane_core::limits::{
+    TLS_FAREWELL_MS_MAX, TLS_HANDSHAKE_MS_MAX, TLS_HANDSHAKE_TOTAL_MS_MAX, TLS_RECEIVE_BYTES, TLS_SEND_BYTES,
+};
 use corelane_tls::{Engine, ServerSide, Session};
 use rustls::ServerConfig;
 
 use crate::sys::{Sys, is_zero_copy_receive};
-use crate::task_sync::{Either, first_of};
+use crate::task_sync::{Either, Progress, first_of};
 use crate::tls::PrincipalError;
 
 const LOGGER: &str = "corelane_server::connection::transport::encrypted";
@@ -51,8 +53,9 @@ impl Encrypted {
         connection: &S::Connection,
         config: Arc<ServerConfig>,
     ) -> Result<Self, HandshakeError> {
-        let deadline = sys.sleep_until(sys.now().plus_ms(TLS_HANDSHAKE_MS_MAX));
-        match first_of(shake_hands(sys, connection, config), deadline).await {
+        let progress = Progress::default();
+        let deadline = progress.timeout(sys, TLS_HANDSHAKE_MS_MAX, TLS_HANDSHAKE_TOTAL_MS_MAX);
+        match first_of(shake_hands(sys, connection, config, &progress), deadline).await {
             Either::First(session) => session.map(|session| Self::new(Box::new(session))).map_err(HandshakeError::Io),
             Either::Second(()) => Err(HandshakeError::TimedOut),
         }
@@ -175,7 +178,12 @@ impl<E: Engine> Encrypted<E> {
     }
 }
 
-async fn shake_hands<S: Sys>(sys: &S, connection: &S::Connection, config: Arc<ServerConfig>) -> io::Result<Session> {
+async fn shake_hands<S: Sys>(
+    sys: &S,
+    connection: &S::Connection,
+    config: Arc<ServerConfig>,
+    progress: &Progress,
+) -> io::Result<Session> {
     let mut session = Session::new(config)?;
     let mut is_first = true;
     loop {
@@ -199,6 +207,7 @@ async fn shake_hands<S: Sys>(sys: &S, connection: &S::Connection, config: Arc<Se
         session = continued;
         let records = session.take_outgoing();
         if !records.is_empty() {
+            progress.step(sys.now());
             sys.send(connection, vec![records]).await?;
         }
         if let Err(error) = outcome {
