@@ -16,7 +16,7 @@ use super::error::check;
 use super::request::{RequestId, Target};
 use corelane_core::base::Monotonic;
 use corelane_core::compact::CompactCollect;
-use corelane_core::limits::CLIENT_FRAME_BYTES_MAX;
+use corelane_core::limits::{CLIENT_FRAME_BYTES_MAX, RECORDS_FRAME_BYTES_MAX};
 use corelane_core::protocol::messages::api_versions_response::FinalizedFeatureKey;
 use corelane_core::protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
@@ -331,7 +331,11 @@ impl Connection {
     pub(crate) fn handle_bytes(&mut self, now: Monotonic, bytes: &[u8]) -> Result<(), ConnectionError> {
         self.receive.extend_from_slice(bytes);
         loop {
-            match next_frame(&mut self.receive, CLIENT_FRAME_BYTES_MAX).map_err(ConnectionError::Frame)? {
+            let bytes_max = match self.in_flight.front().map(|request| request.api) {
+                Some(ApiKey::Fetch | ApiKey::ShareFetch) => RECORDS_FRAME_BYTES_MAX,
+                _ => CLIENT_FRAME_BYTES_MAX,
+            };
+            match next_frame(&mut self.receive, bytes_max).map_err(ConnectionError::Frame)? {
                 Frame::Complete(frame) => self.handle_frame(now, frame)?,
                 // The buffer grows with the bytes received, never by the announced size.
                 Frame::Incomplete { .. } => return Ok(()),

@@ -10,6 +10,7 @@ mod decisions;
 mod directories;
 mod elections;
 mod failover;
+mod fetching;
 mod full_disk;
 mod health;
 mod journal;
@@ -38,6 +39,7 @@ pub use decisions::*;
 pub use directories::*;
 pub use elections::*;
 pub use failover::*;
+pub use fetching::*;
 pub use full_disk::*;
 pub use health::*;
 pub use journal::*;
@@ -213,9 +215,6 @@ pub const COORDINATOR_CHECK_INTERVAL_MS: u64 = 5;
 /// Interval of the check for followers that have lagged for too long.
 pub const ISR_CHECK_INTERVAL_MS: u64 = 500;
 
-/// Timeout of a fetch from another broker (`replica.socket.timeout.ms` in Kafka).
-pub const REPLICA_TIMEOUT_MS: u64 = 30_000;
-
 /// Time that a follower waits for the steps of one response, such as syncs and truncations, before it fetches the other
 /// partitions without them. It also caps the fetch's long poll while a step runs.
 pub const REPLICA_STEP_WAIT_MS_MAX: u16 = 10;
@@ -363,7 +362,7 @@ pub const KEY_STORE_ITERATIONS_MAX: u32 = 10_000_000;
 /// Compiled size of a pattern in `ssl.principal.mapping.rules`.
 pub const MAPPING_RULE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes of the largest answer that our own client takes; above what any broker sends with Kafka's bounds.
+/// Bytes of the largest response without records that our own client takes.
 pub const CLIENT_FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Time for which our own client retries a topic that the cluster reports as unknown.

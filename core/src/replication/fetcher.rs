@@ -13,10 +13,11 @@ use bytes::Bytes;
 use super::PartitionKey;
 use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
+use super::isolation::{Isolation, Verdict};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
-use crate::compact::CompactSort;
+use crate::compact::{CompactCollect, CompactSort};
 use crate::id_map::{IdMap, IdSet};
-use crate::limits::REPLICA_STEP_WAIT_MS_MAX;
+use crate::limits::{REPLICA_ISOLATION_MS, REPLICA_STEP_WAIT_MS_MAX};
 use crate::log::epochs::EpochEnd;
 use crate::metadata::BrokerEpoch;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -119,6 +120,8 @@ enum Phase {
     ListingStart,
     /// Backs off after a transient failure.
     Resting(Monotonic),
+    /// Left out while the cause of broken responses is searched among others.
+    Suspended,
     /// Waits for the next leader epoch.
     Stopped,
 }
@@ -165,6 +168,7 @@ pub struct Fetcher {
     retry_at: Option<Monotonic>,
     in_flight: Option<InFlight>,
     responses: u64,
+    isolation: Isolation,
 }
 
 impl Fetcher {
@@ -184,6 +188,7 @@ impl Fetcher {
             retry_at: None,
             in_flight: None,
             responses: 0,
+            isolation: Isolation::default(),
         }
     }
 
@@ -228,6 +233,7 @@ impl Fetcher {
     pub fn unfollow(&mut self, partition: PartitionKey) {
         self.enter(partition, Phase::Stopped);
         self.partitions.remove(&partition);
+        self.isolation.forget(partition);
     }
 
     /// All partitions that are fetched from this leader.
@@ -341,17 +347,25 @@ impl Fetcher {
         if !self.listing.is_empty() {
             return Some(self.list_offsets());
         }
-        let is_fetchable = |(key, followed): (&PartitionKey, &Followed)| {
-            followed.phase == Phase::Fetching && !self.held_back.contains(key)
-        };
-        self.partitions.iter().any(is_fetchable).then(|| self.fetch(now))
+        while self.fetchable().next().is_none() {
+            if !self.isolation.has_untested() {
+                return None;
+            }
+            self.resume_suspects();
+        }
+        Some(self.fetch(now))
+    }
+
+    fn fetchable(&self) -> impl Iterator<Item = PartitionKey> {
+        let fetching = self.partitions.iter().filter(|(_, followed)| followed.phase == Phase::Fetching);
+        fetching.map(|(key, _)| *key).filter(|key| !self.held_back.contains(key))
     }
 
     fn fetch(&mut self, now: Monotonic) -> ReplicaRequest {
         let settings = &self.settings;
         let version = fetch_version(settings.metadata_version);
         // A partition whose step or back-off ends meanwhile can only join the next request.
-        let step_ms = (self.performing > 0).then_some(REPLICA_STEP_WAIT_MS_MAX.into());
+        let step_ms = (self.performing > 0 || self.isolation.has_untested()).then_some(REPLICA_STEP_WAIT_MS_MAX.into());
         let rest_ms = self.resting.first().and_then(|(at, _)| at.since_ns(now).div_ceil(1_000_000).try_into().ok());
         let mut request = FetchRequest {
             max_wait_ms: step_ms.into_iter().chain(rest_ms).fold(settings.wait_ms_max, i32::min),
@@ -415,6 +429,36 @@ impl Fetcher {
         self.retry_at = Some(now.plus_ms(backoff_ms.saturating_sub(random.checked_rem(backoff_ms / 2).unwrap_or(0))));
     }
 
+    /// A response began, but did not end or could not be decoded. Returns the partition that causes this, once it is
+    /// known. The others then go on at once. Otherwise the caller reports that the request has
+    /// [`failed`](Self::failed).
+    pub fn broke_off(&mut self, now: Monotonic, random: u64) -> Option<PartitionKey> {
+        let requested = self.fetchable().collect_set();
+        match self.isolation.broke_off(&requested) {
+            Verdict::Suspend(partitions) => {
+                for partition in partitions {
+                    self.enter(partition, Phase::Suspended);
+                }
+                None
+            }
+            Verdict::Isolate(partition) => {
+                self.disconnected();
+                // Isolated partitions return one by one, so that a sound one is not blamed again.
+                let until = now.plus_ms(REPLICA_ISOLATION_MS).plus_ms(random % REPLICA_ISOLATION_MS);
+                self.enter(partition, Phase::Resting(until));
+                Some(partition)
+            }
+        }
+    }
+
+    fn resume_suspects(&mut self) {
+        for partition in self.isolation.passed() {
+            if self.partitions.get(&partition).is_some_and(|followed| followed.phase == Phase::Suspended) {
+                self.enter(partition, Phase::Fetching);
+            }
+        }
+    }
+
     /// The caller has given up the connection and any request on it. The next request may leave at once, on a new one.
     pub fn disconnected(&mut self) {
         self.in_flight = None;
@@ -460,6 +504,7 @@ impl Fetcher {
         if was_full && answered != self.session.len() {
             self.session.requester.reset();
         }
+        self.resume_suspects();
         tasks
     }
 
@@ -498,6 +543,7 @@ impl Fetcher {
                 };
                 let followed = self.partitions.get_mut(&key)?;
                 followed.served = self.responses;
+                self.isolation.forget(key);
                 Some(FollowerStep::Append { from: followed.log.end, records, offsets })
             }
             ErrorCode::OFFSET_OUT_OF_RANGE => {
@@ -593,7 +639,7 @@ impl Fetcher {
             Phase::Resting(at) => drop(self.resting.insert((at, partition))),
             Phase::ListingEnd | Phase::ListingStart => drop(self.listing.insert(partition)),
             Phase::Performing => self.performing = self.performing.saturating_add(1),
-            Phase::Fetching | Phase::Stopped => {}
+            Phase::Fetching | Phase::Suspended | Phase::Stopped => {}
         }
         let waiting = self.resting.len() + self.listing.len() + self.performing;
         assert!(waiting <= self.partitions.len(), "a partition is in one phase at a time");

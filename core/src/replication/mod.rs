@@ -23,6 +23,7 @@ mod alter_partition;
 mod fetcher;
 mod follower_log;
 mod follower_session;
+mod isolation;
 mod leader;
 mod no_room;
 #[cfg(test)]

@@ -8,13 +8,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::Monotonic;
 use corelane_core::compact::CompactCollect;
-use corelane_core::limits::{CLIENT_FRAME_BYTES_MAX, CONNECT_ATTEMPT_DELAY_MS};
+use corelane_core::limits::{CLIENT_FRAME_BYTES_MAX, CONNECT_ATTEMPT_DELAY_MS, RECORDS_FRAME_BYTES_MAX};
 use corelane_core::protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{EncodeError, Frame, Reader, Writer, next_frame};
 use corelane_core::protocol::{KafkaString, Message, Request};
@@ -22,13 +23,16 @@ use corelane_core::security::client::{Credentials, HANDSHAKE_VERSION, Login, Log
 
 use super::access::{NodeAccess, Secured};
 use crate::sys::Sys;
-use crate::task_sync::{Either, first_of};
+use crate::task_sync::{Either, Progress, first_of};
 
 /// The version of SaslAuthenticate that each node of a KRaft cluster has.
 const AUTHENTICATE_VERSION: i16 = 2;
 
 /// Likewise for ApiVersions.
 const API_VERSIONS_VERSION: i16 = 3;
+
+/// Size of a response whose buffer is used again.
+const KEPT_RECEIVE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
@@ -51,6 +55,8 @@ pub(crate) struct Channel<S: Sys> {
     received: BytesMut,
     /// The other node's API versions, by API key. Empty before [`negotiate`](Self::negotiate).
     versions: BTreeMap<i16, RangeInclusive<i16>>,
+    /// See [`for_records`](Self::for_records).
+    progress: Option<Rc<Progress>>,
 }
 
 /// Runs a future with a timeout.
@@ -125,9 +131,15 @@ impl<S: Sys> Channel<S> {
             next_correlation_id: 0,
             received: BytesMut::new(),
             versions: BTreeMap::new(),
+            progress: None,
         };
         channel.log_in().await?;
         Ok(channel)
+    }
+
+    /// Takes responses of any size from now on, and reports each part of them to `progress`.
+    pub(crate) fn for_records(self, progress: Rc<Progress>) -> Self {
+        Self { progress: Some(progress), ..self }
     }
 
     /// Logs in by SASL, if there are credentials.
@@ -182,7 +194,7 @@ impl<S: Sys> Channel<S> {
         let correlation_id = self.take_correlation_id();
         let mut received = std::mem::take(&mut self.received);
         // A receive cannot be cancelled, so the one that would notice the close also takes the answer.
-        let mut answer = pin!(self.receive(&mut received));
+        let mut answer = pin!(self.receive(correlation_id, &mut received));
         if let Either::First(unrequested) = first_of(answer.as_mut(), pause).await {
             return unrequested.and(Err(io::Error::new(io::ErrorKind::InvalidData, "an answer without a request")));
         }
@@ -230,8 +242,10 @@ impl<S: Sys> Channel<S> {
         let correlation_id = self.take_correlation_id();
         self.send(correlation_id, version, request).await?;
         let mut received = std::mem::take(&mut self.received);
-        let mut reader = Reader::new(self.receive(&mut received).await?);
-        self.received = received;
+        let frame = self.receive(correlation_id, &mut received).await?;
+        // The rest of the buffer would keep the memory of a huge response.
+        self.received = if frame.len() > KEPT_RECEIVE_BYTES_MAX { BytesMut::from(&*received) } else { received };
+        let mut reader = Reader::new(frame);
         let malformed = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let header = ResponseHeader::decode(&mut reader, R::API.response_header_version(version)).map_err(malformed)?;
         if header.correlation_id != correlation_id {
@@ -254,10 +268,18 @@ impl<S: Sys> Channel<S> {
     }
 
     /// Receives one frame. A large one comes straight into its buffer.
-    async fn receive(&self, received: &mut BytesMut) -> io::Result<Bytes> {
+    async fn receive(&self, correlation_id: i32, received: &mut BytesMut) -> io::Result<Bytes> {
         loop {
-            let missing = match next_frame(received, CLIENT_FRAME_BYTES_MAX) {
+            // The bytes of another protocol read as a huge size. Only the correlation id shows that a size is real.
+            let is_expected = received.get(4..8).map(|id| id == correlation_id.to_be_bytes());
+            let progress = self.progress.as_ref().filter(|_| is_expected != Some(false));
+            if let (Some(progress), Some(true)) = (progress, is_expected) {
+                progress.step(self.sys.now());
+            }
+            let bytes_max = if progress.is_some() { RECORDS_FRAME_BYTES_MAX } else { CLIENT_FRAME_BYTES_MAX };
+            let missing = match next_frame(received, bytes_max) {
                 Ok(Frame::Complete(frame)) => return Ok(frame),
+                Ok(Frame::Incomplete { missing_bytes }) if is_expected.is_none() => missing_bytes.min(size_of::<i32>()),
                 Ok(Frame::Incomplete { missing_bytes }) => missing_bytes,
                 Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
             };

@@ -14,8 +14,8 @@ use std::rc::Rc;
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{
-    REPLICA_BACKOFF_MS_MIN, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_STEP_WAIT_MS_MAX,
-    REPLICA_TIMEOUT_MS, REPLICA_UNSTORED_RESPONSES_MAX, RESUME_INTERVAL_MS,
+    REPLICA_BACKOFF_MS_MIN, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_RESPONSE_MS_MAX,
+    REPLICA_STEP_WAIT_MS_MAX, REPLICA_TIMEOUT_MS, REPLICA_UNSTORED_RESPONSES_MAX, RESUME_INTERVAL_MS,
 };
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
@@ -26,10 +26,10 @@ use corelane_core::replication::{
 use super::roles::{Following, Leader, Traffic};
 use super::steps::{self, state_of};
 use super::throttling::{copies_held_back, held_back_from, is_copy, limits_of_copies};
-use crate::inter_node::channel::{Channel, within};
+use crate::inter_node::channel::Channel;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
-use crate::task_sync::{Either, first_of};
+use crate::task_sync::{Either, Progress, first_of};
 
 impl<S: ShardSys> Following<S> {
     /// Starts fetching a partition from its leader. The log must already be in the new leader epoch.
@@ -141,8 +141,14 @@ struct LeaderConnection<'a, S: ShardSys> {
 impl<S: ShardSys> LeaderConnection<'_, S> {
     /// Sends one request after the other until the node stops. May be dropped at any wait: steps that have begun go on.
     async fn fetch(&mut self, shard: &Rc<Shard<S>>, leader: &Rc<Leader>) {
+        let progress = Rc::new(Progress::default());
         while let Some(request) = next_request(shard, leader).await {
-            let answered = within(&shard.sys, REPLICA_TIMEOUT_MS, self.call(shard, leader, request)).await;
+            let timeout = progress.timeout(&shard.sys, REPLICA_TIMEOUT_MS, REPLICA_RESPONSE_MS_MAX);
+            let answered = match first_of(self.call(shard, leader, request, &progress), timeout).await {
+                Either::First(answered) => answered,
+                Either::Second(()) => Err(io::ErrorKind::TimedOut.into()),
+            };
+            let has_response_begun = progress.reset();
             if shard.stopping.get() {
                 return;
             }
@@ -154,6 +160,9 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
                     steps::perform_all(shard, leader, tasks).await;
                 }
                 Err(error) => {
+                    if has_response_begun && isolate(shard, leader, &error) {
+                        continue;
+                    }
                     if !std::mem::replace(&mut self.is_unreachable, true) {
                         let address = shard.inter_broker_address(leader.id);
                         let address = address.map_or("unknown".to_owned(), |(host, port)| format!("{host}:{port}"));
@@ -171,13 +180,16 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
         shard: &Shard<S>,
         leader: &Leader,
         request: ReplicaRequest,
+        progress: &Rc<Progress>,
     ) -> io::Result<Vec<FollowerTask>> {
         let mut open = match self.channel.take() {
             Some(open) => open,
             None => {
                 let (host, port) = shard.inter_broker_address(leader.id)?;
                 let access = shard.settings.access.brokers.clone();
-                Channel::open(&shard.sys, &host, port, self.client_id.clone(), &access).await?
+                Channel::open(&shard.sys, &host, port, self.client_id.clone(), &access)
+                    .await?
+                    .for_records(Rc::clone(progress))
             }
         };
         let tasks = match request {
@@ -193,6 +205,20 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
         self.channel = Some(open);
         Ok(tasks)
     }
+}
+
+/// Reports a response that broke off. Returns whether one partition is the cause, so that the others go on at once.
+fn isolate<S: ShardSys>(shard: &Shard<S>, leader: &Leader, error: &io::Error) -> bool {
+    let Some(key) = leader.fetcher.borrow_mut().broke_off(shard.sys.now(), shard.sys.random()) else { return false };
+    if let Some(log) = shard.partitions.get(key)
+        && leader.warned.borrow_mut().insert(key)
+    {
+        tracing::warn!(
+            partition = %log.name, leader = %leader.id, %error,
+            "replica cannot follow its leader: responses with its records break off; check the leader's log and disk"
+        );
+    }
+    true
 }
 
 /// Waits for the next request to a leader. Returns `None` if the node stops.
