@@ -11,7 +11,7 @@ pub(super) const WARMUP: &str = "the sticky assignor uses no warm-up tasks, as i
 pub(super) const OFFLOAD: &str = "the coordinator of a group also computes its assignments";
 const APPENDS: &str = "group records are written to the log at once";
 const COMMITS: &str = "an offset commit does not wait for other brokers";
-const OFFSETS: &str = "coordinators store their records uncompressed and load them in pieces of a fixed size";
+const OFFSETS: &str = "coordinators load their records in pieces of a fixed size";
 pub(super) const SINGLE_NODE: &str = "a single node has no other brokers or controllers";
 pub(super) const CONTROLLERS: &str = "only controllers use it";
 pub(super) const BROKERS: &str = "only brokers apply it";
@@ -341,7 +341,7 @@ pub static BROKER: &[Definition] = &[
     int("offsets.load.buffer.size").default("5242880").at_least(1).idle(OFFSETS),
     long("offsets.retention.check.interval.ms").default("600000").at_least(1).acts(),
     int("offsets.retention.minutes").default("10080").at_least(1).acts(),
-    int("offsets.topic.compression.codec").default("0").idle(OFFSETS),
+    int("offsets.topic.compression.codec").default("0").between(0, 4).acts(),
     int("offsets.topic.num.partitions").default("50").at_least(1).acts(),
     short("offsets.topic.replication.factor").default("3").at_least(1).idle(SINGLE_NODE).acts_in_cluster(),
     int("offsets.topic.segment.bytes").default("104857600").at_least(1).acts(),
@@ -485,7 +485,7 @@ pub static BROKER: &[Definition] = &[
     int("share.coordinator.cold.partition.snapshot.interval.ms").default("300000").at_least(1).internal().acts(),
     int("share.coordinator.load.buffer.size").default("5242880").at_least(1).idle(OFFSETS),
     int("share.coordinator.snapshot.update.records.per.snapshot").default("500").between(0, 500).acts(),
-    int("share.coordinator.state.topic.compression.codec").default("0").idle(OFFSETS),
+    int("share.coordinator.state.topic.compression.codec").default("0").between(0, 4).acts(),
     short("share.coordinator.state.topic.min.isr").default("2").at_least(1).idle(SINGLE_NODE).acts_in_cluster(),
     int("share.coordinator.state.topic.num.partitions").default("50").at_least(1).acts(),
     int("share.coordinator.state.topic.prune.interval.ms").default("300000").at_least(1).internal().acts(),

@@ -1,5 +1,6 @@
 //! Types shared by all kinds of coordinators, and the mapping of ids to coordinator partitions.
 
+pub mod compression;
 pub mod relocation;
 
 use std::cell::Cell;
@@ -99,7 +100,7 @@ impl Append {
     /// Builds the batch. Its offset and leader epoch are stamped later.
     ///
     /// # Errors
-    /// None in practice: the coordinator keeps below its `batch_bytes_max`.
+    /// None in practice: the coordinator bounds its appends.
     pub fn batch(&self) -> Result<Batch, CodecError> {
         let mut options = BatchOptions::default();
         if let Some((id, epoch)) = self.producer {
@@ -150,6 +151,25 @@ impl LimitWarning {
             self.quiet_until = Some(now.monotonic.plus_ms(COORDINATOR_WARNING_MS));
         }
         is_due
+    }
+}
+
+/// Tells the server when to log that a batch was too large, and for which group or transactional id.
+#[derive(Debug, Default)]
+pub struct SizeWarning {
+    id: Option<KafkaString>,
+    warning: LimitWarning,
+}
+
+impl SizeWarning {
+    pub(crate) fn raise(&mut self, id: &str) {
+        self.id = Some(KafkaString::copied(id));
+        self.warning.raise();
+    }
+
+    /// The id, if a warning is due.
+    pub fn take(&mut self, now: Now) -> Option<KafkaString> {
+        self.id.take().filter(|_| self.warning.take(now))
     }
 }
 

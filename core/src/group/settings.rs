@@ -5,7 +5,11 @@ use super::share::ShareGroupSettings;
 use super::streams::StreamsSettings;
 use super::timing::TimingSettings;
 use crate::config::BrokerConfig;
-use crate::limits::{COORDINATOR_GROWTH_FACTOR, GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
+use crate::coordinator::compression::codec_of;
+use crate::limits::{
+    COORDINATOR_BATCH_BYTES_MAX, COORDINATOR_GROWTH_FACTOR, GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX,
+};
+use crate::record::Codec;
 use crate::security::acl::AclRules;
 
 /// The settings of a coordinator. The defaults are Kafka's.
@@ -28,6 +32,8 @@ pub struct GroupSettings {
     pub retention_check_interval_ms: u64,
     /// Bytes of one batch of `__consumer_offsets` (its `max.message.bytes`).
     pub batch_bytes_max: usize,
+    /// The codec for large batches (`offsets.topic.compression.codec`).
+    pub codec: Codec,
     /// The memory limit for this coordinator's groups and offsets. Requests that would exceed it are refused.
     pub state_bytes_max: usize,
     pub consumer: ConsumerSettings,
@@ -113,9 +119,15 @@ impl GroupSettings {
             share: ShareGroupSettings::of(broker),
             streams: StreamsSettings::of(broker),
             batch_bytes_max: usize::try_from(batch_bytes_max).unwrap_or(usize::MAX).min(GROUP_STATE_BYTES_MAX),
+            codec: codec_of(broker.value("offsets.topic.compression.codec")),
             authorizer: broker.authorizer.clone(),
             ..Self::default()
         }
+    }
+
+    /// Bytes of a batch before its compression. The next coordinator must be able to load it.
+    pub(super) fn uncompressed_bytes_max(&self) -> usize {
+        if self.codec == Codec::None { self.batch_bytes_max } else { COORDINATOR_BATCH_BYTES_MAX }
     }
 
     /// The bytes by which the existing groups of a coordinator with this much state may grow.
@@ -135,6 +147,7 @@ impl Default for GroupSettings {
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             retention_check_interval_ms: 600_000,
             batch_bytes_max: OFFSETS_BATCH_BYTES_MAX,
+            codec: Codec::None,
             state_bytes_max: GROUP_STATE_BYTES_MAX,
             consumer: ConsumerSettings::default(),
             share: ShareGroupSettings::default(),

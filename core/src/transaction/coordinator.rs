@@ -20,7 +20,7 @@ use super::state::{Ending, Refused, Transaction, TransactionState};
 use super::verification::PendingVerification;
 use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
 use crate::coordinator::{
-    Append, AppendId, Appends, LimitWarning, LogRecord, Now, RequestId, append_error, is_too_long,
+    Append, AppendId, Appends, LimitWarning, LogRecord, Now, RequestId, SizeWarning, append_error, is_too_long,
 };
 use crate::limits::{
     COORDINATOR_GROWTH_FACTOR, TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS, TRANSACTION_STATE_BYTES_MAX,
@@ -81,6 +81,7 @@ pub struct TransactionCoordinator {
     /// Estimated memory of the entries.
     bytes: usize,
     pub limit_warning: LimitWarning,
+    pub size_warning: SizeWarning,
 
     appends: Appends<Change>,
     /// The pending verifications of all ids, by deadline.
@@ -110,6 +111,7 @@ impl TransactionCoordinator {
             entries: BTreeMap::new(),
             bytes: 0,
             limit_warning: LimitWarning::default(),
+            size_warning: SizeWarning::default(),
             appends: Appends::default(),
             verifications: BTreeMap::new(),
             timeout_check_at: Monotonic(0),
@@ -493,7 +495,7 @@ impl TransactionCoordinator {
         }
         let id = KafkaString::copied(id);
         let record = log_record::encode(&id, &next, self.settings.version);
-        let records = self.fitting(record.map(|record| vec![record]))?;
+        let records = self.fitting(record.map(|record| vec![record])).inspect_err(|_| self.size_warning.raise(&id))?;
         let entry = self.entries.entry(id.clone()).or_insert_with_key(|id| {
             self.bytes += id.len() + 128;
             Entry::new(None)

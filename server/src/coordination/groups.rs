@@ -11,10 +11,10 @@ use corelane_core::group::{
     PatternSearch, Request, RequestContext, StateJob,
 };
 use corelane_core::limits::PATTERN_WAIT_MS_MAX;
-use corelane_core::metadata::{MetadataDelta, MetadataImage};
+use corelane_core::metadata::{MetadataDelta, MetadataImage, quoted};
 use corelane_core::protocol::messages::ConsumerGroupHeartbeatRequest;
 use corelane_core::protocol::{ErrorCode, KafkaString};
-use corelane_core::record::Batch;
+use corelane_core::record::{Batch, Codec};
 
 use super::{Coordination, Coordinator, Machine, Stage, Step};
 use crate::catalog::Topic;
@@ -57,6 +57,7 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
 
     fn handle(&mut self, now: Now, id: RequestId, context: &RequestContext, request: Request) -> Vec<Effect> {
         let effects = Self::handle(self, now, id, context, request);
+        warn_of_size(self, now);
         if self.limit_warning.take(now) {
             tracing::warn!(
                 bytes = self.state_bytes(),
@@ -76,8 +77,14 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
         request.refuse(context.version, code)
     }
 
+    fn compression(&self) -> (Codec, usize) {
+        Self::compression(self)
+    }
+
     fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {
-        Self::on_append(self, now, id, result)
+        let effects = Self::on_append(self, now, id, result);
+        warn_of_size(self, now);
+        effects
     }
 
     fn next_deadline(&self) -> Option<Monotonic> {
@@ -85,7 +92,9 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
     }
 
     fn on_time(&mut self, now: Now) -> Vec<Effect> {
-        Self::on_time(self, now)
+        let effects = Self::on_time(self, now);
+        warn_of_size(self, now);
+        effects
     }
 
     fn resign(self, now: Now) -> Vec<Effect> {
@@ -102,6 +111,16 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
 
     fn perform(coordinator: &Rc<Coordinator<S, Self>>, job: StateJob) {
         coordinator.sys.spawn("share state job", Rc::clone(coordinator).change_share_state(job));
+    }
+}
+
+fn warn_of_size(coordinator: &mut GroupCoordinator, now: Now) {
+    if let Some(group) = coordinator.size_warning.take(now) {
+        tracing::warn!(
+            group = ?quoted(&group),
+            "the members or offsets of a group do not fit into a batch, so its clients get an error; raise \
+             max.message.bytes of __consumer_offsets, or set offsets.topic.compression.codec=4 for many members"
+        );
     }
 }
 

@@ -31,10 +31,11 @@ mod transactions;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
-use corelane_core::coordinator::{Append, AppendId, Now, RequestId};
+use corelane_core::coordinator::{Append, AppendId, Now, RequestId, compression};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::group::GroupCoordinator;
 use corelane_core::limits::{
@@ -44,7 +45,7 @@ use corelane_core::limits::{
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, ListOffsetsRequest, WriteTxnMarkersRequest};
-use corelane_core::record::{Batch, ValidBatch};
+use corelane_core::record::{Batch, Codec, ValidBatch};
 use corelane_core::share::state::ShareCoordinator;
 use corelane_core::typed_request::TypedRequest;
 
@@ -144,6 +145,11 @@ pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
 
     /// Builds the error response to a request.
     fn refuse(context: &Self::Context, request: &Self::Request, code: ErrorCode) -> Self::Answer;
+
+    /// The codec for large batches, and the size that they may have after compression.
+    fn compression(&self) -> (Codec, usize) {
+        (Codec::None, usize::MAX)
+    }
 
     /// Reports the result of an append.
     fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Self::Effect>;
@@ -414,7 +420,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     fn append(self: &Rc<Self>, append: Append) {
         let id = append.id;
         let batch = append.batch();
-        let appended = batch.map(|batch| self.log.append(Incoming::Valid(ValidBatch::internal(batch))));
+        let appended = batch.map(|batch| self.log.append(self.incoming(batch)));
         let this = Rc::clone(self);
         self.sys.spawn("coordinator append", async move {
             let result = match appended {
@@ -426,6 +432,17 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             };
             this.advance(|machine, now| machine.on_append(now, id, result));
         });
+    }
+
+    /// A helper thread compresses a large batch, which keeps its position in the queue meanwhile.
+    fn incoming(&self, batch: Batch) -> Incoming {
+        if let Stage::Serving(machine) = &*self.stage.borrow() {
+            let (codec, bytes_max) = machine.compression();
+            if let Some(rules) = compression::rules_for(&batch, codec, bytes_max) {
+                return Incoming::Unopened(batch.bytes().clone().into(), Arc::new(rules), compression::compress);
+            }
+        }
+        Incoming::Valid(ValidBatch::internal(batch))
     }
 
     fn deadline(&self) -> Option<Monotonic> {

@@ -8,7 +8,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
 use corelane_core::coordinator::{AppendId, Now, RequestId};
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::Batch;
+use corelane_core::record::{Batch, Codec};
 use corelane_core::share::state::{
     Answer, Effect, Operation, Prune, Request, ShareCoordinator, ShareLoadReport, ShareLoader, ShareStateSettings,
     refusal,
@@ -62,6 +62,11 @@ impl<S: ShardSys> Machine<S> for ShareCoordinator {
 
     fn refuse((): &(), _: &Request, code: ErrorCode) -> Answer {
         Err(refusal(code))
+    }
+
+    /// A share coordinator keeps its appends small by itself.
+    fn compression(&self) -> (Codec, usize) {
+        (self.codec(), usize::MAX)
     }
 
     fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {

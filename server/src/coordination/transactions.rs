@@ -8,7 +8,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex
 use corelane_core::coordinator::{AppendId, Now, RequestId, TransactionVerification};
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::limits::LATE_MARKER_KEPT_MS;
-use corelane_core::metadata::TRANSACTION_VERSION;
+use corelane_core::metadata::{TRANSACTION_VERSION, quoted};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{Batch, EndMarker};
 use corelane_core::transaction::{
@@ -69,6 +69,13 @@ impl<S: ShardSys> Machine<S> for Transactions<S> {
 
     fn handle(&mut self, now: Now, id: RequestId, (): &(), request: Request) -> Vec<Effect> {
         let effects = self.coordinator.handle(now, id, &request, &mut || self.ids.take());
+        if let Some(id) = self.coordinator.size_warning.take(now) {
+            tracing::warn!(
+                transactional_id = ?quoted(&id),
+                "a transaction does not fit into a batch, so its producer gets UNKNOWN_SERVER_ERROR; raise \
+                 max.message.bytes of __transaction_state"
+            );
+        }
         if self.coordinator.limit_warning.take(now) {
             tracing::warn!(
                 bytes = self.coordinator.state_bytes(),

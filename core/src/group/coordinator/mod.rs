@@ -18,10 +18,11 @@ use super::offsets::{Offsets, Stored};
 use super::settings::GroupSettings;
 use super::topic_history::TopicHistory;
 use crate::base::{Monotonic, Offset, ProducerId};
-use crate::coordinator::{Append, AppendId, Appends, LimitWarning, Now, RequestId, append_error};
+use crate::coordinator::{Append, AppendId, Appends, LimitWarning, Now, RequestId, SizeWarning, append_error};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use crate::protocol::{ErrorCode, KafkaString};
+use crate::record::Codec;
 use crate::record::header::HEADER_BYTES;
 
 #[derive(Debug)]
@@ -102,6 +103,7 @@ pub struct GroupCoordinator {
     /// The memory that the in-flight appends will add.
     reserved_bytes: usize,
     pub limit_warning: LimitWarning,
+    pub size_warning: SizeWarning,
     pub(super) offset_count: usize,
 
     pub(super) appends: Appends<Pending>,
@@ -126,6 +128,7 @@ impl GroupCoordinator {
             bytes: 0,
             reserved_bytes: 0,
             limit_warning: LimitWarning::default(),
+            size_warning: SizeWarning::default(),
             offset_count: 0,
             appends: Appends::default(),
             expiry_at,
@@ -389,6 +392,12 @@ impl GroupCoordinator {
         }
     }
 
+    /// The codec for large batches, and the size that a stored batch may have.
+    #[must_use]
+    pub fn compression(&self) -> (Codec, usize) {
+        (self.settings.codec, self.settings.batch_bytes_max)
+    }
+
     /// Changes a group's offsets and updates the totals.
     pub(super) fn with_offsets<R>(&mut self, id: &KafkaString, change: impl FnOnce(&mut Offsets) -> R) -> Option<R> {
         let offsets = &mut self.groups.get_mut(id)?.offsets;
@@ -415,7 +424,13 @@ impl GroupCoordinator {
             Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
             Ok(records) => {
                 let bytes = records.iter().map(|record| record.size_bytes_max()).sum::<usize>() + HEADER_BYTES;
-                if bytes > self.settings.batch_bytes_max { Err(ErrorCode::MESSAGE_TOO_LARGE) } else { Ok(records) }
+                // A commit stops gathering its offsets at `batch_bytes_max`, so it must fail even if it would compress.
+                let bytes_max = if changes.is_empty() {
+                    self.settings.uncompressed_bytes_max()
+                } else {
+                    self.settings.batch_bytes_max
+                };
+                if bytes > bytes_max { Err(ErrorCode::MESSAGE_TOO_LARGE) } else { Ok(records) }
             }
         };
         let group_id = group.kind.id().clone();
@@ -471,6 +486,9 @@ impl GroupCoordinator {
         self.reserved_bytes -= growth_bytes;
         if let Some(group) = self.groups.get_mut(&id) {
             group.in_flight -= 1;
+        }
+        if matches!(result, Err(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE)) {
+            self.size_warning.raise(&id);
         }
         // A failed change of offsets affects only the client that requested it.
         let is_of_offsets = !changes.is_empty() && matches!(on_append, OnAppend::Answer { .. } | OnAppend::Removed);

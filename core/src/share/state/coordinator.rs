@@ -15,6 +15,7 @@ use crate::coordinator::{Append, AppendId, LogRecord, Now, RequestId, append_err
 use crate::limits::{COORDINATOR_TIMEOUT_MS, SHARE_STATE_APPEND_BYTES, SHARE_STATE_QUEUE_BYTES_MAX};
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
+use crate::record::Codec;
 
 #[derive(Debug)]
 pub struct ShareCoordinator {
@@ -98,6 +99,12 @@ impl ShareCoordinator {
             metadata,
             entries,
         }
+    }
+
+    /// The codec for large batches.
+    #[must_use]
+    pub fn codec(&self) -> Codec {
+        self.settings.codec
     }
 
     pub fn set_metadata(&mut self, metadata: Arc<MetadataImage>) {

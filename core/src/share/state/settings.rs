@@ -2,7 +2,9 @@
 
 use super::SHARE_STATE_TOPIC_NAME;
 use crate::config::BrokerConfig;
+use crate::coordinator::compression::codec_of;
 use crate::protocol::{ApiError, ErrorCode};
+use crate::record::Codec;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareStateSettings {
@@ -12,6 +14,8 @@ pub struct ShareStateSettings {
     pub cold_interval_ms: u64,
     /// Time between two moves of the log's start.
     pub prune_interval_ms: u64,
+    /// The codec for large batches.
+    pub codec: Codec,
 }
 
 impl ShareStateSettings {
@@ -22,6 +26,7 @@ impl ShareStateSettings {
             updates_per_snapshot: number("share.coordinator.snapshot.update.records.per.snapshot"),
             cold_interval_ms: number("share.coordinator.cold.partition.snapshot.interval.ms"),
             prune_interval_ms: number("share.coordinator.state.topic.prune.interval.ms"),
+            codec: codec_of(broker.value("share.coordinator.state.topic.compression.codec")),
         }
     }
 }

@@ -15,8 +15,12 @@ use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::Batch;
 
 const INTERVAL_MS: u64 = 1_000;
-const SETTINGS: ShareStateSettings =
-    ShareStateSettings { updates_per_snapshot: 3, cold_interval_ms: INTERVAL_MS, prune_interval_ms: INTERVAL_MS };
+const SETTINGS: ShareStateSettings = ShareStateSettings {
+    updates_per_snapshot: 3,
+    cold_interval_ms: INTERVAL_MS,
+    prune_interval_ms: INTERVAL_MS,
+    codec: crate::record::Codec::None,
+};
 const INITIALIZE: Operation = Operation::Initialize(Initialize { state_epoch: StateEpoch(0), start: Offset(0) });
 
 /// Topics with one partition each.
