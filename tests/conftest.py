@@ -18,7 +18,7 @@ from harness.java import QUICK_START
 from harness.machine import SmallDisk, without_io_uring
 from harness.newest_kafka import NewestToolbox
 from harness.paths import WORK
-from harness.released import build_released
+from harness.released import needs_build, program_of
 from harness.secured import SECURED, WAYS
 from harness.tiers import (
     CONTROLLER_KINDS, CORELANE_KINDS, alternate_shards, default_cases, has_chosen_broker, has_chosen_controller, matches,
@@ -108,7 +108,7 @@ def pytest_generate_tests(metafunc):
 def pytest_itemcollected(item):
     if item.nodeid.startswith(("cluster/", "controller/")):
         item.add_marker("cluster")
-    builds_release = "released_program" in item.fixturenames and "CORELANE_BEFORE" not in os.environ
+    builds_release = any(map(needs_build, item.fixturenames))
     if builds_release or "only_full" in item.fixturenames:
         item.add_marker("full_only")
     # Two shards do all that one does, and more.
@@ -157,10 +157,14 @@ def full(request) -> bool:
 
 @pytest.fixture(scope="session")
 def released_program(full) -> Path:
-    """Building it takes minutes, so only --full does that. CORELANE_BEFORE names a program instead."""
-    if not full and "CORELANE_BEFORE" not in os.environ:
-        pytest.skip("it builds the last release: --full")
-    return Path(os.environ.get("CORELANE_BEFORE") or build_released())
+    """The last release, of data format 4."""
+    return program_of("released_program", full)
+
+
+@pytest.fixture(scope="session")
+def format_3_program(full) -> Path:
+    """A release without the journal, ordered queues, maintenance and the totals of metadata."""
+    return program_of("format_3_program", full)
 
 
 class Brokers:

@@ -117,10 +117,10 @@ def test_the_default_of_the_broker_compacts_no_state(brokers, monkeypatch):
     check_that_the_state_is_not_compacted(node, state)
 
 
-def test_a_policy_that_the_last_release_accepted_compacts_no_state(brokers, released_program, monkeypatch):
+def test_a_policy_that_an_older_release_accepted_compacts_no_state(brokers, format_3_program, monkeypatch):
     monkeypatch.setenv("RUST_LOG", LOG_PASSES)
     node = brokers.create("corelane-1", **CLEANING)
-    node.binary = released_program
+    node.binary = format_3_program
     state = ShareState(node.address, "g" * 30_000, create_topic(node.start(), "jobs"))
     assert state.initialize(0) == 0
     alter(node, "topic", STATE_TOPIC, "cleanup.policy=compact")

@@ -29,7 +29,7 @@ def test_each_leader_is_asked(tmp_path, cluster_toolbox, request, second):
     cluster = SmallWindows(tmp_path, kinds, cluster_toolbox, controller="corelane")
     request.addfinalizer(cluster.end)
     if second == "released":
-        cluster.brokers[2].binary = request.getfixturevalue("released_program")
+        cluster.brokers[2].binary = request.getfixturevalue("format_3_program")
     cluster.start()
     for number, broker in cluster.brokers.items():
         topic = f"jobs{number}"

@@ -164,9 +164,9 @@ def test_a_node_reports_its_version_traffic_disk_and_certificate(machines, tmp_p
 
 
 @pytest.mark.full_only
-def test_an_older_node_is_a_warning_and_its_disk_is_known(machines, released_program):
+def test_an_older_node_is_a_warning_and_its_disk_is_known(machines, format_3_program):
     first, second = machines.add(), machines.add()
-    first.binary = released_program
+    first.binary = format_3_program
     first.found()
     second.join(first)
     for node in (first, second):

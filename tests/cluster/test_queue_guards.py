@@ -50,10 +50,10 @@ def pair_with(tmp_path, cluster_toolbox):
 
 
 @pytest.mark.parametrize("kind", ["corelane", "kafka"], ids=["released", "kafka"])
-def test_the_settings_and_such_a_broker_exclude_each_other(pair_with, released_program, kind):
+def test_the_settings_and_such_a_broker_exclude_each_other(pair_with, format_3_program, kind):
     cluster = pair_with(kind)
     ours, other = cluster.brokers.values()
-    other.binary = released_program
+    other.binary = format_3_program
     cluster.start()
     assert f"broker 2 {OLDER}" in set_order(ours)
     other.stop()
@@ -70,15 +70,15 @@ def test_a_controller_of_kafka_refuses_the_settings(pair_with):
     assert "Unknown group config name" in set_order(pair_with("corelane", "kafka").start().brokers[1])
 
 
-def test_a_broker_that_an_older_controller_admits_is_reported(pair_with, released_program):
+def test_a_broker_that_an_older_controller_admits_is_reported(pair_with, format_3_program):
     cluster = pair_with("corelane").start()
     ours, other = cluster.brokers.values()
     assert set_order(ours) == ""
-    replace(other, released_program)
+    replace(other, format_3_program)
     cluster.spawn(other)
     await_log(cluster.controller, "broker 2 is refused")
     assert ignoring_brokers(ours) == []
-    replace(cluster.controller, released_program)
+    replace(cluster.controller, format_3_program)
     cluster.spawn(cluster.controller)
     other.wait_until_ready()
     await_log(ours, f"and ignores {IN_USE}")
@@ -92,17 +92,17 @@ def test_a_broker_that_an_older_controller_admits_is_reported(pair_with, release
     until_equal(lambda: ignoring_brokers(ours), [])
 
 
-def test_a_downgraded_voter_is_reported_and_blocks_the_settings(machines, released_program):
+def test_a_downgraded_voter_is_reported_and_blocks_the_settings(machines, format_3_program):
     first, _, third = machines.form()
     until_equal(lambda: set_order(first), "")
-    replace(third, released_program)
+    replace(third, format_3_program)
     third.spawn()
     until("the voter is named", lambda: any(f"controller 3 {OLDER}" in it.output() for it in machines.all))
     until("the voter is the reason", lambda: f"voter 3 {OLDER}" in set_order(first))
 
 
 @pytest.mark.parametrize("kind", ["released", "kafka"])
-def test_such_a_program_delivers_the_open_records_of_an_ordered_group(brokers, released_program, tmp_path, kind):
+def test_such_a_program_delivers_the_open_records_of_an_ordered_group(brokers, format_3_program, tmp_path, kind):
     ours = brokers.create("corelane-2", **PATIENT_QUEUES).start()
     count, stuck = 6000, range(0, 6000, 30)
     with Queue(ours, "jobs") as queue:
@@ -121,7 +121,7 @@ def test_such_a_program_delivers_the_open_records_of_an_ordered_group(brokers, r
         other = ApacheKafka.on_copy_of(ours, tmp_path / "kafka")
     else:
         other = Corelane(ours.directory)
-        other.binary = released_program
+        other.binary = format_3_program
     try:
         with ShareSession(other.start().address, "jobs", "m", queue.topic_id) as member:
             queue.states[0].address = other.address

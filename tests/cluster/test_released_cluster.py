@@ -9,6 +9,7 @@ import pytest
 from cluster.test_forming import corelane
 from directory.test_released import GROUPS, RELEASED, groups, records, transactional_ids
 from harness.broker import RELEASED_PORTS, Broker, Corelane
+from harness.released import RELEASES
 from harness.waiting import until
 
 TRANSACTIONAL_IDS = {"copier-1": 2002, "copier-2": 2, "etl.nightly": 2004, "payments": 1001, "t": 2003, "zz-top": 2005}
@@ -70,7 +71,10 @@ def test_a_released_cluster_opens_whole(nodes):
     assert_whole(nodes)
 
 
-def test_its_voters_are_upgraded_one_at_a_time_and_go_back(nodes, released_program):
+@pytest.mark.full_only
+@pytest.mark.parametrize("release", RELEASES)
+def test_its_voters_are_upgraded_one_at_a_time_and_go_back(nodes, request, release):
+    released_program = request.getfixturevalue(release)
     for node in nodes:
         node.binary = released_program
     start(nodes)

@@ -180,8 +180,8 @@ def obey(cluster, count, restart, *flags):
     return order
 
 
-def test_a_released_cluster_is_upgraded_under_load(machines, released_program, work_on):
-    cluster = form(machines, released_program)
+def test_an_older_cluster_is_upgraded_under_load(machines, format_3_program, work_on):
+    cluster = form(machines, format_3_program)
     cluster.has_had_other_brokers = True
     work = work_on(cluster, 200)
     work.await_progress()

@@ -188,9 +188,9 @@ def test_no_replay_over_the_records_of_kafka(rack, tmp_path):
     assert_no_replay_over(ApacheKafka(tmp_path / "kafka"), rack)
 
 
-def test_no_replay_over_the_records_of_the_last_release(released_program, rack, tmp_path):
+def test_no_replay_over_the_records_of_an_older_release(format_3_program, rack, tmp_path):
     older = Corelane(tmp_path / "older", 2)
-    older.binary = released_program
+    older.binary = format_3_program
     assert_no_replay_over(older, rack)
 
 

@@ -1,8 +1,9 @@
-"""Does the last release open the directory of a single node again, however this version has left it?"""
+"""Do earlier releases open the directory of a single node again, however this version has left it?"""
 
 import pytest
 
 from harness.batch import decode_all, small
+from harness.released import RELEASES
 from harness.session import Session, begin_coordinating, until_ready
 from harness.topics import create_topic
 
@@ -30,10 +31,11 @@ def check_and_add(broker, turn):
         assert session.produce(name, small(b"v"), partition=1).error == 0
 
 
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("maker", ["released", "this"])
-def test_the_two_versions_take_turns(brokers, broker_kind, released_program, maker):
+def test_the_two_versions_take_turns(brokers, broker_kind, request, release, maker):
     broker = brokers.create(broker_kind)
-    programs = {"released": released_program, "this": broker.binary}
+    programs = {"released": request.getfixturevalue(release), "this": broker.binary}
     broker.binary = programs[maker]
     broker.start()
     create_topic(broker, "there")

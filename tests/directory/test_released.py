@@ -1,5 +1,5 @@
 """What a release stored opens whole in every later one. `released/` has a directory that the release build of each data
-format wrote and stopped cleanly.
+format wrote. All but that of format 4 were stopped cleanly.
 
 Format 1 (commit 6f66891) kept groups and transactional ids with a negative hash in other partitions than Kafka does, so the
 first start of a later release moves them.
@@ -18,7 +18,9 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
+from harness.batch import decode_all
 from harness.broker import ApacheKafka, Corelane, free_port
+from harness.session import Session
 from harness.waiting import NotYet, until
 from harness.web import registry_for
 
@@ -152,6 +154,21 @@ def test_a_directory_of_format_2_opens_whole(brokers, broker_kind):
         assert re.search(r"ann .*producer_byte_rate\W+1234567", quotas), quotas
         with registry_for(broker.address, "_schemas") as registry:
             assert {each["id"]: (each["subject"], each["version"]) for each in registry.call("GET /schemas")} == SCHEMAS_2
+        end()
+
+
+@pytest.mark.not_on("kafka", reason="it replays no journal")
+def test_the_journals_of_format_4_are_replayed(brokers, broker_kind):
+    """Commit fd7462c5 was killed. Its segments have lost all but their first batch."""
+    broker = released(brokers, broker_kind, "fd7462c5-journal")
+    broker.settings["log.retention.ms"] = -1
+    describe = [Corelane.binary, "configs", "describe", "--entity-type", "groups", "-b", broker.address]
+    for end in (broker.kill, broker.stop, broker.stop):
+        with Session(broker.start().address) as session:
+            logs = [decode_all(session.fetch("ledger", 0, index).records) for index in range(4)]
+        values = [[int(value) for batch in log for value in batch.values] for log in logs]
+        assert values == [list(range(index, 400, 4)) for index in range(4)]
+        assert re.search(r"workers.*order=key", subprocess.check_output(describe, text=True), re.DOTALL)
         end()
 
 

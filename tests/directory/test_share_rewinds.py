@@ -111,8 +111,8 @@ def test_a_reset_in_a_later_leader_epoch_is_no_loss(jobs):
     assert jobs.rewinds() == 0
 
 
-def test_a_reset_by_the_last_release_is_no_loss(jobs, released_program):
-    program, jobs.broker.binary = jobs.broker.binary, released_program
+def test_a_reset_by_an_older_release_is_no_loss(jobs, format_3_program):
+    program, jobs.broker.binary = jobs.broker.binary, format_3_program
     jobs.produce(10)
     jobs.kill_and_start()
     jobs.produce(10)
@@ -124,9 +124,9 @@ def test_a_reset_by_the_last_release_is_no_loss(jobs, released_program):
     assert "covers offsets 10 to 14, which are newer than its leader epoch" in jobs.broker.log_path.read_text()
 
 
-def test_the_last_release_continues_with_a_marked_state(jobs, released_program):
+def test_an_older_release_continues_with_a_marked_state(jobs, format_3_program):
     program = jobs.broker.binary
-    for turn, following in enumerate([released_program, program, program]):
+    for turn, following in enumerate([format_3_program, program, program]):
         jobs.produce(10)
         jobs.finish(10 * turn, 10 * turn + 9)
         jobs.broker.binary = following

@@ -134,7 +134,7 @@ def stored(admin) -> list:
 def test_metadata_above_its_total_opens_whole_and_can_only_shrink(node, request, writer):
     broker, this = node.broker, node.broker.binary
     if writer == "released":
-        restart(broker, request.getfixturevalue("released_program"))
+        restart(broker, request.getfixturevalue("format_3_program"))
     with Connection(broker.address) as admin:
         for name, change, count in KINDS:
             assert {change(admin, number, True).error for number in range(count)} == {0}, name
@@ -180,9 +180,9 @@ def test_costly_patterns_of_subscriptions_are_refused(node):
 
 
 @pytest.mark.full_only
-def test_large_tokens_and_patterns_of_the_last_release_still_work(node, released_program):
+def test_large_tokens_and_patterns_of_an_older_release_still_work(node, format_3_program):
     broker, this = node.broker, node.broker.binary
-    restart(broker, released_program)
+    restart(broker, format_3_program)
     with log_in(node) as alice, Connection(broker.address) as admin:
         tokens = [create(alice, (LONG,) * 250) for _ in range(10)]
         for name, patterns in [("a", COSTLY_PATTERNS), ("b", COSTLY_PATTERNS), ("c", r"client_id=.*|\pL{20}")]:
