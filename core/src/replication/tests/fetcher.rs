@@ -356,3 +356,29 @@ fn a_log_that_begins_anew_beyond_an_old_high_watermark_still_lags() {
     fetcher.performed(key(0), EPOCH, log(5_000));
     assert_eq!(fetcher.lagging().count(), 1);
 }
+
+#[test]
+fn partitions_that_break_responses_are_isolated_and_return() {
+    for broken in [vec![0], vec![99], vec![3, 4, 70], Vec::from_iter(0..100)] {
+        let mut fetcher = fetcher(100);
+        let mut now = NOW;
+        for broken in [broken, Vec::new()] {
+            let mut served = Vec::new();
+            for round in 0..200 {
+                now = now.plus_ms(250);
+                let Some(ReplicaRequest::Fetch(request, _)) = fetcher.next_request(now) else { continue };
+                let indexes: Vec<i32> = requested(&request).0.into_iter().map(|(index, _)| index).collect();
+                if !indexes.iter().any(|index| broken.contains(index)) {
+                    // Without a session, each request names all its partitions.
+                    apply(&mut fetcher, response(0, indexes.iter().copied().map(quiet).collect()), now);
+                    served = indexes;
+                } else if let Some(isolated) = fetcher.broke_off(now, round) {
+                    assert!(broken.contains(&isolated.index.0), "{isolated:?} is sound");
+                } else {
+                    fetcher.failed(now, round);
+                }
+            }
+            assert_eq!(served.len() + broken.len(), 100, "{broken:?}");
+        }
+    }
+}
