@@ -41,7 +41,7 @@ pub(super) const SCRIPTS: &[(&str, Advice)] = &[
     ("kafka-replay-log-producer", Instead("Use a pipe from `corelane consume` to `corelane produce`.")),
     (
         "kafka-replica-verification",
-        Instead("Use `corelane cluster status` to find replicas that are out of sync, or Kafka's own program."),
+        Instead("Use `corelane cluster verify` to compare replicas, or Kafka's own program."),
     ),
     ("kafka-share-consumer-perf-test", Instead("Use Kafka's own program, which works with Corelane.")),
     ("kafka-simple-consumer-perf-test", Instead("Use kafka-consumer-perf-test.sh.")),

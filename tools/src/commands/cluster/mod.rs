@@ -13,6 +13,7 @@ pub(crate) mod quorum;
 mod restart;
 pub(crate) mod settings;
 pub(crate) mod status;
+mod verify;
 pub(crate) mod voters;
 
 use std::collections::BTreeSet;
@@ -39,6 +40,7 @@ use self::moves::{MoveArguments, MovesArguments, move_replicas, moves};
 use self::quorum::QuorumArguments;
 use self::restart::{MaintenanceArguments, RestartArguments};
 use self::status::{StatusArguments, status};
+use self::verify::VerifyArguments;
 use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
@@ -71,6 +73,16 @@ enum Action {
         common: Common,
         #[command(flatten)]
         arguments: StatusArguments,
+    },
+    /// Compare the replicas of topics record by record, and print the remedy for a damaged one. Changes nothing.
+    ///
+    /// It allows for compaction and retention, and clients keep running. The exit status is 3 if replicas differ, and
+    /// otherwise 1 if one could not be verified.
+    Verify {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        arguments: VerifyArguments,
     },
     /// Give every partition three replicas, once two nodes have joined a single one. Clients keep running.
     ///
@@ -168,6 +180,9 @@ impl Cluster {
             Action::Describe(common) => common.run(describe),
             Action::Status { common, arguments } => {
                 return status(&mut common.cluster.admin()?, arguments, common.output.json);
+            }
+            Action::Verify { common, arguments } => {
+                return arguments.run(&mut common.cluster.admin()?, common.output.json);
             }
             Action::Grow(arguments) => arguments.run(),
             Action::Maintenance(arguments) => arguments.run(),
