@@ -23,12 +23,14 @@
 
 mod durability;
 mod replica;
+mod stored_start;
 #[cfg(test)]
 mod tests;
 mod verification;
 
 pub use self::durability::SyncTarget;
 pub use self::replica::Leadership;
+use self::stored_start::StoredStart;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -167,6 +169,7 @@ pub struct Partition {
     /// Records below it are on as many replicas as the cluster wants; `None` if this is the only replica.
     replicated: Option<Offset>,
     log_start: Offset,
+    stored_start: StoredStart,
     /// Ascending by base offset, the last one active; never empty.
     segments: Vec<Segment>,
     /// Indexes of the active segment.
@@ -232,6 +235,7 @@ impl Partition {
             leadership,
             replicated: None,
             log_start,
+            stored_start: StoredStart::new(log_start),
             segments,
             index,
             log_end,
@@ -260,6 +264,7 @@ impl Partition {
         self.settings = before.settings.clone();
         let first = self.log_start;
         self.log_start = before.log_start.clamp(first, self.log_end);
+        self.stored_start = before.stored_start.at_most(self.log_start);
         self.epochs.advance_to(self.log_start);
         self.replicated = before.replicated.map(|replicated| replicated.clamp(self.log_start, self.log_end));
         if (first..=self.written.offset).contains(&before.durable.offset) {

@@ -24,7 +24,7 @@ use corelane_core::replication::{
 };
 
 use super::roles::{Following, Leader, Traffic};
-use super::steps::{self, state_of};
+use super::steps::{self, reported_state};
 use super::throttling::{copies_held_back, held_back_from, is_copy, limits_of_copies};
 use crate::inter_node::channel::Channel;
 use crate::shard::{Shard, ShardSys};
@@ -37,7 +37,7 @@ impl<S: ShardSys> Following<S> {
         let is_copy = is_copy(&self.shard.catalog(), log.key, self.shard.settings.config.node_id);
         let leader = self.leader(leader, if is_copy { Traffic::Copies } else { Traffic::Live });
         let topic = KafkaString::copied(&log.topic);
-        leader.fetcher.borrow_mut().follow(log.key, topic, epoch, state_of(log));
+        leader.fetcher.borrow_mut().follow(log.key, topic, epoch, reported_state(log));
         leader.changed.raise();
     }
 
@@ -47,7 +47,7 @@ impl<S: ShardSys> Following<S> {
             return Rc::clone(known);
         }
         let live = (traffic == Traffic::Copies).then(|| self.leader(id, Traffic::Live));
-        let leader = Leader::new(id, live, Fetcher::new(fetcher_settings(&self.shard)));
+        let leader = Leader::new(id, &self.leaders, live, Fetcher::new(fetcher_settings(&self.shard)));
         self.leaders.borrow_mut().insert((id, traffic), Rc::clone(&leader));
         self.shard.sys.spawn("replica fetcher", fetch(Rc::clone(&self.shard), Rc::clone(&leader)));
         leader

@@ -5,6 +5,7 @@
 //! | [`leading`] | tracks the followers of this shard's partitions; changes in-sync replicas (ISR) |
 //! | `following` | fetches from the leaders of its other partitions |
 //! | `steps` | appends fetched records, and truncates logs |
+//! | `log_starts` | stores and reports the log start offsets of followers |
 //! | [`throttling`] | keeps leaders and followers to the rates that are set while replicas are moved |
 //! | [`compaction`] | asks the other replicas how far they have compacted |
 //! | [`roles`] | the state of leaders and followers |
@@ -38,6 +39,7 @@
 pub(crate) mod compaction;
 mod following;
 pub(crate) mod leading;
+mod log_starts;
 pub(crate) mod roles;
 mod steps;
 pub(crate) mod throttling;

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 
-use corelane_core::base::{Monotonic, NodeId, Offset};
+use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::id_map::{IdMap, IdSet};
 use corelane_core::replication::{Fetcher, FollowerFetch, IsrChange, IsrRequests, LeaderReplicas};
 
@@ -80,8 +80,10 @@ impl<S: ShardSys> Leading<S> {
 /// The leaders that a shard fetches from.
 pub(crate) struct Following<S: ShardSys> {
     pub(super) shard: Rc<Shard<S>>,
-    pub(super) leaders: RefCell<BTreeMap<(NodeId, Traffic), Rc<Leader>>>,
+    pub(super) leaders: Rc<Leaders>,
 }
+
+pub(super) type Leaders = RefCell<BTreeMap<(NodeId, Traffic), Rc<Leader>>>;
 
 /// The partitions that share a connection to a leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,6 +97,8 @@ pub(super) enum Traffic {
 /// A broker that leads partitions of this shard, for one kind of [`Traffic`].
 pub(super) struct Leader {
     pub(super) id: NodeId,
+    /// The leaders of the shard, this one among them.
+    pub(super) all: Weak<Leaders>,
     /// Only copies have this. They continue there once they have caught up.
     live: Option<Rc<Leader>>,
     /// The other direction of `live`.
@@ -111,9 +115,10 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    pub(super) fn new(id: NodeId, live: Option<Rc<Self>>, fetcher: Fetcher) -> Rc<Self> {
+    pub(super) fn new(id: NodeId, all: &Rc<Leaders>, live: Option<Rc<Self>>, fetcher: Fetcher) -> Rc<Self> {
         let this = Rc::new(Self {
             id,
+            all: Rc::downgrade(all),
             live,
             copies: RefCell::default(),
             fetcher: RefCell::new(fetcher),
@@ -162,20 +167,12 @@ impl Leader {
 
 impl<S: ShardSys> Following<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>) -> Self {
-        Self { shard: Rc::clone(shard), leaders: RefCell::default() }
+        Self { shard: Rc::clone(shard), leaders: Rc::default() }
     }
 
     /// Whether a partition is fetched.
     pub(crate) fn follows(&self, key: PartitionKey) -> bool {
         self.leaders.borrow().values().any(|leader| leader.fetcher.borrow().follows(key))
-    }
-
-    /// Sets the log start offset that the next fetch reports. The leader sends consumers only to replicas that have
-    /// their offset.
-    pub(crate) fn set_log_start(&self, key: PartitionKey, start: Offset) {
-        for leader in self.leaders.borrow().values() {
-            leader.fetcher.borrow_mut().set_log_start(key, start);
-        }
     }
 
     /// Wakes the fetchers. One whose partitions are all throttled may otherwise wait for hours, at the old rate.

@@ -21,6 +21,7 @@ use corelane_core::replication::{
 };
 
 use super::following::fetcher_settings;
+use super::log_starts;
 use super::roles::Leader;
 use super::throttling::count_received;
 use crate::inter_node::access::RIGHTS;
@@ -62,7 +63,11 @@ enum StoreError {
 }
 
 /// The state of a log that the next fetch reports.
-pub(super) fn state_of<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
+pub(super) fn reported_state<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
+    FollowerLog { start: log.machine.borrow().reported_start(), ..state_of(log) }
+}
+
+fn state_of<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
     let machine = log.machine.borrow();
     let last_epoch = machine.epochs().latest().map_or(LeaderEpoch::NONE, |last| last.epoch);
     FollowerLog { start: machine.log_start(), end: machine.log_end(), last_epoch }
@@ -172,8 +177,9 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
         }
         FollowerStep::Refused(error) => return log_fetch_error(leader, &log, error),
     };
+    log_starts::store_if_due(shard, &leader.all, &log);
     let mut fetcher = leader.fetcher.borrow_mut();
-    fetcher.performed(key, leader_epoch, state_of(&log));
+    fetcher.performed(key, leader_epoch, reported_state(&log));
     let Err(error) = performed else {
         leader.warned.borrow_mut().remove(&key);
         drop(fetcher);

@@ -48,7 +48,7 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
     if let Err(error) = log.apply_retention().await {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "old segments could not be deleted");
     }
-    services.following.set_log_start(log.key, log.machine.borrow().log_start());
+    services.following.report_log_start(log);
     log.expire_cut_files().await;
 }
 
