@@ -270,6 +270,7 @@ impl<S: Sys> PartitionLog<S> {
             let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
             machine.go_on_from(&self.machine.borrow());
             *self.machine.borrow_mut() = machine;
+            self.verification.note_guards_lost();
             self.interrupt_readers();
             self.files.reset(active, active_log);
             self.producer_snapshots.reset(snapshots);

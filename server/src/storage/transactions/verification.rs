@@ -53,12 +53,24 @@ pub(in crate::storage) struct PendingVerifications {
     waiting: RefCell<BTreeMap<Guarded, VecDeque<QueuedBatch>>>,
     /// Counted here because the partition's state is rebuilt when its log is reopened.
     last_guard: Cell<u64>,
+    /// The guards up to this one went with an earlier state of the partition.
+    last_lost_guard: Cell<u64>,
     verify_with_coordinator: VerifyWithCoordinator,
 }
 
 impl PendingVerifications {
     pub(in crate::storage) fn new(verify_with_coordinator: VerifyWithCoordinator) -> Self {
-        Self { waiting: RefCell::default(), last_guard: Cell::new(0), verify_with_coordinator }
+        Self {
+            waiting: RefCell::default(),
+            last_guard: Cell::new(0),
+            last_lost_guard: Cell::new(0),
+            verify_with_coordinator,
+        }
+    }
+
+    /// Notes that the partition's state was rebuilt from its files, which have no guards.
+    pub(in crate::storage) fn note_guards_lost(&self) {
+        self.last_lost_guard.set(self.last_guard.get());
     }
 
     /// Adds a batch behind those of its transaction. True if it is the first of them.
@@ -168,6 +180,10 @@ impl<S: Sys> PartitionLog<S> {
         }
         if self.state.get() != State::Serving {
             return Err(self.unavailable());
+        }
+        if guard.is_some_and(|guard| guard.0 <= self.verification.last_lost_guard.get()) {
+            let message = format!("{} was opened again while the transaction was being verified", self.name);
+            return Err(AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
         }
         let mut machine = self.machine.borrow_mut();
         machine.producers().check_guard(producer, epoch, guard).map_err(|code| self.not_in_transaction(code))?;
