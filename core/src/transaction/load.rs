@@ -76,3 +76,19 @@ impl TransactionLoader {
         (coordinator, report, effects)
     }
 }
+
+/// Whether any transaction in a batch of `__transaction_state` has a partition of a topic that `is_wanted`.
+///
+/// # Errors
+/// The batch cannot be decoded.
+pub fn has_topic(batch: &Batch, is_wanted: &dyn Fn(&str) -> bool) -> Result<bool, TransactionLoadError> {
+    let mut is_found = false;
+    coordinator::each_record(batch, &coordinator::open(batch)?, |offset, key, value| {
+        let record = decode(key, value).map_err(|error| TransactionLoadError::Record(offset, error))?;
+        if let DecodedRecord::Transaction(_, Some(transaction)) = record {
+            is_found = is_found || transaction.partitions.iter().any(|partition| is_wanted(&partition.topic));
+        }
+        Ok::<(), TransactionLoadError>(())
+    })?;
+    Ok(is_found)
+}

@@ -43,7 +43,7 @@ mod tests;
 mod verification;
 
 pub use coordinator::TransactionCoordinator;
-pub use load::{TransactionLoadError, TransactionLoadReport, TransactionLoader};
+pub use load::{TransactionLoadError, TransactionLoadReport, TransactionLoader, has_topic};
 pub use message::{
     AddPartitions, Answer, DescribeTransaction, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, MarkerRequest,
     MarkerResult, ProducerIdAndEpoch, Request, TopicPartition, TransactionVersion,

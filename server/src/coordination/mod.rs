@@ -8,7 +8,7 @@
 //! | moment | in memory | in the log | a crash here |
 //! | --- | --- | --- | --- |
 //! | a change is decided | pending | in the partition's queue | the client has no response |
-//! | the append is acknowledged | applied | in the page cache, or on the device if the topic is strict | the next load reads it |
+//! | the append is acknowledged | applied | in the page cache, or on the device if the topic or [the transaction](crate::replication::strict_transactions) is strict | the next load reads it |
 //! | the response is sent | applied | the same | the next load reads it |
 //! | markers of an ended transaction are written | decided | decided | the next load writes them again |
 //!
@@ -56,6 +56,7 @@ use crate::catalog::Topic;
 use crate::inter_node::peers::Peers;
 use crate::pattern_jobs::PatternJobs;
 use crate::replication::roles::Leading;
+use crate::replication::strict_transactions::needs_sync;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::append::Incoming;
 use crate::storage::read::{self, ReadItem};
@@ -302,6 +303,10 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                     batch.verify().map_err(io::Error::other)?;
                     M::load(&mut loader, &batch)?;
                     offset = batch.header().last_offset().plus(1);
+                    let is_unsynced = offset > self.log.machine.borrow().durable();
+                    if is_unsynced && self.needs_sync(&batch) {
+                        self.sync_written().await.map_err(|code| io::Error::other(format!("{code}")))?;
+                    }
                 }
                 if self.sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
                     self.sys.yield_now().await;
@@ -420,6 +425,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     fn append(self: &Rc<Self>, append: Append) {
         let id = append.id;
         let batch = append.batch();
+        let must_sync = batch.as_ref().is_ok_and(|batch| self.needs_sync(batch));
         let appended = batch.map(|batch| self.log.append(self.incoming(batch)));
         let this = Rc::clone(self);
         self.sys.spawn("coordinator append", async move {
@@ -430,7 +436,9 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                     Err(ErrorCode::UNKNOWN_SERVER_ERROR)
                 }
             };
-            this.advance(|machine, now| machine.on_append(now, id, result));
+            // Also after an error: a deposed leader may still acknowledge the record, as a follower.
+            let synced = if must_sync { this.sync_written().await } else { Ok(()) };
+            this.advance(|machine, now| machine.on_append(now, id, synced.and(result)));
         });
     }
 
@@ -443,6 +451,15 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             }
         }
         Incoming::Valid(ValidBatch::internal(batch))
+    }
+
+    fn needs_sync(&self, batch: &Batch) -> bool {
+        self.coordination.upgrade().is_some_and(|coordination| needs_sync(&coordination.shard, &self.log, batch))
+    }
+
+    async fn sync_written(&self) -> Result<(), ErrorCode> {
+        let end = self.log.machine.borrow().written();
+        if self.log.sync_below(end).await { Ok(()) } else { Err(ErrorCode::KAFKA_STORAGE_ERROR) }
     }
 
     fn deadline(&self) -> Option<Monotonic> {

@@ -6,6 +6,7 @@
 //! | `following` | fetches from the leaders of its other partitions |
 //! | `steps` | appends fetched records, and truncates logs |
 //! | `log_starts` | stores and reports the log start offsets of followers |
+//! | [`strict_transactions`] | decides which records of transaction coordinators every replica syncs |
 //! | [`throttling`] | keeps leaders and followers to the rates that are set while replicas are moved |
 //! | [`compaction`] | asks the other replicas how far they have compacted |
 //! | [`roles`] | the state of leaders and followers |
@@ -42,4 +43,5 @@ pub(crate) mod leading;
 mod log_starts;
 pub(crate) mod roles;
 mod steps;
+pub(crate) mod strict_transactions;
 pub(crate) mod throttling;

@@ -23,6 +23,7 @@ use corelane_core::replication::{
 use super::following::fetcher_settings;
 use super::log_starts;
 use super::roles::Leader;
+use super::strict_transactions::needs_sync;
 use super::throttling::count_received;
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
@@ -60,6 +61,8 @@ enum StoreError {
     Reset(io::Error),
     #[error("{}", .0.message)]
     Append(AppendError),
+    #[error("the log could not be synced")]
+    Sync,
 }
 
 /// The state of a log that the next fetch reports.
@@ -217,7 +220,15 @@ async fn append<S: ShardSys>(
         apply(log, offsets);
     }
     let bytes = records.size_bytes();
-    log.append_replicated(records.into_batches()).await.map_err(StoreError::Append)?;
+    let mut must_sync = false;
+    let batches = records.into_batches().inspect(|batch| must_sync = must_sync || needs_sync(shard, log, batch));
+    let appended = log.append_replicated(batches).await;
+    // The next fetch also acknowledges the batches before a failed write.
+    let written = log.machine.borrow().written();
+    if must_sync && !log.sync_below(written).await {
+        return Err(StoreError::Sync);
+    }
+    appended.map_err(StoreError::Append)?;
     count_received(shard, log.key, bytes);
     log.traffic.add(|it| &it.replication_bytes_in, bytes as u64);
     if is_followed(log, leader_epoch) {

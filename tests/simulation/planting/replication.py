@@ -133,7 +133,7 @@ MISTAKES = {
     "11": Mistake(
         "a follower stamps batches with the leader epoch in which it fetches them",
         [Edit(
-            FOLLOWING, "    log.append_replicated(records.into_batches()).await",
+            FOLLOWING, "    let appended = log.append_replicated(batches).await",
             "    let stamp = |batch: corelane_core::record::Batch| {\n"
             "        let mut bytes = batch.bytes().to_vec();\n"
             "        if PLANTED {\n"
@@ -141,8 +141,7 @@ MISTAKES = {
             "        }\n"
             "        corelane_core::record::Batch::split_from(&mut bytes.into()).expect(\"is as before\")\n"
             "    };\n"
-            "    let batches = records.into_batches().map(stamp);\n"
-            "    log.append_replicated(batches).await",
+            "    let appended = log.append_replicated(batches.map(stamp)).await",
         )],
         provoked("records_of_earlier_leader_epochs"),
     ),
