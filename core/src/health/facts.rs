@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Disk, NodeReport, Operations, Partitions, REPORT_KEY};
-use crate::base::{NodeId, Timestamp};
+use crate::base::{NodeId, Offset, Timestamp};
 use crate::compact::CompactCollect;
 use crate::config::ConfigSource;
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
@@ -22,6 +22,15 @@ pub struct Facts {
     pub partitions: Partitions,
     /// Whether any partition is being reassigned.
     pub is_moving: Option<bool>,
+    pub hanging_transactions: Vec<HangingTransaction>,
+}
+
+/// A transaction that is open in a partition, and that no coordinator will end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HangingTransaction {
+    pub topic: String,
+    pub partition: i32,
+    pub start: Offset,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -62,6 +62,7 @@ kinds! {
     DiskFailed "disk_failed" Degraded,
     DiskFull "disk_full" Degraded,
     PartitionsOutOfSync "partitions_out_of_sync" Degraded,
+    TransactionsHanging "transactions_hanging" Warning,
     QueueSettingsIgnored "queue_settings_ignored" Warning,
     DiskLow "disk_low" Warning,
     BrokerCordoned "broker_cordoned" Warning,

@@ -13,7 +13,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub use facts::{Broker, BrokerState, Facts, Quorum, request};
+pub use facts::{Broker, BrokerState, Facts, HangingTransaction, Quorum, request};
 pub use finding::{Finding, Kind, Severity, size};
 pub use partitions::Partitions;
 pub use queue_wait::QueueWait;

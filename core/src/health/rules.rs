@@ -30,6 +30,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     add_quorum(facts, brokers, &mut found);
     partitions::add_findings(facts, &mut found);
     found.extend(of_single_replicas(facts, brokers));
+    found.extend(of_transactions(facts));
     found.extend(of_versions(&nodes));
     found.extend(of_queue_settings(&nodes));
     found.extend(of_throttles(facts, &nodes));
@@ -181,6 +182,23 @@ fn of_single_replicas(facts: &Facts, brokers: usize) -> Option<Finding> {
             &format!("The loss of one disk can lose records of {}.", named("topic", &Vec::from_iter(topics))),
             "With three brokers or more, this gives every partition three replicas:",
             "cluster grow",
+        )
+    })
+}
+
+fn of_transactions(facts: &Facts) -> Option<Finding> {
+    let hanging = facts.hanging_transactions.iter();
+    let places: Vec<String> =
+        hanging.map(|it| format!("{}:{} at offset {}", it.topic, it.partition, it.start)).collect();
+    (!places.is_empty()).then(|| {
+        Finding::new(
+            Kind::TransactionsHanging,
+            &[],
+            &format!("{} that no coordinator will end", counted(places.len(), "open transaction")),
+            &format!("Consumers with read_committed stop in {}.", named("partition", &places)),
+            "Another partition may have the commit marker, so check whether you must send the records again. \
+             Then abort each:",
+            "transactions abort TOPIC:PARTITION --start-offset OFFSET",
         )
     })
 }

@@ -60,6 +60,7 @@ fn each_fault_gives_one_finding() {
         (|it| it.partitions.add("t", NodeId::NONE, &ALL, &[]), "1 partition without a leader"),
         (|it| it.partitions.add("t", NodeId(1), &ALL, &ALL[1..]), "1 partition out of sync"),
         (|it| it.partitions.add("t", NodeId(1), &ALL[..1], &[]), "1 topic with one replica"),
+        (|it| it.hanging_transactions.push(HangingTransaction::default()), "1 open transaction"),
         (|it| first(it).state = BrokerState::Silent, "Broker 1 does not answer"),
         (|it| first(it).state = BrokerState::Fenced, "Broker 1 is down"),
         (|it| first(it).has_silent_disks = true, "does not describe"),

@@ -1,14 +1,21 @@
 //! The rules and requests by which the console and the command line end other clients' transactions (KIP-664).
 
 use corelane_core::base::Offset;
+use corelane_core::compact::CompactCollect;
 use corelane_core::protocol::messages::describe_producers_response::ProducerState;
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use corelane_core::protocol::messages::{InitProducerIdRequest, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use corelane_core::protocol::messages::{
+    DescribeAclsRequest, DescribeAclsResponse, DescribeTransactionsRequest, InitProducerIdRequest,
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
 use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::security::acl::{Operation, PatternType, Permission, ResourceType};
 
 /// The transaction timeout in a request that only fences. It never applies: no transaction follows.
 const FENCE_TIMEOUT_MS: i32 = 1;
+/// The first character for private use. Ids that are made of these stand for ids that no ACL names.
+pub const UNNAMED: char = '\u{e000}';
 
 /// Whether the producer has an open transaction in the partition that described it.
 #[must_use]
@@ -74,4 +81,31 @@ impl AbortTarget {
 pub fn marker_error(response: &WriteTxnMarkersResponse) -> Option<ErrorCode> {
     let partitions = response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
     partitions.map(|partition| partition.error_code).find(|code| !code.is_none())
+}
+
+/// Asks for the ACLs of all transactional ids.
+#[must_use]
+pub fn acls_request() -> DescribeAclsRequest {
+    DescribeAclsRequest {
+        resource_type_filter: ResourceType::TRANSACTIONAL_ID.0,
+        resource_name_filter: None,
+        pattern_type_filter: PatternType::ANY.0,
+        principal_filter: None,
+        host_filter: None,
+        operation: Operation::ANY.0,
+        permission_type: Permission::ANY.0,
+    }
+}
+
+/// Shows whether the user may describe every transactional id. It tries one id for each pattern of the ACLs, and one
+/// that no pattern names. The broker's verdicts take super users and hosts into account.
+#[must_use]
+pub fn rights_probe(acls: DescribeAclsResponse) -> DescribeTransactionsRequest {
+    let mut ids = [KafkaString::from(UNNAMED.to_string())].collect_set();
+    for resource in acls.resources {
+        let is_prefix = resource.pattern_type == PatternType::PREFIXED.0;
+        let name = resource.resource_name;
+        ids.insert(if is_prefix { format!("{name}{UNNAMED}").into() } else { name });
+    }
+    DescribeTransactionsRequest { transactional_ids: ids.into_iter().collect() }
 }

@@ -333,6 +333,15 @@ impl Admin {
         &mut self,
         wanted: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, Result<FoundOffset, ErrorCode>>, Failure> {
+        self.list_visible_offsets(wanted, false)
+    }
+
+    /// The same. With `committed_only`, a partition ends before its first open transaction.
+    pub(crate) fn list_visible_offsets(
+        &mut self,
+        wanted: &BTreeMap<TopicPartition, i64>,
+        committed_only: bool,
+    ) -> Result<BTreeMap<TopicPartition, Result<FoundOffset, ErrorCode>>, Failure> {
         let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
         let (led, leaderless) = self.by_leader(&partitions)?;
         let mut found: BTreeMap<TopicPartition, Result<FoundOffset, ErrorCode>> =
@@ -353,6 +362,7 @@ impl Admin {
             });
             let request = ListOffsetsRequest {
                 replica_id: -1,
+                isolation_level: committed_only.into(),
                 topics: topics.collect(),
                 timeout_ms: CHANGE_TIMEOUT_MS,
                 ..ListOffsetsRequest::default()

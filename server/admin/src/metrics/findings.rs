@@ -11,8 +11,9 @@ pub(super) fn write(page: &mut Page, reports: &Reports) {
     let control = &reports.control;
     let found = findings(&Facts::of_node(&control.catalog.image, own, control.quorum.clone(), control.at));
     let mut samples = page.metric(&n::HEALTH_FINDINGS);
-    // Prometheus sees these two itself, in `up` and in `corelane_info`.
-    for kind in Kind::ALL.iter().filter(|kind| !matches!(kind, Kind::BrokerSilent | Kind::MixedVersions)) {
+    // Prometheus sees the first two itself, in `up` and in `corelane_info`. The third needs all coordinators.
+    let unseen = [Kind::BrokerSilent, Kind::MixedVersions, Kind::TransactionsHanging];
+    for kind in Kind::ALL.iter().filter(|kind| !unseen.contains(kind)) {
         let count = found.iter().filter(|finding| finding.kind == *kind).count();
         samples.add(&[("kind", &kind.name()), ("severity", &kind.severity().name())], count);
     }

@@ -21,6 +21,7 @@ use serde_json::Value;
 use super::describe_registered_brokers;
 use super::quorum::{describe_quorum, is_away, lag, silence_ms};
 use crate::commands::reassignment::moving;
+use crate::commands::transactions::survey::hanging_transactions;
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{escaped, line, note, print_json, table};
@@ -138,6 +139,7 @@ pub(crate) fn report(admin: &mut Admin) -> Result<serde_json::Value, Failure> {
 /// Completes the status. Returns the findings, and the outcome of asking the controllers.
 fn examine(admin: &mut Admin, status: &mut Status, asks_all: bool) -> (Vec<Finding>, Result<(), Failure>) {
     ask_brokers(admin, &mut status.facts, asks_all);
+    ask_coordinators(admin, &mut status.facts);
     // This goes last, because an unanswered request blocks its connection.
     let quorum_result = ask_controllers(admin, status);
     let found = findings(&status.facts);
@@ -187,6 +189,17 @@ fn ask_broker(admin: &mut Admin, id: NodeId, broker: &mut health::Broker) {
             }
             Err(_) => broker.has_silent_disks = true,
         }
+    }
+}
+
+/// Leaves the transactions out if a broker would let the requests time out.
+fn ask_coordinators(admin: &mut Admin, facts: &mut Facts) {
+    if facts.brokers.values().any(|broker| broker.state == BrokerState::Silent || broker.has_silent_disks) {
+        return;
+    }
+    match admin.within(BROKER_TIMEOUT_MS, hanging_transactions) {
+        Ok(found) => facts.hanging_transactions = found,
+        Err(failure) => note(format!("corelane: the open transactions are not checked: {failure}")),
     }
 }
 

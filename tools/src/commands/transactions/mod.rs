@@ -1,6 +1,7 @@
 //! `corelane transactions`: list, describe and end transactions, and the producers behind them.
 
 pub(crate) mod requests;
+pub(crate) mod survey;
 
 use clap::{Args, Subcommand};
 use corelane_core::base::{NodeId, Offset};

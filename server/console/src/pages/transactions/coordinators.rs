@@ -8,25 +8,21 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use corelane_client::Destination;
 use corelane_core::base::{LeaderEpoch, NodeId};
-use corelane_core::compact::CompactCollect;
+use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState as Listed;
 use corelane_core::protocol::messages::{
-    DescribeAclsRequest, DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
+    DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
 };
-use corelane_core::protocol::{ErrorCode, KafkaString};
-use corelane_core::security::acl::{PatternType, ResourceType};
 use corelane_tokio_client::Client;
+use corelane_tokio_client::transactions::{UNNAMED, acls_request, rights_probe};
 
 use crate::failure::{Failure, Result, check, only};
 use crate::kafka::{Topic, ask, ask_each, in_time};
-use crate::pages::acls::all_acls;
 use crate::pages::health::roster::Roster;
 use crate::text::Text;
 
 const STATE_TOPIC: &str = "__transaction_state";
-/// The first character for private use. Ids that are made of these stand for ids that no ACL names.
-const UNNAMED: char = '\u{e000}';
 
 #[derive(Default)]
 pub(super) struct Listing {
@@ -129,28 +125,21 @@ pub(super) fn moving() -> Failure {
     Failure::unavailable("A coordinator is moving to another broker. Try again.")
 }
 
-/// Fails unless the user may describe every transactional id. It tries one id for each pattern of the ACLs, and one
-/// that no pattern names. The broker's verdicts take super users and hosts into account.
+/// Fails unless the user may describe every transactional id.
 pub(super) async fn require_all_ids(client: &Client) -> Result<()> {
     let denied = || {
         let message = "Its producer may have a transactional id that your user cannot see. The check needs Describe on \
                        the cluster and on all transactional ids.";
         Failure::new(StatusCode::FORBIDDEN, message)
     };
-    let request = DescribeAclsRequest { resource_type_filter: ResourceType::TRANSACTIONAL_ID.0, ..all_acls() };
-    let acls = ask(client, Destination::Any, request).await?;
+    let acls = ask(client, Destination::Any, acls_request()).await?;
     match acls.error_code {
         ErrorCode::SECURITY_DISABLED => return Ok(()),
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => return Err(denied()),
         code => check(code, acls.error_message.as_ref())?,
     }
-    let mut ids = [KafkaString::from(UNNAMED.to_string())].collect_set();
-    for resource in acls.resources {
-        let (is_prefix, name) = (resource.pattern_type == PatternType::PREFIXED.0, resource.resource_name);
-        ids.insert(if is_prefix { format!("{name}{UNNAMED}").into() } else { name });
-    }
-    let count = ids.len();
-    let request = DescribeTransactionsRequest { transactional_ids: ids.into_iter().collect() };
+    let request = rights_probe(acls);
+    let count = request.transactional_ids.len();
     let mut states = ask(client, Destination::Any, request).await?.transaction_states;
     states.retain(|state| state.error_code != ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     if states.len() == count { Ok(()) } else { Err(denied()) }
