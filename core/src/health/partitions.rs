@@ -110,7 +110,9 @@ fn finding(kind: Kind, cause: Cause, faulty: &Faulty, brokers: &[NodeId]) -> Fin
         _ if !is_offline || cause == Cause::Behind => ("This lists the partitions:", "cluster status --partitions"),
         Cause::FullDisk => ("This shows the size of each partition:", "cluster log-dirs"),
         _ => (
-            "If the replicas are gone for good, run this before you replace them. It can lose records:",
+            "An unclean election loses no record that was acknowledged with acks=all and flush.messages=1, if fewer \
+             than min.insync.replicas replicas are missing, and none of the others was restored or has lost files. \
+             Otherwise it can lose records. If the replicas are gone for good, run this before you replace them:",
             "cluster elect --unclean",
         ),
     };
