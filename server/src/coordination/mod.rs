@@ -459,7 +459,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
 
     async fn sync_written(&self) -> Result<(), ErrorCode> {
         let end = self.log.machine.borrow().written();
-        if self.log.sync_below(end).await { Ok(()) } else { Err(ErrorCode::KAFKA_STORAGE_ERROR) }
+        if self.log.writer.sync_below(end).await { Ok(()) } else { Err(ErrorCode::KAFKA_STORAGE_ERROR) }
     }
 
     fn deadline(&self) -> Option<Monotonic> {

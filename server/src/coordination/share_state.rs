@@ -100,7 +100,7 @@ impl<S: ShardSys> Machine<S> for ShareCoordinator {
         let this = Rc::clone(coordinator);
         coordinator.sys.spawn("prune share state", async move {
             // Order: otherwise a power loss could take a snapshot whose predecessor is deleted already.
-            let is_synced = this.log.sync_below(prune.replaced_by).await;
+            let is_synced = this.log.writer.sync_below(prune.replaced_by).await;
             if is_synced && matches!(*this.stage.borrow(), Stage::Serving(_)) {
                 this.log.raise_log_start(prune.start);
             }

@@ -100,7 +100,7 @@ impl<S: ShardSys> MetadataStore<S> {
         if self.partition.disk_is_full().await {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.partition.reserve_ahead(bytes + METADATA_RESERVE_BYTES).await
+        self.partition.writer.reserve_ahead(bytes + METADATA_RESERVE_BYTES).await
     }
 
     /// Makes sure that an append fits, because after a failed write the log waits for free space.
@@ -108,7 +108,7 @@ impl<S: ShardSys> MetadataStore<S> {
         if self.reserve_free_space(bytes).await.is_ok() {
             return Ok(());
         }
-        self.partition.reserve().write(|| self.partition.reserve_ahead(bytes)).await
+        self.partition.reserve().write(|| self.partition.writer.reserve_ahead(bytes)).await
     }
 
     /// Writes and syncs a batch of the leader.

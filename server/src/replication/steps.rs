@@ -225,7 +225,7 @@ async fn append<S: ShardSys>(
     let appended = log.append_replicated(batches).await;
     // The next fetch also acknowledges the batches before a failed write.
     let written = log.machine.borrow().written();
-    if must_sync && !log.sync_below(written).await {
+    if must_sync && !log.writer.sync_below(written).await {
         return Err(StoreError::Sync);
     }
     appended.map_err(StoreError::Append)?;

@@ -40,7 +40,8 @@ impl<S: Sys> PartitionLog<S> {
                 let machine = self.machine.borrow();
                 self.queue.is_running()
                     || machine.acknowledged() < machine.log_end()
-                    || (machine.settings().flush_ms < i64::MAX && self.unsynced.age_ms(self.sys.recent()).is_some())
+                    || (machine.settings().flush_ms < i64::MAX
+                        && self.writer.unsynced.age_ms(self.sys.recent()).is_some())
             }
         }
     }
@@ -55,7 +56,9 @@ impl<S: Sys> PartitionLog<S> {
         let flush_ms = self.machine.borrow().settings().flush_ms;
         let is_sync_due = |age_ms| i64::try_from(age_ms).unwrap_or(i64::MAX) >= flush_ms;
         match self.state.get() {
-            State::Serving if self.unsynced.age_ms(self.sys.recent()).is_some_and(is_sync_due) => self.request_sync(),
+            State::Serving if self.writer.unsynced.age_ms(self.sys.recent()).is_some_and(is_sync_due) => {
+                self.writer.request_sync()
+            }
             State::Paused => self.reopen_if_due(),
             State::Serving | State::Fenced | State::Closed => {}
         }

@@ -15,17 +15,20 @@
 //! | [`append`] | | accepts batches and answers them |
 //! | | `queue` | keeps the batches of a partition in order |
 //! | | `task` | takes batches from the queue, assigns their offsets and writes them |
-//! | | `writer` | runs that task without an allocation |
+//! | | `runner` | runs that task without an allocation |
 //! | | `results` | collects the results of one request |
 //! | | `pending` | holds written appends until they are acknowledged |
 //! | | `write_batching` | combines consecutive appends into one write |
-//! | | `direct_io` | writes past the page cache |
 //! | | `floor` | refuses producers before the disk is full |
-//! | | `reserved_space` | reserves disk space after the log's end |
 //! | | `write_failure` | reopens a log after a failed write |
 //! | | `stall` | notices appends that wait for a hanging disk |
 //! | | `replica` | appends as a follower, and applies changes of leadership |
-//! | `sync` | | syncs written records by group commit |
+//! | `writer` | | takes the records of a log to the device, and asserts the order of its offsets |
+//! | | `append` | writes admitted batches |
+//! | | `direct_io` | writes past the page cache |
+//! | | `reserved_space` | reserves disk space after the log's end |
+//! | | `segment_end` | rolls segments, and completes the files at a clean stop |
+//! | | `sync` | syncs written records by group commit |
 //! | | `unsynced` | tracks the files and bytes that the next sync must cover |
 //! | | `writeback` | starts the writeback of appended pages in even steps |
 //! | [`journal`] | | creates and removes the journal of a shard, and schedules its checkpoints |
@@ -54,7 +57,7 @@
 //! | | `segment_swap` | replaces segments with their cleaned copy |
 //! | | `truncation` | removes the records that a follower has and its leader lacks |
 //! | | `cut_records` | keeps those of them that may have been acknowledged |
-//! | [`files`] | `segments` | names segment files, and rolls segments |
+//! | [`files`] | `segments` | names, opens and removes segment files |
 //! | | `log_files`, `open_files` | hold the open files of a log, and bound those of a shard |
 //! | | `segment_lock` | keeps readers out while files are replaced |
 //! | | `leader_epoch_file` | stores the leader epochs of a partition |
@@ -64,7 +67,8 @@
 //! | | `reserve_file` | keeps space for the small writes that a full disk needs |
 //! | | `checkpoints` | stores the offsets of all partitions in a data directory |
 //!
-//! `report` describes the state of a log for metrics. `housekeeping` does the work that is due by time.
+//! `report` describes the state of a log for metrics. `housekeeping` does the work that is due by time. `sync`
+//! answers clients and replicas when a sync ends.
 
 pub(crate) mod append;
 pub(crate) mod cleanup;
@@ -76,10 +80,10 @@ pub(crate) mod recovery;
 pub(crate) mod report;
 mod sync;
 pub(crate) mod transactions;
+mod writer;
 
 use std::cell::{Cell, RefCell};
 use std::io;
-use std::path::PathBuf;
 use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset};
@@ -87,11 +91,9 @@ use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{LogSettings, Partition};
 pub(crate) use corelane_core::replication::PartitionKey;
 
-use self::append::direct_io::DirectIo;
 use self::append::floor::Credit;
 use self::append::pending::PendingAppends;
 use self::append::queue::AppendQueue;
-use self::append::reserved_space::ReservedSpace;
 use self::append::stall::Stall;
 use self::append::write_batching::WriteBatcher;
 use self::append::write_failure::WriteFailure;
@@ -99,21 +101,14 @@ use self::cleanup::cleaner::CleaningState;
 use self::cleanup::cut_records::CutRecords;
 use self::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use self::files::checkpoints::{Availability, CheckpointOffsets, LowerEntries};
-use self::files::leader_epoch_file::LeaderEpochFile;
 use self::files::log_files::LogFiles;
-use self::files::open_files::OpenFiles;
 use self::files::segment_lock::SegmentLock;
 use self::housekeeping::DueLogs;
-use self::journal::entries::Journaling;
 use self::read::tail::Tail;
 use self::read::watches::Watches;
-use self::sync::SyncTask;
-use self::sync::unsynced::Unsynced;
-use self::sync::writeback::Writeback;
-use self::transactions::index::TransactionIndexes;
 use self::transactions::markers_in_progress::MarkersInProgress;
-use self::transactions::producers::ProducerSnapshots;
 use self::transactions::verification::PendingVerifications;
+use self::writer::LogWriter;
 use crate::counters::latency::Stages;
 use crate::counters::traffic::TopicTraffic;
 use crate::sys::Sys;
@@ -146,17 +141,16 @@ pub(crate) struct PartitionLog<S: Sys> {
     pub(crate) topic: String,
     /// `<topic>-<partition>`, for messages.
     pub(crate) name: String,
-    directory: PathBuf,
 
     /// Decides on appends, and knows the log's segments and offsets.
-    pub(crate) machine: RefCell<Partition>,
+    pub(crate) machine: Rc<RefCell<Partition>>,
     /// The time and the log's end at the last possible change of the leader, or at the opening.
     pub(crate) led_since: Cell<(Monotonic, Offset)>,
     /// The leader epoch at that time.
     pub(crate) led_since_epoch: Cell<LeaderEpoch>,
     /// The leader epoch of the last record at the opening, or that of the partition if there was none.
     pub(crate) opened_epoch: LeaderEpoch,
-    state: Cell<State>,
+    state: Rc<Cell<State>>,
     /// The log is fenced for its content, not for its device.
     is_refused: Cell<bool>,
 
@@ -174,19 +168,9 @@ pub(crate) struct PartitionLog<S: Sys> {
     lower_entries: LowerEntries,
 
     files: Rc<LogFiles<S>>,
-    open_files: Rc<OpenFiles<S>>,
-    direct_io: DirectIo<S>,
-    reserved_space: ReservedSpace,
-    leader_epoch_file: LeaderEpochFile,
-    transaction_indexes: TransactionIndexes,
-    producer_snapshots: ProducerSnapshots,
+    pub(crate) writer: Rc<LogWriter<S>>,
     due_logs: Rc<DueLogs>,
     is_housekeeping_due: Cell<bool>,
-
-    writeback: Writeback,
-    unsynced: Unsynced<S>,
-    sync_task: SyncTask,
-    journaling: Journaling<S>,
 
     /// Held by the one task that removes or replaces segments, or reopens or closes the log.
     maintenance: Mutex,
@@ -220,7 +204,7 @@ impl<S: Sys> PartitionLog<S> {
         self.machine.borrow_mut().set_settings(settings);
         self.schedule_housekeeping();
         // The high watermark depends on whether the topic is strict.
-        self.request_sync();
+        self.writer.request_sync();
         self.high_watermark_moved();
         self.progressed();
     }
@@ -264,7 +248,7 @@ impl<S: Sys> PartitionLog<S> {
             topic: self.topic.clone(),
             index: self.key.index,
             directory: 0,
-            recovery_point: self.recovery_point(),
+            recovery_point: self.writer.recovery_point(),
             log_start: machine.log_start(),
             high_watermark: machine.high_watermark(),
             cleaned_to: self.cleaning.cleaned_to(),
@@ -297,7 +281,7 @@ impl<S: Sys> PartitionLog<S> {
             if self.write_failure.needs_reopen() {
                 self.reopen().await?;
             }
-            self.finish_files().await
+            self.writer.finish_files().await
         })
     }
 }

@@ -55,7 +55,7 @@ impl<S: Sys> PartitionLog<S> {
             segments: machine.segments().len(),
             bytes: machine.segments().iter().map(|segment| segment.bytes).sum(),
             pending_appends: self.pending.len(),
-            unsynced: self.unsynced.report(self.sys.now()),
+            unsynced: self.writer.unsynced.report(self.sys.now()),
         }
     }
 }

@@ -66,8 +66,8 @@ MISTAKES = {
     ),
     "5": Mistake(
         "a truncation leaves the entries valid",
-        [before(f"{STORAGE}/cleanup/truncation.rs", "self.revoke_entries_exclusively().await?;",
-                "self.journaling.token_files.take();"),
+        [before(f"{STORAGE}/cleanup/truncation.rs", "self.writer.revoke_entries_exclusively().await?;",
+                "self.writer.journaling.token_files.take();"),
          Edit(ENTRIES, "token_files: RefCell<", "pub(in crate::storage) token_files: RefCell<")],
         tests("replicas::truncated_records"),
     ),
@@ -78,8 +78,8 @@ MISTAKES = {
     ),
     "7": Mistake(
         "a cleaning leaves the entries valid",
-        [Edit(f"{STORAGE}/cleanup/cleaner.rs", "self.revoke_entries().await",
-              "if PLANTED { Ok(()) } else { self.revoke_entries().await }")],
+        [Edit(f"{STORAGE}/cleanup/cleaner.rs", "self.writer.revoke_entries().await",
+              "if PLANTED { Ok(()) } else { self.writer.revoke_entries().await }")],
         tests("entries::a_segment_that_is_compacted"),
     ),
     "8": Mistake(

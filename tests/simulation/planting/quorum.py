@@ -57,26 +57,26 @@ MISTAKES = {
         "the leader counts its own records, which it does not sync; the followers sync theirs",
         [
             Edit(
-                "server/src/storage/mod.rs", "    write_batcher: Rc<WriteBatcher<S>>,\n",
-                "    write_batcher: Rc<WriteBatcher<S>>,\n    pub(crate) omits_sync: std::cell::Cell<bool>,\n",
+                "server/src/storage/writer/mod.rs", "    reserved_space: ReservedSpace,\n",
+                "    reserved_space: ReservedSpace,\n    pub(crate) omits_sync: std::cell::Cell<bool>,\n",
             ),
             Edit(
-                "server/src/storage/recovery/open.rs", "write_batcher: options.write_batcher,",
-                "write_batcher: options.write_batcher, omits_sync: false.into(),",
+                "server/src/storage/writer/mod.rs", "observer: parts.observer,",
+                "observer: parts.observer, omits_sync: false.into(),",
             ),
             Edit(
-                "server/src/storage/sync/mod.rs",
+                "server/src/storage/writer/sync.rs",
                 "        for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {\n",
                 "        for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {\n"
                 "            if self.omits_sync.get() { continue; }\n",
             ),
             Edit(
                 STORE, "        let len = bytes.len() as u64;\n",
-                "        let len = bytes.len() as u64;\n        self.partition.omits_sync.set(PLANTED);\n",
+                "        let len = bytes.len() as u64;\n        self.partition.writer.omits_sync.set(PLANTED);\n",
             ),
             Edit(
                 STORE, "        self.check_synced().await?;\n",
-                "        self.partition.omits_sync.set(false);\n        self.check_synced().await?;\n",
+                "        self.partition.writer.omits_sync.set(false);\n        self.check_synced().await?;\n",
             ),
         ],
         [SEEDS],

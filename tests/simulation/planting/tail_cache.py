@@ -22,7 +22,7 @@ def never_forgets(file: str) -> list[Edit]:
 MISTAKES = {
     "1": Mistake("truncated records stay in the cache", never_forgets("cleanup/truncation.rs"), [TRUNCATION]),
     "2": Mistake("a failed write stays in the cache", never_forgets("append/write_failure.rs"), [FAILED_WRITE]),
-    "3": Mistake("an ended segment stays in the cache", never_forgets("files/segments.rs"), [COMPACTION]),
+    "3": Mistake("an ended segment stays in the cache", never_forgets("append/task.rs"), [COMPACTION]),
     "4": Mistake(
         "a read of an ended segment gets the bytes of the active one",
         [Edit(TAIL, "run.segment == segment", "(PLANTED || run.segment == segment)")],

@@ -10,20 +10,18 @@
 //! | acknowledged, strict topic | the device | there | there | yes |
 //!
 //! The [`task`] takes batches from the queue. Only one runs at a time, which keeps their order. Writes that bypass the
-//! page cache have a table of their own ([`direct_io`]), and so has the [`journal`](super::journal).
+//! page cache have a table of their own (`writer::direct_io`), and so has the [`journal`](super::journal).
 
-pub(crate) mod direct_io;
 pub(crate) mod floor;
 pub(crate) mod pending;
 pub(crate) mod queue;
 pub(crate) mod replica;
-pub(crate) mod reserved_space;
 pub(crate) mod results;
+mod runner;
 pub(crate) mod stall;
 pub(crate) mod task;
 pub(crate) mod write_batching;
 pub(crate) mod write_failure;
-mod writer;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -227,7 +225,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(in crate::storage) fn refuse_unwritten(self: &Rc<Self>, error: &AppendError) {
         self.pending.refuse_above(self.machine.borrow().written(), error);
         if !self.pending.is_empty() {
-            self.request_sync();
+            self.writer.request_sync();
         }
     }
 }

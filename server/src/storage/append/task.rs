@@ -7,25 +7,24 @@
 //! truncated, and the log is opened again before the next append ([`write_failure`](super::write_failure)). A sync that
 //! fails fences the partition until the broker is started again.
 
+use std::io;
 use std::mem::take;
 use std::rc::Rc;
 
 use corelane_core::base::FilePosition;
 use corelane_core::limits::{APPEND_GROUP_BATCHES_MAX, APPEND_GROUP_BYTES_MAX};
+use corelane_core::log::roll::segment_base_for;
 use corelane_core::partition::{Admission, Admitted, Leadership};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::StampedBatch;
 
-use super::direct_io::DirectWriteError;
 use super::pending::PendingAppend;
 use super::queue::QueuedBatch;
 use super::{AppendError, Appended, BEHIND_REFUSAL, Incoming};
 use crate::counters::latency::Stage;
-use crate::storage::journal::entries::LogWrite;
+use crate::storage::writer::append::WriteError;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
-
-const LOGGER: &str = "corelane_server::storage::append_task";
 
 /// Batches that were admitted for one write.
 #[derive(Default)]
@@ -190,124 +189,39 @@ impl<S: Sys> PartitionLog<S> {
         appends.iter().for_each(|append| self.stages.add(Stage::Queue, append.since(), begun));
         self.pending.add(appends);
         self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
-        let uses_journal = self.chooses_journal(bytes);
-        if uses_journal && self.lacks_token() {
-            self.create_token().await;
-        }
-        let outcome = self.write_at_end(position, batches, !uses_journal && self.uses_direct_io()).await;
-        let Some(is_durable) = self.complete_write(outcome, batches).await else { return };
-        let written = self.sys.recent();
-        self.stages.add(Stage::Append, begun, written);
-        let after = self.machine.borrow().written();
-        let is_sync_due = self.note_written(is_durable) && !uses_journal;
-        let is_much_unsynced = self.unsynced.add_bytes(bytes as u64);
-        self.traffic.add(|it| &it.messages_in, client_records);
-        self.traffic.add(|it| &it.bytes_in, client_bytes);
-        self.load.note_write(bytes as u64);
-        if uses_journal {
-            self.persist(LogWrite { after, position, batches, bytes }).await;
-        } else if self.machine.borrow().sync_target().is_some() {
-            self.unsynced.note_record(written);
-        } else {
-            self.unsynced.note_on_device(self.unsynced.appended_bytes());
-        }
-        // The batches keep their requests' frames, whose memory is no longer counted once they are answered.
-        batches.clear();
-        if is_much_unsynced {
-            self.sync_with_snapshot();
-        } else if is_sync_due {
-            self.request_sync();
-        }
-        if !is_durable {
-            self.start_writeback(position.plus(bytes as u64), written);
-        }
-        if (is_much_unsynced || self.index_is_due())
-            && let Err(error) = self.flush_index().await
-        {
-            self.write_failed("index write", &error).await;
-        }
-    }
-
-    /// Writes the transactions that the batches have aborted. Handles a failure of either write, and returns `None`.
-    async fn complete_write(
-        self: &Rc<Self>,
-        outcome: Result<bool, DirectWriteError>,
-        batches: &mut Vec<StampedBatch>,
-    ) -> Option<bool> {
-        let (what, error) = match outcome {
-            // Order: a reader of committed data looks there as soon as it sees that a marker has ended its transaction.
-            Ok(is_durable) => match self.write_aborted().await {
-                Ok(()) => return Some(is_durable),
-                Err(error) => ("write of aborted transactions", DirectWriteError::Before(error)),
-            },
-            Err(error) => ("write", error),
+        let on_written = |written, has_moved| {
+            self.stages.add(Stage::Append, begun, written);
+            // Followers may read what consumers may not see yet.
+            self.notify_readers();
+            if has_moved {
+                self.progressed();
+            }
+            self.acknowledge();
+            self.traffic.add(|it| &it.messages_in, client_records);
+            self.traffic.add(|it| &it.bytes_in, client_bytes);
+            self.load.note_write(bytes as u64);
         };
+        let Err(error) = self.writer.append(position, batches, bytes, on_written).await else { return };
         batches.clear();
         match error {
-            DirectWriteError::Before(error) => self.write_failed(what, &error).await,
-            DirectWriteError::Within(error) => self.fence(what, &error),
+            WriteError::Recoverable(what, error) => self.write_failed(what, &error).await,
+            WriteError::Torn(error) => self.fence("write", &error),
         }
-        None
     }
 
-    /// Writes batches at the log's end. True if they are on the device then.
-    async fn write_at_end(
-        self: &Rc<Self>,
-        position: FilePosition,
-        batches: &[StampedBatch],
-        is_direct: bool,
-    ) -> Result<bool, DirectWriteError> {
-        let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect::<Vec<_>>();
-        if is_direct {
-            if self.write_direct(position, &slices()).await? {
-                return Ok(true);
-            }
-        } else {
-            self.leave_direct_io(false).await.map_err(DirectWriteError::Before)?;
-        }
-        let log = self.files.active_log();
-        let borrowed = batches.iter().flat_map(StampedBatch::slices);
-        if !self.sys.try_write_at(&log, position, borrowed).map_err(DirectWriteError::Before)? {
-            self.sys.write_at(&log, position, slices()).await.map_err(DirectWriteError::Before)?;
-        }
-        Ok(false)
-    }
-
-    /// Notes that all admitted batches were written, and answers the appends that this acknowledges. True if the
-    /// topic's `flush.messages` requires a sync.
-    fn note_written(&self, is_durable: bool) -> bool {
-        // A write to the device makes the log durable only if all before it is on the device too.
-        let was_durable = self.is_all_durable();
-        let (has_moved, is_sync_due) = {
-            let mut machine = self.machine.borrow_mut();
-            let mut has_moved = machine.wrote();
-            if is_durable
-                && was_durable
-                && let Some(target) = machine.sync_target()
-            {
-                has_moved |= machine.synced(target);
-            }
-            (has_moved, machine.unsynced_records() >= machine.settings().flush_messages)
+    /// Ends the active segment and begins the next at the log's end. An empty segment ends only in front of a large gap
+    /// in the leader's offsets, and the next one begins behind that gap.
+    pub(in crate::storage) async fn roll(&self) -> io::Result<()> {
+        let base = {
+            let machine = self.machine.borrow();
+            let waiting = if machine.active().bytes == 0 { self.queue.next_replicated() } else { None };
+            waiting.map_or(machine.log_end(), |header| segment_base_for(&header).max(machine.log_end()))
         };
-        // Followers may read what consumers may not see yet.
-        self.notify_readers();
-        if has_moved {
-            self.progressed();
-        }
-        self.acknowledge();
-        is_sync_due
-    }
-
-    /// Writes a producer snapshot and requests a sync, so that a recovery has little to read behind them.
-    fn sync_with_snapshot(self: &Rc<Self>) {
-        let this = Rc::clone(self);
-        let snapshot = self.machine.borrow().producers().to_snapshot();
-        let end = self.machine.borrow().log_end();
-        self.sys.spawn("snapshot", async move {
-            if let Err(error) = this.store_producer_snapshot(end, snapshot).await {
-                tracing::warn!(target: LOGGER, partition = %this.name, %error, "producer snapshot could not be written");
-            }
-            this.request_sync();
-        });
+        let on_rolled = || {
+            // A follower may have skipped a gap.
+            self.notify_readers();
+            self.tail.forget();
+        };
+        self.writer.roll(base, on_rolled).await
     }
 }

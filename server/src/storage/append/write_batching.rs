@@ -14,7 +14,7 @@ use std::rc::Rc;
 use corelane_core::limits::GATHERED_BYTES_MAX;
 
 use super::results::AppendResults;
-use super::writer::Writer;
+use super::runner::TaskRunner;
 use crate::storage::PartitionLog;
 use crate::sys::Sys;
 
@@ -24,7 +24,7 @@ pub(crate) struct WriteBatcher<S: Sys> {
     /// Bytes of the deferred appends.
     bytes: Cell<usize>,
     logs: RefCell<Vec<Rc<PartitionLog<S>>>>,
-    idle_writer: Cell<Option<Writer<S>>>,
+    idle_runner: Cell<Option<TaskRunner<S>>>,
     /// For the next append of a follower.
     pub(super) idle_results: Cell<Option<AppendResults>>,
 }
@@ -35,7 +35,7 @@ impl<S: Sys> Default for WriteBatcher<S> {
             is_enabled: Cell::new(false),
             bytes: Cell::new(0),
             logs: RefCell::default(),
-            idle_writer: Cell::new(None),
+            idle_runner: Cell::new(None),
             idle_results: Cell::new(None),
         }
     }
@@ -84,6 +84,6 @@ impl<S: Sys> WriteBatcher<S> {
 
     /// Runs the task of a log's queue.
     pub(super) fn drain(&self, log: &Rc<PartitionLog<S>>) {
-        self.idle_writer.set(self.idle_writer.take().unwrap_or_else(Writer::new).run(log));
+        self.idle_runner.set(self.idle_runner.take().unwrap_or_else(TaskRunner::new).run(log));
     }
 }

@@ -105,7 +105,7 @@ impl<S: Sys> PartitionLog<S> {
         self.schedule_housekeeping();
         self.queue.wake_roll_requesters();
         // Nothing else may write to the file while it is recovered.
-        self.direct_io.close().await;
+        self.writer.direct_io.close().await;
         let answer =
             AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, format!("{what} of {} failed: {error}", self.name));
         self.refuse_unwritten(&answer);
@@ -182,7 +182,7 @@ impl<S: Sys> PartitionLog<S> {
     /// end here too.
     async fn apply_retention_while_paused(self: &Rc<Self>) -> io::Result<()> {
         let Some(expired) = self.expired().await? else { return Ok(()) };
-        self.sync_ended_segments();
+        self.writer.sync_ended_segments();
         self.remove_segments_below(expired.log_start).await?;
         if !expired.includes_active {
             return Ok(());
@@ -195,7 +195,7 @@ impl<S: Sys> PartitionLog<S> {
                 self.write_failure.needs_reopen.set(true);
                 return Err(error);
             }
-            self.wait_until_durable(base).await;
+            self.writer.wait_until_durable(base).await;
         }
         self.remove_segments_below(expired.log_start).await
     }
@@ -203,7 +203,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Truncates the remains of the failed write, and checks that the disk has free space.
     async fn check_free_space(&self) -> io::Result<()> {
         let log = self.files.active_log();
-        let end = self.truncate_to_written().await?;
+        let end = self.writer.truncate_to_written().await?;
         // On ext4 a failed trial takes all free blocks, also those that the reserve file has just released.
         if self.disk_is_full().await {
             return Err(io::ErrorKind::StorageFull.into());

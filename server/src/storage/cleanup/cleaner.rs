@@ -212,7 +212,7 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(None);
         }
         // Only segments that are on the device can be cleaned; these may be by the next call.
-        self.sync_ended_segments();
+        self.writer.sync_ended_segments();
         let now = self.sys.wall();
         let (segments, log) = self.machine.borrow().compacted(self.cleaning.cleaned_to());
         let Some(cleanable) = rules.cleanable(&segments, &log, now) else { return Ok(None) };
@@ -233,7 +233,7 @@ impl<S: Sys> PartitionLog<S> {
             machine.segments().get(index.saturating_sub(1)).map(|segment| segment.base)
         };
         let Some(base) = base else { return Ok(Timestamp::NONE) };
-        let file = self.segment_file(base, SegmentFileKind::Log).await?;
+        let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
         let header = self.sys.read_at(&file, FilePosition(0), HEADER_BYTES).await?;
         Ok(BatchHeader::parse_stored(&header).map_or(Timestamp::NONE, |header| header.max_timestamp()))
     }
@@ -282,7 +282,7 @@ impl<S: Sys> PartitionLog<S> {
 
     async fn run_pass(self: &Rc<Self>, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
         // Order: the cleaned segments get the names of those that entries refer to.
-        let revoked = self.revoke_entries().await;
+        let revoked = self.writer.revoke_entries().await;
         self.check_interrupted()?;
         revoked.map_err(PassError::Failed)?;
         let begun = self.sys.now();
@@ -344,7 +344,7 @@ impl<S: Sys> PartitionLog<S> {
         for (base, next, bytes) in spans {
             // The maintenance mutex is held, so the segment's files stay as they are.
             keys.expect_aborted(self.aborted(base, base, next).await?);
-            let file = self.segment_file(base, SegmentFileKind::Log).await?;
+            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
             let mut cursor = SegmentCursor::new(bytes);
             while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
                 let step;
@@ -424,7 +424,7 @@ impl<S: Sys> PartitionLog<S> {
             let (bytes, next) = self.ended_segment(base).ok_or(PassError::Interrupted)?;
             before += bytes;
             copying.expect_aborted(self.aborted(base, base, next).await?);
-            let file = self.segment_file(base, SegmentFileKind::Log).await?;
+            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
             let mut cursor = SegmentCursor::new(bytes);
             while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
                 let fed;
@@ -474,8 +474,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn create_cleaned(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
-        let path = staged_path_of(&self.directory, base, kind, FileStage::Cleaned);
-        let file = self.open_files.open(&self.sys, path, OpenMode::Create).await?;
+        let path = staged_path_of(&self.files.directory, base, kind, FileStage::Cleaned);
+        let file = self.files.open(path, OpenMode::Create).await?;
         self.sys.truncate(&file, 0).await?;
         Ok(file)
     }

@@ -60,10 +60,10 @@ impl<S: Sys> PartitionLog<S> {
     pub(super) async fn keep_cut_records(&self, offset: Offset) -> io::Result<()> {
         let from = offset.max(self.machine.borrow().log_start());
         let end = self.machine.borrow().log_end();
-        let path = self.directory.join(CutFile { cut_at: self.sys.wall(), from }.name());
+        let path = self.files.directory.join(CutFile { cut_at: self.sys.wall(), from }.name());
         match self.write_cut_file(&path, from).await {
             Ok(kept_end) => {
-                self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+                self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
                 tracing::warn!(partition = %self.name, %from, %end, %kept_end, file = %path.display(),
                     "records that may have been acknowledged are cut, because the leader lacks them; read them with `corelane log dump --print-data-log FILE`");
             }
@@ -82,7 +82,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Returns the offset after the last record that the file has.
     async fn write_cut_file(&self, path: &Path, from: Offset) -> io::Result<Offset> {
-        let file = self.open_files.open(&self.sys, path.to_owned(), OpenMode::Create).await?;
+        let file = self.files.open(path.to_owned(), OpenMode::Create).await?;
         let segments = self.machine.borrow().segments().to_vec();
         let first = segments.iter().rposition(|segment| segment.base <= from).unwrap_or(0);
         let mut copied = Copied { bytes: 0, end: from };
@@ -104,7 +104,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn copy_cut_segment(&self, extent: Extent, target: &S::File, copied: &mut Copied) -> io::Result<()> {
-        let source = self.segment_file(extent.segment, SegmentFileKind::Log).await?;
+        let source = self.files.segment_file(extent.segment, SegmentFileKind::Log).await?;
         let Some(first) = self.find_batch(&source, extent, copied.end.max(extent.segment)).await? else {
             return Ok(());
         };
@@ -144,7 +144,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn room_for_cuts(&self) -> io::Result<Option<u64>> {
-        let space = self.sys.disk_space(self.directory.clone()).await?;
+        let space = self.sys.disk_space(self.files.directory.clone()).await?;
         Ok(room_bytes(space.total_bytes, space.usable_bytes))
     }
 
@@ -162,11 +162,11 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Returns whether there were any files.
     async fn remove_expired_cut_files(&self) -> io::Result<bool> {
-        let entries = self.sys.list(self.directory.clone()).await?;
+        let entries = self.sys.list(self.files.directory.clone()).await?;
         let files: Vec<CutFile> = entries.iter().filter_map(|entry| CutFile::parse(&entry.name)).collect();
         for file in &files {
             if file.is_expired(&files, self.sys.wall()) || self.room_for_cuts().await?.is_none() {
-                remove_all(&self.sys, [self.directory.join(file.name())]).await?;
+                remove_all(&self.sys, [self.files.directory.join(file.name())]).await?;
                 tracing::info!(partition = %self.name, file = file.name(), "cut records removed");
             }
         }

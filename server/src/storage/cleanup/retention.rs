@@ -82,13 +82,13 @@ impl<S: Sys> PartitionLog<S> {
             let base = self.machine.borrow().active().base;
             self.roll_active_segment().await;
             if self.state.get() == State::Serving {
-                self.wait_until_durable(base).await;
+                self.writer.wait_until_durable(base).await;
             }
             if self.state.get() != State::Serving {
                 return Ok(());
             }
         }
-        self.sync_ended_segments();
+        self.writer.sync_ended_segments();
         self.remove_segments_below(expired.log_start).await
     }
 
@@ -105,7 +105,7 @@ impl<S: Sys> PartitionLog<S> {
         };
         let mut modified = BTreeMap::new();
         for base in bases.into_iter().filter(|_| is_dated) {
-            let file = self.segment_file(base, SegmentFileKind::Log).await?;
+            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
             modified.insert(base, self.sys.modified(&file)?);
         }
         // Kafka keeps an active segment whose records are all deleted. It may be the one that fills the disk.
@@ -178,7 +178,7 @@ impl<S: Sys> PartitionLog<S> {
             self.machine.borrow_mut().advance_log_start(offset);
             self.notify_readers();
             self.remove_unneeded_segments().await?;
-            self.write_leader_epochs().await
+            self.writer.write_leader_epochs().await
         })
     }
 
@@ -191,11 +191,11 @@ impl<S: Sys> PartitionLog<S> {
                 let _write_guard = self.segment_lock.write().await;
                 self.files.close(base);
                 let deleted = self.rename_to_deleted(base, &SEGMENT_FILES).await?;
-                self.transaction_indexes.remove(base);
+                self.writer.transaction_indexes.remove(base);
                 self.machine.borrow_mut().forget(base);
                 deleted
             };
-            self.sync_directory().await?;
+            self.writer.sync_directory().await?;
             tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
             if was_full {
                 remove_all(&self.sys, deleted).await?;
@@ -213,8 +213,8 @@ impl<S: Sys> PartitionLog<S> {
     ) -> io::Result<Vec<PathBuf>> {
         let mut renamed = Vec::new();
         for kind in kinds.iter().copied() {
-            let deleted = staged_path_of(&self.directory, base, kind, FileStage::Deleted);
-            let rename = || self.sys.rename(path_of(&self.directory, base, kind), deleted.clone());
+            let deleted = staged_path_of(&self.files.directory, base, kind, FileStage::Deleted);
+            let rename = || self.sys.rename(path_of(&self.files.directory, base, kind), deleted.clone());
             match self.reserve().write(rename).await {
                 Ok(()) => renamed.push(deleted),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -232,7 +232,7 @@ impl<S: Sys> PartitionLog<S> {
             return remove_all(&self.sys, deleted).await;
         }
         let (sys, name) = (self.sys.clone(), self.name.clone());
-        let directory = self.directory.clone();
+        let directory = self.files.directory.clone();
         let floor = Arc::clone(self.credit.floor());
         self.sys.spawn("remove segment", async move {
             let due = sys.now().plus_ms(delay_ms);
@@ -253,7 +253,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Whether the disk has less space than a log needs to accept appends.
     pub(crate) async fn disk_is_full(&self) -> bool {
-        is_full(&self.sys, &self.directory).await
+        is_full(&self.sys, &self.files.directory).await
     }
 }
 

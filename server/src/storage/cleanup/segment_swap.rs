@@ -58,7 +58,7 @@ impl<S: Sys> PartitionLog<S> {
         // From here on a start would finish the swap, so there is no way back.
         let swapped = async {
             let deleted = self.replace_segments(bases, &cleaned, &kinds).await?;
-            self.sync_directory().await?;
+            self.writer.sync_directory().await?;
             io::Result::Ok(deleted)
         };
         match swapped.await {
@@ -72,11 +72,11 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Marks a cleaned segment as complete by renaming its files to `.swap`.
     async fn mark_complete(&self, base: Offset, kinds: &[SegmentFileKind]) -> io::Result<()> {
-        let staged = |kind, stage| staged_path_of(&self.directory, base, kind, stage);
+        let staged = |kind, stage| staged_path_of(&self.files.directory, base, kind, stage);
         for kind in kinds.iter().copied() {
             self.sys.rename(staged(kind, FileStage::Cleaned), staged(kind, FileStage::Swap)).await?;
         }
-        self.sync_directory().await
+        self.writer.sync_directory().await
     }
 
     /// Replaces the files, and the segments in the partition's state, while no reader looks anything up. Returns the
@@ -94,19 +94,19 @@ impl<S: Sys> PartitionLog<S> {
             deleted.extend(self.rename_to_deleted(other, &SEGMENT_FILES).await?);
         }
         if !deleted.is_empty() {
-            self.sync_directory().await?;
+            self.writer.sync_directory().await?;
         }
         // A file that the cleaned segment lacks replaces none, so the old one is renamed too.
         let missing: Vec<SegmentFileKind> = SEGMENT_FILES.into_iter().filter(|kind| !kinds.contains(kind)).collect();
         deleted.extend(self.rename_to_deleted(base, &missing).await?);
         for kind in kinds.iter().copied() {
-            let swap = staged_path_of(&self.directory, base, kind, FileStage::Swap);
-            self.sys.rename(swap, path_of(&self.directory, base, kind)).await?;
+            let swap = staged_path_of(&self.files.directory, base, kind, FileStage::Swap);
+            self.sys.rename(swap, path_of(&self.files.directory, base, kind)).await?;
         }
         for old in bases.iter().copied() {
             self.files.close(old);
         }
-        self.transaction_indexes.replace(bases, base, cleaned.transaction_index_bytes);
+        self.writer.transaction_indexes.replace(bases, base, cleaned.transaction_index_bytes);
         self.machine.borrow_mut().replace(bases, cleaned.segment);
         // A reader's cached result would keep the old file open.
         self.interrupt_readers();
@@ -116,7 +116,8 @@ impl<S: Sys> PartitionLog<S> {
     /// Removes the files of a copy, because a start or a later pass would take them for a part of another one.
     pub(in crate::storage) async fn remove_copy(&self, base: Offset, stage: FileStage) -> Result<(), PassError> {
         // Order: the `.log` goes last. Files without one would be taken for the rest of an interrupted swap.
-        let files = SEGMENT_FILES.into_iter().rev().map(|kind| staged_path_of(&self.directory, base, kind, stage));
+        let files =
+            SEGMENT_FILES.into_iter().rev().map(|kind| staged_path_of(&self.files.directory, base, kind, stage));
         let Err(error) = segments::remove_all(&self.sys, files).await else { return Ok(()) };
         self.fence("the removal of a copy", &error);
         Err(PassError::Interrupted)

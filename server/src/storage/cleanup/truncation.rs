@@ -102,7 +102,7 @@ impl<S: Sys> PartitionLog<S> {
                 let end = self.machine.borrow().log_end();
                 if offset >= end {
                     // A leadership without records has left an epoch at the end.
-                    return self.truncate_leader_epochs(end).await;
+                    return self.writer.truncate_leader_epochs(end).await;
                 }
                 self.run_truncation(self.truncate_files(offset)).await
             })
@@ -120,12 +120,12 @@ impl<S: Sys> PartitionLog<S> {
             let replace_segments = async {
                 let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
                 for base in bases.into_iter().rev() {
-                    remove_segment(&self.sys, &self.directory, base).await?;
+                    remove_segment(&self.sys, &self.files.directory, base).await?;
                 }
                 self.remove_snapshots_beyond(Offset(-1)).await?;
-                self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
-                self.truncate_leader_epochs(Offset(0)).await?;
-                self.retry_opening(|| open_active(&self.sys, &self.directory, offset)).await.map(drop)
+                self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+                self.writer.truncate_leader_epochs(Offset(0)).await?;
+                self.files.retry_opening(|| open_active(&self.sys, &self.files.directory, offset)).await.map(drop)
             };
             self.exclusively(async || self.run_truncation(replace_segments).await).await
         })
@@ -156,7 +156,7 @@ impl<S: Sys> PartitionLog<S> {
         let leadership = self.machine.borrow().leadership();
         let (checked, changed) = {
             let _guard = self.lock_maintenance_and_queue().await;
-            self.sync_task.hold().await;
+            self.writer.sync_task.hold().await;
             let _readers_wait = self.segment_lock.write().await;
             // No reader's cached result may outlive the records that it refers to.
             self.interrupt_readers();
@@ -165,7 +165,7 @@ impl<S: Sys> PartitionLog<S> {
             let changed = if checked.is_ok() { change().await } else { Ok(()) };
             (checked, changed)
         };
-        self.sync_task.release();
+        self.writer.sync_task.release();
         if let Err(error) = &changed
             && self.state.get() != State::Fenced
         {
@@ -203,23 +203,23 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Changes files, and rebuilds the state from them.
     async fn run_truncation(self: &Rc<Self>, change: impl Future<Output = io::Result<()>>) -> io::Result<()> {
-        self.revoke_entries_exclusively().await?;
+        self.writer.revoke_entries_exclusively().await?;
         let changed = async {
-            self.leave_direct_io(true).await?;
-            self.release_reserved().await?;
+            self.writer.leave_direct_io(true).await?;
+            self.writer.release_reserved().await?;
             change.await?;
             self.finish_truncation().await
         };
         changed.await.inspect_err(|_| self.truncation.set(TruncationState::Failed))?;
         self.lower_checkpoints().await?;
-        self.write_leader_epochs().await
+        self.writer.write_leader_epochs().await
     }
 
     /// Syncs the removal of files, and rebuilds the state from those that are left.
     pub(in crate::storage) async fn finish_truncation(&self) -> io::Result<()> {
-        self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+        self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
         self.reload().await?;
-        self.writeback.restart();
+        self.writer.writeback.restart();
         self.cleaning.lower_to(self.machine.borrow().active().base);
         self.truncation.set(TruncationState::Done);
         Ok(())
@@ -229,12 +229,12 @@ impl<S: Sys> PartitionLog<S> {
         let segments: Vec<Segment> = self.machine.borrow().segments().to_vec();
         let index = segments.iter().rposition(|segment| segment.base <= offset).unwrap_or(0);
         for later in segments.iter().skip(index + 1).rev() {
-            remove_segment(&self.sys, &self.directory, later.base).await?;
+            remove_segment(&self.sys, &self.files.directory, later.base).await?;
         }
         self.remove_snapshots_beyond(offset).await?;
         let Some(segment) = segments.get(index) else { return Ok(()) };
-        let path = |kind| path_of(&self.directory, segment.base, kind);
-        let log = self.open_files.open(&self.sys, path(SegmentFileKind::Log), OpenMode::Write).await?;
+        let path = |kind| path_of(&self.files.directory, segment.base, kind);
+        let log = self.files.open(path(SegmentFileKind::Log), OpenMode::Write).await?;
         let extent =
             Extent { segment: segment.base, visible_bytes: segment.bytes, active: index + 1 == segments.len() };
         let first = self.find_batch(&log, extent, offset).await?;
@@ -244,10 +244,10 @@ impl<S: Sys> PartitionLog<S> {
         self.sys.truncate(&log, end.0).await?;
         self.sys.sync_data(&log).await.inspect_err(|error| self.fence("sync", error))?;
         // Order: once the indexes are back, a start no longer syncs the removal of the later segments.
-        self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+        self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
         // Without its indexes, the recovery would read the segment from its start.
         for kind in INDEXES {
-            let renamed = staged_path_of(&self.directory, segment.base, kind, FileStage::Deleted);
+            let renamed = staged_path_of(&self.files.directory, segment.base, kind, FileStage::Deleted);
             match self.sys.rename(renamed, path(kind)).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -258,12 +258,12 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Removes the producer snapshots that know of records from `offset` on.
     async fn remove_snapshots_beyond(&self, offset: Offset) -> io::Result<()> {
-        for entry in self.retry_opening(|| self.sys.list(self.directory.clone())).await? {
+        for entry in self.files.retry_opening(|| self.sys.list(self.files.directory.clone())).await? {
             if let Some(SegmentFile { base_offset, kind: SegmentFileKind::ProducerSnapshot, .. }) =
                 SegmentFile::parse(&entry.name)
                 && base_offset > offset
             {
-                self.sys.remove_file(self.directory.join(entry.name)).await?;
+                self.sys.remove_file(self.files.directory.join(entry.name)).await?;
             }
         }
         Ok(())

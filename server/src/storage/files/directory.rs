@@ -142,7 +142,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Makes the log of a deleted topic refuse further appends.
     pub(crate) fn close_as_deleted(&self) {
         self.state.set(State::Closed);
-        self.journaling.release();
+        self.writer.journaling.release();
         self.notify_readers();
         self.queue.wake_roll_requesters();
     }
@@ -153,13 +153,13 @@ impl<S: Sys> PartitionLog<S> {
         self.close_as_deleted();
         self.queue.drained().await;
         let _guard = self.maintenance.lock().await;
-        self.sync_task.ended().await;
-        self.unsynced.close_logs();
+        self.writer.sync_task.ended().await;
+        self.writer.unsynced.close_logs();
         self.pending.refuse_all(&AppendError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted"));
         self.acknowledge();
-        let root = self.directory.parent().map(Path::to_owned).unwrap_or_default();
+        let root = self.files.directory.parent().map(Path::to_owned).unwrap_or_default();
         let deleted = rename_as_deleted(&self.sys, &root, &self.topic, self.key.index).await?;
-        self.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
+        self.files.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
         Ok(deleted)
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use corelane_core::base::Offset;
 use corelane_core::log::epochs::{EpochEntry, LeaderEpochs};
 
-use crate::storage::PartitionLog;
+use crate::storage::writer::LogWriter;
 use crate::sys::Sys;
 use crate::task_sync::Mutex;
 
@@ -59,7 +59,7 @@ impl LeaderEpochFile {
     }
 
     /// The start offset of the first of these epochs that the file lacks.
-    fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
+    pub(in crate::storage) fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
         let known = self.contents.borrow();
         // The first epoch begins later once the log's start has moved. Opening the log makes the same adjustment.
         let first = epochs.entries().first();
@@ -75,7 +75,7 @@ impl LeaderEpochFile {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Writes the log's leader epochs to their file if they have changed.
     pub(in crate::storage) async fn write_leader_epochs(&self) -> io::Result<()> {
         // Order: the epochs are read after the wait, so that older ones never replace newer ones.
@@ -88,8 +88,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn replace_leader_epochs(&self, epochs: &LeaderEpochs) -> io::Result<()> {
-        let replace = || self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone());
-        self.reserve().write(|| self.retry_opening(replace)).await
+        let replace = || self.leader_epoch_file.replace(&self.sys, &self.files.directory, epochs.clone());
+        self.files.reserve().write(|| self.files.retry_opening(replace)).await
     }
 
     pub(in crate::storage) fn has_unwritten_epoch_below(&self, end: Offset) -> bool {
@@ -105,14 +105,6 @@ impl<S: Sys> PartitionLog<S> {
         self.replace_leader_epochs(&epochs).await?;
         self.machine.borrow_mut().truncate_epochs(offset);
         Ok(())
-    }
-
-    /// The recovery point: everything below it is on the device, and a start trusts it. A start reads only the batches
-    /// from here on, so the point must not pass an epoch that the file lacks.
-    pub(in crate::storage) fn recovery_point(&self) -> Offset {
-        let machine = self.machine.borrow();
-        let lacks_from = self.leader_epoch_file.lacks_from(machine.epochs());
-        lacks_from.map_or(machine.durable(), |offset| offset.min(machine.durable()))
     }
 }
 

@@ -220,7 +220,7 @@ impl LogDirectories {
     pub(crate) fn index_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
         match self.0.as_slice() {
             [] | [_] => 0,
-            all => all.iter().position(|known| log.directory.parent() == Some(&known.path)).unwrap_or(0),
+            all => all.iter().position(|known| log.files.directory.parent() == Some(&known.path)).unwrap_or(0),
         }
     }
 

@@ -3,18 +3,19 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
 use corelane_core::compact::CompactCollect;
 use corelane_core::log::names::SegmentFileKind;
 
+use super::open_files::OpenFiles;
+use super::reserve_file::{Priority, Reserve};
 use super::segments::path_of;
-use crate::error_hints::{WithRemedy, lacks_descriptors};
-use crate::storage::{PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
 
-const LOGGER: &str = "corelane_server::storage::log_files";
+pub(in crate::storage) const LOGGER: &str = "corelane_server::storage::log_files";
 
 /// Open files of one segment.
 struct SegmentFiles<S: Sys> {
@@ -44,6 +45,10 @@ impl<S: Sys> SegmentFiles<S> {
 
 /// Open files of a log's segments, by base offset. The last segment is the active one, whose `.log` is always open.
 pub(in crate::storage) struct LogFiles<S: Sys> {
+    sys: S,
+    pub(in crate::storage) directory: PathBuf,
+    pub(in crate::storage) open_files: Rc<OpenFiles<S>>,
+    priority: Priority,
     segments: RefCell<BTreeMap<Offset, SegmentFiles<S>>>,
     /// The base and the `.log` of the last of them, which each append and most reads need.
     active: RefCell<(Offset, S::File)>,
@@ -51,9 +56,23 @@ pub(in crate::storage) struct LogFiles<S: Sys> {
 
 impl<S: Sys> LogFiles<S> {
     /// Only the `.log` of the active segment is open.
-    pub(in crate::storage) fn new(active: Offset, log: S::File) -> Rc<Self> {
+    pub(in crate::storage) fn new(
+        sys: &S,
+        directory: PathBuf,
+        open_files: Rc<OpenFiles<S>>,
+        priority: Priority,
+        active: Offset,
+        log: S::File,
+    ) -> Rc<Self> {
         let segments = RefCell::new([(active, SegmentFiles::of_log(log.clone()))].collect_map());
-        Rc::new(Self { segments, active: RefCell::new((active, log)) })
+        Rc::new(Self {
+            sys: sys.clone(),
+            directory,
+            open_files,
+            priority,
+            segments,
+            active: RefCell::new((active, log)),
+        })
     }
 
     /// Closes everything and goes on with another file of the active segment.
@@ -110,27 +129,39 @@ impl<S: Sys> LogFiles<S> {
             active.close_indexes();
         }
     }
-}
 
-impl<S: Sys> PartitionLog<S> {
+    /// The space for small writes on a full disk.
+    pub(in crate::storage) fn reserve(&self) -> Reserve<'_, S> {
+        Reserve::beside(&self.sys, &self.directory, self.priority)
+    }
+
+    /// Opens a file that the caller holds itself.
+    pub(in crate::storage) async fn open(&self, path: PathBuf, mode: OpenMode) -> io::Result<S::File> {
+        self.open_files.open(&self.sys, path, mode).await
+    }
+
     /// A file of a segment, opened for reading if it is not open.
-    pub(in crate::storage) async fn segment_file(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
+    pub(in crate::storage) async fn segment_file(
+        self: &Rc<Self>,
+        base: Offset,
+        kind: SegmentFileKind,
+    ) -> io::Result<S::File> {
         self.opened_file(base, kind, OpenMode::Read).await
     }
 
     /// A file of a segment, opened in `mode` if it is not open.
     pub(in crate::storage) async fn opened_file(
-        &self,
+        self: &Rc<Self>,
         base: Offset,
         kind: SegmentFileKind,
         mode: OpenMode,
     ) -> io::Result<S::File> {
-        if let Some(file) = self.files.get(base, kind) {
+        if let Some(file) = self.get(base, kind) {
             return Ok(file);
         }
         let file = Box::pin(self.open_files.open(&self.sys, path_of(&self.directory, base, kind), mode)).await?;
-        self.files.insert(base, kind, file.clone());
-        self.open_files.note_opened(&self.sys, &self.files, base);
+        self.insert(base, kind, file.clone());
+        self.open_files.note_opened(&self.sys, self, base);
         Ok(file)
     }
 
@@ -140,35 +171,5 @@ impl<S: Sys> PartitionLog<S> {
         F: Future<Output = io::Result<T>>,
     {
         self.open_files.retry(&self.sys, operation).await
-    }
-
-    /// Runs a sync that opens files, and waits for descriptors until the log is closed. A failed sync fences the log,
-    /// and clients that hold many connections must not be able to cause that.
-    pub(in crate::storage) async fn retry_sync<F>(&self, sync: impl Fn() -> F) -> io::Result<()>
-    where
-        F: Future<Output = io::Result<()>>,
-    {
-        let mut was_logged = false;
-        loop {
-            match self.retry_opening(&sync).await {
-                Err(error) if lacks_descriptors(&error) && self.state.get() != State::Closed => {
-                    if !std::mem::replace(&mut was_logged, true) {
-                        let error = WithRemedy(&error);
-                        tracing::warn!(target: LOGGER, partition = %self.name, %error, "a sync waits until files can be opened");
-                    }
-                }
-                result => return result,
-            }
-        }
-    }
-
-    /// Makes the names in the log's directory durable.
-    pub(in crate::storage) async fn sync_directory(&self) -> io::Result<()> {
-        self.retry_sync(|| self.sys.sync_directory(self.directory.clone())).await
-    }
-
-    /// Makes the indexes and snapshots durable that were written since their last sync.
-    pub(in crate::storage) async fn sync_files(&self) -> io::Result<()> {
-        self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.open_files, &self.directory)).await
     }
 }

@@ -91,7 +91,7 @@ impl<'a, S: Sys> Reserve<'a, S> {
 
 impl<S: Sys> PartitionLog<S> {
     pub(crate) fn reserve(&self) -> Reserve<'_, S> {
-        Reserve::beside(&self.sys, &self.directory, Priority::of(self.key))
+        self.files.reserve()
     }
 }
 

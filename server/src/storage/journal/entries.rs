@@ -20,8 +20,9 @@ use corelane_core::record::StampedBatch;
 
 use super::file::JournalFile;
 use super::{Journal, LOGGER, is_missing};
+use crate::storage::State;
 use crate::storage::files::segments::remove_all;
-use crate::storage::{PartitionLog, State};
+use crate::storage::writer::LogWriter;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::LocalBoxFuture;
 
@@ -97,7 +98,7 @@ pub(in crate::storage) struct LogWrite<'a> {
 
 /// An entry that is not on the device yet.
 pub(super) struct PendingEntry<S: Sys> {
-    pub(super) log: Rc<PartitionLog<S>>,
+    pub(super) log: Rc<LogWriter<S>>,
     token: Token,
     target: SyncTarget,
     appended_bytes: u64,
@@ -113,8 +114,7 @@ impl<S: Sys> PendingEntry<S> {
         }
         log.unsynced.note_on_device(appended_bytes);
         log.machine.borrow_mut().journaled(target);
-        log.progressed();
-        log.high_watermark_moved();
+        log.report_persisted(true);
     }
 
     /// Its frame was not written, so the log syncs itself.
@@ -127,7 +127,7 @@ impl<S: Sys> PendingEntry<S> {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Whether the next write goes into the page cache, and then to [`persist`](Self::persist).
     pub(in crate::storage) fn chooses_journal(&self, bytes: usize) -> bool {
         if self.journaling.journal.is_none() || !self.machine.borrow().settings().is_strict() {
@@ -147,7 +147,7 @@ impl<S: Sys> PartitionLog<S> {
         Box::pin(async move {
             let token = Token::from_random(self.sys.random());
             // Without a token the log syncs itself, and that reports a fault of the disk.
-            if self.sys.open(self.directory.join(token.file().name()), OpenMode::Create).await.is_ok() {
+            if self.sys.open(self.files.directory.join(token.file().name()), OpenMode::Create).await.is_ok() {
                 self.unsynced.add_name();
                 self.journaling.token_files.borrow_mut().push(token);
                 self.journaling.token.set(Some(token));
@@ -202,7 +202,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Ends a token whose file another program has removed. Otherwise no later entry could be replayed.
     pub(super) async fn check_token(&self) {
         let Some(token) = self.journaling.token.get() else { return };
-        let path = self.directory.join(token.file().name());
+        let path = self.files.directory.join(token.file().name());
         if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
             tracing::warn!(target: LOGGER, path = %path.display(),
                 "another program has removed this file; leave such files alone, because the journal needs them");
@@ -223,7 +223,7 @@ impl<S: Sys> PartitionLog<S> {
         let tokens = self.journaling.token_files.borrow().clone();
         self.journaling.end_token();
         if !self.sync_entries().await {
-            return Err(io::Error::other(self.unavailable().message));
+            return Err(self.cannot_sync());
         }
         self.remove_tokens(&tokens).await
     }
@@ -233,14 +233,14 @@ impl<S: Sys> PartitionLog<S> {
         let tokens = self.journaling.token_files.borrow().clone();
         let target = self.machine.borrow().sync_target();
         if let Some(target) = target.filter(|_| !tokens.is_empty()) {
-            self.sync_to(target).await.inspect_err(|error| self.fence("sync", error))?;
+            self.sync_to(target).await.inspect_err(|error| self.report_failed_sync(error))?;
         }
         self.journaling.release();
         self.remove_tokens(&tokens).await
     }
 
     async fn remove_tokens(&self, tokens: &[Token]) -> io::Result<()> {
-        self.retry_opening(|| remove_tokens(&self.sys, &self.directory, tokens)).await?;
+        self.files.retry_opening(|| remove_tokens(&self.sys, &self.files.directory, tokens)).await?;
         self.journaling.token_files.borrow_mut().retain(|token| !tokens.contains(token));
         Ok(())
     }

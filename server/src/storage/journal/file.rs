@@ -12,7 +12,8 @@ use corelane_core::record::StampedBatch;
 
 use super::entries::PendingEntry;
 use crate::counters::latency::Stage;
-use crate::storage::{PartitionLog, State};
+use crate::storage::State;
+use crate::storage::writer::LogWriter;
 use crate::sys::{BlockBuffer, OpenMode, Sys};
 use crate::task_sync::{Signal, for_each_at_most};
 
@@ -24,7 +25,7 @@ pub(super) struct JournalFile<S: Sys> {
     buffer: RefCell<BlockBuffer>,
     pending: RefCell<Vec<PendingEntry<S>>>,
     /// The logs that the next checkpoint syncs. A deleted log must not keep its files open.
-    logs: RefCell<Vec<Weak<PartitionLog<S>>>>,
+    logs: RefCell<Vec<Weak<LogWriter<S>>>>,
     is_open: Cell<bool>,
     has_writer: Cell<bool>,
     error: Cell<Option<io::Error>>,
@@ -83,7 +84,7 @@ impl<S: Sys> JournalFile<S> {
         true
     }
 
-    fn list(&self, log: &Rc<PartitionLog<S>>) {
+    fn list(&self, log: &Rc<LogWriter<S>>) {
         if !log.journaling.is_listed.replace(true) {
             self.logs.borrow_mut().push(Rc::downgrade(log));
         }
@@ -167,7 +168,7 @@ impl<S: Sys> JournalFile<S> {
     /// Syncs the segments of all entries so far. Logs that fail stay on the list.
     pub(super) async fn sync_logs(&self) -> bool {
         let are_synced = Cell::new(true);
-        let sync = async |log: Weak<PartitionLog<S>>| {
+        let sync = async |log: Weak<LogWriter<S>>| {
             let Some(log) = log.upgrade() else { return };
             log.check_token().await;
             // Order: the sync covers the entries up to now, and a later one lists the log again.
@@ -182,7 +183,7 @@ impl<S: Sys> JournalFile<S> {
     }
 
     pub(super) fn has_fenced_log(&self) -> bool {
-        self.logs.borrow().iter().filter_map(Weak::upgrade).any(|log| log.state() == State::Fenced)
+        self.logs.borrow().iter().filter_map(Weak::upgrade).any(|log| log.state.get() == State::Fenced)
     }
 
     /// Writes one copy after the other, so that a loss of power tears at most one.

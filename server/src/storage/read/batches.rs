@@ -140,7 +140,7 @@ impl<S: Sys> PartitionLog<S> {
                 let machine = self.machine.borrow();
                 machine.next_extent(extent.segment).map_or(machine.end_for_followers(), |next| next.segment)
             };
-            let file = self.segment_file(extent.segment, SegmentFileKind::Log).await?;
+            let file = self.files.segment_file(extent.segment, SegmentFileKind::Log).await?;
             let found = self.find_batch(&file, extent, from).await?;
             let Some(first) = found.filter(|first| first.base_offset < visible_end) else {
                 let last = found.map_or(FilePosition(extent.visible_bytes), |first| first.position);

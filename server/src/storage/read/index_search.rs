@@ -55,7 +55,7 @@ impl<S: Sys> PartitionLog<S> {
         kind: SegmentFileKind,
         lies_before: impl Fn(&[u8]) -> bool,
     ) -> io::Result<Bytes> {
-        let file = self.segment_file(segment, kind).await?;
+        let file = self.files.segment_file(segment, kind).await?;
         let read = async |first: u64, count: u64| {
             let bytes = usize::try_from(count).map_err(io::Error::other)? * ENTRY_BYTES;
             self.sys.read_at(&file, FilePosition(first * ENTRY_BYTES as u64), bytes).await

@@ -53,7 +53,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut is_first = true;
         while let Some(extent) = next {
             let segment = extent.segment;
-            let file = self.segment_file(segment, SegmentFileKind::Log).await?;
+            let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
             if let Some(batch) = self.find_batch(&file, extent, offset).await? {
                 let position = batch.position;
                 let visible = FilePosition(extent.visible_bytes);

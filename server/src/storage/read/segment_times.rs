@@ -39,7 +39,7 @@ impl<S: Sys> PartitionLog<S> {
         let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
         let mut segments = Vec::with_capacity(bases.len());
         for base in bases {
-            let file = self.segment_file(base, SegmentFileKind::Log).await?;
+            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
             segments.push((base, self.sys.modified(&file)?));
         }
         let machine = self.machine.borrow();

@@ -56,7 +56,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn first_header(&self, segment: Offset) -> io::Result<Option<BatchHeader>> {
-        let file = self.segment_file(segment, SegmentFileKind::Log).await?;
+        let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
         Ok(BatchHeader::parse_stored(&self.sys.read_at(&file, FilePosition(0), HEADER_BYTES).await?))
     }
 
@@ -64,7 +64,7 @@ impl<S: Sys> PartitionLog<S> {
         let Some(Extent { active, visible_bytes, .. }) = self.machine.borrow().extent_of(segment) else {
             return Ok(None);
         };
-        let file = self.segment_file(segment, SegmentFileKind::Log).await?;
+        let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
         let first = if active {
             self.machine.borrow().index().times().walk_start(time)
         } else {
@@ -119,7 +119,7 @@ impl<S: Sys> PartitionLog<S> {
         };
         let mut last = None;
         for Extent { segment, visible_bytes, active } in extents {
-            let file = self.segment_file(segment, SegmentFileKind::Log).await?;
+            let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
             let from = if largest > Timestamp::NONE {
                 FilePosition(0)
             } else {

@@ -26,8 +26,8 @@ use self::segment_scan::{SegmentToScan, trusted_segment};
 use super::cleanup::segment_swap;
 use super::files::leader_epoch_file::LeaderEpochFile;
 use super::files::segments::{open_active, path_of, remove_segments_durably, sync_file};
-use super::sync::unsynced;
 use super::transactions::index::{self, IndexLengths};
+use super::writer::unsynced;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::LocalBoxFuture;
 

@@ -3,9 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::Path;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
-use corelane_core::base::{FilePosition, NodeId};
+use corelane_core::base::NodeId;
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::log::recovery::CrashScope;
@@ -17,11 +17,9 @@ use super::unusable::is_unusable_log;
 use super::{RecoveredLog, recover, rewrite_unsynced, unsynced_files};
 use crate::counters::latency::Stages;
 use crate::counters::traffic::TopicTraffic;
-use crate::storage::append::direct_io::DirectIo;
 use crate::storage::append::floor::Credit;
 use crate::storage::append::pending::PendingAppends;
 use crate::storage::append::queue::AppendQueue;
-use crate::storage::append::reserved_space::ReservedSpace;
 use crate::storage::append::stall::Stall;
 use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::append::write_failure::WriteFailure;
@@ -38,17 +36,16 @@ use crate::storage::files::segment_lock::SegmentLock;
 use crate::storage::files::segments::{path_of, sync_file};
 use crate::storage::housekeeping::DueLogs;
 use crate::storage::journal::Journal;
-use crate::storage::journal::entries::{Journaling, remove_tokens};
+use crate::storage::journal::entries::remove_tokens;
 use crate::storage::read::tail::Tail;
 use crate::storage::read::tail_cache::TailCache;
 use crate::storage::read::watches::Watches;
-use crate::storage::sync::SyncTask;
-use crate::storage::sync::unsynced::{FileSet, Unsynced};
-use crate::storage::sync::writeback::Writeback;
 use crate::storage::transactions::index::TransactionIndexes;
 use crate::storage::transactions::markers_in_progress::MarkersInProgress;
 use crate::storage::transactions::producers::ProducerSnapshots;
 use crate::storage::transactions::verification::{PendingVerifications, VerifyWithCoordinator};
+use crate::storage::writer::unsynced::FileSet;
+use crate::storage::writer::{LogWriter, WriterParts};
 use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::{GroupCommit, LocalBoxFuture, Mutex};
@@ -136,7 +133,29 @@ pub(crate) fn open<'a, S: Sys>(
         // A checkpoint beyond the log belongs to another topic that had this name.
         let cleaned_to = machine.settings().compaction.and_then(|_| checkpoints.cleaned_to(topic, key.index));
         let cleaned_to = cleaned_to.filter(|cleaned| *cleaned <= machine.log_end());
-        Ok(Rc::new(PartitionLog {
+        let name = format!("{topic}-{}", key.index);
+        let files = LogFiles::new(sys, directory, options.open_files, Priority::of(key), active, active_log);
+        let state = Rc::new(Cell::new(State::Serving));
+        let shared_machine = Rc::new(RefCell::new(machine));
+        let machine = shared_machine.borrow();
+        Ok(Rc::new_cyclic(|log: &Weak<PartitionLog<S>>| PartitionLog {
+            writer: LogWriter::new(
+                sys,
+                WriterParts {
+                    name: name.clone(),
+                    stages: Rc::clone(&options.stages),
+                    observer: log.clone(),
+                    machine: Rc::clone(&shared_machine),
+                    state: Rc::clone(&state),
+                    files: Rc::clone(&files),
+                    leader_epoch_file,
+                    transaction_indexes: TransactionIndexes::new(transaction_indexes),
+                    producer_snapshots: ProducerSnapshots::new(snapshots),
+                    unsynced,
+                    may_use_direct_io: options.may_use_direct_io,
+                    journal: options.journal,
+                },
+            ),
             sys: sys.clone(),
             stages: options.stages,
             traffic: options.traffic,
@@ -144,12 +163,11 @@ pub(crate) fn open<'a, S: Sys>(
             key,
             node: options.node,
             topic: topic.to_owned(),
-            name: format!("{topic}-{}", key.index),
-            directory,
+            name,
             led_since: Cell::new((sys.now(), machine.log_end())),
             led_since_epoch: Cell::new(machine.leader_epoch()),
             opened_epoch: machine.epochs().epoch_of(machine.log_end().plus(-1)).unwrap_or(machine.leader_epoch()),
-            state: Cell::new(State::Serving),
+            state,
             is_refused: Cell::new(false),
             queue: AppendQueue::default(),
             write_batcher: options.write_batcher,
@@ -163,19 +181,9 @@ pub(crate) fn open<'a, S: Sys>(
             truncations_in_progress: TruncationsInProgress::default(),
             cut_records: CutRecords::new(checkpoints.previous, &machine),
             lower_entries: options.lower_entries,
-            files: LogFiles::new(active, active_log),
-            open_files: options.open_files,
-            direct_io: DirectIo::new(options.may_use_direct_io),
-            reserved_space: ReservedSpace::default(),
-            writeback: Writeback::new(FilePosition(machine.active().bytes)),
-            unsynced: Unsynced::new(unsynced),
-            sync_task: SyncTask::default(),
-            journaling: Journaling::new(options.journal),
-            producer_snapshots: ProducerSnapshots::new(snapshots),
+            files,
             due_logs: options.due_logs,
             is_housekeeping_due: Cell::new(true),
-            transaction_indexes: TransactionIndexes::new(transaction_indexes),
-            leader_epoch_file,
             maintenance: Mutex::default(),
             is_removal_queued: Cell::new(false),
             segment_lock: SegmentLock::default(),
@@ -184,7 +192,7 @@ pub(crate) fn open<'a, S: Sys>(
             watches: Watches::default(),
             has_min_isr: Cell::new(true),
             on_progress: RefCell::new(options.on_progress),
-            machine: RefCell::new(machine),
+            machine: Rc::clone(&shared_machine),
         }))
     })
 }
@@ -211,28 +219,12 @@ impl<S: Sys> PartitionLog<S> {
     #[inline(never)]
     pub(in crate::storage) fn reopen(&self) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            self.truncate_to_written().await?;
+            self.writer.truncate_to_written().await?;
             if self.truncation.get() == TruncationState::Failed {
                 return self.finish_truncation().await;
             }
             self.reload().await
         })
-    }
-
-    /// Truncates the remains of a failed write in the active segment, and returns the segment's length.
-    pub(in crate::storage) async fn truncate_to_written(&self) -> io::Result<u64> {
-        let log = self.files.active_log();
-        let file_bytes = self.sys.len(&log)?;
-        // After a failed truncation, the file may be shorter than the partition's state says.
-        let bytes = file_bytes.min(self.machine.borrow().written_bytes());
-        self.reserved_space.release(bytes);
-        self.sys.truncate(&log, bytes).await?;
-        if bytes < file_bytes {
-            // Order: the device may have whole batches of that write. A loss of power must not bring them back in
-            // place of the batches that get their offsets.
-            self.sys.sync_data(&log).await.inspect_err(|error| self.fence("sync", error))?;
-        }
-        Ok(bytes)
     }
 
     /// Rebuilds the partition's state from the files, in which nothing was changed above the log's end. The caller
@@ -246,7 +238,8 @@ impl<S: Sys> PartitionLog<S> {
             };
             // Everything written is in the page cache or on the device, as after a kill on the same boot.
             let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
-            let read_files = || self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope));
+            let read_files =
+                || self.files.retry_opening(|| recover(&self.sys, &self.files.directory, &settings, scope));
             let log = match self.reserve().write(read_files).await {
                 Err(error) if is_unusable_log(&error) => {
                     self.refuse(&error);
@@ -255,7 +248,7 @@ impl<S: Sys> PartitionLog<S> {
                 log => log?,
             };
             let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
-            if recovered.log_end < self.journaling.end() {
+            if recovered.log_end < self.writer.journaling.end() {
                 // Their writeback has failed too. The next start replays them.
                 let error = io::Error::other("the segment has lost records that only the journal has");
                 self.fence("recovery", &error);
@@ -263,8 +256,8 @@ impl<S: Sys> PartitionLog<S> {
             }
             recovered.durable = durable.min(recovered.log_end);
             // A failed roll may have created the active segment.
-            self.unsynced.add_name();
-            self.unsynced.add_files(unsynced_files(&recovered));
+            self.writer.unsynced.add_name();
+            self.writer.unsynced.add_files(unsynced_files(&recovered));
             // Order: the leadership may have changed during the recovery.
             let leadership = self.machine.borrow().leadership();
             let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
@@ -273,8 +266,9 @@ impl<S: Sys> PartitionLog<S> {
             self.verification.note_guards_lost();
             self.interrupt_readers();
             self.files.reset(active, active_log);
-            self.producer_snapshots.reset(snapshots);
-            self.transaction_indexes.reset(transaction_indexes);
+            self.writer.producer_snapshots.reset(snapshots);
+            self.writer.transaction_indexes.reset(transaction_indexes);
+            self.writer.assert_order();
             self.write_failure.note_reopened();
             self.progressed();
             Ok(())

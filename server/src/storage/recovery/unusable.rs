@@ -61,7 +61,7 @@ impl<S: Sys> PartitionLog<S> {
         self.state.set(State::Fenced);
         self.schedule_housekeeping();
         self.notify_readers();
-        self.unsynced.close_logs();
+        self.writer.unsynced.close_logs();
         self.queue.wake_roll_requesters();
         let message = format!("the log of {} is refused; the broker's log names the cause", self.name);
         self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));

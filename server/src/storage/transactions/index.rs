@@ -22,6 +22,7 @@ use corelane_core::log::names::SegmentFileKind;
 
 use crate::storage::PartitionLog;
 use crate::storage::files::segments::path_of;
+use crate::storage::writer::LogWriter;
 use crate::sys::{OpenMode, Sys};
 
 /// Length of each `.txnindex` of a log, by the base offset of its segment.
@@ -132,7 +133,7 @@ impl TransactionIndexes {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Writes the transactions that the last write has aborted. Called before any of that write is visible.
     pub(in crate::storage) async fn write_aborted(&self) -> io::Result<()> {
         let aborted = self.machine.borrow_mut().take_unwritten_aborted();
@@ -140,14 +141,19 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(());
         }
         let segment = self.machine.borrow().active().base;
-        if self.retry_opening(|| self.transaction_indexes.append(&self.sys, &self.directory, segment, &aborted)).await?
+        if self
+            .files
+            .retry_opening(|| self.transaction_indexes.append(&self.sys, &self.files.directory, segment, &aborted))
+            .await?
         {
             self.unsynced.add_name();
         }
         self.unsynced.add_files([(segment, SegmentFileKind::TransactionIndex)]);
         Ok(())
     }
+}
 
+impl<S: Sys> PartitionLog<S> {
     /// The aborted transactions with records from `from` to before `end`, for a read in `segment`.
     pub(in crate::storage) async fn aborted(
         &self,
@@ -166,8 +172,9 @@ impl<S: Sys> PartitionLog<S> {
         end: Offset,
         count_max: usize,
     ) -> io::Result<Option<Vec<AbortedTransaction>>> {
-        let find = || self.transaction_indexes.find(&self.sys, &self.directory, segment, from, end, count_max);
-        self.retry_opening(find).await
+        let find =
+            || self.writer.transaction_indexes.find(&self.sys, &self.files.directory, segment, from, end, count_max);
+        self.files.retry_opening(find).await
     }
 }
 

@@ -12,6 +12,7 @@ use corelane_core::log::producers::ProducerEntry;
 
 use crate::storage::PartitionLog;
 use crate::storage::files::segments::path_of;
+use crate::storage::writer::LogWriter;
 use crate::sys::{OpenMode, Sys};
 
 /// Producer snapshots that are kept: one may be damaged, and one may lie beyond what was synced.
@@ -55,7 +56,7 @@ impl ProducerSnapshots {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Writes a snapshot of the producers as of the log's end.
     pub(in crate::storage) fn write_producer_snapshot(&self) -> impl Future<Output = io::Result<()>> + '_ {
         // Taken now: appends may go on while it is written.
@@ -72,14 +73,14 @@ impl<S: Sys> PartitionLog<S> {
         if self.has_unwritten_epoch_below(end) {
             self.write_leader_epochs().await?;
         }
-        let path = path_of(&self.directory, end, SegmentFileKind::ProducerSnapshot);
-        let file = self.reserve().write(|| self.open_files.open(&self.sys, path.clone(), OpenMode::Create)).await?;
+        let path = path_of(&self.files.directory, end, SegmentFileKind::ProducerSnapshot);
+        let file = self.files.reserve().write(|| self.files.open(path.clone(), OpenMode::Create)).await?;
         self.sys.truncate(&file, 0).await?;
-        self.reserve().write(|| self.sys.write_at(&file, FilePosition(0), vec![contents.clone()])).await?;
+        self.files.reserve().write(|| self.sys.write_at(&file, FilePosition(0), vec![contents.clone()])).await?;
         self.unsynced.add_files([(end, SegmentFileKind::ProducerSnapshot)]);
         self.producer_snapshots.add(end);
         while let Some(oldest) = self.producer_snapshots.take_surplus() {
-            self.sys.remove_file(path_of(&self.directory, oldest, SegmentFileKind::ProducerSnapshot)).await?;
+            self.sys.remove_file(path_of(&self.files.directory, oldest, SegmentFileKind::ProducerSnapshot)).await?;
         }
         Ok(())
     }

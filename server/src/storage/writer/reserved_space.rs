@@ -15,7 +15,8 @@ use std::io;
 
 use corelane_core::base::FilePosition;
 
-use crate::storage::{PartitionLog, State};
+use super::LogWriter;
+use crate::storage::State;
 use crate::sys::Sys;
 
 /// Space is reserved in multiples of this, the block size of common file systems.
@@ -32,7 +33,7 @@ impl ReservedSpace {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Reserves space for `bytes` behind the end of the active segment. Succeeds without effect on a file system that
     /// cannot reserve.
     ///

@@ -1,23 +1,22 @@
 //! Makes logs durable by group commit: one sync of a partition is in flight, off the shard, and the next one covers
 //! everything that was written meanwhile.
 
-pub(crate) mod unsynced;
-pub(crate) mod writeback;
-
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
 use corelane_core::partition::SyncTarget;
-use corelane_core::protocol::ErrorCode;
 
-use super::append::AppendError;
-use super::cleanup::truncation::TruncationState;
-use super::{PartitionLog, State};
+use super::LogWriter;
 use crate::counters::latency::Stage;
+use crate::error_hints::{WithRemedy, lacks_descriptors};
+use crate::storage::State;
+use crate::storage::files::log_files;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
+
+const LOGGER: &str = "corelane_server::storage::sync";
 
 /// The task that syncs a log.
 #[derive(Default)]
@@ -52,7 +51,7 @@ impl SyncTask {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Starts a sync of everything that was written so far. If a sync is in flight, another one follows it.
     pub(crate) fn request_sync(self: &Rc<Self>) {
         if self.state.get() == State::Fenced || self.sync_task.is_running.replace(true) {
@@ -62,7 +61,7 @@ impl<S: Sys> PartitionLog<S> {
         self.sys.spawn("sync", async move {
             while let Some(target) = this.sync_target() {
                 if let Err(error) = this.sync_to(target).await {
-                    this.fence("sync", &error);
+                    this.report_failed_sync(&error);
                     break;
                 }
                 this.sync_task.synced.raise();
@@ -113,25 +112,8 @@ impl<S: Sys> PartitionLog<S> {
         false
     }
 
-    /// Waits until no append is queued. A busy log may never get there.
-    pub(crate) async fn appends_drained(&self) {
-        self.queue.drained().await;
-    }
-
-    /// Syncs the acknowledged records, unless other replicas have them too. Returns false if that fails.
-    pub(crate) async fn sync_if_alone(self: &Rc<Self>) -> bool {
-        let end = self.machine.borrow().high_watermark();
-        !self.is_alone() || self.sync_below(end).await
-    }
-
-    /// Waits until this follower may fetch from its log's end, which acknowledges all of the log. The records must be
-    /// in the page cache, or on the device if the topic is strict. False if the log is fenced or closed, or a
-    /// truncation has failed.
-    pub(crate) async fn can_be_continued(self: &Rc<Self>) -> bool {
-        self.queue.drained().await;
-        if self.truncation.get() == TruncationState::Failed {
-            return false;
-        }
+    /// Waits until this replica guarantees all of its log. False if the log is fenced or closed.
+    pub(in crate::storage) async fn wait_for_own_end(self: &Rc<Self>) -> bool {
         let end = self.machine.borrow().log_end();
         while matches!(self.state.get(), State::Serving | State::Paused) {
             if self.machine.borrow().own_end() >= end {
@@ -142,20 +124,6 @@ impl<S: Sys> PartitionLog<S> {
             synced.await;
         }
         false
-    }
-
-    /// Refuses all reads and appends until the broker is started again, because the contents of the device are unknown.
-    ///
-    /// A sync is never retried: the kernel may have dropped the pages that failed, and a later sync would succeed
-    /// without them.
-    pub(in crate::storage) fn fence(&self, what: &str, error: &io::Error) {
-        tracing::error!(partition = %self.name, %error, "{what} failed; the log is fenced");
-        self.state.set(State::Fenced);
-        self.schedule_housekeeping();
-        self.notify_readers();
-        self.unsynced.close_logs();
-        let message = format!("{what} of {} failed: {error}", self.name);
-        self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
     }
 
     /// Whether everything that was written is on the device, and no sync is in flight.
@@ -176,25 +144,51 @@ impl<S: Sys> PartitionLog<S> {
         }
         // Order: recovery trusts indexes and snapshots below the recovery point, so they are synced before it moves.
         self.sync_files().await?;
-        self.retry_sync(|| self.unsynced.sync_names(&self.sys, &self.directory)).await?;
+        self.retry_sync(|| self.unsynced.sync_names(&self.sys, &self.files.directory)).await?;
         // The recovery point waits for the leader epochs that are not written down.
         if let Err(error) = self.write_leader_epochs().await {
-            tracing::warn!(partition = %self.name, %error, "leader epochs could not be written down; tried again at the next sync");
+            tracing::warn!(target: LOGGER, partition = %self.name, %error, "leader epochs could not be written down; tried again at the next sync");
         }
         self.stages.add(Stage::Sync, begun, self.sys.now());
         self.unsynced.end_sync();
         let has_moved = self.machine.borrow_mut().synced(target);
         self.close_durable_logs();
-        if has_moved {
-            self.notify_readers();
-            self.progressed();
-        }
-        self.acknowledge();
+        self.report_persisted(has_moved);
         Ok(())
     }
 
     /// Closes the logs of ended segments that are on the device.
     pub(in crate::storage) fn close_durable_logs(&self) {
         self.unsynced.close_logs_below(self.machine.borrow().durable_segment());
+    }
+
+    /// Runs a sync that opens files, and waits for descriptors until the log is closed. A failed sync fences the log,
+    /// and clients that hold many connections must not be able to cause that.
+    pub(in crate::storage) async fn retry_sync<F>(&self, sync: impl Fn() -> F) -> io::Result<()>
+    where
+        F: Future<Output = io::Result<()>>,
+    {
+        let mut was_logged = false;
+        loop {
+            match self.files.retry_opening(&sync).await {
+                Err(error) if lacks_descriptors(&error) && self.state.get() != State::Closed => {
+                    if !std::mem::replace(&mut was_logged, true) {
+                        let error = WithRemedy(&error);
+                        tracing::warn!(target: log_files::LOGGER, partition = %self.name, %error, "a sync waits until files can be opened");
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Makes the names in the log's directory durable.
+    pub(in crate::storage) async fn sync_directory(&self) -> io::Result<()> {
+        self.retry_sync(|| self.sys.sync_directory(self.files.directory.clone())).await
+    }
+
+    /// Makes the indexes and snapshots durable that were written since their last sync.
+    pub(in crate::storage) async fn sync_files(&self) -> io::Result<()> {
+        self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.files.open_files, &self.files.directory)).await
     }
 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use corelane_core::base::{FilePosition, Monotonic};
 use corelane_core::limits::{PAGE_BYTES_MAX, WRITEBACK_BYTES, WRITEBACK_BYTES_MIN, WRITEBACK_INTERVAL_MS};
 
-use crate::storage::PartitionLog;
+use super::LogWriter;
 use crate::sys::Sys;
 
 /// How far the writeback of the active segment was started, and when.
@@ -46,7 +46,7 @@ impl Writeback {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Starts the writeback of the active segment up to `written`, if it is due.
     pub(in crate::storage) fn start_writeback(self: &Rc<Self>, written: FilePosition, now: Monotonic) {
         let Some((start, bytes)) = self.writeback.next_range(written, now) else { return };

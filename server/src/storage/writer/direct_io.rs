@@ -33,7 +33,7 @@ use corelane_core::limits::{ZEROED_AHEAD_BYTES_MAX, ZEROED_AHEAD_BYTES_MIN, ZERO
 use corelane_core::log::SegmentFileKind;
 use corelane_core::log::blocks::{BlockTail, block_end, block_start, zeros};
 
-use crate::storage::PartitionLog;
+use super::LogWriter;
 use crate::storage::files::segments::path_of;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::Signal;
@@ -162,7 +162,7 @@ impl<S: Sys> DirectFile<S> {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LogWriter<S> {
     /// Whether appends use direct I/O now.
     pub(in crate::storage) fn uses_direct_io(&self) -> bool {
         self.direct_io.is_allowed.get() && self.machine.borrow().settings().flush_messages == 1
@@ -191,8 +191,8 @@ impl<S: Sys> PartitionLog<S> {
     /// system has no direct I/O.
     async fn open_direct(&self, end: FilePosition) -> io::Result<Option<Rc<DirectFile<S>>>> {
         let base = self.machine.borrow().active().base;
-        let path = path_of(&self.directory, base, SegmentFileKind::Log);
-        let file = match self.open_files.open(&self.sys, path, OpenMode::Blocks).await {
+        let path = path_of(&self.files.directory, base, SegmentFileKind::Log);
+        let file = match self.files.open(path, OpenMode::Blocks).await {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 tracing::warn!(target: LOGGER, partition = %self.name, "the file system has no writes past the page cache; it is used");
                 self.direct_io.is_allowed.set(false);

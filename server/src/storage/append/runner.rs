@@ -13,13 +13,13 @@ use crate::storage::PartitionLog;
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
-pub(super) struct Writer<S: Sys> {
+pub(super) struct TaskRunner<S: Sys> {
     /// The log in work. The future takes it when it is done, and [`run`](Self::run) if the future has to wait.
     log: Rc<RefCell<Option<Rc<PartitionLog<S>>>>>,
     future: LocalBoxFuture<'static, ()>,
 }
 
-impl<S: Sys> Writer<S> {
+impl<S: Sys> TaskRunner<S> {
     pub(super) fn new() -> Self {
         let log = Rc::<RefCell<Option<Rc<PartitionLog<S>>>>>::default();
         let given = Rc::clone(&log);
@@ -36,7 +36,7 @@ impl<S: Sys> Writer<S> {
         Self { log, future }
     }
 
-    /// Drains the queue of a log. Returns the writer if it is free again.
+    /// Drains the queue of a log. Returns the runner if it is free again.
     pub(super) fn run(mut self, log: &Rc<PartitionLog<S>>) -> Option<Self> {
         self.log.replace(Some(Rc::clone(log)));
         let _pending = self.future.as_mut().poll(&mut Context::from_waker(Waker::noop()));

@@ -1,0 +1,149 @@
+//! Takes the records of one log to the device: by writes, syncs and the [journal](super::journal).
+//!
+//! A [`LogWriter`] knows no producer, reader or replica. It moves these offsets, and asserts their order at each step:
+//!
+//! | offset | records below it are |
+//! | --- | --- |
+//! | the recovery point | trusted by a start, with every file that describes them |
+//! | durable | synced in their segments |
+//! | persisted | durable, or in a frame of the journal that is on the device |
+//! | written | in the page cache |
+//! | the log's end | admitted |
+
+pub(super) mod append;
+mod direct_io;
+mod reserved_space;
+mod segment_end;
+mod sync;
+pub(super) mod unsynced;
+mod writeback;
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::rc::{Rc, Weak};
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::partition::Partition;
+
+use self::direct_io::DirectIo;
+use self::reserved_space::ReservedSpace;
+use self::sync::SyncTask;
+use self::unsynced::{FileSet, Unsynced};
+use self::writeback::Writeback;
+use super::State;
+use super::files::leader_epoch_file::LeaderEpochFile;
+use super::files::log_files::LogFiles;
+use super::journal::Journal;
+use super::journal::entries::Journaling;
+use super::transactions::index::TransactionIndexes;
+use super::transactions::producers::ProducerSnapshots;
+use crate::counters::latency::Stages;
+use crate::sys::Sys;
+
+/// Gets the results of a writer's work in the background.
+pub(super) trait WriteObserver {
+    /// More records are on the device. With `has_moved`, the end that this replica guarantees has risen.
+    fn persisted(&self, has_moved: bool);
+
+    /// The contents of the device are unknown.
+    fn sync_failed(&self, error: &io::Error);
+}
+
+/// The parts of a log that was just recovered.
+pub(super) struct WriterParts<S: Sys> {
+    pub(super) name: String,
+    pub(super) stages: Rc<Stages>,
+    pub(super) observer: Weak<dyn WriteObserver>,
+    pub(super) machine: Rc<RefCell<Partition>>,
+    pub(super) state: Rc<Cell<State>>,
+    pub(super) files: Rc<LogFiles<S>>,
+    pub(super) leader_epoch_file: LeaderEpochFile,
+    pub(super) transaction_indexes: TransactionIndexes,
+    pub(super) producer_snapshots: ProducerSnapshots,
+    pub(super) unsynced: FileSet,
+    pub(super) may_use_direct_io: bool,
+    pub(super) journal: Option<Rc<Journal<S>>>,
+}
+
+/// Writes and syncs the files of one log.
+pub(crate) struct LogWriter<S: Sys> {
+    pub(super) sys: S,
+    pub(super) name: String,
+    pub(super) stages: Rc<Stages>,
+    observer: Weak<dyn WriteObserver>,
+    pub(super) machine: Rc<RefCell<Partition>>,
+    pub(super) state: Rc<Cell<State>>,
+
+    pub(super) files: Rc<LogFiles<S>>,
+    pub(super) leader_epoch_file: LeaderEpochFile,
+    pub(super) transaction_indexes: TransactionIndexes,
+    pub(super) producer_snapshots: ProducerSnapshots,
+    pub(super) direct_io: DirectIo<S>,
+    reserved_space: ReservedSpace,
+
+    pub(super) writeback: Writeback,
+    pub(super) unsynced: Unsynced<S>,
+    pub(super) sync_task: SyncTask,
+    pub(super) journaling: Journaling<S>,
+}
+
+impl<S: Sys> LogWriter<S> {
+    pub(super) fn new(sys: &S, parts: WriterParts<S>) -> Rc<Self> {
+        let end = FilePosition(parts.machine.borrow().active().bytes);
+        let writer = Self {
+            sys: sys.clone(),
+            name: parts.name,
+            stages: parts.stages,
+            observer: parts.observer,
+            machine: parts.machine,
+            state: parts.state,
+            files: parts.files,
+            leader_epoch_file: parts.leader_epoch_file,
+            transaction_indexes: parts.transaction_indexes,
+            producer_snapshots: parts.producer_snapshots,
+            direct_io: DirectIo::new(parts.may_use_direct_io),
+            reserved_space: ReservedSpace::default(),
+            writeback: Writeback::new(end),
+            unsynced: Unsynced::new(parts.unsynced),
+            sync_task: SyncTask::default(),
+            journaling: Journaling::new(parts.journal),
+        };
+        writer.assert_order();
+        Rc::new(writer)
+    }
+
+    /// The recovery point: everything below it is on the device, and a start trusts it. A start reads only the batches
+    /// from here on, so the point must not pass an epoch that the file lacks.
+    pub(super) fn recovery_point(&self) -> Offset {
+        let machine = self.machine.borrow();
+        let lacks_from = self.leader_epoch_file.lacks_from(machine.epochs());
+        lacks_from.map_or(machine.durable(), |offset| offset.min(machine.durable()))
+    }
+
+    /// Stops the process before a wrong offset reaches a client or a checkpoint.
+    pub(super) fn assert_order(&self) {
+        let machine = self.machine.borrow();
+        let offsets = [machine.durable(), machine.persisted(), machine.written(), machine.log_end()];
+        assert!(offsets.is_sorted(), "{}: durable, persisted, written and end are {offsets:?}", self.name);
+        assert!(self.journaling.end() <= machine.written(), "{}: the journal is ahead of the log", self.name);
+    }
+
+    pub(super) fn report_persisted(&self, has_moved: bool) {
+        self.assert_order();
+        if let Some(observer) = self.observer.upgrade() {
+            observer.persisted(has_moved);
+        }
+    }
+
+    pub(super) fn report_failed_sync(&self, error: &io::Error) {
+        if let Some(observer) = self.observer.upgrade() {
+            observer.sync_failed(error);
+        }
+    }
+
+    /// The error for work that needs a sync, where none can follow.
+    pub(super) fn cannot_sync(&self) -> io::Error {
+        let state = if self.state.get() == State::Fenced { "fenced after a failed sync" } else { "closed" };
+        io::Error::other(format!("the log of {} is {state}", self.name))
+    }
+}
