@@ -532,11 +532,8 @@ impl Partition {
         self.segments.push(Segment::new(self.log_end, wall));
         self.recent.clear();
         self.index = IndexBuilder::new(self.log_end, self.settings.index);
-        let mark = Mark { offset: self.log_end, segment: self.log_end, bytes: 0 };
-        if self.durable == self.written {
-            self.durable = mark;
-        }
-        self.written = mark;
+        // The ended segment needs a sync even if its records are durable: its indexes and the snapshot are not.
+        self.written = Mark { offset: self.log_end, segment: self.log_end, bytes: 0 };
         self.draw_jitter(random);
     }
 

@@ -117,6 +117,12 @@ impl CrashScope {
         Self::new(PreviousRun::OtherBoot, Offset(0), Offset(0), None)
     }
 
+    /// Whether a later start may trust the files of a segment that ends at `end`, without another sync.
+    #[must_use]
+    pub fn is_trusted_up_to(&self, end: Offset) -> bool {
+        self.previous == PreviousRun::Stopped || end < self.recovery_point
+    }
+
     /// Why the log must not be truncated at `damage`; `None` if the crash explains it. `examined` are the
     /// [bytes](Damage::examined_bytes) at the damage.
     #[must_use]

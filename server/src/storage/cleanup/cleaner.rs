@@ -215,6 +215,7 @@ impl<S: Sys> PartitionLog<S> {
         self.writer.sync_ended_segments();
         let now = self.sys.wall();
         let (segments, log) = self.machine.borrow().compacted(self.cleaning.cleaned_to());
+        let log = CompactedLog { limit: log.limit.min(self.writer.recovery_point()), ..log };
         let Some(cleanable) = rules.cleanable(&segments, &log, now) else { return Ok(None) };
         let oldest = match rules.lag_max_ms {
             i64::MAX => Timestamp::NONE,

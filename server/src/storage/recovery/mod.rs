@@ -25,9 +25,9 @@ use self::producer_recovery::restore_batches;
 use self::segment_scan::{SegmentToScan, trusted_segment};
 use super::cleanup::segment_swap;
 use super::files::leader_epoch_file::LeaderEpochFile;
-use super::files::segments::{open_active, path_of, remove_segments_durably, sync_file};
+use super::files::segments::{SEGMENT_FILES, open_active, path_of, remove_segments_durably, sync_file};
 use super::transactions::index::{self, IndexLengths};
-use super::writer::unsynced;
+use super::writer::unsynced::{FileSet, left_by_crash};
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::LocalBoxFuture;
 
@@ -44,6 +44,8 @@ pub(in crate::storage) struct RecoveredLog<S: Sys> {
     pub(in crate::storage) transaction_indexes: IndexLengths,
     /// The leader epochs in their file. The batches may have added more.
     pub(in crate::storage) epochs_in_file: LeaderEpochs,
+    /// The files that may not be wholly on the device.
+    pub(in crate::storage) unsynced: FileSet,
 }
 
 /// Base offset of the segment that appends go to.
@@ -287,7 +289,7 @@ impl<S: Sys> Recovery<'_, S> {
             None => return Err(io::Error::other("the last segment of a log is always scanned")),
         };
         self.epochs.truncate_to(log_end);
-        let Listing { mut snapshots, tokens, .. } = self.listing;
+        let Listing { mut snapshots, tokens, with_transaction_index, segments: listed } = self.listing;
         while let Some(beyond) = snapshots.last().copied().filter(|offset| *offset > log_end) {
             sys.remove_file(path_of(directory, beyond, SegmentFileKind::ProducerSnapshot)).await?;
             snapshots.remove(&beyond);
@@ -295,10 +297,12 @@ impl<S: Sys> Recovery<'_, S> {
         if previous != PreviousRun::Stopped {
             restore_batches(sys, directory, &self.segments, &mut self.producers).await?;
         }
-        let durable = match previous {
-            PreviousRun::Stopped => log_end,
-            PreviousRun::SameBoot | PreviousRun::OtherBoot => recovery_point.min(log_end),
-        };
+        let mut durable = log_end;
+        let mut unsynced = FileSet::new();
+        if previous != PreviousRun::Stopped && !listed.is_empty() {
+            durable = recovery_point.min(log_end);
+            unsynced = left_by_crash(all_files(&self.segments, &with_transaction_index, &snapshots), durable);
+        }
         let log_start = self.segments.first().map_or(Offset(0), |segment| segment.base);
         let Self { segments, producers, epochs, epochs_in_file, transaction_indexes, .. } = self;
         let recovered = Recovered { segments, index, log_start, log_end, durable, producers, epochs };
@@ -307,8 +311,26 @@ impl<S: Sys> Recovery<'_, S> {
             Some(log) => log,
             None => open_active(sys, directory, active).await?,
         };
-        Ok(RecoveredLog { recovered, active, active_log, snapshots, tokens, transaction_indexes, epochs_in_file })
+        Ok(RecoveredLog {
+            recovered,
+            active,
+            active_log,
+            snapshots,
+            tokens,
+            transaction_indexes,
+            epochs_in_file,
+            unsynced,
+        })
     }
+}
+
+/// A transaction index that the recovery has created is synced already.
+fn all_files(segments: &[Segment], with_transaction_index: &BTreeSet<Offset>, snapshots: &BTreeSet<Offset>) -> FileSet {
+    let files = segments.iter().flat_map(|segment| SEGMENT_FILES.map(|kind| (segment.base, kind)));
+    files
+        .filter(|(base, kind)| *kind != SegmentFileKind::TransactionIndex || with_transaction_index.contains(base))
+        .chain(snapshots.iter().map(|offset| (*offset, SegmentFileKind::ProducerSnapshot)))
+        .collect_set()
 }
 
 /// Writes everything that may be unsynced once more, so that the next sync writes it to the device.
@@ -320,18 +342,18 @@ pub(in crate::storage) async fn rewrite_unsynced<S: Sys>(
     sys: &S,
     directory: &Path,
     recovered: &Recovered,
+    unsynced: &FileSet,
 ) -> io::Result<()> {
     let active = active_segment(recovered);
-    for segment in recovered.segments.iter().rev() {
-        let indexed = recovered.index.offsets().walk_start(recovered.durable);
-        let from = if segment.base == active { indexed } else { FilePosition(0) };
-        rewrite(sys, path_of(directory, segment.base, SegmentFileKind::Log), from).await?;
-        for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
-            rewrite(sys, path_of(directory, segment.base, kind), FilePosition(0)).await?;
-        }
-        if segment.base <= recovered.durable {
-            break;
-        }
+    let first = recovered.segments.iter().map(|segment| segment.base).rfind(|base| *base <= recovered.durable);
+    for (base, kind) in unsynced.iter().copied() {
+        let from = match kind {
+            SegmentFileKind::Log if base == active => recovered.index.offsets().walk_start(recovered.durable),
+            // Its records end at the recovery point.
+            SegmentFileKind::Log if Some(base) < first => continue,
+            _ => FilePosition(0),
+        };
+        rewrite(sys, path_of(directory, base, kind), from).await?;
     }
     Ok(())
 }
@@ -349,21 +371,4 @@ async fn rewrite<S: Sys>(sys: &S, path: PathBuf, from: FilePosition) -> io::Resu
         position = end;
         sys.yield_now().await;
     }
-}
-
-/// The files of every segment that may not be wholly on the device. The last run may not have synced them, and the
-/// recovery may have repaired their indexes. The next sync covers them before the recovery point passes them.
-pub(in crate::storage) fn unsynced_files(recovered: &Recovered) -> unsynced::FileSet {
-    let mut files = unsynced::FileSet::new();
-    if recovered.durable >= recovered.log_end {
-        return files;
-    }
-    for segment in recovered.segments.iter().rev() {
-        let kinds = [SegmentFileKind::Log, SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
-        files.extend(kinds.map(|kind| (segment.base, kind)));
-        if segment.base <= recovered.durable {
-            break;
-        }
-    }
-    files
 }

@@ -14,7 +14,7 @@ use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
 use super::producer_recovery::restore_batches;
 use super::unusable::is_unusable_log;
-use super::{RecoveredLog, recover, rewrite_unsynced, unsynced_files};
+use super::{RecoveredLog, recover, rewrite_unsynced};
 use crate::counters::latency::Stages;
 use crate::counters::traffic::TopicTraffic;
 use crate::storage::append::floor::Credit;
@@ -101,8 +101,16 @@ pub(crate) fn open<'a, S: Sys>(
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
         let reserve = Reserve::beside(sys, &directory, Priority::of(key));
         let log = reserve.write(|| recover(sys, &directory, &settings, scope)).await?;
-        let RecoveredLog { mut recovered, active, active_log, snapshots, tokens, transaction_indexes, epochs_in_file } =
-            log;
+        let RecoveredLog {
+            mut recovered,
+            active,
+            active_log,
+            snapshots,
+            tokens,
+            transaction_indexes,
+            epochs_in_file,
+            mut unsynced,
+        } = log;
         // The journals of the last run are replayed.
         remove_tokens(sys, &directory, &tokens).await?;
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
@@ -114,7 +122,6 @@ pub(crate) fn open<'a, S: Sys>(
             // this broker.
             restore_batches(sys, &directory, &recovered.segments, &mut recovered.producers).await?;
         }
-        let mut unsynced = unsynced_files(&recovered);
         if settings.is_strict() && recovered.durable < recovered.log_end {
             // No reader has seen the records that the last run did not sync. They are visible from now on.
             sync_recovered(sys, &directory, &mut recovered, std::mem::take(&mut unsynced)).await?;
@@ -204,7 +211,7 @@ async fn sync_recovered<S: Sys>(
     recovered: &mut Recovered,
     unsynced: FileSet,
 ) -> io::Result<()> {
-    rewrite_unsynced(sys, directory, recovered).await?;
+    rewrite_unsynced(sys, directory, recovered, &unsynced).await?;
     for (base, kind) in unsynced {
         sync_file(sys, sys.open(path_of(directory, base, kind), OpenMode::Write)).await?;
     }
@@ -247,7 +254,7 @@ impl<S: Sys> PartitionLog<S> {
                 }
                 log => log?,
             };
-            let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
+            let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, unsynced, .. } = log;
             if recovered.log_end < self.writer.journaling.end() {
                 // Their writeback has failed too. The next start replays them.
                 let error = io::Error::other("the segment has lost records that only the journal has");
@@ -255,9 +262,6 @@ impl<S: Sys> PartitionLog<S> {
                 return Err(error);
             }
             recovered.durable = durable.min(recovered.log_end);
-            // A failed roll may have created the active segment.
-            self.writer.unsynced.add_name();
-            self.writer.unsynced.add_files(unsynced_files(&recovered));
             // Order: the leadership may have changed during the recovery.
             let leadership = self.machine.borrow().leadership();
             let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
@@ -268,7 +272,7 @@ impl<S: Sys> PartitionLog<S> {
             self.files.reset(active, active_log);
             self.writer.producer_snapshots.reset(snapshots);
             self.writer.transaction_indexes.reset(transaction_indexes);
-            self.writer.assert_order();
+            self.writer.note_reloaded(unsynced);
             self.write_failure.note_reopened();
             self.progressed();
             Ok(())

@@ -97,14 +97,18 @@ impl SegmentToScan<'_> {
         if !self.later.is_empty() && !is_truncated {
             index.finish();
         }
-        let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } = index.take_unwritten();
-        let (offset_index, time_index) = match index_files {
-            Some(files) => files,
-            None => self.open_indexes(sys).await?,
-        };
-        // Order: recovery notices a time entry too many, but not one too few.
-        replace_tail(sys, &time_index, time_position, time_entries).await?;
-        replace_tail(sys, &offset_index, offset_position, offset_entries).await?;
+        if !is_truncated && self.later.first().is_some_and(|next| self.scope.is_trusted_up_to(next.base_offset)) {
+            self.replace_indexes(sys, &entries, index.take_unwritten()).await?;
+        } else {
+            let unwritten = index.take_unwritten();
+            let (offset_index, time_index) = match index_files {
+                Some(files) => files,
+                None => self.open_indexes(sys).await?,
+            };
+            // Order: recovery notices a time entry too many, but not one too few.
+            replace_tail(sys, &time_index, unwritten.time_position, unwritten.time_entries).await?;
+            replace_tail(sys, &offset_index, unwritten.offset_position, unwritten.offset_entries).await?;
+        }
 
         let header = sys.read_at(&log, FilePosition(0), HEADER_BYTES).await?;
         let first_timestamp =
@@ -116,6 +120,23 @@ impl SegmentToScan<'_> {
             ..Segment::new(self.base, sys.wall())
         };
         Ok(ScannedSegment { segment, log, index, next_offset, is_truncated })
+    }
+
+    /// Stores the indexes of a segment that the recovery point has passed. No later start checks them, so each file is
+    /// synced before it replaces the old one. `found` has the offset entries and time entries that the scan began with.
+    async fn replace_indexes<S: Sys>(&self, sys: &S, found: &(Bytes, Bytes), new: UnwrittenEntries) -> io::Result<()> {
+        for (kind, found, position, tail) in [
+            (SegmentFileKind::TimeIndex, &found.1, new.time_position, new.time_entries),
+            (SegmentFileKind::OffsetIndex, &found.0, new.offset_position, new.offset_entries),
+        ] {
+            let kept = usize::try_from(position.0).ok().and_then(|bytes| found.get(..bytes));
+            let contents = Bytes::from([kept.ok_or(io::ErrorKind::UnexpectedEof)?, &tail[..]].concat());
+            let path = path_of(self.directory, self.base, kind);
+            if sys.read_file(path.clone()).await?.as_ref() != Some(&contents) {
+                sys.replace_file(&path, contents).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Opens the offset index and the time index, and creates those that are missing.

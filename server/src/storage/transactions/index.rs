@@ -148,7 +148,7 @@ impl<S: Sys> LogWriter<S> {
         {
             self.unsynced.add_name();
         }
-        self.unsynced.add_files([(segment, SegmentFileKind::TransactionIndex)]);
+        self.note_changed([(segment, SegmentFileKind::TransactionIndex)]);
         Ok(())
     }
 }

@@ -77,7 +77,8 @@ impl<S: Sys> LogWriter<S> {
         let file = self.files.reserve().write(|| self.files.open(path.clone(), OpenMode::Create)).await?;
         self.sys.truncate(&file, 0).await?;
         self.files.reserve().write(|| self.sys.write_at(&file, FilePosition(0), vec![contents.clone()])).await?;
-        self.unsynced.add_files([(end, SegmentFileKind::ProducerSnapshot)]);
+        self.note_changed([(end, SegmentFileKind::ProducerSnapshot)]);
+        self.unsynced.add_name();
         self.producer_snapshots.add(end);
         while let Some(oldest) = self.producer_snapshots.take_surplus() {
             self.sys.remove_file(path_of(&self.files.directory, oldest, SegmentFileKind::ProducerSnapshot)).await?;

@@ -23,6 +23,7 @@ use std::io;
 use std::rc::{Rc, Weak};
 
 use corelane_core::base::{FilePosition, Offset};
+use corelane_core::log::SegmentFileKind;
 use corelane_core::partition::Partition;
 
 use self::direct_io::DirectIo;
@@ -90,6 +91,7 @@ pub(crate) struct LogWriter<S: Sys> {
 impl<S: Sys> LogWriter<S> {
     pub(super) fn new(sys: &S, parts: WriterParts<S>) -> Rc<Self> {
         let end = FilePosition(parts.machine.borrow().active().bytes);
+        let durable = parts.machine.borrow().durable();
         let writer = Self {
             sys: sys.clone(),
             name: parts.name,
@@ -104,7 +106,7 @@ impl<S: Sys> LogWriter<S> {
             direct_io: DirectIo::new(parts.may_use_direct_io),
             reserved_space: ReservedSpace::default(),
             writeback: Writeback::new(end),
-            unsynced: Unsynced::new(parts.unsynced),
+            unsynced: Unsynced::new(parts.unsynced, durable),
             sync_task: SyncTask::default(),
             journaling: Journaling::new(parts.journal),
         };
@@ -117,7 +119,21 @@ impl<S: Sys> LogWriter<S> {
     pub(super) fn recovery_point(&self) -> Offset {
         let machine = self.machine.borrow();
         let lacks_from = self.leader_epoch_file.lacks_from(machine.epochs());
-        lacks_from.map_or(machine.durable(), |offset| offset.min(machine.durable()))
+        [lacks_from, self.unsynced.limit()].into_iter().flatten().fold(machine.durable(), Offset::min)
+    }
+
+    /// Keeps the recovery point from passing later records before these files are synced.
+    pub(super) fn note_changed(&self, files: impl IntoIterator<Item = (Offset, SegmentFileKind)>) {
+        self.unsynced.add_files(files, self.machine.borrow().written());
+    }
+
+    /// Goes on after the partition's state was rebuilt from the files.
+    pub(super) fn note_reloaded(&self, unsynced: FileSet) {
+        // A failed roll may have created the active segment.
+        self.unsynced.add_name();
+        self.note_changed(unsynced);
+        self.unsynced.clamp_limit(self.machine.borrow().durable(), self.machine.borrow().written());
+        self.assert_order();
     }
 
     /// Stops the process before a wrong offset reaches a client or a checkpoint.
@@ -126,6 +142,8 @@ impl<S: Sys> LogWriter<S> {
         let offsets = [machine.durable(), machine.persisted(), machine.written(), machine.log_end()];
         assert!(offsets.is_sorted(), "{}: durable, persisted, written and end are {offsets:?}", self.name);
         assert!(self.journaling.end() <= machine.written(), "{}: the journal is ahead of the log", self.name);
+        let has_passed_file = self.unsynced.limit().is_some_and(|limit| limit < machine.durable());
+        assert!(!has_passed_file, "{}: records count as durable before their files", self.name);
     }
 
     pub(super) fn report_persisted(&self, has_moved: bool) {

@@ -64,7 +64,7 @@ impl<S: Sys> LogWriter<S> {
         let ended = self.machine.borrow().active().base;
         let log = self.files.active_log();
         let indexes = [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
-        self.unsynced.add_files(indexes.map(|kind| (ended, kind)));
+        self.note_changed(indexes.map(|kind| (ended, kind)));
         let next_log = self.files.reserve().write(|| self.create_segment(base)).await?;
         self.unsynced.add_name();
         self.files.begin_segment(base, next_log);
@@ -117,7 +117,14 @@ impl<S: Sys> LogWriter<S> {
 
     /// Writes everything that belongs to a clean stop, and makes all of it durable.
     pub(in crate::storage) async fn finish_files(self: &Rc<Self>) -> io::Result<()> {
-        self.sync_task.ended().await;
+        // A sync beside this one could take files off the list, and still be in flight at the end.
+        self.sync_task.hold().await;
+        let finished = self.finish_exclusively().await;
+        self.sync_task.release();
+        finished
+    }
+
+    async fn finish_exclusively(self: &Rc<Self>) -> io::Result<()> {
         if self.state.get() == State::Fenced {
             return Err(self.cannot_sync());
         }
@@ -132,12 +139,14 @@ impl<S: Sys> LogWriter<S> {
         // After a clean stop a start takes the length of the file as it is, so nothing may lie behind the log's end.
         self.sys.truncate(&log, bytes).await?;
         let kinds = [SegmentFileKind::Log, SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
-        self.unsynced.add_files(kinds.map(|kind| (base, kind)));
+        self.note_changed(kinds.map(|kind| (base, kind)));
         let target = self.machine.borrow().sync_target();
         if let Some(target) = target {
             self.sync_to(target).await?;
         }
-        self.sync_files().await?;
+        while self.unsynced.limit().is_some() {
+            self.sync_files().await?;
+        }
         self.write_leader_epochs().await?;
         self.revoke_entries_exclusively().await?;
         self.sync_directory().await

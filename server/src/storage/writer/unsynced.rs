@@ -1,4 +1,16 @@
 //! Everything of a log that may not be on the device yet, besides the active segment's file.
+//!
+//! The recovery point and a clean stop ask here, because a start trusts whatever they have passed:
+//!
+//! | file | is listed |
+//! | --- | --- |
+//! | `.log`, `.index`, `.timeindex` | when its segment ends, and at a clean stop. After a loss of power, a start rebuilds the active segment's indexes. |
+//! | `.txnindex` | with each entry, before its marker counts as written |
+//! | `.snapshot` | when it is written |
+//! | all of them | by a recovery, if an earlier run [may have left them unsynced](left_by_crash) |
+//! | the directory | with each new name, and by a recovery |
+//!
+//! Leader epochs, cleaned segments and the rebuilt indexes of older segments are synced before they get their names.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +29,16 @@ use crate::sys::{OpenMode, Sys};
 
 /// Files of a log's directory, by the offset that names them.
 pub(in crate::storage) type FileSet = BTreeSet<(Offset, SegmentFileKind)>;
+
+/// Those of a log's `files` that a run without a clean stop may have left unsynced. After a kill they look right,
+/// from the page cache.
+pub(in crate::storage) fn left_by_crash(mut files: FileSet, recovery_point: Offset) -> FileSet {
+    // A recovery point at the very end of a segment may be older than the roll.
+    let first = files.iter().rfind(|(base, kind)| *kind == SegmentFileKind::Log && *base < recovery_point);
+    let first = first.map_or(Offset(0), |(base, _)| *base);
+    files.retain(|(base, _)| *base >= first);
+    files
+}
 
 /// The `.log` of a segment that has ended. It stays open until it is synced.
 struct EndedLog<S: Sys> {
@@ -37,15 +59,18 @@ pub(in crate::storage) struct Unsynced<S: Sys> {
     syncing: Cell<(u64, Option<Monotonic>)>,
     /// Logs of segments that have ended.
     ended_logs: RefCell<BTreeMap<Offset, EndedLog<S>>>,
-    /// Indexes of ended segments, and producer snapshots. The recovery point must not pass them before they are synced.
+    /// All other files.
     files: RefCell<FileSet>,
+    /// The highest recovery point that relies on none of them, and on none that the sync in flight has taken.
+    limit: Cell<Option<Offset>>,
+    syncing_limit: Cell<Option<Offset>>,
     /// The directory has names that are not on the device.
     has_new_names: Cell<bool>,
 }
 
 impl<S: Sys> Unsynced<S> {
     /// For a log that was just opened: `files` and the directory's names may not be on the device.
-    pub(in crate::storage) fn new(files: FileSet) -> Self {
+    pub(in crate::storage) fn new(files: FileSet, durable: Offset) -> Self {
         Self {
             bytes: Cell::new(0),
             since: Cell::new(None),
@@ -53,6 +78,8 @@ impl<S: Sys> Unsynced<S> {
             durable_bytes: Cell::new(0),
             syncing: Cell::default(),
             ended_logs: RefCell::default(),
+            limit: Cell::new((!files.is_empty()).then_some(durable)),
+            syncing_limit: Cell::new(None),
             files: RefCell::new(files),
             has_new_names: Cell::new(true),
         }
@@ -60,7 +87,7 @@ impl<S: Sys> Unsynced<S> {
 
     /// Whether nothing but the active segment's file can need a sync.
     pub(in crate::storage) fn is_empty(&self) -> bool {
-        !self.has_new_names.get() && self.files.borrow().is_empty() && self.ended_logs.borrow().is_empty()
+        !self.has_new_names.get() && self.limit().is_none() && self.ended_logs.borrow().is_empty()
     }
 
     /// Counts appended bytes. Returns true and resets the count once there are so many that a recovery would take long.
@@ -84,8 +111,22 @@ impl<S: Sys> Unsynced<S> {
         self.since.get().map(|since| now.since_ns(since) / 1_000_000)
     }
 
-    pub(in crate::storage) fn add_files(&self, files: impl IntoIterator<Item = (Offset, SegmentFileKind)>) {
+    /// The recovery point must not pass this offset.
+    pub(super) fn limit(&self) -> Option<Offset> {
+        self.syncing_limit.get().or(self.limit.get())
+    }
+
+    /// Lists files that have changed while the log was written up to `written`.
+    pub(super) fn add_files(&self, files: impl IntoIterator<Item = (Offset, SegmentFileKind)>, written: Offset) {
         self.files.borrow_mut().extend(files);
+        self.limit.update(|limit| limit.or(Some(written)));
+    }
+
+    /// Follows a truncation, which can move the log's offsets in either direction.
+    pub(super) fn clamp_limit(&self, durable: Offset, written: Offset) {
+        for limit in [&self.limit, &self.syncing_limit] {
+            limit.update(|limit| limit.map(|limit| limit.clamp(durable, written)));
+        }
     }
 
     /// Notes that the directory has a new name.
@@ -150,17 +191,21 @@ impl<S: Sys> Unsynced<S> {
         directory: &Path,
     ) -> io::Result<()> {
         let files = self.files.take();
+        let limit = self.limit.take();
         if files.is_empty() {
             return Ok(());
         }
+        self.syncing_limit.set(limit);
         let _permit = open_files.permit_sync().await;
         for (base, kind) in files.iter().copied() {
             let path = path_of(directory, base, kind);
             if let Err(error) = sync_file(sys, open_files.open(sys, path, OpenMode::Write)).await {
-                self.add_files(files);
+                self.files.borrow_mut().extend(files);
+                self.limit.set(self.syncing_limit.take());
                 return Err(error);
             }
         }
+        self.syncing_limit.set(None);
         Ok(())
     }
 
@@ -173,5 +218,23 @@ impl<S: Sys> Unsynced<S> {
             return Err(error);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use SegmentFileKind::{Log, OffsetIndex, ProducerSnapshot, TimeIndex, TransactionIndex};
+
+    use super::*;
+
+    #[test]
+    fn a_crash_leaves_every_kind_of_file_from_the_segment_that_reaches_the_recovery_point() {
+        let kinds = [Log, OffsetIndex, TimeIndex, TransactionIndex, ProducerSnapshot];
+        let files = |bases: &[i64]| bases.iter().flat_map(|base| kinds.map(|kind| (Offset(*base), kind))).collect();
+        let left = |recovery_point| left_by_crash(files(&[10, 20, 30]), Offset(recovery_point));
+        assert_eq!(left(0), files(&[10, 20, 30]));
+        assert_eq!(left(21), files(&[20, 30]));
+        assert_eq!(left(30), files(&[20, 30]));
+        assert_eq!(left(31), files(&[30]));
     }
 }
