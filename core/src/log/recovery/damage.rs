@@ -90,6 +90,8 @@ pub struct CrashScope {
     pub recovery_point: Offset,
     /// No crash has touched the batches below.
     intact_to: Offset,
+    /// Compaction may have left gaps between the segments up to here.
+    compacted_to: Offset,
 }
 
 impl CrashScope {
@@ -108,7 +110,24 @@ impl CrashScope {
             (PreviousRun::OtherBoot, Some(high_watermark)) => recovery_point.min(high_watermark),
             _ => recovery_point,
         };
-        Self { previous, recovery_point, intact_to }
+        // Only segments below the stored recovery point are cleaned. But a checkpoint can be missing or come from
+        // Kafka, so the only replica is never truncated on this evidence.
+        let is_known = high_watermark.is_some() && recovery_point > log_start;
+        let compacted_to = if is_known { recovery_point } else { Offset(i64::MAX) };
+        Self { previous, recovery_point, intact_to, compacted_to }
+    }
+
+    /// Adds the checkpoint of the log cleaner. Kafka's cleaner does not wait for the recovery point.
+    #[must_use]
+    pub fn with_cleaned_to(self, cleaned_to: Option<Offset>) -> Self {
+        Self { compacted_to: self.compacted_to.max(cleaned_to.unwrap_or(Offset(0))), ..self }
+    }
+
+    /// Whether compaction can explain a gap in front of the segment at `next_base`. A compacted log syncs a segment
+    /// before it rolls, but the topic may have had another `cleanup.policy` then.
+    #[must_use]
+    pub fn may_be_compacted(&self, next_base: Offset) -> bool {
+        next_base <= self.compacted_to
     }
 
     /// The scope of a log that only caches another one: everything is checked, and any damage is truncated.
@@ -137,7 +156,7 @@ impl CrashScope {
     }
 
     /// Whether an undamaged segment spanning `base..end` has lost batches, given that the next one begins at
-    /// `next_base`. Only a power loss removes whole batches. The caller skips compacted logs, which have gaps anyway.
+    /// `next_base`. Only a power loss removes whole batches. The caller rules out compaction.
     #[must_use]
     pub fn has_lost_batches(&self, base: Offset, end: Offset, next_base: Offset) -> bool {
         // A replica leaves an empty segment in front of a gap that no index can span.

@@ -339,6 +339,17 @@ fn a_gap_between_segments_is_a_loss_only_after_a_loss_of_power() {
 }
 
 #[test]
+fn compaction_explains_no_gap_of_a_replica_above_its_checkpoints() {
+    let scope =
+        |point, high_watermark| CrashScope::new(PreviousRun::OtherBoot, Offset(point), Offset(5), high_watermark);
+    let replica = scope(50, Some(Offset(50)));
+    assert!(replica.may_be_compacted(Offset(50)) && !replica.may_be_compacted(Offset(51)));
+    assert!(replica.with_cleaned_to(Some(Offset(51))).may_be_compacted(Offset(51)));
+    assert!(scope(5, Some(Offset(50))).may_be_compacted(Offset(51)), "the recovery point may have been lost");
+    assert!(scope(50, None).may_be_compacted(Offset(51)), "no other replica has the records behind the gap");
+}
+
+#[test]
 fn a_scan_from_an_index_entry_gives_what_a_whole_one_does() {
     for seed in 0..50 {
         let mut random = Random::new(seed);

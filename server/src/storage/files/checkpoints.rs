@@ -128,6 +128,7 @@ impl Checkpoints {
     pub(crate) fn scope(&self, topic: &str, index: PartitionIndex, is_replica: bool) -> CrashScope {
         let high_watermark = is_replica.then(|| self.high_watermark(topic, index));
         CrashScope::new(self.previous, self.recovery_point(topic, index), self.log_start(topic, index), high_watermark)
+            .with_cleaned_to(self.cleaned_to(topic, index))
     }
 
     /// Whether the files have a partition.

@@ -274,8 +274,8 @@ impl<S: Sys> Recovery<'_, S> {
     /// Whether a segment has lost whole batches at its end. Only the base offset of the next segment shows that.
     fn has_gap_behind(&self, segment_index: usize, next_offset: Offset) -> bool {
         let [segment, next, ..] = &self.listing.segments[segment_index..] else { return false };
-        self.settings.compaction.is_none()
-            && self.scope.has_lost_batches(segment.base_offset, next_offset, next.base_offset)
+        let may_be_compacted = self.settings.compaction.is_some() && self.scope.may_be_compacted(next.base_offset);
+        !may_be_compacted && self.scope.has_lost_batches(segment.base_offset, next_offset, next.base_offset)
     }
 
     async fn finish(mut self) -> io::Result<RecoveredLog<S>> {

@@ -53,6 +53,12 @@ impl<S: Sys> LogWriter<S> {
             // A failed write has discarded the batches that filled the segment.
             return Ok(());
         }
+        // Order: a start could take the records that a loss of power has cost for a gap of compaction.
+        let is_compacted = self.machine.borrow().settings().compaction.is_some();
+        if is_compacted && !self.sync_below(log_end).await {
+            // The log is fenced or closed, and refuses the batches that wait.
+            return Ok(());
+        }
         let (ended_log_permit, _roll_permit) = self.files.open_files.permit_roll(&self.sys).await;
         // The truncation must be synced: once there is a next segment, a start trusts the length of this file.
         self.leave_direct_io(true).await?;
