@@ -191,7 +191,9 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
     let meta = load_or_create_identity(shard, root).await?;
     let names = sys.list(root.to_owned()).await.map_err(|error| broken(&error))?;
     replay_all(sys, root, &names).await.map_err(|error| broken(&error))?;
-    if run == RunFile::default() && !names.iter().any(shows_use) {
+    if run != RunFile::default() || names.iter().any(shows_use) {
+        sync_copied_files(sys, root).await;
+    } else {
         run.journals_by_default = true;
         if config.takes_members() {
             // This start may create partitions, and end before it records its boot.
@@ -222,6 +224,16 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
         clean.filter(|_| others_before <= run.other_directories).map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
     Ok(AcquiredDirectory { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
+}
+
+/// A directory may have been copied or restored a moment ago. Its record of a clean stop and its checkpoints then say
+/// nothing about the device.
+async fn sync_copied_files<S: ShardSys>(sys: &S, root: &Path) {
+    // The error may concern another program's file, and a node must start on a full disk.
+    if let Err(error) = sys.sync_file_system(root.to_owned()).await {
+        tracing::warn!(directory = %root.display(), %error,
+            "the file system could not be synced; if you have just copied this directory, check the disk and copy it again");
+    }
 }
 
 /// Whether a name shows that a broker has served from its data directory.

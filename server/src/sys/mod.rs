@@ -386,6 +386,9 @@ pub trait Sys: Clone + Sized + 'static {
     fn remove_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
     /// Makes the names in a directory survive a loss of power (fsync of the directory), off the shard.
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
+    /// Syncs every file of the file system that holds `path` (syncfs), off the shard. Some file systems, such as FUSE,
+    /// do nothing. An error may concern the file of another program.
+    fn sync_file_system(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
 
     /// The size and free space of the file system that holds `path`, queried off the shard.
     fn disk_space(&self, path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static;

@@ -350,6 +350,10 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         map_both!(&self.0, sys => sys.remove_directory(path))
     }
 
+    fn sync_file_system(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
+        map_both!(&self.0, sys => sys.sync_file_system(path))
+    }
+
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
         map_both!(&self.0, sys => sys.sync_directory(path))
     }

@@ -541,6 +541,11 @@ impl Sys for SimulatedSys {
         self.clone().change_off_shard(Operation::RemoveDirectory(path), HELPER_NS)
     }
 
+    fn sync_file_system(&self, _path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
+        // As on FUSE, so that this hides no missing sync of a file.
+        std::future::ready(Ok(()))
+    }
+
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
         self.clone().change_off_shard(Operation::SyncDirectory(path), SYNC_NS)
     }

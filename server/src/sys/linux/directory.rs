@@ -12,6 +12,10 @@ pub(crate) fn create_directory_now(path: &Path) -> io::Result<()> {
     }
 }
 
+pub(crate) fn sync_file_system_now(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(std::fs::File::open(path)?)?)
+}
+
 pub(crate) fn list_now(path: &Path) -> io::Result<Vec<DirectoryEntry>> {
     let mut entries = Vec::new();
     for entry in std::fs::read_dir(path)? {

@@ -355,6 +355,10 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         self.shard.work(Lane::Device, move || std::fs::remove_dir(path))
     }
 
+    fn sync_file_system(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
+        self.shard.work(Lane::Device, move || directory::sync_file_system_now(&path))
+    }
+
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
         let opened = self.open(path, OpenMode::Read);
         let sys = self.clone();
