@@ -1,0 +1,152 @@
+"""No start trusts files that a kill, a copy or a roll has left unsynced before a loss of power."""
+
+import os
+import shutil
+import signal
+import time
+
+import pytest
+
+from crash.journal_files import segments
+from crash.power import Rack
+from harness.batch import Batch, decode_all, small
+from harness.newest_kafka import QUICK_GROUPS
+from harness.session import Session, until_ready
+from harness.transactor import END_RAISING, PRODUCE_ADDING, Transactor
+from harness.waiting import until
+
+TRANSACTION_KEY = 1
+READ_COMMITTED = 1
+TOPIC_RESOURCE = 2
+HOUR_MS = 3_600_000
+
+pytestmark = [pytest.mark.parametrize("file_system", ["ext4", "xfs"]), pytest.mark.default_cases(file_system=["ext4"])]
+
+
+@pytest.fixture
+def rack(tmp_path, file_system):
+    with Rack(tmp_path, file_system) as rack:
+        yield rack
+
+
+def hours_ago(hours):
+    """A batch with a key of its own. With a `segment.ms` below an hour, each later one begins a segment."""
+    return Batch([(b"%d" % hours, b"value")], base_timestamp=int(time.time() * 1000) - hours * HOUR_MS)
+
+
+def aborted_producers(rack):
+    def ended():
+        answer = session.fetch("ledger", 0, isolation_level=READ_COMMITTED)
+        return answer if answer.last_stable_offset == 2 else None
+
+    with Session(rack.address) as session:
+        return [it.producer_id for it in until("the marker is visible", ended).aborted_transactions]
+
+
+@pytest.mark.parametrize("settings", [{"log.flush.interval.messages": 1}, {}], ids=["strict", "plain"])
+def test_an_abort_survives_a_kill_then_a_clean_stop_then_a_loss_of_power(rack, settings):
+    rack.start_single(QUICK_GROUPS | settings | {"transaction.state.log.num.partitions": 1})
+    rack.create_topic("ledger", 1)
+    with Session(rack.address) as session:
+        until_ready(lambda: session.call("FindCoordinator", 3, key_type=TRANSACTION_KEY, key="payer"))
+    producer = Transactor(rack.address, "payer")
+    assert producer.write(rack.address, PRODUCE_ADDING, "ledger") == {0}
+    producer.end(END_RAISING, committed=False)
+    assert aborted_producers(rack) == [producer.producer_id]
+    rack.nodes[0].kill()
+    rack.start()
+    rack.stop()
+    rack.machines[0].shut_down()
+    rack.machines[0].boot()
+    rack.start()
+    assert aborted_producers(rack) == [producer.producer_id]
+
+
+def test_a_restored_copy_survives_a_loss_of_power(rack):
+    rack.start_single({"log.flush.interval.messages": 1})
+    rack.create_topic("ledger", 1)
+    with Session(rack.address) as session:
+        assert session.produce("ledger", small(b"copied")).error == 0
+    rack.stop()
+    data = rack.machines[0].data
+    shutil.copytree(data.rename(data.with_name("backup")), data)
+    rack.start()
+    rack.lose_power()
+    rack.start()
+    with Session(rack.address) as session:
+        assert [it.values for it in decode_all(session.fetch("ledger", 0).records)] == [[b"copied"]]
+
+
+def test_rebuilt_indexes_of_old_segments_survive_a_loss_of_power(rack):
+    rack.start_single({})
+    rack.create_topic("events", 1, segment_ms=1000)
+    with Session(rack.address) as session:
+        assert [session.produce("events", hours_ago(hours)).error for hours in (3, 2, 1)] == [0] * 3
+    rack.stop()
+    index = segments(rack.machines[0].data, "events", 0)[0].with_suffix(".timeindex")
+    entries = index.read_bytes()
+    index.unlink()
+    rack.start()
+    rack.lose_power()
+    rack.start()
+    assert index.read_bytes() == entries != b""
+
+
+def test_a_compacted_log_has_no_hole_after_a_loss_of_power_during_its_roll(rack):
+    partitions = range(48)
+    rack.start_single({})
+    rack.create_topic("table", len(partitions), cleanup_policy="compact", segment_ms=1000)
+    data = rack.machines[0].data
+    with Session(rack.address) as session:
+        for index in partitions:
+            assert session.produce("table", hours_ago(2), partition=index).error == 0
+        for index in partitions:
+            session.send_produce("table", hours_ago(1), partition=index)
+        # The window lasts as long as one sync, so this wait must not sleep.
+        deadline = time.monotonic() + 60
+        while not any(data.glob("table-*/*1.log")):
+            assert time.monotonic() < deadline, "no segment rolls"
+        rack.nodes[0].process.send_signal(signal.SIGSTOP)
+        for folder in data.glob("table-*"):
+            descriptor = os.open(folder, os.O_RDONLY)
+            os.fsync(descriptor)
+            os.close(descriptor)
+        rack.lose_power()
+    rolled = [logs for index in partitions if len(logs := segments(data, "table", index)) > 1]
+    assert {len(decode_all(logs[0].read_bytes())) for logs in rolled} == {1}
+
+
+@pytest.mark.cluster
+def test_a_replica_refills_a_hole_although_its_topic_became_compacted_while_it_was_down(rack, toolbox):
+    rack.start_cluster({}, toolbox)
+    cluster = rack.cluster
+    data = rack.machines[2].data
+    cluster.create_topic("table", [1, 2, 3], segment_ms=1000)
+
+    def produce(hours):
+        cluster.await_isr("table", 1, 2, 3)
+        with Session(cluster.await_leader("table", 1, 2, 3).address) as session:
+            assert session.produce("table", hours_ago(hours)).error == 0
+        until("the follower has it", lambda: len(offsets()) == 4 - hours)
+
+    def offsets():
+        return [it.base_offset for path in segments(data, "table", 0) for it in decode_all(path.read_bytes())]
+
+    produce(3)
+    rack.nodes[2].stop()
+    recovery_points = data / "recovery-point-offset-checkpoint"
+    before_rolls = recovery_points.read_bytes()
+    cluster.start_broker(3)
+    produce(2)
+    produce(1)
+    cluster.kill(3)
+    rack.machines[2].boot()
+    # As if the power had failed before the sync of the second segment.
+    recovery_points.write_bytes(before_rolls)
+    segments(data, "table", 0)[1].write_bytes(b"")
+    policy = {"name": "cleanup.policy", "value": "compact"}
+    resource = {"type": TOPIC_RESOURCE, "name": "table", "configs": [policy]}
+    assert cluster.change("IncrementalAlterConfigs", 1, resources=[resource]).results[0].error == 0
+    cluster.start_broker(3)
+    cluster.await_isr("table", 1, 2, 3)
+    assert offsets() == [0, 1, 2]
