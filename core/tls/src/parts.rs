@@ -110,7 +110,8 @@ fn versions(security: &ListenerSecurity) -> Result<Vec<&'static SupportedProtoco
         }
     }
     match (versions.is_empty(), obsolete.first()) {
-        (true, None) => return error("it is empty".to_owned()),
+        // With an empty list, Kafka takes the defaults of Java.
+        (true, None) => versions.extend([&TLS12, &TLS13]),
         (true, Some(name)) => return error(format!("{name} is not supported, because it is not safe")),
         (false, Some(_)) => tracing::warn!("{PROTOCOLS}: unsafe versions are not offered: {}", obsolete.join(", ")),
         (false, None) => {}
