@@ -91,7 +91,7 @@ def test_a_wrong_setting_stops_the_start_and_is_not_quoted(tmp_path):
     broker = f"log.dirs={tmp_path}/data\nlisteners=PLAINTEXT://127.0.0.1:0\ncorelane.console.address={address}\n"
     for text, saying in {
         f"{PREFIX}url=x": "this is no setting",
-        f"config.providers=env\n{PREFIX}a.password=${{env:X}}": "no config.providers",
+        f"config.providers=env\n{PREFIX}a.password=${{env:X}}": "provider is not declared",
     }.items():
         file.write_text(broker + text)
         assert saying in refusal("start", "--config", file)

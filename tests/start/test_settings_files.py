@@ -121,7 +121,8 @@ def start_kafka(text: str, ports: dict[str, int], file: Path) -> tuple[bool, str
 
 @pytest.mark.parametrize("file", FILES, ids=[file.stem for file in FILES])
 @pytest.mark.not_on("corelane-2", reason="settings are read before there are shards")
-def test_a_file_that_people_have(file, tmp_path, broker_kind):
+def test_a_file_that_people_have(file, tmp_path, broker_kind, monkeypatch):
+    monkeypatch.setenv("CERTS_STORE_PASSWORD", "of Strimzi")
     text, ports = on_loopback(file.read_text(), tmp_path)
     settings = tmp_path / "server.properties"
     if broker_kind == "kafka":

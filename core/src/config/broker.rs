@@ -13,6 +13,8 @@ use super::foreign;
 use super::listener::{Listener, parse_address};
 use super::listener_lists::ListenerLists;
 use super::properties::{Setting, SettingSource};
+use super::providers::{self, ConfigProviders, PROVIDERS};
+use super::resolution::{Resolution, may_be_secret};
 use super::roles::NodeKind;
 use super::sasl::SaslConfig;
 use super::security::{self, LISTENER_PREFIX, ListenerSecurity};
@@ -25,6 +27,7 @@ use crate::quota::{ConnectionLimits, Window};
 use crate::security::acl::AclRules;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 /// Largest `node.id` of a node with core-direct listeners, where broker ids combine it with the shard's number.
 pub const CORE_DIRECT_NODE_ID_MAX: NodeId = NodeId(90_000);
@@ -69,6 +72,10 @@ pub struct BrokerConfig {
     dynamic: BTreeMap<String, String>,
     /// Set at run time for every broker.
     dynamic_default: BTreeMap<String, String>,
+    /// Only their names are used, to recognise placeholders in dynamic settings.
+    pub(super) providers: ConfigProviders,
+    /// The names in `set` whose values are secrets from providers.
+    pub(super) resolved_secrets: Vec<String>,
 
     // Identity.
     /// This broker's id (`node.id`).
@@ -98,6 +105,8 @@ pub struct BrokerConfig {
     pub log_dir: String,
     /// All data directories (`log.dirs`, `log.dir`).
     pub log_dirs: Vec<String>,
+    /// The metadata log was found in `log_dir`, so `metadata.log.dir` does not apply.
+    pub keeps_metadata_in_log_dir: bool,
 
     // Topics.
     /// Default partition count of a new topic (`num.partitions`).
@@ -233,11 +242,13 @@ impl BrokerConfig {
     /// # Errors
     /// All invalid settings, in the order in which they were given.
     pub fn from_settings(settings: &[Setting]) -> Result<(Self, Vec<Notice>), Vec<ConfigError>> {
-        let mut reader = Reader { kind: NodeKind::of(settings), ..Reader::default() };
-        for setting in settings {
-            reader.take(setting);
+        let (mut config, mut reader) = Reader::read(settings);
+        if !reader.unresolved.is_empty() {
+            let (without_placeholders, second) = Reader::read(&reader.without_unresolved(settings)?);
+            config = without_placeholders;
+            reader.errors = second.errors;
         }
-        let config = reader.build();
+        reader.conceal_resolved();
         if reader.errors.is_empty() { Ok((config, reader.notices)) } else { Err(reader.errors) }
     }
 
@@ -274,15 +285,22 @@ impl BrokerConfig {
     }
 
     /// A copy with the dynamic settings from the metadata: those of this broker, and the defaults of all brokers.
-    /// Another broker may have stored values that are invalid or cannot change at run time. These are ignored.
+    /// Another broker may have stored values that are invalid, have placeholders or cannot change at run time. These
+    /// are ignored.
     #[must_use]
     pub fn with_dynamic(&self, own: &BTreeMap<String, String>, of_all: &BTreeMap<String, String>) -> Self {
-        let fitting = |settings: &BTreeMap<String, String>, for_all| {
-            let stored =
-                |(name, value): (&String, &String)| Some((name.clone(), dynamic::stored(name, value, for_all)?));
+        let mut changed = self.clone();
+        for names in [own, of_all].into_iter().filter_map(|settings| settings.get(PROVIDERS)) {
+            changed.providers.declare(names);
+        }
+        let fitting = |config: &Self, settings: &BTreeMap<String, String>, for_all| {
+            let stored = |(name, value): (&String, &String)| {
+                Some((name.clone(), dynamic::stored(config, name, value, for_all)?))
+            };
             settings.iter().filter_map(stored).collect_map()
         };
-        let mut changed = Self { dynamic: fitting(own, false), dynamic_default: fitting(of_all, true), ..self.clone() };
+        changed.dynamic = fitting(&changed, own, false);
+        changed.dynamic_default = fitting(&changed, of_all, true);
         changed.producer_id_expiration_ms =
             changed.value(PRODUCER_ID_EXPIRATION).and_then(|text| text.parse().ok()).unwrap_or_default();
         changed.verifies_transactions = changed.value(TRANSACTION_VERIFICATION) == Some("true");
@@ -328,24 +346,41 @@ impl BrokerConfig {
 pub(super) struct Reader {
     pub(super) kind: NodeKind,
     pub(super) set: BTreeMap<String, (String, SettingSource)>,
-    notices: Vec<Notice>,
+    pub(super) providers: ConfigProviders,
+    /// The settings that had placeholders.
+    pub(super) resolutions: BTreeMap<String, Arc<Resolution>>,
+    /// The settings that still have some, each with the reason.
+    pub(super) unresolved: BTreeMap<String, (String, SettingSource)>,
+    pub(super) notices: Vec<Notice>,
     pub(super) errors: Vec<ConfigError>,
 }
 
 impl Reader {
+    fn read(settings: &[Setting]) -> (BrokerConfig, Self) {
+        let mut reader =
+            Self { kind: NodeKind::of(settings), providers: ConfigProviders::of(settings), ..Self::default() };
+        for setting in settings {
+            reader.take(setting);
+        }
+        (reader.build(), reader)
+    }
+
     /// Checks one setting by itself and keeps it.
     fn take(&mut self, setting: &Setting) {
-        let Setting { name, value, location } = setting;
+        let Setting { name, value, location, .. } = setting;
+        self.note_resolution(setting);
         let mut fail = |message| self.errors.push(ConfigError::new(location.clone(), message));
         let mut value = value.clone();
         let notice = match security::definition_of(name) {
             None if name.starts_with(LISTENER_PREFIX) => None,
             None if name.starts_with(CONNECT_PREFIX) => (self.kind == NodeKind::Controller).then(|| BROKERS.to_owned()),
+            None if providers::is_declaration(name) => self.providers.why_idle(name),
             None => Some(foreign::reason(name)),
             Some(definition) => {
                 value = match definition.check(&value) {
                     Ok(value) => value,
-                    Err(expected) => return fail(format!("{name}={value}: must be {expected}")),
+                    Err(_) if self.unresolved.contains_key(name) => definition.default.unwrap_or_default().to_owned(),
+                    Err(expected) => return fail(format!("{name}={}: must be {expected}", setting.written())),
                 };
                 let default = definition.default.map(|text| normalize(definition, text));
                 match definition.effect_on(self.kind) {
@@ -435,7 +470,6 @@ impl Reader {
         let web = if is_broker { self.web(&listeners[..of_broker], &security) } else { None };
         self.check_groups();
         self.check_old_addresses();
-        self.check_providers(security.iter().any(|security| security.protocol.has_tls()));
         let default_replication_factor = i16::try_from(self.number("default.replication.factor")).unwrap_or_default();
         if default_replication_factor != 1 && self.kind == NodeKind::Single {
             let message = format!(
@@ -451,6 +485,8 @@ impl Reader {
             set: self.shown(node_id),
             dynamic: BTreeMap::new(),
             dynamic_default: BTreeMap::new(),
+            providers: self.providers.clone(),
+            resolved_secrets: self.resolutions.keys().filter(|name| may_be_secret(name)).cloned().collect(),
             node_id,
             rack: self.set.get("broker.rack").map(|(rack, _)| rack.clone()),
             is_broker,
@@ -462,6 +498,7 @@ impl Reader {
             core_direct,
             log_dir: log_dirs.first().cloned().unwrap_or_default(),
             log_dirs,
+            keeps_metadata_in_log_dir: false,
             num_partitions: i32::try_from(self.number("num.partitions")).unwrap_or(1),
             default_replication_factor,
             auto_create_topics: self.flag("auto.create.topics.enable"),
@@ -566,31 +603,6 @@ impl Reader {
             {
                 let message = format!("{value} would be ignored; use {successor}=PLAINTEXT://host:port instead");
                 self.fail(name, message);
-            }
-        }
-    }
-
-    /// Rejects `${provider:…}` in settings that have an effect, because config providers are not supported.
-    fn check_providers(&mut self, has_tls: bool) {
-        let providers: Vec<String> =
-            elements(self.text("config.providers")).map(|provider| format!("${{{provider}:")).collect();
-        let kind = self.kind;
-        let acts = |name: &str| {
-            if name.starts_with(CONNECT_PREFIX) {
-                return kind != NodeKind::Controller;
-            }
-            (has_tls || !name.starts_with("ssl."))
-                && find(BROKER, name).is_some_and(|row| row.effect_on(kind) == Effect::Acts)
-        };
-        let uses_provider = |value: &str| providers.iter().any(|provider| value.contains(provider));
-        let with_provider = self.set.iter().filter(|(name, (value, _))| acts(name) && uses_provider(value));
-        for name in with_provider.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            let reason = "this version has no config.providers; write the value itself";
-            // Earlier releases started with any value of these.
-            if name.starts_with("group.streams.") || name.starts_with("errors.deadletterqueue.") {
-                self.ignore(&name, reason);
-            } else {
-                self.fail(&name, reason.to_owned());
             }
         }
     }

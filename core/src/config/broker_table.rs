@@ -36,8 +36,6 @@ const BROKER_LOGIN: &str = "it belongs to login modules of Java's";
 const KERBEROS: &str = "Kerberos is not supported";
 const OAUTHBEARER: &str = "this broker gets no bearer tokens for itself";
 const JAVA_TLS: &str = "it chooses a part of Java";
-const PROVIDERS: &str = "configuration providers are not supported";
-const METADATA_DIRECTORY: &str = "the metadata log is always in the data directory";
 const ONE_SEARCH: &str = "the number of partitions in one response is fixed";
 const EARLY_LISTENERS: &str = "all listeners accept connections together, after recovery";
 const UNSTABLE: &str = "there are no unstable versions to enable";
@@ -78,7 +76,7 @@ pub static BROKER: &[Definition] = &[
         .cluster_wide()
         .acts(),
     int("compression.zstd.level").default("3").between(-131_072, 22).cluster_wide().acts(),
-    list("config.providers").default("").cluster_wide().idle(PROVIDERS),
+    list("config.providers").default("").cluster_wide().acts(),
     int("connection.failed.authentication.delay.ms").default("100").at_least(0).acts(),
     long("connections.max.idle.ms").default("600000").acts(),
     long("connections.max.reauth.ms").default("0").acts(),
@@ -92,7 +90,7 @@ pub static BROKER: &[Definition] = &[
         .idle(SINGLE_NODE)
         .of_controllers(Idle(METADATA_APPENDS)),
     boolean("controller.quorum.auto.join.enable").default("false").idle(SINGLE_NODE).of_controllers(Acts),
-    list("controller.quorum.bootstrap.servers").default("").non_empty().acts(),
+    list("controller.quorum.bootstrap.servers").default("").acts(),
     int("controller.quorum.election.backoff.max.ms").default("1000").at_least(0).idle(SINGLE_NODE).of_controllers(Acts),
     int("controller.quorum.election.timeout.ms").default("1000").at_least(0).idle(SINGLE_NODE).of_controllers(Acts),
     int("controller.quorum.fetch.max.bytes").default("1048576").at_least(1).idle(SINGLE_NODE).idle_in_cluster(FIXED),
@@ -119,7 +117,7 @@ pub static BROKER: &[Definition] = &[
         .idle(SINGLE_NODE)
         .idle_in_cluster(FIXED)
         .acts_on_controller(),
-    list("controller.quorum.voters").default("").non_empty().acts(),
+    list("controller.quorum.voters").default("").acts(),
     int("controller.quota.window.num").default("11").at_least(1).acts(),
     int("controller.quota.window.size.seconds").default("1").at_least(1).acts(),
     int("controller.socket.timeout.ms").default("30000").idle(SINGLE_NODE).idle_in_cluster(FIXED),
@@ -316,7 +314,7 @@ pub static BROKER: &[Definition] = &[
     int("max.incremental.fetch.session.cache.slots").default("1000").at_least(0).acts(),
     int("max.request.partition.size.limit").default("2000").at_least(1).idle(ONE_SEARCH),
     int("message.max.bytes").default("1048588").at_least(0).cluster_wide().acts(),
-    string("metadata.log.dir").idle(METADATA_DIRECTORY).acts_in_cluster(),
+    string("metadata.log.dir").acts(),
     long("metadata.log.max.record.bytes.between.snapshots").default("20971520").at_least(1).acts(),
     long("metadata.log.max.snapshot.interval.ms").default("3600000").at_least(0).acts(),
     int("metadata.log.segment.bytes").default("1073741824").at_least(8_388_608).acts(),

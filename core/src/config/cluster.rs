@@ -69,10 +69,10 @@ impl BrokerConfig {
         if is_capped { wanted.min(i16::try_from(brokers.max(1)).unwrap_or(i16::MAX)) } else { wanted }
     }
 
-    /// The directory of the metadata log: `metadata.log.dir` in a cluster, else the first of `log.dirs`.
+    /// The directory of the metadata log: `metadata.log.dir`, else the first of `log.dirs`.
     #[must_use]
     pub fn metadata_log_dir(&self) -> &str {
-        let named = self.set("metadata.log.dir").filter(|_| self.takes_members());
+        let named = self.set("metadata.log.dir").filter(|_| !self.keeps_metadata_in_log_dir);
         named.filter(|name| !name.is_empty()).unwrap_or(&self.log_dir)
     }
 }
@@ -111,7 +111,7 @@ impl Reader {
             self.fail(VOTERS, format!("{node_id} is this broker's node.id; give it one that no controller has"));
         }
         let servers = self.bootstrap_servers();
-        if is_broker && [BOOTSTRAP_SERVERS, VOTERS].iter().all(|name| !self.set.contains_key(*name)) {
+        if is_broker && [BOOTSTRAP_SERVERS, VOTERS].iter().all(|name| self.text(name).is_empty()) {
             self.lacks(
                 "the addresses of its controllers; add a line like controller.quorum.bootstrap.servers=host:9093",
             );
@@ -362,6 +362,10 @@ mod tests {
             ),
             (
                 rest("controller.quorum"),
+                "f:1: process.roles: a broker of a cluster needs the addresses of its controllers; add a line like controller.quorum.bootstrap.servers=host:9093",
+            ),
+            (
+                rest("controller.quorum") + "controller.quorum.voters=\ncontroller.quorum.bootstrap.servers=",
                 "f:1: process.roles: a broker of a cluster needs the addresses of its controllers; add a line like controller.quorum.bootstrap.servers=host:9093",
             ),
             (

@@ -304,7 +304,7 @@ mod tests {
             );
         }
         let (single, _) = read(&format!("{SINGLE}log.dirs=/d\nmetadata.log.dir=/m")).unwrap();
-        assert_eq!(single.metadata_log_dir(), "/d");
+        assert_eq!(single.metadata_log_dir(), "/m");
     }
 
     #[test]

@@ -108,7 +108,7 @@ pub fn describe_broker(broker: &BrokerConfig, wanted: Option<&[&str]>) -> Vec<Co
 fn describe_setting(broker: &BrokerConfig, name: &str) -> ConfigRow {
     let definition = definition_of(name);
     let kind = definition.map_or(ConfigType::Unknown, |definition| definition.kind);
-    let is_sensitive = is_sensitive(kind);
+    let is_sensitive = is_sensitive(broker, name, kind);
     let synonyms = match definition {
         Some(definition) if definition.name == name => broker_synonyms(broker, chain_from(&definition.name)),
         Some(general) => broker_synonyms(broker, &[name, general.name]),
@@ -132,8 +132,8 @@ fn definition_of(name: &str) -> Option<&'static Definition> {
     find(BROKER, name).or_else(|| find(THROTTLES, name)).or(name.starts_with(OPERATION.name).then_some(&OPERATION))
 }
 
-fn is_sensitive(kind: ConfigType) -> bool {
-    matches!(kind, ConfigType::Password | ConfigType::Unknown)
+fn is_sensitive(broker: &BrokerConfig, name: &str, kind: ConfigType) -> bool {
+    matches!(kind, ConfigType::Password | ConfigType::Unknown) || broker.resolved_secrets.iter().any(|it| it == name)
 }
 
 /// Rows of the dynamic defaults of all brokers: all of them, or those of `wanted`.
@@ -217,7 +217,11 @@ fn chain_from<'a>(name: &'a &'static str) -> &'a [&'static str] {
 fn broker_synonyms(broker: &BrokerConfig, chain: &[&str]) -> Vec<ConfigSynonym> {
     let synonym = |name: &str, value: &str, source| {
         let kind = definition_of(name).map_or(ConfigType::Unknown, |definition| definition.kind);
-        ConfigSynonym { name: name.to_owned(), value: (!is_sensitive(kind)).then(|| value.to_owned()), source }
+        ConfigSynonym {
+            name: name.to_owned(),
+            value: (!is_sensitive(broker, name, kind)).then(|| value.to_owned()),
+            source,
+        }
     };
     let set = SET_BY.into_iter().flat_map(|source| {
         chain.iter().filter_map(move |name| Some(synonym(name, broker.set_by(source, name)?, source)))

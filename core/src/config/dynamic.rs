@@ -13,7 +13,7 @@ use super::roles::NodeKind;
 use super::security::{SecurityProtocol, definition_of};
 use super::tls::{STORES, is_of_store};
 use super::web::CONNECT_PREFIX;
-use super::{authorizer, foreign};
+use super::{authorizer, foreign, providers};
 use crate::base::NodeId;
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
@@ -32,6 +32,8 @@ pub enum InvalidBrokerConfig {
     NeedsRestart(String),
     #[error("{name} has no effect in this version; only its default {default} is accepted")]
     DefaultOnly { name: &'static str, default: &'static str },
+    #[error("{0}: config providers act only in the broker's file; put the placeholder there, or set the value itself")]
+    Placeholder(String),
     #[error("the controllers run Kafka or an older Corelane, and would not carry this out")]
     OlderControllers,
     #[error(transparent)]
@@ -63,7 +65,8 @@ fn known(name: &str) -> Option<&'static Definition> {
 }
 
 /// The effective value of a setting from the metadata. `None` if it cannot change at run time or is invalid.
-pub(super) fn stored(name: &str, value: &str, for_all: bool) -> Option<String> {
+pub(super) fn stored(broker: &BrokerConfig, name: &str, value: &str, for_all: bool) -> Option<String> {
+    check_placeholders(broker, name, value).ok()?;
     let Some(definition) = known(name) else { return Some(value.to_owned()) };
     let can_change = match definition.dynamic {
         Dynamic::No => false,
@@ -71,6 +74,15 @@ pub(super) fn stored(name: &str, value: &str, for_all: bool) -> Option<String> {
         Dynamic::ClusterWide => true,
     };
     definition.check(value).ok().filter(|_| can_change)
+}
+
+/// Nothing resolves a placeholder that a client has set, and its text must not act either.
+fn check_placeholders(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidBrokerConfig> {
+    let acts = |definition: &Definition| definition.effect_on(kind_for_changes(broker)) == Effect::Acts;
+    if broker.providers.has_placeholder(value) && definition_of(name).or_else(|| known(name)).is_some_and(acts) {
+        return Err(InvalidBrokerConfig::Placeholder(name.to_owned()));
+    }
+    Ok(())
 }
 
 /// Checks a setting for the node with the id `node`, or for all if that is empty. `own` is the node that checks.
@@ -100,11 +112,14 @@ pub fn validate_node_config(
             Some(_),
         ) => Ok(()),
         // Kafka may be able to apply the setting.
-        (Err(InvalidBrokerConfig::NeedsRestart(_) | InvalidBrokerConfig::DefaultOnly { .. }), Some(id))
-            if !runs_corelane(image, id) =>
-        {
-            Ok(())
-        }
+        (
+            Err(
+                InvalidBrokerConfig::NeedsRestart(_)
+                | InvalidBrokerConfig::DefaultOnly { .. }
+                | InvalidBrokerConfig::Placeholder(_),
+            ),
+            Some(id),
+        ) if !runs_corelane(image, id) => Ok(()),
         (checked, _) => checked,
     }
 }
@@ -130,6 +145,7 @@ pub fn validate_broker_config(
     value: &str,
     for_all: bool,
 ) -> Result<(), InvalidBrokerConfig> {
+    check_placeholders(broker, name, value)?;
     if name.starts_with(CONNECT_PREFIX) {
         return Err(InvalidBrokerConfig::ReadOnly(name.to_owned()));
     }
@@ -207,6 +223,7 @@ fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
 pub fn why_idle(table: &'static [Definition], name: &str, node: &BrokerConfig) -> Option<String> {
     let kind = kind_for_changes(node);
     match find(table, name).or_else(|| find(THROTTLES, name)).map(|definition| definition.effect_on(kind)) {
+        _ if providers::is_declaration(name) => Some("config providers act only in the broker's file".to_owned()),
         None if is_of_store(name) || name.starts_with(OPERATION.name) => None,
         None => Some(foreign::reason(name)),
         Some(Effect::Idle(reason)) => Some(reason.to_owned()),

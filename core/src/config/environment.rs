@@ -73,6 +73,7 @@ pub struct Environment {
     pub is_bitnami: bool,
     /// Some variable is one that Bitnami's image has for TLS.
     has_bitnami_tls: bool,
+    listens_where_advertised: bool,
 }
 
 impl Environment {
@@ -113,24 +114,28 @@ impl Environment {
         }
         // Bitnami's image lets the names without CFG win.
         read.settings.append(&mut strong);
-        if !read.is_bitnami && !is_set("KAFKA_LISTENERS") {
-            read.listen_where_advertised();
-        }
+        read.listens_where_advertised = !read.is_bitnami && !is_set("KAFKA_LISTENERS");
+        read.listen_where_advertised();
         if errors.is_empty() { Ok(read) } else { Err(errors) }
     }
 
-    /// Without `KAFKA_LISTENERS`, the apache/kafka image opens the ports that it advertises.
-    fn listen_where_advertised(&mut self) {
-        let Some(advertised) = self.settings.iter().find(|setting| setting.name == "advertised.listeners") else {
-            return;
-        };
+    /// Without `KAFKA_LISTENERS`, the apache/kafka image opens the ports that it advertises. Call this again after
+    /// placeholders are resolved.
+    pub fn listen_where_advertised(&mut self) {
+        let advertised = self.settings.iter().find(|setting| setting.name == "advertised.listeners");
+        let Some(advertised) = advertised.filter(|_| self.listens_where_advertised) else { return };
         let listeners: Result<Vec<Listener>, _> = elements(&advertised.value).map(Listener::parse).collect();
         // A malformed listener is reported later, under `advertised.listeners`.
         let Ok(listeners) = listeners else { return };
         let everywhere = |listener| Listener { host: "0.0.0.0".to_owned(), ..listener }.to_string();
         let value = listeners.into_iter().map(everywhere).collect::<Vec<_>>().join(",");
         if !value.is_empty() {
-            let setting = Setting { name: "listeners".to_owned(), value, location: advertised.location.clone() };
+            let setting = Setting {
+                name: "listeners".to_owned(),
+                value,
+                location: advertised.location.clone(),
+                resolution: None,
+            };
             self.settings.retain(|setting| setting.name != "listeners");
             self.settings.push(setting);
         }
@@ -146,7 +151,12 @@ impl Environment {
         settings.extend(self.settings.iter().cloned());
         if has_bitnami_defaults && last_value(&settings, CLIENT_AUTH).is_none() && has_tls_listener(&settings) {
             let location = location("KAFKA_TLS_CLIENT_AUTH (`required` unless it is set, as in Bitnami's image)");
-            settings.push(Setting { name: CLIENT_AUTH.to_owned(), value: "required".to_owned(), location });
+            settings.push(Setting {
+                name: CLIENT_AUTH.to_owned(),
+                value: "required".to_owned(),
+                location,
+                resolution: None,
+            });
         }
         if has_bitnami_defaults && self.is_bitnami {
             self.fit_internal_topics(&mut settings);

@@ -70,6 +70,8 @@ pub struct OauthConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySource {
     pub location: KeyLocation,
+    /// The location for messages, without secrets from config providers.
+    pub shown: String,
     /// Interval at which the keys are fetched again.
     pub refresh_ms: u64,
     /// Delay of the first retry after a failed fetch.
@@ -191,6 +193,7 @@ impl Reader {
             self.fail(UNSIGNED, format!("{URL} is set too; remove one of them"));
         }
         let keys = KeySource {
+            shown: security.written_of_mechanism(MECHANISM, URL).map_or_else(|| location.to_string(), str::to_owned),
             location,
             refresh_ms: time_ms(REFRESH).max(1_000),
             retry_ms: time_ms(RETRY).max(1),

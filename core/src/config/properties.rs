@@ -1,6 +1,7 @@
 //! A parser for Java's properties format, as in `server.properties`. Each setting keeps its line number for errors.
 
 use super::broker::ConfigError;
+use super::resolution::Resolution;
 use std::fmt;
 use std::sync::Arc;
 
@@ -44,6 +45,8 @@ pub struct Setting {
     /// Value, not yet checked.
     pub value: String,
     pub location: SettingSource,
+    /// Present if config providers have found placeholders in the value.
+    pub resolution: Option<Arc<Resolution>>,
 }
 
 /// The value may be a password.
@@ -57,7 +60,7 @@ impl Setting {
     /// A setting that the program supplies when the user gave none.
     #[must_use]
     pub fn built_in(name: &str, value: &str) -> Self {
-        Self { name: name.to_owned(), value: value.to_owned(), location: SettingSource::BuiltIn }
+        Self { name: name.to_owned(), value: value.to_owned(), location: SettingSource::BuiltIn, resolution: None }
     }
 }
 
@@ -71,6 +74,7 @@ pub fn parse_override(text: &str) -> Result<Setting, ConfigError> {
             name: name.trim().to_owned(),
             value: value.trim().to_owned(),
             location: SettingSource::Override,
+            resolution: None,
         }),
         _ => Err(ConfigError::new(SettingSource::Override, format!("`{text}` is not of the form name=value"))),
     }
@@ -91,7 +95,9 @@ pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<Conf
     for (line, logical) in logical_lines(text) {
         let location = SettingSource::File { path: path.clone(), line };
         match split_setting(&logical) {
-            Ok((name, value)) => settings.push(Setting { name, value: value.trim_end().to_owned(), location }),
+            Ok((name, value)) => {
+                settings.push(Setting { name, value: value.trim_end().to_owned(), location, resolution: None })
+            }
             Err(error) => errors.push(ConfigError::new(location, error.to_string())),
         }
     }

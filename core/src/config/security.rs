@@ -10,11 +10,13 @@ use super::definition::{Definition, Effect, elements, find};
 use super::foreign;
 use super::listener::Listener;
 use super::properties::{Setting, SettingSource};
+use super::resolution::{Resolution, may_be_secret};
 use super::roles::NodeKind;
 use super::sasl::{OF_SASL, SaslConfig};
 use crate::compact::CompactCollect;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 pub(super) const LISTENER_PREFIX: &str = "listener.name.";
 
@@ -94,6 +96,7 @@ pub(super) struct Given {
     pub(super) key: String,
     pub(super) value: String,
     pub(super) location: SettingSource,
+    pub(super) resolution: Option<Arc<Resolution>>,
 }
 
 /// The security of one listener.
@@ -112,8 +115,8 @@ impl ListenerSecurity {
     #[must_use]
     pub fn of_client(protocol: SecurityProtocol, settings: &[Setting]) -> Self {
         let given = |setting: &Setting| {
-            let Setting { name, value, location } = setting.clone();
-            (name.clone(), Given { key: name, value, location })
+            let Setting { name, value, location, resolution } = setting.clone();
+            (name.clone(), Given { key: name, value, location, resolution })
         };
         Self { protocol, sasl: None, settings: settings.iter().map(given).collect_map() }
     }
@@ -165,7 +168,25 @@ impl ListenerSecurity {
         let given = self.settings.get(name);
         let (key, location) =
             given.map_or((name, SettingSource::BuiltIn), |given| (given.key.as_str(), given.location.clone()));
-        ConfigError::new(location, format!("{key}: {message}"))
+        ConfigError::new(location, format!("{key}: {}", self.conceal(name, message)))
+    }
+
+    /// Whether a config provider has supplied a secret for this setting.
+    #[must_use]
+    pub fn has_resolved_secret(&self, name: &str) -> bool {
+        self.settings.get(name).is_some_and(|given| given.resolution.is_some() && may_be_secret(&given.key))
+    }
+
+    /// The placeholders that a mechanism's setting had, with the text around them.
+    pub(super) fn written_of_mechanism(&self, mechanism: &str, name: &str) -> Option<&str> {
+        let given = self.settings.get(&format!("{mechanism}.{name}")).or_else(|| self.settings.get(name))?;
+        given.resolution.as_ref()?.written()
+    }
+
+    /// `text`, with the placeholders of the setting `name` instead of their values.
+    fn conceal(&self, name: &str, text: &str) -> String {
+        let concealed = self.settings.get(name).and_then(|it| Some(it.resolution.as_ref()?.conceal(&it.key, text)));
+        concealed.unwrap_or_else(|| text.to_owned())
     }
 }
 
@@ -270,6 +291,7 @@ impl Reader {
             key: key.clone(),
             value: value.0.clone(),
             location: value.1.clone(),
+            resolution: self.resolutions.get(key).cloned(),
         };
         let prefix = listener.settings_prefix();
         let of_all = self.set.iter().filter(|(name, _)| is_of_listeners(name));

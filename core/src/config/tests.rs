@@ -33,9 +33,7 @@ fn every_row_is_in_order_and_its_default_is_valid() {
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for row in table {
             assert_eq!(find(table, row.name), Some(row));
-            // Kafka's empty default of these two means "not given", which may not be given.
-            let given = !matches!(row.name, "controller.quorum.voters" | "controller.quorum.bootstrap.servers");
-            if let Some(default) = row.default.filter(|_| given) {
+            if let Some(default) = row.default {
                 assert_eq!(row.check(default).as_deref(), Ok(default), "{}", row.name);
             }
             let is_numeric = matches!(
@@ -186,7 +184,7 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
         ),
         (
             "config.providers=env\nlog.dirs=/data/${env:NAME}",
-            "server.properties:2: log.dirs: this version has no config.providers; write the value itself",
+            "server.properties:2: log.dirs: a placeholder is not resolved here; write the value itself",
         ),
         (
             "controller.quorum.voters=2@b:1",
@@ -246,7 +244,7 @@ fn a_name_that_can_do_nothing_here_is_accepted_and_named_with_the_reason() {
             "everybody may do everything without authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ),
         ("log.preallocate=true", "log files grow as records arrive; their space is not preallocated"),
-        ("config.providers=env\nssl.key.password=${env:KEY}", "configuration providers are not supported"),
+        ("config.providers=env\nssl.key.password=${env:KEY}", "no listener in `listeners` has TLS"),
         ("port=9092", "Kafka 4 has listeners instead"),
         ("listeners=PLAINTEXT://:9092\nhost.name=localhost", "Kafka 4 has listeners instead"),
     ] {

@@ -61,7 +61,10 @@ impl BrokerConfig {
             let key = format!("{prefix}{name}");
             if let Some(value) = self.set_by(ConfigSource::DynamicBroker, &key) {
                 let value = value.to_owned();
-                security.settings.insert((*name).to_owned(), Given { key, value, location: SettingSource::BuiltIn });
+                security.settings.insert(
+                    (*name).to_owned(),
+                    Given { key, value, location: SettingSource::BuiltIn, resolution: None },
+                );
             }
         }
         security

@@ -88,7 +88,12 @@ impl Reader {
     fn kafka_connect(&self) -> Vec<Setting> {
         let given = self.set.iter().filter(|(name, _)| name.starts_with(CONNECT_PREFIX));
         given
-            .map(|(name, (value, at))| Setting { name: name.clone(), value: value.clone(), location: at.clone() })
+            .map(|(name, (value, at))| Setting {
+                name: name.clone(),
+                value: value.clone(),
+                location: at.clone(),
+                resolution: self.resolutions.get(name).cloned(),
+            })
             .collect()
     }
 
@@ -132,8 +137,9 @@ impl Reader {
 
     fn https(&self) -> Option<ListenerSecurity> {
         let setting = |(name, (value, location)): (&String, &(String, SettingSource))| {
+            let resolution = self.resolutions.get(name).cloned();
             let name = name.strip_prefix("corelane.web.").filter(|name| name.starts_with("ssl.key"))?;
-            Some(Setting { name: name.to_owned(), value: value.clone(), location: location.clone() })
+            Some(Setting { name: name.to_owned(), value: value.clone(), location: location.clone(), resolution })
         };
         let settings: Vec<Setting> = self.set.iter().filter_map(setting).collect();
         let mut security = ListenerSecurity::of_client(SecurityProtocol::Ssl, &settings);

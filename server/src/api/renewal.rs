@@ -89,12 +89,13 @@ fn check_values(
     operations: &[(&str, ConfigOperation<'_>)],
 ) -> Result<(), InvalidBrokerConfig> {
     use ConfigOperation::{Append, Set, Subtract};
-    use InvalidBrokerConfig::{Cordon, DefaultOnly, Value};
+    use InvalidBrokerConfig::{Cordon, DefaultOnly, Placeholder, Value};
     for (key, operation) in operations {
         let (Set(Some(value)) | Append(Some(value)) | Subtract(Some(value))) = operation else { continue };
         match (operation, validate_node_config(image, own, node, key, value)) {
             // Only the controller knows the list that results.
-            (Append(_), Err(Value(_))) | (Subtract(_), Err(Value(_) | Cordon(_) | DefaultOnly { .. })) => {}
+            (Append(_), Err(Value(_)))
+            | (Subtract(_), Err(Value(_) | Cordon(_) | DefaultOnly { .. } | Placeholder(_))) => {}
             (_, checked) => checked?,
         }
     }

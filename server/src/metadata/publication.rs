@@ -20,8 +20,8 @@ pub(crate) async fn next_catalog<S: ShardSys>(
 ) -> Arc<Catalog> {
     let before = shard.catalog();
     warn_of_ignored_settings(&before.image, &image, delta);
-    warn_of_ignored_broker_settings(&shard.settings.config, &image, delta);
     let catalog = Catalog::next(&before, image, delta, &shard.settings.config);
+    warn_of_ignored_broker_settings(&catalog.broker, &catalog.image, delta);
     let is_start = is_first(shard);
     // A node that is no broker may have the partitions of an earlier role, which a later one needs again.
     if is_start && shard.settings.config.is_broker {
@@ -37,12 +37,16 @@ pub(crate) async fn next_catalog<S: ShardSys>(
 }
 
 /// Warns of settings for this node that Kafka or an earlier release has stored, and that act only in its file.
-fn warn_of_ignored_broker_settings(fixed: &BrokerConfig, image: &MetadataImage, delta: &MetadataDelta) {
-    for resource in [fixed.node_id.to_string(), String::new()].map(broker_resource) {
+fn warn_of_ignored_broker_settings(broker: &BrokerConfig, image: &MetadataImage, delta: &MetadataDelta) {
+    for resource in [broker.node_id.to_string(), String::new()].map(broker_resource) {
         let Some(settings) = image.config(&resource).filter(|_| delta.configs.contains(&resource)) else { continue };
         for (name, value) in settings.iter() {
-            match validate_broker_config(fixed, name, value, resource.name.is_empty()) {
-                Err(why @ (InvalidBrokerConfig::NeedsRestart(_) | InvalidBrokerConfig::DefaultOnly { .. })) => {
+            match validate_broker_config(broker, name, value, resource.name.is_empty()) {
+                Err(
+                    why @ (InvalidBrokerConfig::NeedsRestart(_)
+                    | InvalidBrokerConfig::DefaultOnly { .. }
+                    | InvalidBrokerConfig::Placeholder(_)),
+                ) => {
                     tracing::warn!("a setting in the cluster's metadata has no effect: {why}");
                 }
                 Err(InvalidBrokerConfig::Cordon(why)) => {

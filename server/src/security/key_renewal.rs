@@ -86,7 +86,7 @@ impl<S: ShardSys> KeyRenewal<S> {
                 self.logged_failure.take();
                 let is_new = self.security.token_keys.borrow().get(listener).is_none_or(|known| **known != keys);
                 if is_new {
-                    tracing::info!(place = %source.location, ?keys, "the keys for tokens have changed");
+                    tracing::info!(place = %source.shown, ?keys, "the keys for tokens have changed");
                     let keys = Arc::new(keys);
                     let threads =
                         if shard.is_control() { vec![shard.sys.control()] } else { shard.all_shards().collect() };
@@ -97,7 +97,7 @@ impl<S: ShardSys> KeyRenewal<S> {
             }
             Err(why) => {
                 if self.logged_failure.borrow().as_ref() != Some(&why) {
-                    tracing::warn!(place = %source.location, %why, "the keys for tokens cannot be read again; the old ones stay");
+                    tracing::warn!(place = %source.shown, %why, "the keys for tokens cannot be read again; the old ones stay");
                 }
                 self.logged_failure.replace(Some(why));
             }

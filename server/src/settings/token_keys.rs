@@ -38,7 +38,7 @@ impl TokenKeys {
             keys.map(|keys| Some(Arc::new(keys))).map_err(|why| {
                 let message = format!(
                     "the keys at {} cannot be used: {why}; correct the address, or what is there",
-                    source.location
+                    source.shown
                 );
                 config.security[listener].error_of_mechanism("oauthbearer", URL, &message)
             })

@@ -14,6 +14,7 @@ use signal_hook::iterator::Signals;
 
 use crate::support::arguments::{ClusterArguments, read_settings};
 use crate::support::client_properties::Properties;
+use crate::support::config_providers::refuse_unresolved;
 use crate::support::failure::Failure;
 use crate::support::output::note;
 use crate::support::value_error::ValueError;
@@ -75,6 +76,7 @@ impl Console {
         for cluster in &self.connect {
             kafka_connect.push(connect_setting(cluster)?);
         }
+        refuse_unresolved(&kafka_connect, &|_| true)?;
         self.server.serve(WebOptions {
             kafka_connect,
             console_address: Some(self.address),
@@ -131,6 +133,7 @@ pub(crate) fn listen(options: WebOptions, password_source: &str) -> Result<Web, 
 /// Accepts only key store settings. Silently ignoring `ssl.client.auth` would admit more clients than intended.
 fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
     let settings = read_settings(file)?;
+    refuse_unresolved(&settings, &|_| true)?;
     match settings.iter().find(|it| !(it.name.starts_with("ssl.key") && STORES.contains(&it.name.as_str()))) {
         None => Ok(ListenerSecurity::of_client(SecurityProtocol::Ssl, &settings)),
         Some(Setting { name, location, .. }) => Err(Failure::new(format!(
@@ -143,7 +146,12 @@ fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
 fn connect_setting(text: &str) -> Result<Setting, Failure> {
     let named = text.split_once('=').filter(|(name, _)| !name.contains(':'));
     let (name, urls) = named.ok_or_else(|| Failure::of_usage("--connect needs a name, as in main=http://host:8083"))?;
-    Ok(Setting { name: format!("{name}.url"), value: urls.to_owned(), location: SettingSource::Argument("--connect") })
+    Ok(Setting {
+        name: format!("{name}.url"),
+        value: urls.to_owned(),
+        location: SettingSource::Argument("--connect"),
+        resolution: None,
+    })
 }
 
 fn parse_address(text: &str) -> Result<(String, u16), ValueError> {

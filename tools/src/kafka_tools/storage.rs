@@ -13,6 +13,7 @@ use super::features::Lookup;
 use crate::commands::format::{self, Directories, NewCluster, check_cluster_id, identity, random_id};
 use crate::support::arguments::read_settings;
 use crate::support::broker_settings::configure;
+use crate::support::config_providers;
 use crate::support::failure::Failure;
 use crate::support::local_controller;
 use crate::support::output::{line, note};
@@ -69,6 +70,7 @@ impl Storage {
 
 fn read_expanded(path: &Path) -> Result<Vec<Setting>, Failure> {
     let mut settings = read_settings(path)?;
+    config_providers::resolve(&mut settings);
     local_controller::expand(&mut settings)?;
     Ok(settings)
 }

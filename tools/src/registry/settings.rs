@@ -167,8 +167,12 @@ fn tls(settings: &[Setting]) -> Result<TlsConnector, ConfigError> {
         let name = short_name(setting).replace(CA_LOCATION, "ssl.truststore.location");
         Setting { name, ..setting.clone() }
     });
-    let protocol =
-        Setting { name: "security.protocol".to_owned(), value: "SSL".to_owned(), location: SettingSource::BuiltIn };
+    let protocol = Setting {
+        name: "security.protocol".to_owned(),
+        value: "SSL".to_owned(),
+        location: SettingSource::BuiltIn,
+        resolution: None,
+    };
     let access = Access::of_client(&renamed.chain([protocol]).collect::<Vec<_>>())?;
     TlsConnector::open(&access.security, &|path| std::fs::read(path))
 }

@@ -10,8 +10,8 @@ use corelane_core::text_file::decode_text;
 
 use super::arguments::plain_value;
 use super::failure::Failure;
-use super::jaas_file;
 use super::java_options::JavaOptions;
+use super::{config_providers, jaas_file, metadata_directory};
 
 /// Where the settings of a broker are given.
 #[derive(Args, Debug)]
@@ -42,13 +42,13 @@ impl BrokerSettings {
 
     /// All settings; later ones override earlier ones. Without a file, the broker listens on localhost only.
     pub(crate) fn all(&self) -> Result<Vec<Setting>, Failure> {
-        let mut settings = self.as_written()?;
+        let mut settings = self.unexpanded()?;
         super::local_controller::expand(&mut settings)?;
         Ok(settings)
     }
 
     /// Like [`Self::all`], but `corelane.local.controller` is not expanded.
-    pub(crate) fn as_written(&self) -> Result<Vec<Setting>, Failure> {
+    pub(crate) fn unexpanded(&self) -> Result<Vec<Setting>, Failure> {
         let mut settings = match self.file()? {
             Some(settings) => settings,
             None => vec![
@@ -57,6 +57,7 @@ impl BrokerSettings {
             ],
         };
         settings.extend(self.overrides()?);
+        config_providers::resolve(&mut settings);
         Ok(settings)
     }
 
@@ -91,15 +92,21 @@ pub(crate) fn configure_with(
     java: &JavaOptions,
     mut hints: Vec<Notice>,
 ) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
+    // Stored and derived settings have joined the user's since those were resolved.
+    let mut settings = settings.to_vec();
+    config_providers::resolve(&mut settings);
     let mut all = Vec::from_iter(java.allowed_key_urls());
-    match jaas_file::broker_settings(java, settings) {
+    match jaas_file::broker_settings(java, &settings) {
         Ok(logins) => all.extend(logins),
-        Err(problem) if jaas_file::is_needed(settings) => return Err(Failure::new(problem.to_string())),
+        Err(problem) if jaas_file::is_needed(&settings) => return Err(Failure::new(problem.to_string())),
         Err(hint) => hints.push(hint),
     }
-    all.extend_from_slice(settings);
+    all.extend(settings);
     match BrokerConfig::from_settings(&all) {
-        Ok((config, notices)) => Ok((config, [hints, notices].concat())),
+        Ok((mut config, mut notices)) => {
+            notices.extend(metadata_directory::locate(&mut config, &all)?);
+            Ok((config, [hints, notices].concat()))
+        }
         Err(errors) => {
             let hints = hints.into_iter().map(|Notice { location, message }| ConfigError { location, message });
             Err(refused(&hints.chain(errors).collect::<Vec<_>>()))

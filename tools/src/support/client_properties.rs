@@ -159,7 +159,12 @@ impl Properties {
         connection.metadata_age_ms_max =
             self.take("metadata.max.age.ms", count)?.flatten().or(connection.metadata_age_ms_max);
         let of_registry = self.given.extract_if(.., |name, _| crate::registry::is_setting(name));
-        connection.registry.extend(of_registry.map(|(name, (value, location))| Setting { name, value, location }));
+        connection.registry.extend(of_registry.map(|(name, (value, location))| Setting {
+            name,
+            value,
+            location,
+            resolution: None,
+        }));
         let buffers = &mut connection.buffers;
         buffers.send_bytes = self.take("send.buffer.bytes", bytes)?.flatten().or(buffers.send_bytes);
         buffers.receive_bytes = self.take("receive.buffer.bytes", bytes)?.flatten().or(buffers.receive_bytes);
@@ -189,6 +194,7 @@ impl Properties {
             name: name.clone(),
             value: value.clone(),
             location: location.clone(),
+            resolution: None,
         };
         let mut settings: Vec<Setting> = self.given.iter().map(setting).collect();
         settings.extend(super::jaas_file::client_setting(&settings)?);

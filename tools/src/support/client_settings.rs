@@ -40,7 +40,8 @@ impl ClientSettings {
     }
 
     pub(crate) fn of_pairs(pairs: &[(String, String)], argument: &'static str) -> Self {
-        let setting = |(name, value)| Setting { name, value, location: SettingSource::Argument(argument) };
+        let setting =
+            |(name, value)| Setting { name, value, location: SettingSource::Argument(argument), resolution: None };
         pairs.iter().cloned().map(setting).collect()
     }
 
@@ -48,7 +49,12 @@ impl ClientSettings {
         let setting = |name: &&str| {
             let variable = format!("CORELANE_{}", name.to_ascii_uppercase().replace('.', "_"));
             let value = std::env::var_os(&variable).filter(|value| !value.is_empty())?.to_string_lossy().into_owned();
-            Some(Setting { name: (*name).to_owned(), value, location: SettingSource::Environment(variable.into()) })
+            Some(Setting {
+                name: (*name).to_owned(),
+                value,
+                location: SettingSource::Environment(variable.into()),
+                resolution: None,
+            })
         };
         OF_ENVIRONMENT.iter().filter_map(setting).collect()
     }
@@ -70,7 +76,8 @@ impl ClientSettings {
     }
 
     pub(crate) fn set(&mut self, name: &str, value: &str, location: &SettingSource) {
-        let setting = Setting { name: name.to_owned(), value: value.to_owned(), location: location.clone() };
+        let setting =
+            Setting { name: name.to_owned(), value: value.to_owned(), location: location.clone(), resolution: None };
         self.0.insert(name.to_owned(), setting);
     }
 

@@ -129,7 +129,7 @@ impl<'a> Source<'a> {
                 message: "a value in this section has a ${name} that is not set; add -Dname=value to KAFKA_OPTS".into(),
             })?;
         }
-        Ok(Some(Setting { name, value: entry.to_text(), location }))
+        Ok(Some(Setting { name, value: entry.to_text(), location, resolution: None }))
     }
 
     fn line(&self, line: u32) -> SettingSource {

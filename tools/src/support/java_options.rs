@@ -61,7 +61,7 @@ impl JavaOptions {
 
     pub(super) fn allowed_key_urls(&self) -> Option<Setting> {
         let (value, location) = self.properties.get(ALLOWED_URLS)?.clone();
-        Some(Setting { name: "corelane.oauthbearer.allowed.urls".to_owned(), value, location })
+        Some(Setting { name: "corelane.oauthbearer.allowed.urls".to_owned(), value, location, resolution: None })
     }
 
     /// Replaces each `${name}` by that property, as Java does in a JAAS file. `None` if one is unset or empty.

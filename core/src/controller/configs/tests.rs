@@ -180,8 +180,12 @@ fn a_resource_that_is_named_twice_is_refused_both_times_and_others_pass() {
 
 #[test]
 fn what_is_set_at_run_time_is_stronger_than_the_file_and_weaker_than_the_topic() {
-    let file =
-        Setting { name: "log.segment.bytes".to_owned(), value: "2000000".to_owned(), location: SettingSource::BuiltIn };
+    let file = Setting {
+        name: "log.segment.bytes".to_owned(),
+        value: "2000000".to_owned(),
+        location: SettingSource::BuiltIn,
+        resolution: None,
+    };
     let (fixed, _) = BrokerConfig::from_settings(&[file]).unwrap();
     let set = |value: &str| ConfigOverrides::from([("log.segment.bytes".to_owned(), value.to_owned())]);
     let none = ConfigOverrides::new();

@@ -58,7 +58,8 @@ fn acting(table: &[Definition]) -> impl Iterator<Item = &Definition> {
 fn acting_of_brokers() -> String {
     let mut text = "| name | default | values | changes at run time |\n| --- | --- | --- | --- |\n".to_owned();
     for row in acting(BROKER) {
-        let changes = if row.dynamic == Dynamic::ClusterWide { "yes" } else { "" };
+        // Clients may store providers, as in Kafka, but only those of the file act.
+        let changes = if row.dynamic == Dynamic::ClusterWide && row.name != "config.providers" { "yes" } else { "" };
         let _ = writeln!(text, "| `{}` | {} | {} | {changes} |", row.name, default(row), values(row));
     }
     text

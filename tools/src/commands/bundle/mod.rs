@@ -24,6 +24,7 @@ use self::settings::Pair;
 use crate::commands::cluster::{describe_registered_brokers, status};
 use crate::support::arguments::ClusterArguments;
 use crate::support::broker_settings::read_file;
+use crate::support::config_providers;
 use crate::support::failure::Failure;
 use crate::support::output::{escaped_text, line, note};
 
@@ -121,10 +122,12 @@ impl Bundle {
 /// The stored settings of a member, and then those of its file. They are not checked, since they may be the trouble.
 fn local_settings(file: &Path) -> Result<Vec<Pair>, Failure> {
     // The parser's error may quote a line.
-    let given = read_file(file).map_err(|_| Failure::new("--config cannot be read; `corelane check FILE` says why"))?;
+    let mut given =
+        read_file(file).map_err(|_| Failure::new("--config cannot be read; `corelane check FILE` says why"))?;
+    config_providers::resolve(&mut given);
     let first = last_value(&given, "log.dirs").and_then(|list| list_elements(list).next());
     let stored = first.and_then(|it| read_file(&Path::new(it).join("cluster.properties")).ok()).unwrap_or_default();
-    Ok(stored.into_iter().chain(given).map(|it| (it.name, Some(it.value))).collect())
+    Ok(stored.into_iter().chain(given).map(|it| (it.name.clone(), Some(it.storable().to_owned()))).collect())
 }
 
 fn of_cluster(cluster: &ClusterArguments, pause: Duration) -> Result<Collected, Failure> {

@@ -1,41 +1,7 @@
 //! Chooses the settings that a bundle may show. A setting that is added later stays out unless it is a plain number
 //! or a choice.
 
-use corelane_core::config::{Allowed, BROKER, ConfigType, Definition, find};
-
-/// The settings with free text whose values are shown.
-const TEXTS: &[&str] = &[
-    "advertised.listeners",
-    "authorizer.class.name",
-    "broker.rack",
-    "controller.listener.names",
-    "controller.quorum.bootstrap.servers",
-    "controller.quorum.voters",
-    "cordoned.log.dirs",
-    "corelane.admin.address",
-    "corelane.console.address",
-    "corelane.core.direct.listeners",
-    "corelane.registry.address",
-    "corelane.registry.topic",
-    "corelane.web.listener.name",
-    "inter.broker.listener.name",
-    "listener.security.protocol.map",
-    "listeners",
-    "log.dir",
-    "log.dirs",
-    "metadata.log.dir",
-    "process.roles",
-    "sasl.enabled.mechanisms",
-    "sasl.mechanism.controller.protocol",
-    "sasl.mechanism.inter.broker.protocol",
-    "security.inter.broker.protocol",
-    "ssl.cipher.suites",
-    "ssl.client.auth",
-    "ssl.enabled.protocols",
-    "ssl.endpoint.identification.algorithm",
-    "ssl.keystore.type",
-    "ssl.truststore.type",
-];
+use corelane_core::config::{Allowed, BROKER, ConfigType, Definition, PUBLIC_TEXTS, find};
 
 /// A setting's name and value. A node hides the values of passwords by itself.
 pub(super) type Pair = (String, Option<String>);
@@ -76,7 +42,7 @@ fn is_harmless(definition: &Definition, value: &str) -> bool {
             value.parse::<f64>().is_ok()
         }
         (_, Allowed::OneOf(words) | Allowed::OneOfIgnoringCase(words)) => is_among(words),
-        _ => TEXTS.contains(&definition.name) && is_plain(value),
+        _ => PUBLIC_TEXTS.contains(&definition.name) && is_plain(value),
     }
 }
 
@@ -86,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_listed_settings_exist_and_are_no_passwords() {
-        for name in TEXTS {
+        for name in PUBLIC_TEXTS {
             assert!(find(BROKER, name).is_some_and(|it| it.kind != ConfigType::Password), "{name}");
         }
     }

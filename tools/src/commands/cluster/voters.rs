@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{NodeId, Uuid};
-use corelane_core::compact::CompactCollect;
-use corelane_core::config::{Listener, list_elements};
+use corelane_core::config::{Listener, last_value, list_elements};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_response::PartitionData;
 use corelane_core::protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, add_raft_voter_request};
@@ -17,9 +16,10 @@ use super::refused;
 use super::settings::{self, Settings};
 use crate::commands::format::identity;
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, CONTROLLERS};
-use crate::support::arguments::read_properties;
+use crate::support::arguments::read_settings;
 use crate::support::failure::Failure;
 use crate::support::output::line;
+use crate::support::{config_providers, metadata_directory};
 
 /// The settings that say whether a node is a controller, and where it listens.
 pub(super) const OF_CONTROLLER: [&str; 4] =
@@ -38,11 +38,25 @@ pub(crate) struct NewVoter {
     listeners: Vec<Listener>,
 }
 
+/// The settings that describe a voter.
+const OF_VOTER: [&str; 8] = [
+    "node.id",
+    "process.roles",
+    "log.dir",
+    "log.dirs",
+    metadata_directory::NAME,
+    "listeners",
+    "advertised.listeners",
+    "controller.listener.names",
+];
+
 impl NewVoter {
     /// Reads a controller's settings file, and the directory id from the directory that it names.
     pub(crate) fn of_file(path: &Path) -> Result<Self, Failure> {
-        let settings = read_properties(path)?.into_iter().collect_map();
-        let value = |name: &str| settings.get(name).map(|value| value.trim());
+        let mut settings = read_settings(path)?;
+        config_providers::resolve(&mut settings);
+        config_providers::refuse_unresolved(&settings, &|name| OF_VOTER.contains(&name))?;
+        let value = |name: &str| last_value(&settings, name).map(str::trim);
         let id = value("node.id").ok_or_else(|| invalid_file("node.id not found in configuration file"))?;
         let id = match id.parse() {
             Ok(id @ 0..) => NodeId(id),
@@ -52,8 +66,11 @@ impl NewVoter {
         if !is_controller(value("process.roles")) {
             return Err(invalid_file("process.roles did not contain 'controller' in configuration file"));
         }
-        let directory = value("metadata.log.dir")
-            .or_else(|| list_elements(value("log.dirs").or(value("log.dir"))?).next())
+        let first = value("log.dirs").or(value("log.dir")).and_then(|list| list_elements(list).next());
+        let is_unused = |named| first.is_some_and(|first| metadata_directory::is_in_old_place(named, first));
+        let directory = value(metadata_directory::NAME)
+            .filter(|named| !named.is_empty() && !is_unused(*named))
+            .or(first)
             // The settings of `start --join` lie in the data directory, and do not name it.
             .or_else(|| path.parent().filter(|it| it.join("meta.properties").exists())?.to_str())
             .ok_or_else(|| invalid_file("Neither metadata.log.dir nor log.dirs were found"))?;

@@ -1,14 +1,17 @@
-//! Formats a node with `corelane.local.controller` at its first start. Brokers with ZooKeeper had no such step.
+//! Formats nodes that need no `format` before their first start: a single node with `metadata.log.dir`, and one with
+//! `corelane.local.controller`. Brokers with ZooKeeper had no such step.
 
 use std::io::ErrorKind;
 use std::net::{TcpListener, ToSocketAddrs};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use corelane_client::Address;
-use corelane_core::config::Setting;
+use corelane_core::config::{BrokerConfig, Setting};
 
 use super::{Directories, all, random_id};
 use crate::commands::cluster::describe_cluster;
+use crate::commands::start::forming::check_empty;
 use crate::support::arguments::ClusterArguments;
 use crate::support::broker_settings::{BrokerSettings, configure};
 use crate::support::failure::Failure;
@@ -19,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Returns the settings of a start, after formatting the directories of such a node if all of them are new.
 pub(crate) fn prepare(arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
-    let mut settings = arguments.as_written()?;
+    let mut settings = arguments.unexpanded()?;
     let Some(controller) = local_controller::expand(&mut settings)? else { return Ok(settings) };
     let (config, _) = configure(&settings)?;
     // The broker judges a directory that has any content, such as the topics of a Kafka with ZooKeeper.
@@ -39,6 +42,16 @@ pub(crate) fn prepare(arguments: &BrokerSettings) -> Result<Vec<Setting>, Failur
     };
     Directories::scan(&config, &cluster_id)?.format_empty()?;
     Ok(settings)
+}
+
+/// Formats both directories of a new single node with `metadata.log.dir`. If only one is empty, its disk may be missing.
+pub(crate) fn prepare_single(config: &BrokerConfig) -> Result<(), Failure> {
+    let both = [Path::new(&config.log_dir), Path::new(config.metadata_log_dir())];
+    let has_two = !config.takes_members() && config.log_dirs.len() == 1 && both[0] != both[1];
+    if has_two && both.iter().all(|directory| check_empty(directory, &both).is_ok()) {
+        Directories::scan(config, &random_id()?.to_string())?.format_empty()?;
+    }
+    Ok(())
 }
 
 fn is_taken(address: &Address) -> bool {

@@ -36,7 +36,10 @@ pub(super) fn add(given: &Path, file: &SettingsFile, service: Service) -> Result
     }
     check_place(directory, &config)?;
     let is_formatted = check_content(directory, &own)?;
-    let draft = file.draft("log.dirs", Some(&format!("{},{name}", config.log_dirs.join(","))))?;
+    let last = |name: &str| file.settings.iter().rfind(|setting| setting.name == name);
+    let with_placeholder = last("log.dirs").or(last("log.dir")).filter(|setting| setting.resolution.is_some());
+    let listed = with_placeholder.map_or_else(|| config.log_dirs.join(","), |setting| setting.written().to_owned());
+    let draft = file.draft("log.dirs", Some(&format!("{listed},{name}")))?;
     let owner = Owner::of(first, service)?;
     service.allow_writes(&[all(&config), vec![directory.to_owned()]].concat())?;
     owner.take(directory)?;

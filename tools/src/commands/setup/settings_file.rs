@@ -6,6 +6,7 @@ use corelane_core::config::{Listener, Setting, SettingSource, last_value, parse_
 
 use crate::commands::start::forming::settings::LISTENERS;
 use crate::support::broker_settings::{read_small_text, refused};
+use crate::support::config_providers;
 use crate::support::draft::Draft;
 use crate::support::failure::Failure;
 use crate::support::local_controller;
@@ -27,6 +28,7 @@ impl SettingsFile {
 
     fn parse(path: &Path, text: String) -> Result<Self, Failure> {
         let mut settings = parse_properties(&path.display().to_string(), &text).map_err(|errors| refused(&errors))?;
+        config_providers::resolve(&mut settings);
         local_controller::expand(&mut settings)?;
         Ok(Self { path: path.to_owned(), text, settings })
     }

@@ -20,6 +20,7 @@ use self::forming::{FirstJoin, Forming, Joining, Startup};
 use self::protection::Protection;
 use self::recovery::Recovery;
 use self::restart::Program;
+use crate::commands::format::first_start;
 use crate::support::broker_settings::BrokerSettings;
 use crate::support::failure::Failure;
 use crate::support::output::{counted, note};
@@ -98,6 +99,7 @@ impl Start {
         if let Some(container) = &container {
             container.prepare(&config)?;
         }
+        first_start::prepare_single(&config)?;
         if config.advertises_machine() {
             name_machine(&mut config, &mut notices)?;
         }

@@ -62,7 +62,7 @@ pub(super) struct RunSettings {
 impl SettingArguments {
     pub(super) fn read(&self, built_in: DriverSettings, workload: &Workload) -> Result<RunSettings, Failure> {
         let driver = self.driver.as_deref().map(|path| read_yaml(path, file::driver)).transpose()?.unwrap_or_default();
-        for Setting { name, value, location } in driver.producer.iter().chain(&driver.common).chain(&driver.topic) {
+        for Setting { name, value, location, .. } in driver.producer.iter().chain(&driver.common).chain(&driver.topic) {
             let mut own = built_in.producer.iter().chain(&built_in.topic);
             if let Some(own) = own.find(|own| own.name == *name && own.value != *value) {
                 note(format!("{location}: {name} has no effect: {} sets it to {}", workload.name, own.value));

@@ -55,7 +55,13 @@ fn properties(security: &ListenerSecurity, mechanism: Option<&str>, login: Login
     ];
     if security.protocol.has_tls() {
         let names = STORES.iter().copied().chain(["ssl.endpoint.identification.algorithm"]);
-        settings.extend(names.map(|name| (name, security.set(name))));
+        for name in names {
+            if security.has_resolved_secret(name) {
+                note(format!("corelane: the files for clients lack {name}, because it comes from a config provider"));
+            } else {
+                settings.push((name, security.set(name)));
+            }
+        }
     }
     let escape = |value: &str| value.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r");
     let lines = settings.into_iter().filter_map(|(name, value)| Some(format!("{name}={}\n", escape(value?))));

@@ -23,6 +23,7 @@ use self::settings_file::SettingsFile;
 use super::forming::Startup;
 use crate::commands::format::{Directories, identity, random_id, usable};
 use crate::support::broker_settings::{BrokerSettings, configure_with, read_small_text, refused};
+use crate::support::config_providers;
 use crate::support::failure::Failure;
 use crate::support::java_options::JavaOptions;
 use crate::support::local_controller;
@@ -84,16 +85,21 @@ impl Container {
     pub(super) fn settings(&self, arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
         let default_directory = data_directory(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default());
         let mut mounted = None;
-        let file = match (arguments.file()?, &self.settings_file) {
+        let mut file = match (arguments.file()?, &self.settings_file) {
             (Some(settings), _) => settings,
             (None, Some(file)) => mounted.insert(file).read()?,
             (None, None) => Vec::new(),
         };
-        let mut settings = self.environment.over(file);
+        let mut environment = self.environment.clone();
+        let mut overrides = arguments.overrides()?;
+        // The images' defaults depend on the resolved listeners.
+        config_providers::resolve_together(&mut [&mut file, &mut environment.settings, &mut overrides]);
+        environment.listen_where_advertised();
+        let mut settings = environment.over(file);
         if !settings.iter().any(|setting| matches!(setting.name.as_str(), "log.dirs" | "log.dir")) {
             settings.push(Setting::built_in("log.dirs", default_directory));
         }
-        settings.extend(arguments.overrides()?);
+        settings.extend(overrides);
         if let Some(file) = mounted {
             file.check_keeps_data(&settings, default_directory)?;
         }

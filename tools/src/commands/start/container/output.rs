@@ -16,9 +16,9 @@ pub(in crate::commands::start) fn kafka_ready_lines(config: &BrokerConfig) -> St
     )
 }
 
-/// A properties file with the last value of each setting.
+/// A properties file with the last value of each setting. Placeholders stay.
 pub(in crate::commands::start) fn to_properties(settings: &[Setting]) -> String {
-    let last = settings.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect_map();
+    let last = settings.iter().map(|it| (it.name.as_str(), it.written())).collect_map();
     let lines = last.into_iter().map(|(name, value)| [escape(name, " =:#!"), escape(value, "")].join("=") + "\n");
     lines.collect()
 }

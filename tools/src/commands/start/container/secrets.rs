@@ -94,6 +94,6 @@ pub(super) fn notice(variable: &str, message: String) -> Notice {
 pub(super) fn add_default(settings: &mut Vec<Setting>, variable: &str, name: &str, value: &str) {
     if last_value(settings, name).is_none() {
         let location = SettingSource::Environment(variable.into());
-        settings.push(Setting { name: name.to_owned(), value: value.to_owned(), location });
+        settings.push(Setting { name: name.to_owned(), value: value.to_owned(), location, resolution: None });
     }
 }

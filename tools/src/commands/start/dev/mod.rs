@@ -14,6 +14,7 @@ pub(super) use self::ready_file::ReadyFile;
 use self::temporary::TemporaryDirectory;
 use super::forming::{Startup, is_member};
 use crate::support::broker_settings::BrokerSettings;
+use crate::support::config_providers;
 use crate::support::failure::Failure;
 
 /// The options of a broker for development and tests.
@@ -45,7 +46,9 @@ pub(super) struct DevFiles {
 impl Dev {
     /// Reads the settings, and prepares the files that the flags ask for.
     pub(super) fn read(&self, arguments: &BrokerSettings, port: Option<u16>) -> Result<(Startup, DevFiles), Failure> {
-        let (file, overrides) = (arguments.file()?.unwrap_or_default(), arguments.overrides()?);
+        let mut file = arguments.file()?.unwrap_or_default();
+        let mut overrides = arguments.overrides()?;
+        config_providers::resolve_together(&mut [&mut file, &mut overrides]);
         // From here on a signal waits for the broker, which stops in order. It would otherwise leave the files behind.
         block_signals()?;
         let files = DevFiles {

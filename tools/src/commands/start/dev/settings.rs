@@ -4,7 +4,7 @@ use corelane_core::config::{BrokerConfig, Notice, Setting, SettingSource};
 
 use crate::support::broker_settings::{configure, default_data_directory};
 use crate::support::failure::Failure;
-use crate::support::local_controller;
+use crate::support::{local_controller, metadata_directory};
 
 const DEFAULT_PORT: u16 = 9092;
 /// `localhost` would be two addresses, and a port that is free on the first may be taken on the second.
@@ -13,7 +13,7 @@ const LOG_DIRS: [&str; 2] = ["log.dirs", "log.dir"];
 
 /// Checks the settings. `temporary` is the data directory of `--temporary`.
 pub(super) fn read(
-    mut file: Vec<Setting>,
+    file: Vec<Setting>,
     overrides: Vec<Setting>,
     port: Option<u16>,
     mut temporary: Option<&str>,
@@ -29,11 +29,11 @@ pub(super) fn read(
         notices.push(notice(winner, "wins over --temporary, so the data stay after the stop"));
         temporary = None;
     }
+    let mut given = [file, overrides].concat();
     if temporary.is_some() {
-        let replaced = file.extract_if(.., |it| LOG_DIRS.contains(&&*it.name));
+        let replaced = given.extract_if(.., |it| LOG_DIRS.contains(&&*it.name) || it.name == metadata_directory::NAME);
         notices.extend(replaced.map(|setting| notice(&setting, "has no effect: --temporary names the directory")));
     }
-    let mut given = [file, overrides].concat();
     local_controller::remove(&mut given, "--dev")?;
     let mut settings = addresses(port.unwrap_or(DEFAULT_PORT));
     settings.extend(storage(temporary, &given));
@@ -95,7 +95,12 @@ fn find<'a>(settings: &'a [Setting], names: &[&str]) -> Option<&'a Setting> {
 }
 
 fn default(name: &str, value: &str) -> Setting {
-    Setting { name: name.to_owned(), value: value.to_owned(), location: SettingSource::Argument("--dev") }
+    Setting {
+        name: name.to_owned(),
+        value: value.to_owned(),
+        location: SettingSource::Argument("--dev"),
+        resolution: None,
+    }
 }
 
 fn notice(setting: &Setting, text: &str) -> Notice {

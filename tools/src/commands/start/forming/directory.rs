@@ -26,6 +26,7 @@ use super::settings;
 use crate::commands::format::{FIRST_DISK_LOST, all, identity, usable, write_secret};
 use crate::support::broker_settings::read_file;
 use crate::support::failure::Failure;
+use crate::support::metadata_directory;
 
 pub(super) const SETTINGS: &str = "cluster.properties";
 pub(super) const JOIN_FILE: &str = "join.key";
@@ -137,8 +138,7 @@ pub(super) fn metadata_folder(config: &BrokerConfig) -> PathBuf {
 }
 
 pub(super) fn has_metadata_log(config: &BrokerConfig) -> bool {
-    let is_log = |entry: fs::DirEntry| entry.path().extension().is_some_and(|extension| extension == "log");
-    fs::read_dir(metadata_folder(config)).is_ok_and(|entries| entries.flatten().any(is_log))
+    metadata_directory::has_log(config.metadata_log_dir())
 }
 
 /// Refuses a node whose settings or metadata log are not where they were. It would begin its cluster again.

@@ -232,8 +232,8 @@ fn merge_listeners(stored: &[Setting], user: &[Setting]) -> Option<(Vec<Listener
 pub(super) fn as_started(mut member: Vec<Setting>, user: &[Setting]) -> Vec<Setting> {
     let merged = merge(&member, user);
     for setting in member.iter_mut().filter(|it| ![SUPER_USERS, CONTROLLERS, REPLICATION_FACTOR].contains(&&*it.name)) {
-        if let Some(value) = last_value(&merged, &setting.name) {
-            value.clone_into(&mut setting.value);
+        if let Some(started) = merged.iter().rfind(|it| it.name == setting.name) {
+            started.storable().clone_into(&mut setting.value);
         }
     }
     let authorizer = last_value(user, AUTHORIZER).filter(|name| !name.trim().is_empty());
