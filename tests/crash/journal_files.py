@@ -14,7 +14,7 @@ def journals(directory: Path) -> list[Path]:
 
 
 def token_files(directory: Path) -> list[Path]:
-    return sorted(directory.glob("*/09*.txnindex.cleaned"))
+    return sorted(directory.glob("*/0[89]*.txnindex.cleaned"))
 
 
 def needed_frames(journal: Path) -> list[int]:

@@ -39,7 +39,7 @@ def read(broker):
 
 
 def assert_no_journal(directory):
-    # A token is created before the write, so its absence needs no wait.
+    # The first strict write begins to create a journal, and many synced writes have followed it.
     assert token_files(directory) == journals(directory) == []
 
 

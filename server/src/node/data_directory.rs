@@ -190,7 +190,6 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
     let is_new = sys.read_file(root.join(META_PROPERTIES)).await.map_err(|error| broken(&error))?.is_none();
     let meta = load_or_create_identity(shard, root).await?;
     let names = sys.list(root.to_owned()).await.map_err(|error| broken(&error))?;
-    replay_all(sys, root, &names).await.map_err(|error| broken(&error))?;
     if run != RunFile::default() || names.iter().any(shows_use) {
         sync_copied_files(sys, root).await;
     } else {
@@ -209,6 +208,7 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
         None if same_boot => PreviousRun::SameBoot,
         None => PreviousRun::OtherBoot,
     };
+    replay_all(sys, root, &names, previous).await.map_err(|error| broken(&error))?;
     let checkpoints = Checkpoints::read(sys, root, previous).await.map_err(|error| broken(&error))?;
 
     // Only existing single nodes can have coordinator records that need relocation.

@@ -9,8 +9,8 @@
 //! | a follower | fetches again |
 //! | a new coordinator | ends its load |
 //!
-//! A sync covers all earlier records too. The record that completes a transaction names no partition. If it is lost, the
-//! markers are written again.
+//! A sync covers all earlier records too. The record that completes a transaction names no partition. If it is lost,
+//! the markers are written again.
 
 use corelane_core::record::Batch;
 use corelane_core::transaction::{TRANSACTION_TOPIC_NAME, has_topic};

@@ -34,6 +34,7 @@ use crate::shard::topology::FIRST_SHARD;
 use crate::storage::append::stall::unless_stalled;
 use crate::storage::files::directory::has_log;
 use crate::storage::files::log_locations::Location;
+use crate::storage::journal::missing::has_lost_journal;
 use crate::storage::recovery::open::{self, OpenOptions};
 use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log, unusable_log};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
@@ -279,6 +280,9 @@ impl<S: ShardSys> Services<S> {
         if !exists {
             // Order: a new segment would hide the loss from the next start.
             lost_logs::check(catalog, topic, key, directory_index, None)?;
+        } else if has_lost_journal(&self.shard.sys, &folder).await? {
+            // Order: the opening removes the mark.
+            lost_logs::check_without_journal(catalog, topic, key)?;
         }
         let log = self.open_in(catalog, key, topic, directory_index).await?;
         if exists {

@@ -1,7 +1,7 @@
 //! Notices that a log has lost records while the node was down, and keeps it closed while controllers may elect it.
 //!
-//! A log is lost if it has no segment, or ends below its checkpoints. As a leader it would make the other replicas cut
-//! their logs.
+//! A log is lost if it has no segment, ends below its checkpoints, or has lost its journal. As a leader it would make
+//! the other replicas cut their logs.
 //!
 //! | step | on this disk | in the metadata | after a crash here |
 //! | --- | --- | --- | --- |
@@ -49,9 +49,7 @@ pub(super) fn check(
     }
     let is_sole = partition.replicas.len() == 1;
     let is_online = is_assigned_online(catalog, partition, node);
-    if !is_sole && is_online && partition.counts_on(node) {
-        return Err(io::Error::other(UnreportedLoss));
-    }
+    check_reported(catalog, partition, node)?;
     // Otherwise the replica may have been assigned while the node was down.
     if is_sole || !is_online || known_end > Offset(0) {
         let outcome = if is_sole {
@@ -65,6 +63,23 @@ pub(super) fn check(
         let end = end.map(|end| end.0);
         let checkpoint = (known_end > Offset(0)).then_some(known_end.0);
         tracing::warn!(folder = %folder.display(), end, checkpoint, "log is missing or has lost its end; {outcome}");
+    }
+    Ok(())
+}
+
+/// As [`check`], for a log whose journal is gone. Nothing shows how many records it lacks.
+pub(super) fn check_without_journal(catalog: &Catalog, topic: &Topic, key: PartitionKey) -> io::Result<()> {
+    if let Some((node, partition)) = catalog.start.cluster_node.zip(topic.image.partition(key.index)) {
+        check_reported(catalog, partition, node)?;
+    }
+    tracing::warn!(partition = %topic.partition_name(key.index),
+        "log has lost its journal, and may lack acknowledged records; the broker fetches those that another replica has");
+    Ok(())
+}
+
+fn check_reported(catalog: &Catalog, partition: &Partition, node: NodeId) -> io::Result<()> {
+    if partition.replicas.len() > 1 && is_assigned_online(catalog, partition, node) && partition.counts_on(node) {
+        return Err(io::Error::other(UnreportedLoss));
     }
     Ok(())
 }

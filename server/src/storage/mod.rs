@@ -34,7 +34,9 @@
 //! | [`journal`] | | creates and removes the journal of a shard, and schedules its checkpoints |
 //! | | `file` | writes its frames, and frees them |
 //! | | `entries` | decides which writes of a log go there, and revokes them |
+//! | | `holders` | removes the tokens of a journal before the journal goes |
 //! | | `replay` | completes the segments after a crash |
+//! | | `missing` | notices at a start that a journal is gone |
 //! | [`read`] | | serves Fetch, ListOffsets and OffsetForLeaderEpoch |
 //! | | `search`, `times` | find batches by offset, and records by time |
 //! | | `batches` | lists the bounds of batches for share partitions |

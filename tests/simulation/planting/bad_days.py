@@ -34,7 +34,7 @@ MISTAKES = {
     ),
     "5": Mistake(
         "a lost log is not noticed",
-        [Edit("server/src/services/lost_logs.rs", "if !is_sole && is_online", "if !PLANTED && !is_sole && is_online")],
+        [Edit("server/src/services/lost_logs.rs", "if partition.replicas", "if !PLANTED && partition.replicas")],
         [Check(Suite.SIMULATION, "bad_days::a_node_that_lacks_logs")],
     ),
     "6": Mistake(

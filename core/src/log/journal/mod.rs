@@ -20,7 +20,8 @@ use crate::limits::BLOCK_BYTES;
 /// Where the copies of the header are.
 pub const HEADER_POSITIONS: [FilePosition; 2] = [FilePosition(0), FilePosition(BLOCK_BYTES as u64)];
 
-const RING_START: usize = 2 * BLOCK_BYTES;
+/// The length of a journal that has only its headers.
+pub const RING_START: usize = 2 * BLOCK_BYTES;
 const MAGIC: [u8; 16] = *b"corelane journal";
 const VERSION: u32 = 1;
 const NAME_PREFIX: &str = ".corelane_journal_";
@@ -45,11 +46,21 @@ pub fn is_file_name(name: &str) -> bool {
 pub struct Token(i64);
 
 impl Token {
-    const FIRST: i64 = 9_000_000_000_000_000_000;
+    /// Binds no entries. It marks a log whose journal was lost, until that is reported.
+    pub const LOST: Self = Self(8_999_999_999_999_999_999);
+    const FIRST: i64 = 8_000_000_000_000_000_000;
+    const PER_SHARD: i64 = 10_000_000_000_000;
 
+    /// A token for the journal of a shard. Its file must exist only while that journal does.
     #[must_use]
-    pub fn from_random(random: u64) -> Self {
-        Self(Self::FIRST + random.cast_signed().rem_euclid(i64::MAX - Self::FIRST))
+    pub fn new(ShardId(shard): ShardId, random: u64) -> Self {
+        Self(Self::FIRST + i64::from(shard) * Self::PER_SHARD + random.cast_signed().rem_euclid(Self::PER_SHARD))
+    }
+
+    /// The shard whose journal must exist. Earlier releases draw their tokens from 9 × 10¹⁸ on, and those name none.
+    #[must_use]
+    pub fn shard(self) -> Option<ShardId> {
+        u16::try_from(self.0.checked_sub(Self::FIRST)?.div_euclid(Self::PER_SHARD)).ok().map(ShardId)
     }
 
     #[must_use]

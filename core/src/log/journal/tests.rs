@@ -30,7 +30,7 @@ impl Model {
     fn write(&mut self, bytes: &[u8]) -> Option<usize> {
         let mut buffer = vec![0xEE; self.ring.buffer_bytes()];
         let position = FilePosition(self.count);
-        let to = Destination { folder: "a-0", token: Token::from_random(1), segment: Offset(5), position };
+        let to = Destination { folder: "a-0", token: Token::new(ShardId(0), 1), segment: Offset(5), position };
         self.ring.add(&mut buffer, to, bytes.chunks(700)).then_some(())?;
         let frame = self.ring.seal(&mut buffer);
         assert_eq!(frame.zeros.start.0 as usize, self.file.len());
@@ -101,11 +101,20 @@ fn a_record_cannot_pass_for_a_frame() {
 #[test]
 fn a_token_is_a_leftover_that_spares_the_swap_of_a_cleaning() {
     let swap = SegmentFile::parse("00000000000000000042.log.swap").unwrap();
-    for token in [0, 1 << 63, u64::MAX].map(Token::from_random) {
+    for token in [Token::new(ShardId(0), 0), Token::new(ShardId(u16::MAX), u64::MAX), Token::LOST] {
         let file = SegmentFile::parse(&token.file().name()).unwrap();
         assert_eq!(Token::of(file), Some(token));
         let found = InterruptedSwap::of(&[swap, file]);
         assert_eq!((found.worthless, found.swaps), (vec![file], vec![swap]));
     }
     assert_eq!(Token::of(SegmentFile::parse("00000000000000000042.txnindex.cleaned").unwrap()), None);
+}
+
+#[test]
+fn only_a_token_of_this_release_names_its_journal() {
+    for shard in [0, 1, u16::MAX].map(ShardId) {
+        assert_eq!([0, 1 << 63, u64::MAX].map(|random| Token::new(shard, random).shard()), [Some(shard); 3]);
+    }
+    let earlier = Token::of(SegmentFile::parse("09000000000000000000.txnindex.cleaned").unwrap()).unwrap();
+    assert_eq!([earlier.shard(), Token::LOST.shard()], [None; 2]);
 }

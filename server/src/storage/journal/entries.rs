@@ -141,17 +141,20 @@ impl<S: Sys> LogWriter<S> {
         self.journaling.token.get().is_none()
     }
 
-    /// Must precede a write, so that the sync of that write covers the file's name.
+    /// Must precede a write, so that the sync of that write covers the file's name. Needs an open journal.
     #[inline(never)]
-    pub(in crate::storage) fn create_token(&self) -> LocalBoxFuture<'_, ()> {
+    pub(in crate::storage) fn create_token(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
-            let token = Token::from_random(self.sys.random());
+            let Some(journal) = self.journaling.journal.as_ref().filter(|journal| journal.is_open()) else { return };
+            journal.holders.begin_creation(self);
+            let token = Token::new(self.sys.shard(), self.sys.random());
             // Without a token the log syncs itself, and that reports a fault of the disk.
             if self.sys.open(self.files.directory.join(token.file().name()), OpenMode::Create).await.is_ok() {
                 self.unsynced.add_name();
                 self.journaling.token_files.borrow_mut().push(token);
                 self.journaling.token.set(Some(token));
             }
+            journal.holders.end_creation();
         })
     }
 
@@ -215,7 +218,7 @@ impl<S: Sys> LogWriter<S> {
         self.sync_below(self.journaling.end.get()).await || self.machine.borrow().durable() >= self.journaling.end.get()
     }
 
-    /// Applies the second rule for a cleaning, while appends go on. The caller holds the maintenance mutex.
+    /// Applies the second rule while appends go on: for a cleaning, and before the journal is removed.
     ///
     /// # Errors
     /// Entries may still be replayed.

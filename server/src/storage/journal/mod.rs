@@ -15,6 +15,8 @@
 
 pub(super) mod entries;
 mod file;
+mod holders;
+pub(crate) mod missing;
 pub(crate) mod replay;
 
 use std::cell::{Cell, RefCell};
@@ -30,6 +32,7 @@ use corelane_core::limits::{
 use corelane_core::log::journal::file_name;
 
 use self::file::JournalFile;
+use self::holders::TokenHolders;
 use super::files::segments::remove_all;
 use crate::error_hints::WithRemedy;
 use crate::sys::{OpenMode, Sys};
@@ -43,6 +46,7 @@ pub(crate) struct Journal<S: Sys> {
     root: PathBuf,
     bytes_max: u64,
     file: RefCell<Option<Rc<JournalFile<S>>>>,
+    holders: TokenHolders<S>,
     /// The task that does all this.
     is_running: Cell<bool>,
     ended: Signal,
@@ -59,6 +63,7 @@ impl<S: Sys> Journal<S> {
             root: root.to_owned(),
             bytes_max,
             file: RefCell::default(),
+            holders: TokenHolders::new(),
             is_running: Cell::new(false),
             ended: Signal::default(),
             is_stopping: Cell::new(false),
@@ -73,6 +78,10 @@ impl<S: Sys> Journal<S> {
 
     fn path(&self) -> PathBuf {
         self.root.join(self.name())
+    }
+
+    fn is_open(&self) -> bool {
+        self.file.borrow().as_ref().is_some_and(|file| file.is_open())
     }
 
     /// Begins to create the file, unless it is there or has failed a moment ago.
@@ -131,6 +140,7 @@ impl<S: Sys> Journal<S> {
             if is_missing(&self.sys, self.path()).await {
                 file.fail(io::Error::other("another program has removed it"));
             }
+            self.holders.forget_deleted();
             if !goes_on() || file.is_empty() {
                 continue;
             }
@@ -150,10 +160,13 @@ impl<S: Sys> Journal<S> {
     /// Syncs the logs of a closed file, and removes it. If a loss of power brings it back, its replay changes nothing.
     async fn remove(&self) -> io::Result<()> {
         let file = self.file.borrow().clone();
-        if let Some(file) = file
-            && !file.sync_logs().await
-        {
-            return Err(io::Error::other("it has records of a log that could not be synced"));
+        if let Some(file) = file {
+            if !file.sync_logs().await {
+                return Err(io::Error::other("it has records of a log that could not be synced"));
+            }
+            self.holders.revoke_all().await?;
+            // Order: the folder of a deleted log keeps its token, so it must not get its name back.
+            self.sys.sync_directory(self.root.clone()).await?;
         }
         self.file.take();
         if self.may_exist.get() {

@@ -10,13 +10,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use corelane_core::limits::FILES_AT_ONCE_MAX;
-use corelane_core::log::SegmentFileKind;
 use corelane_core::log::journal::{self, Destination, JournalContents};
+use corelane_core::log::{PreviousRun, SegmentFileKind};
 
+use super::missing::{ACCEPTANCE, settle_tokens};
 use super::{LOGGER, is_missing};
 use crate::storage::files::directory::PARTITION_METADATA;
 use crate::storage::files::reserve_file::{Priority, Reserve};
-use crate::storage::files::segments::path_of;
+use crate::storage::files::segments::{path_of, remove_all};
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::for_each_at_most;
 
@@ -25,16 +26,36 @@ type Entry<'a> = (Destination<'a>, &'a [u8]);
 /// Replays and removes the journals among the `names` of a data directory.
 ///
 /// # Errors
-/// The disk fails, or a journal is damaged. That journal stays, and no log of the directory may be opened.
-pub(crate) async fn replay_all<S: Sys>(sys: &S, root: &Path, names: &[DirectoryEntry]) -> io::Result<()> {
-    for name in names.iter().map(|entry| &entry.name).filter(|name| journal::is_file_name(name)) {
+/// The disk fails, or a journal is damaged or missing. The journals stay, and no log of the directory may be opened.
+pub(crate) async fn replay_all<S: Sys>(
+    sys: &S,
+    root: &Path,
+    names: &[DirectoryEntry],
+    previous: PreviousRun,
+) -> io::Result<()> {
+    let all = || names.iter().map(|entry| &entry.name);
+    let mut used: Vec<&String> = all().filter(|name| journal::is_file_name(name)).collect();
+    let mut replayed = Vec::new();
+    for name in used.iter().copied() {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{name} cannot be replayed: {error}"));
-        replay(sys, root, name).await.map_err(named)?;
+        if replay(sys, root, name).await.map_err(named)? {
+            replayed.push(name.as_str());
+        }
     }
-    Ok(())
+    // Order: every segment is synced, and no token may outlive its journal. A clean stop leaves none.
+    if previous != PreviousRun::Stopped || !used.is_empty() {
+        settle_tokens(sys, root, names, &replayed, previous).await?;
+    }
+    used.extend(all().filter(|name| *name == ACCEPTANCE));
+    if used.is_empty() {
+        return Ok(());
+    }
+    remove_all(sys, used.into_iter().map(|name| root.join(name))).await?;
+    sys.sync_directory(root.to_owned()).await
 }
 
-async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<()> {
+/// Returns false if the file is too short to have had tokens: its creation was interrupted, or it has lost its content.
+async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
     let path = root.join(name);
     let file = sys.read_file(path.clone()).await?.unwrap_or_default();
     let JournalContents { entries, error } = journal::read(&file);
@@ -55,14 +76,13 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<()> {
     if let Some(error) = error {
         return Err(io::Error::other(format!(
             "{error}. After a loss of power, strict topics may lack acknowledged records that only this file had. \
-             Restore the file, or remove it to go on without them; a broker fetches them from the other replicas"
+             Restore the file. To go on without them, remove it and create the empty file {ACCEPTANCE} in its place; \
+             a broker fetches them from the other replicas"
         )));
     }
     let (replayed, obsolete) = (replayed.get(), entries.len() - replayed.get());
     tracing::info!(target: LOGGER, path = %path.display(), replayed, obsolete, "journal replayed");
-    // Order: every segment is synced.
-    sys.remove_file(path).await?;
-    sys.sync_directory(root.to_owned()).await
+    Ok(file.len() >= journal::RING_START)
 }
 
 /// Writes and syncs the entries of one segment. Returns how many of them were still valid.

@@ -111,7 +111,7 @@ pub(crate) fn open<'a, S: Sys>(
             epochs_in_file,
             mut unsynced,
         } = log;
-        // The journals of the last run are replayed.
+        // The start has checked the tokens. The mark of a lost journal is left, and that loss is reported by now.
         remove_tokens(sys, &directory, &tokens).await?;
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
         // Retention writes the epochs last. A follower cannot truncate its log to an epoch that ends below the log's

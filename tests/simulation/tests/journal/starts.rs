@@ -1,6 +1,6 @@
 //! Stops, and the starts that find a journal.
 
-use corelane_core::limits::BLOCK_BYTES;
+use corelane_core::limits::{BLOCK_BYTES, JOURNAL_CHECKPOINT_MS_MAX, JOURNAL_IDLE_MS_MAX};
 use corelane_simulation::disk::Crash;
 use corelane_simulation::disk::journals::RING_START;
 use corelane_simulation::plans::{DIRECT, INLINE, SMALL_JOURNAL};
@@ -121,5 +121,20 @@ fn damage_does_not_pass_for_the_end() {
         }
         // One copy of the header is enough.
         node.machine.put(&path, Some(flipped(&[30])));
+    });
+}
+
+/// A token that outlived it would make the next start refuse the directory.
+#[test]
+fn an_idle_journal_goes_after_its_tokens() {
+    survives_crashes(&[], async |node: &Node| {
+        node.create_journaled(ORDERS, &[]).await;
+        node.create_journaled(PAYMENTS, &[]).await;
+        node.delete(PAYMENTS.0).await;
+        node.executor.sleep_ms(JOURNAL_IDLE_MS_MAX).await;
+        node.begin_crash_points();
+        node.executor.sleep_ms(3 * JOURNAL_CHECKPOINT_MS_MAX).await;
+        assert_eq!([node.journals(), node.files(ORDERS, ".cleaned")].concat(), [""; 0]);
+        node.journal(ORDERS, 1).await;
     });
 }
