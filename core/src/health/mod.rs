@@ -10,6 +10,7 @@ mod partitions;
 mod queue_wait;
 mod report;
 mod rules;
+mod start_report;
 #[cfg(test)]
 mod tests;
 
@@ -19,3 +20,4 @@ pub use partitions::Partitions;
 pub use queue_wait::QueueWait;
 pub use report::{Certificate, Disk, NodeReport, Operations, REPORT_KEY};
 pub use rules::findings;
+pub use start_report::StartReport;

@@ -257,7 +257,8 @@ fn add_operations(operations: &Operations, found: &mut Vec<Finding>) {
         found.push(Finding::new(Kind::Leaving, &[id], &title, cause, watch, &command));
     }
     if let ids @ [_, ..] = &operations.awaiting_restart[..] {
-        let cause = format!("The controller goes on with {} as soon as that is safe.", named("node", ids));
+        let cause =
+            format!("It goes on with {} as soon as that is safe. That may need the command.", named("node", ids));
         let title = "The cluster is being restarted";
         found.push(Finding::new(Kind::Restarting, ids, title, &cause, watch, "cluster restart"));
     }

@@ -217,6 +217,11 @@ impl LeaderReplicas {
         &self.isr
     }
 
+    /// The followers that have fetched from this leader.
+    pub fn fetching(&self) -> impl Iterator<Item = NodeId> {
+        self.followers.iter().filter(|follower| follower.log_end.is_some()).map(|follower| follower.id)
+    }
+
     /// Records a follower's fetch. Do not call this for a fetch that gets a diverging epoch or an error. `log_end` is
     /// the leader's log end when it read for the response.
     ///

@@ -52,15 +52,21 @@ pub struct WebOptions {
     pub mechanisms: Vec<String>,
     /// The key store for HTTPS.
     pub https: Option<ListenerSecurity>,
-    /// The shards of the broker in this process.
-    pub shards: Option<MetricsClient>,
-    /// That broker is the whole cluster.
+    /// The broker in this process is the whole cluster.
     pub is_single_node: bool,
+}
+
+/// A console and a registry whose files are read, and whose ports are not open yet.
+pub struct PreparedWeb {
+    options: WebOptions,
+    tls: Option<Arc<Renewable<ServerConfig>>>,
+    kafka_connect: ConnectClusters,
 }
 
 /// A console and a registry that listen. Their clients wait until [`serve`](Self::serve) is called.
 pub struct Web {
     options: WebOptions,
+    shards: Option<MetricsClient>,
     console_login: Login,
     kafka_connect: ConnectClusters,
     console: Option<Server>,
@@ -87,16 +93,28 @@ struct Server {
     routes: oneshot::Sender<Router>,
 }
 
-impl Web {
-    /// Opens the ports and starts the threads, which inherit the caller's cores and signal mask.
+impl PreparedWeb {
+    /// Reads every file that the options name.
     ///
     /// # Errors
-    /// An address cannot be listened on, the key store cannot be used, or a setting for Connect is invalid.
-    pub fn listen(options: WebOptions) -> io::Result<Self> {
+    /// The key store cannot be used, or a setting for Connect is invalid.
+    pub fn new(options: WebOptions) -> io::Result<Self> {
         let open = |security| Renewable::open(Purpose::Https, security, &|path| fs::read(path), configure_https);
         let tls = options.https.as_ref().map(open).transpose().map_err(io::Error::other)?;
         let of_console = if options.console_address.is_some() { &options.kafka_connect[..] } else { &[] };
         let kafka_connect = ConnectClusters::open(of_console).map_err(io::Error::other)?;
+        Ok(Self { options, tls, kafka_connect })
+    }
+}
+
+impl Web {
+    /// Opens the ports and starts the threads, which inherit the caller's cores and signal mask. `shards` are those of
+    /// the broker in this process.
+    ///
+    /// # Errors
+    /// An address cannot be listened on.
+    pub fn listen(prepared: PreparedWeb, shards: Option<MetricsClient>) -> io::Result<Self> {
+        let PreparedWeb { options, tls, kafka_connect } = prepared;
         let start = |name, address, connections_max, has_login, error: ErrorForm| {
             let mut endpoint = Endpoint::bind(&format!("the {name}'s address "), address, connections_max)?;
             endpoint.tls.clone_from(&tls);
@@ -117,7 +135,7 @@ impl Web {
         } else {
             Login::Password(options.console_password.clone().map_or_else(random_password, Ok)?)
         };
-        Ok(Self { options, console_login, kafka_connect, console, registry })
+        Ok(Self { options, shards, console_login, kafka_connect, console, registry })
     }
 
     /// Where they are, as in `console on http://127.0.0.1:8080`.
@@ -169,7 +187,8 @@ impl Web {
     /// Begins to serve, as clients of this cluster. It returns at once. With `inter_broker`, a console whose users
     /// log in as themselves records lag while nobody looks.
     pub fn serve(self, cluster: Cluster, inter_broker: Option<Cluster>) {
-        let WebOptions { registry_topic: topic, mechanisms, search_bytes_per_second, https, shards, .. } = self.options;
+        let WebOptions { registry_topic: topic, mechanisms, search_bytes_per_second, https, .. } = self.options;
+        let shards = self.shards;
         let attempts = Attempts::default();
         let registry = self.registry.map(|server| {
             let (cluster, attempts) = (cluster.clone(), attempts.clone());

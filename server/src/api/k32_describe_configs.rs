@@ -1,6 +1,7 @@
 //! DescribeConfigs: lists the settings of topics, brokers and groups with their sources, and the levels of loggers.
 //!
-//! A request for the settings of this node can also name [`REPORT_KEY`] and [`recent::KEY`], which no listing shows.
+//! A request for the settings of this node can also name [`REPORT_KEY`], [`StartReport::KEY`] and [`recent::KEY`],
+//! which no listing shows.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use corelane_core::config::{
     ConfigRow, ConfigSource, ConfigType, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
 };
-use corelane_core::health::{QueueWait, REPORT_KEY};
+use corelane_core::health::{QueueWait, REPORT_KEY, StartReport};
 use corelane_core::limits::DESCRIBED_AT_ONCE_MAX;
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind};
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -26,7 +27,7 @@ use crate::logging::recent;
 use crate::metrics::peer_format::PeerQuery;
 use crate::request::{Request, ServeError};
 use crate::security::words;
-use crate::services::{Services, node_report};
+use crate::services::{Services, node_report, start_report};
 use crate::shard::{Shard, ShardSys};
 
 const TOPIC: i8 = 2;
@@ -80,6 +81,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let mut response = request.encode_header(request.version)?;
     write_head(&mut response, body.resources.len(), request.version).map_err(ServeError::Encode)?;
     let mut report = None;
+    let mut start = None;
     for resources in body.resources.chunks(DESCRIBED_AT_ONCE_MAX) {
         let mut results = Vec::new();
         for resource in resources {
@@ -89,6 +91,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                     report = Some(Box::pin(report_row(&services.shard)).await);
                 }
                 result.configs.extend(report.clone());
+            }
+            if result.error_code.is_none() && names_key(resource, StartReport::KEY) {
+                if start.is_none() {
+                    start = Some(Box::pin(start_report::collect(&services.shard)).await.to_text());
+                }
+                result.configs.push(unlisted_row(StartReport::KEY.into(), start.clone()));
             }
             // The lines name any topic and group, so they need the right that sets the levels of loggers.
             if result.error_code.is_none()

@@ -43,18 +43,22 @@ pub fn run(
     queries: Option<Arc<MetricsInbox>>,
     ready: OnReady,
 ) -> Result<(), StartError> {
-    raise_open_files().map_err(|problem| StartError(problem.to_string()))?;
     let settings = Arc::new(open_settings(config, cores.len(), log)?);
     let node = Arc::new(Node { settings, queries, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });
     run_shards(cores, is_unpinned, &node)?;
     node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
 }
 
-/// Resolves the hosts and reads the files that the settings name. It changes nothing.
+/// Checks the machine, resolves the hosts and reads the files that the settings name. It changes nothing outside this
+/// process, so the check of a restart calls it too.
 ///
 /// # Errors
 /// A node could not start with these settings.
 pub fn open_settings(config: BrokerConfig, shards: usize, log: Logging) -> Result<Settings, StartError> {
+    raise_open_files().map_err(|problem| StartError(problem.to_string()))?;
+    if config.io_engine == IoEngine::IoUring {
+        glommio::preflight().map_err(|problems| StartError(IoUringError::Preflight(problems).to_string()))?;
+    }
     let addresses = config.listeners.iter().map(resolve).collect::<Result<_, _>>()?;
     Ok(Settings {
         data_directory: absolute(config.metadata_log_dir())?,

@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, TryRecvError};
 
 use corelane_core::base::Uuid;
 use corelane_core::controller::Context;
-use corelane_core::controller::maintenance::{FAILURE, Obstacles, PROCESS};
+use corelane_core::controller::maintenance::{FAILURE, Obstacles, PROCESS, Plan};
 use corelane_core::limits::{MAINTENANCE_STEP_MS, RESUME_INTERVAL_MS};
 use corelane_core::metadata::operations::node_key;
 
@@ -18,7 +18,7 @@ use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
 
 /// Lets the installed program check the settings on another thread. An error is the reason not to restart.
-pub type Check = Box<dyn Fn() -> Receiver<Result<(), String>> + Send + Sync>;
+pub type Check = Box<dyn Fn(&Plan) -> Receiver<Result<(), String>> + Send + Sync>;
 
 static CHECK: OnceLock<Check> = OnceLock::new();
 static IS_GRANTED: AtomicBool = AtomicBool::new(false);
@@ -53,7 +53,8 @@ async fn await_turn<S: ShardSys>(services: Rc<Services<S>>, check: &'static Chec
             continue;
         }
         if may_stop() {
-            match verdict(shard, check()).await {
+            let plan = Plan::of(control.quorum.committed().operations()).unwrap_or_default();
+            match verdict(shard, check(&plan)).await {
                 Ok(()) if may_stop() => {
                     tracing::info!("stopping for a rolling restart");
                     return IS_GRANTED.store(true, Ordering::Relaxed);

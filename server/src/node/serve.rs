@@ -140,6 +140,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         PeerCounters(_) => peer_counters(shard).await,
         RecordTimes(RecordTimes(records)) => next_record_times(shard, records).await,
         RecentRates(_) => shard.counters.rates(&shard.sys),
+        FetchingFollowers(_) => connections.services.leading.fetching_followers(),
         LogStats(_) => log_stats(&connections),
         StopServing(_) => {
             if shard.is_control() {

@@ -1,8 +1,10 @@
 //! The leader's side of replication: follower progress, the high watermark and ISR changes.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
+use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::ISR_CHECK_INTERVAL_MS;
 use corelane_core::metadata::Partition;
 use corelane_core::protocol::ErrorCode;
@@ -57,6 +59,11 @@ impl<S: ShardSys> Leading<S> {
         Rc::new(move |log| {
             weak.upgrade().filter(|this| this.holds(log)).inspect(|this| this.advance(log));
         })
+    }
+
+    /// The brokers that have fetched a partition that this shard leads.
+    pub(crate) fn fetching_followers(&self) -> BTreeSet<NodeId> {
+        self.replicas.borrow().values().flat_map(LeaderReplicas::fetching).collect_set()
     }
 
     /// False for a deleted log. Its partition may have another one by now.

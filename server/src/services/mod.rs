@@ -16,6 +16,7 @@ pub(crate) mod node;
 pub(crate) mod node_report;
 mod role_changes;
 mod slow_logs;
+pub(crate) mod start_report;
 
 use std::cell::RefCell;
 use std::rc::Rc;

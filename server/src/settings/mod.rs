@@ -17,6 +17,9 @@ pub use crate::inter_node::access::ClusterAccess;
 /// The text of `--version`. The program sets it, so that a new commit does not recompile this crate.
 pub static PROGRAM_VERSION: OnceLock<&'static str> = OnceLock::new();
 
+/// The notices that the start has printed about the settings. Clients may read them, so they hold no secret.
+pub static START_NOTICES: OnceLock<Vec<String>> = OnceLock::new();
+
 /// The version, and in parentheses the commit if the build knew it.
 #[must_use]
 pub fn program_version() -> &'static str {

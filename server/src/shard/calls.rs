@@ -291,6 +291,8 @@ calls! { <File>
     RecordTimes(Vec<(PartitionKey, Offset)>) -> Vec<Option<Timestamp>>;
     /// Returns the shard's traffic and load in the last seconds.
     RecentRates -> Rates;
+    /// Returns the brokers that have fetched a partition that the shard leads.
+    FetchingFollowers -> BTreeSet<NodeId>;
     /// Logs the shard's statistics.
     LogStats -> ();
     /// Answers the requests in progress, then ends every connection.

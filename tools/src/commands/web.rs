@@ -4,10 +4,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
-use corelane_admin::{Web, WebOptions};
+use corelane_admin::{PreparedWeb, Web, WebOptions};
 use corelane_client::Address;
 use corelane_core::config::{ListenerSecurity, STORES, SecurityProtocol, Setting, SettingSource};
 use corelane_core::metadata::check_topic_name;
+use corelane_server::metrics::queries::MetricsClient;
 use corelane_tokio_client::Cluster;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -103,7 +104,7 @@ impl ServerArguments {
         let properties = self.cluster.properties(&[])?;
         let (cluster, mechanisms) = reach(properties, &self.cluster)?;
         let https = self.https_config.as_deref().map(read_https_config).transpose()?;
-        let web = listen(WebOptions { mechanisms, https, ..options }, PASSWORD_VARIABLE)?;
+        let web = listen(PreparedWeb::new(WebOptions { mechanisms, https, ..options })?, None, PASSWORD_VARIABLE)?;
         corelane_admin::watch_stores()?;
         writeln!(std::io::stdout().lock(), "ready: {}", web.locations())?;
         web.serve(cluster, None);
@@ -124,8 +125,8 @@ pub(crate) fn reach(
 }
 
 /// Opens the ports, and prints what the operator must know about access.
-pub(crate) fn listen(options: WebOptions, password_source: &str) -> Result<Web, Failure> {
-    let web = Web::listen(options)?;
+pub(crate) fn listen(web: PreparedWeb, shards: Option<MetricsClient>, password_source: &str) -> Result<Web, Failure> {
+    let web = Web::listen(web, shards)?;
     web.notices(password_source).iter().for_each(|notice| note(format!("corelane: {notice}")));
     Ok(web)
 }

@@ -9,20 +9,22 @@
 //! | maintenance | `process` | That process checks the installed program, and restarts or writes `failure`. |
 //! | maintenance | none | It catches up and gets its leaderships back. Then the next node may go. |
 
+mod plan;
 mod spare;
 
+pub use self::plan::{Plan, Takeover, Turn};
 pub use self::spare::{Obstacles, Presence};
 use super::Context;
 use super::changes::Changes;
 use super::partition_change::Election;
 use crate::base::NodeId;
 use crate::compact::CompactSort;
-use crate::limits::PERIODIC_ELECTIONS_MAX;
+use crate::limits::{CONFIG_TEXT_BYTES_MAX, PERIODIC_ELECTIONS_MAX};
 use crate::metadata::operations::{NodeState, Operations, STATE, node_key, record};
 use crate::metadata::{MetadataImage, MetadataRecord, Partition};
 
-/// The setting with the id of a rolling restart. By it the command tells a finished one from one that a broker has not
-/// heard of yet.
+/// The setting with the [`Plan`] of a rolling restart. By it the command tells a finished one from one that a broker
+/// has not heard of yet.
 pub const RUN: &str = "corelane.operation.restart";
 /// The field with an administrator's [`Request`].
 pub const REQUEST: &str = "request";
@@ -32,9 +34,15 @@ pub const PROCESS: &str = "process";
 pub const WAIT: &str = "wait";
 /// The field in which a node says why it does not restart. It ends the rolling restart.
 pub const FAILURE: &str = "failure";
+/// The field with the listeners that the node had before its restart.
+pub const LISTENERS: &str = "listeners";
 
 /// The command recognizes these parts of refusals.
 pub const HAS_BEGUN: &str = "this restart has begun";
+pub const IS_TAKEN: &str = "another restart has just begun";
+pub const IS_OUTDATED: &str = "the plan of this restart has changed";
+pub const IS_UNREGISTERED: &str = "is not registered";
+pub const IS_LEAVING: &str = "is being removed";
 pub const IS_OLDER: &str = "runs Kafka or an older Corelane";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +86,14 @@ pub fn nodes_with(operations: Operations<'_>, field: &str) -> Vec<NodeId> {
 /// The nodes whose restart has not begun.
 #[must_use]
 pub fn awaiting_restart(operations: Operations<'_>) -> Vec<NodeId> {
+    let mut ids = requested_restarts(operations);
+    ids.extend(plan::unfinished(operations).unwrap_or_default().nodes().into_iter().skip(1));
+    ids
+}
+
+/// The nodes that restart as soon as they can be spared.
+#[must_use]
+pub fn requested_restarts(operations: Operations<'_>) -> Vec<NodeId> {
     let mut ids = nodes_with(operations, REQUEST);
     ids.retain(|id| Request::of(operations, *id).is_some_and(|it| it.is_restart));
     ids
@@ -86,7 +102,8 @@ pub fn awaiting_restart(operations: Operations<'_>) -> Vec<NodeId> {
 /// Whether a [`step`] may have anything to do.
 #[must_use]
 pub fn is_pending(operations: Operations<'_>) -> bool {
-    [REQUEST, PROCESS, WAIT].iter().any(|field| !nodes_with(operations, field).is_empty())
+    [REQUEST, PROCESS, WAIT, LISTENERS].iter().any(|field| !nodes_with(operations, field).is_empty())
+        || plan::unfinished(operations).is_some()
         || !operations.nodes_in(NodeState::Maintenance).is_empty()
 }
 
@@ -98,11 +115,15 @@ pub(super) fn avoids_leading(image: &MetadataImage, id: NodeId) -> bool {
 }
 
 /// Checks a client's new value of [`RUN`].
-pub(super) fn check_run(image: &MetadataImage, id: &str) -> Result<(), String> {
-    match image.operations() {
-        operations if operations.get(RUN) == Some(id) => Err(HAS_BEGUN.to_owned()),
-        operations if awaiting_restart(operations).is_empty() => Ok(()),
-        _ => Err("another restart has just begun; `corelane cluster restart` follows it".to_owned()),
+pub(super) fn check_run(image: &MetadataImage, text: &str) -> Result<(), String> {
+    let operations = image.operations();
+    let new = Plan::parse(text);
+    match Plan::of(operations).filter(|old| old.id == new.id) {
+        Some(old) if old == new || new.version == 0 => Err(HAS_BEGUN.to_owned()),
+        Some(old) if old.version == new.version - 1 => Ok(()),
+        _ if new.version > 0 => Err(IS_OUTDATED.to_owned()),
+        _ if awaiting_restart(operations).is_empty() => Ok(()),
+        _ => Err(format!("{IS_TAKEN}; `corelane cluster restart` follows it")),
     }
 }
 
@@ -116,10 +137,10 @@ pub(super) fn check_request(image: &MetadataImage, id: NodeId, value: &str) -> R
     let request = Request::parse(value).ok_or("a request is maintenance or restart")?;
     let operations = image.operations();
     let why = match Request::of(operations, id) {
-        _ if process(image, id).is_none() => "is not registered",
-        _ if operations.state(id) == NodeState::Leaving => "is being removed",
+        _ if process(image, id).is_none() => IS_UNREGISTERED,
+        _ if operations.state(id) == NodeState::Leaving => IS_LEAVING,
         _ if request.is_restart && !image.knows_operations(id) => IS_OLDER,
-        Some(other) if other.is_restart && !request.is_restart => "waits for its restart",
+        _ if !request.is_restart && awaiting_restart(operations).contains(&id) => "waits for its restart",
         Some(other) if !other.is_restart && request.is_restart => "is in maintenance",
         _ => return Ok(()),
     };
@@ -169,6 +190,11 @@ impl Step<'_> {
         }
     }
 
+    /// Whether a plan goes on after this node.
+    fn has_successor(&self, id: NodeId) -> bool {
+        plan::unfinished(self.operations).is_some_and(|plan| plan.current() == Some(id))
+    }
+
     /// A failure ends all restarts, and a removal replaces everything else.
     fn drop_void_fields(&mut self) {
         let operations = self.operations;
@@ -179,6 +205,7 @@ impl Step<'_> {
                 REQUEST => state == NodeState::Leaving || request.is_none_or(|it| it.is_restart && !failed.is_empty()),
                 PROCESS => state != NodeState::Maintenance || failed.contains(&id),
                 WAIT => state != NodeState::Maintenance && request.is_none(),
+                LISTENERS => !self.has_successor(id),
                 _ => false,
             };
             if is_void {
@@ -239,6 +266,10 @@ impl Step<'_> {
         let obstacle = self.obstacle(id, request);
         if obstacle.is_some() || !request.is_restart {
             return obstacle;
+        }
+        let listeners = plan::listeners(self.context.image, id);
+        if self.has_successor(id) && listeners.len() <= CONFIG_TEXT_BYTES_MAX {
+            self.set(id, LISTENERS, Some(&listeners));
         }
         self.set(id, PROCESS, registered.as_deref());
         self.set(id, REQUEST, None);

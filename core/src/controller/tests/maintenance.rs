@@ -1,7 +1,10 @@
 //! Maintenance and rolling restarts.
 
 use super::{Context, ELECTION_INTERVAL_MS, NodeId, World, ids};
-use crate::controller::maintenance::{FAILURE, PROCESS, Presence, REQUEST, WAIT, is_pending, nodes_with, step};
+use crate::controller::maintenance::{
+    FAILURE, LISTENERS, PROCESS, Plan, Presence, REQUEST, RUN, Takeover, Turn, WAIT, check_run, is_pending, nodes_with,
+    step,
+};
 use crate::metadata::operations::{NodeState, STATE, node_key, record};
 
 impl World {
@@ -102,4 +105,49 @@ fn a_failure_ends_the_restart_and_a_removal_lets_the_next_node_go() {
         assert_eq!(world.maintain(&[]), next);
         assert_eq!(is_pending(world.image.operations()), next.is_some());
     }
+}
+
+fn plan_of(nodes: &[i32]) -> Plan {
+    let turn = |node| Turn { node, probes: vec!["metadata".to_owned(), "tcp:INTERNAL".to_owned()] };
+    Plan { id: "run".to_owned(), turns: ids(nodes).into_iter().map(turn).collect(), ..Plan::default() }
+}
+
+#[test]
+fn the_controller_takes_over_only_a_plan_without_doubts() {
+    let plan = plan_of(&[1, 2, 3]);
+    let cases = [
+        (record(RUN, Some(&plan.to_string())), Some(2)),
+        (record(RUN, Some(&Plan { is_held: true, ..plan.clone() }.to_string())), None),
+        (record(RUN, Some(&Plan { is_stopped: true, ..plan.clone() }.to_string())), None),
+        (record(RUN, None), None),
+        (record(&node_key(NodeId(1), LISTENERS), Some("OTHER://host:1/0")), None),
+        (record(&node_key(NodeId(1), FAILURE), Some("no program")), None),
+    ];
+    for (change, next) in cases {
+        let mut world = World::serving(true);
+        world.write(vec![record(RUN, Some(&plan.to_string()))]);
+        world.set_field(1, REQUEST, Some("restart"));
+        world.maintain(&[]);
+        world.start(1, true);
+        let presence = Presence::new(&world.image, Vec::new(), &|_| true);
+        assert_eq!(Takeover::possible(&world.image, &presence), None);
+        world.change_isr(&[1, 2, 3]);
+        assert_eq!(world.maintain(&[]), None);
+        let takeover = Takeover::possible(&world.image, &presence).unwrap();
+        world.write(vec![change]);
+        world.write(takeover.records(&Context::new(&world.image, &world.config, world.now), &presence));
+        assert_eq!(world.maintain(&[]), next);
+    }
+}
+
+#[test]
+fn a_plan_changes_only_from_its_stored_version() {
+    let mut world = World::serving(true);
+    let plan = plan_of(&[1, 2]);
+    let accepts = |world: &World, plan: &Plan| check_run(&world.image, &plan.to_string()).is_ok();
+    assert!(accepts(&world, &plan) && !accepts(&world, &plan.revised()));
+    world.write(vec![record(RUN, Some(&plan.to_string()))]);
+    assert_eq!(Plan::of(world.image.operations()).as_ref(), Some(&plan));
+    assert!(accepts(&world, &plan.revised()) && !accepts(&world, &plan.revised().revised()));
+    assert!(check_run(&world.image, "id-of-an-older-command").is_err());
 }

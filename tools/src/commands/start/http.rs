@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-use corelane_admin::{Web, WebEndpoints, WebOptions};
+use corelane_admin::{PreparedWeb, Web, WebEndpoints, WebOptions};
 use corelane_client::Address;
 use corelane_core::config::{
     BrokerConfig, Listener, ListenerSecurity, NodeKind, SecurityProtocol, WebAccess, WebConfig,
@@ -21,11 +21,12 @@ use crate::commands::web::{listen, reach};
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
-use crate::support::output::note;
 
 /// The console and the registry of a broker that is not ready yet.
-pub(super) struct OwnWeb {
-    web: Web,
+pub(super) struct OwnWeb<W = Web> {
+    web: W,
+    /// Users log in with their Kafka passwords.
+    pub(super) has_users: bool,
     cluster: Cluster,
     /// The advertised listener that they connect to. `None` if a client config file describes the connection.
     advertised: Option<Listener>,
@@ -35,6 +36,7 @@ pub(super) struct OwnWeb {
 /// Opens the configured ports. The shards must answer the metrics queries in the returned inbox.
 pub(super) fn start(
     config: &BrokerConfig,
+    web: Option<OwnWeb<PreparedWeb>>,
     shards: usize,
 ) -> Result<(Option<Arc<MetricsInbox>>, Option<OwnWeb>), Failure> {
     let mut all = config.security.iter().chain([&config.cluster.controllers.security]);
@@ -51,20 +53,21 @@ pub(super) fn start(
     if let Some(address) = &config.admin_address {
         corelane_admin::start(address, metrics_client.clone(), pushes)?;
     }
-    let web = config.web.clone().map(|web| OwnWeb::listen(config, web, metrics_client)).transpose()?;
+    let web = web.map(|web| web.listen(metrics_client)).transpose()?;
     let has_console = config.web.as_ref().is_some_and(|web| web.console_address.is_some());
     Ok(((config.admin_address.is_some() || has_console).then_some(queries), web))
 }
 
-impl OwnWeb {
-    fn listen(config: &BrokerConfig, web: WebConfig, metrics_client: MetricsClient) -> Result<Self, Failure> {
+impl OwnWeb<PreparedWeb> {
+    /// Reads their files, and opens no port.
+    pub(super) fn prepare(config: &BrokerConfig, web: WebConfig, notices: &mut Vec<String>) -> Result<Self, Failure> {
         let ((cluster, mechanisms), advertised) = match web.access {
             WebAccess::Listener(index) => {
                 let security = &config.security[index];
                 if web.registry_address.is_some() {
-                    note_registry_logins(config, index);
+                    note_registry_logins(config, index, notices);
                 }
-                let tls = security.protocol.has_tls().then(|| own_connector(config, security)).transpose()?;
+                let tls = security.protocol.has_tls().then(|| own_connector(config, security, notices)).transpose()?;
                 let cluster = Cluster { tls, ..Cluster::new(Vec::new()) };
                 ((cluster, security.password_mechanisms()), Some(config.advertised[index].clone()))
             }
@@ -89,12 +92,20 @@ impl OwnWeb {
             registry_topic: web.registry_topic,
             mechanisms,
             https: web.https,
-            shards: Some(metrics_client),
             is_single_node: is_own && !config.takes_members(),
         };
-        Ok(Self { web: listen(options, "corelane.console.password")?, cluster, advertised, inter_broker })
+        let has_users = !options.mechanisms.is_empty();
+        Ok(Self { web: PreparedWeb::new(options)?, has_users, cluster, advertised, inter_broker })
     }
 
+    fn listen(self, metrics_client: MetricsClient) -> Result<OwnWeb, Failure> {
+        let Self { web, has_users, cluster, advertised, inter_broker } = self;
+        let web = listen(web, Some(metrics_client), "corelane.console.password")?;
+        Ok(OwnWeb { web, has_users, cluster, advertised, inter_broker })
+    }
+}
+
+impl OwnWeb {
     /// Starts serving once the broker is ready. A port that the system chose is not known earlier.
     pub(super) fn serve(mut self, ready: &Ready) -> WebEndpoints {
         if let Some(listener) = self.advertised {
@@ -109,26 +120,31 @@ impl OwnWeb {
 }
 
 /// A listener with logins that is added beside an open one changes the registry for its present clients.
-fn note_registry_logins(config: &BrokerConfig, chosen: usize) {
+fn note_registry_logins(config: &BrokerConfig, chosen: usize, notices: &mut Vec<String>) {
     const SETTING: &str = "corelane.web.listener.name";
     let open = config.broker_listeners().find(|it| config.security[*it].protocol == SecurityProtocol::Plaintext);
     if let Some(open) = open.filter(|open| *open != chosen && config.value(SETTING).is_none_or(str::is_empty)) {
         let [chosen, open] = [chosen, open].map(|index| &config.listeners[index].name);
-        note(format!(
-            "corelane: the registry's clients must log in, because it uses the listener {chosen}; set \
+        notices.push(format!(
+            "the registry's clients must log in, because it uses the listener {chosen}; set \
              {SETTING}={open} until they have passwords, or {SETTING}={chosen} to confirm it (see \
              docs/operate/add-logins.md)"
         ));
     }
 }
 
-fn own_connector(config: &BrokerConfig, security: &ListenerSecurity) -> Result<TlsConnector, Failure> {
+fn own_connector(
+    config: &BrokerConfig,
+    security: &ListenerSecurity,
+    notices: &mut Vec<String>,
+) -> Result<TlsConnector, Failure> {
     let is_set = |name| security.value(name).is_some_and(|value| !value.is_empty());
     if config.kind() != NodeKind::Single && !is_set("ssl.truststore.location") && !is_set("ssl.truststore.certificates")
     {
-        note(
-            "corelane: the listener of the console and the registry has no trust store; they reach other brokers only \
-             if a public authority signed their certificates (set ssl.truststore.location)",
+        notices.push(
+            "the listener of the console and the registry has no trust store; they reach other brokers only \
+             if a public authority signed their certificates (set ssl.truststore.location)"
+                .to_owned(),
         );
     }
     TlsConnector::for_own_listener(security, &|path| std::fs::read(path))

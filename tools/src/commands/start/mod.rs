@@ -4,12 +4,14 @@ use std::io::Write;
 use std::time::Instant;
 
 use clap::Args;
+use corelane_admin::PreparedWeb;
 use corelane_core::config::{BrokerConfig, Notice, SettingSource};
 
 use corelane_core::limits::SHARDS_MAX;
 use corelane_server::logging::Logging;
 use corelane_server::node::Ready;
 use corelane_server::node::process;
+use corelane_server::settings::START_NOTICES;
 use corelane_server::sys::linux::allowed_cores;
 
 use self::container::Container;
@@ -17,6 +19,7 @@ use self::container::output::{kafka_ready_lines, to_properties};
 use self::cores::Cores;
 use self::dev::{Dev, DevFiles, ReadyFile};
 use self::forming::{FirstJoin, Forming, Joining, Startup};
+use self::http::OwnWeb;
 use self::protection::Protection;
 use self::recovery::Recovery;
 use self::restart::Program;
@@ -32,10 +35,13 @@ pub(crate) mod forming;
 pub(crate) mod hang_up;
 mod host_name;
 mod http;
+pub(crate) mod notices;
 mod parent;
+mod ports;
 mod protection;
 mod recovery;
 mod restart;
+mod safeguards;
 mod service;
 
 /// Arguments of `corelane start`.
@@ -75,6 +81,16 @@ pub(crate) struct Start {
     dev: Dev,
 }
 
+/// The outcome of the steps that a start and its check share.
+struct Prepared {
+    protection: Protection,
+    web: Option<OwnWeb<PreparedWeb>>,
+    /// The core of each shard.
+    cores: Vec<usize>,
+    is_unpinned: bool,
+    notices: Vec<String>,
+}
+
 impl Start {
     /// Runs a broker until it receives a stop signal.
     pub(crate) fn run(&self, log: Logging) -> Result<(), Failure> {
@@ -83,7 +99,7 @@ impl Start {
             parent::stop_with_parent()?;
         }
         let container = if self.from_environment { Some(Container::from_environment()?) } else { None };
-        let (Startup { mut config, mut notices, given, first_join, invitation }, dev_files) = match &container {
+        let (Startup { mut config, notices, given, first_join, invitation }, dev_files) = match &container {
             Some(container) => (container.read(&self.settings)?, DevFiles::default()),
             None if self.dev.is_on => self.dev.read(&self.settings, self.forming.port)?,
             None => (self.forming.read(&self.settings)?, DevFiles::default()),
@@ -93,37 +109,47 @@ impl Start {
         }
         let protection = Protection::check(&config, &given, self.settings.names_file())?;
         if self.check_settings {
-            return self.check(config, log);
+            let prepared = self.prepare(&mut config, protection, notices)?;
+            return check(config, &prepared, log);
         }
         let recovery = Recovery::prepare(&mut config, self.recover_quorum)?;
         if let Some(container) = &container {
             container.prepare(&config)?;
         }
         first_start::prepare_single(&config)?;
-        if config.advertises_machine() {
-            name_machine(&mut config, &mut notices)?;
-        }
-        print_introduction(&config, invitation, notices)?;
-        if let Some(notice) = &protection.notice {
-            note(format!("corelane: {notice}"));
-        }
+        let prepared = self.prepare(&mut config, protection, notices)?;
+        let notices = Vec::from_iter(prepared.protection.notice.iter().chain(&prepared.notices).cloned());
+        print_introduction(&config, invitation, &notices)?;
+        START_NOTICES.get_or_init(|| notices::bounded(&notices));
         program.allow_restarts(&config);
         let joining = first_join.map(FirstJoin::spawn).transpose()?;
         let ready_file = dev_files.ready_file.as_ref();
-        self.serve(config, log, joining.clone(), recovery, protection, ready_file)?;
+        self.serve(config, log, joining.clone(), recovery, prepared, ready_file)?;
         ready_file.map_or(Ok(()), ReadyFile::check)?;
         program.restart_if_due()?;
         joining.map_or(Ok(()), |joining| joining.restart_if_id_is_lost())
     }
 
-    /// The rest of a start's checks, as far as they need neither a port nor the lock of a directory.
-    fn check(&self, mut config: BrokerConfig, log: Logging) -> Result<(), Failure> {
+    /// Every step that can refuse a start belongs here or in [`process::open_settings`], unless it needs a port or the
+    /// lock of a directory. The node may be running, so nothing is changed.
+    fn prepare(
+        &self,
+        config: &mut BrokerConfig,
+        mut protection: Protection,
+        mut notices: Vec<Notice>,
+    ) -> Result<Prepared, Failure> {
         if config.advertises_machine() {
-            name_machine(&mut config, &mut Vec::new())?;
+            name_machine(config, &mut notices)?;
         }
-        let (node, cores) = (restart::describe(&config)?, self.shard_cores(&config, &allowed_cores()?)?);
-        process::open_settings(config, cores.len(), log).map_err(|error| Failure::new(error.to_string()))?;
-        Ok(writeln!(std::io::stdout().lock(), "{node}")?)
+        let mut notices = Vec::from_iter(notices.iter().map(ToString::to_string).chain(open_listeners(config)));
+        let web = config.web.clone().map(|web| OwnWeb::prepare(config, web, &mut notices)).transpose()?;
+        protection.compare(safeguards::of(config, web.as_ref().is_some_and(|web| web.has_users)));
+        let allowed =
+            allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
+        let cores = self.shard_cores(config, &allowed)?;
+        // Nodes that each use a part of the machine would all choose its first cores.
+        let is_unpinned = self.cores.is_none() && !allowed.iter().all(|core| cores.contains(core));
+        Ok(Prepared { protection, web, cores, is_unpinned, notices })
     }
 
     /// The core of each shard.
@@ -148,19 +174,15 @@ impl Start {
         log: Logging,
         joining: Option<Joining>,
         recovery: Option<Recovery>,
-        protection: Protection,
+        Prepared { protection, web, cores, is_unpinned, .. }: Prepared,
         ready_file: Option<&ReadyFile>,
     ) -> Result<(), Failure> {
-        let allowed =
-            allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
-        let cores = self.shard_cores(&config, &allowed)?;
         hang_up::stop_at_hang_up()?;
         // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
-        let (queries, web) = http::start(&config, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
+        let (queries, web) =
+            http::start(&config, web, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
         let started = Instant::now();
         let is_broker = config.is_broker;
-        // Nodes that each use a part of the machine would all choose its first cores.
-        let is_unpinned = self.cores.is_none() && !allowed.iter().all(|core| cores.contains(core));
         let ready_file = ready_file.map(ReadyFile::writer).zip(config.advertised.first().cloned());
         let kafka_lines = self.from_environment.then(|| kafka_ready_lines(&config));
         // This runs on the thread of shard 0.
@@ -189,6 +211,22 @@ impl Start {
     }
 }
 
+/// `--check-settings`. The notices follow a failure, because they may explain it, and only its beginning is reported.
+fn check(config: BrokerConfig, prepared: &Prepared, log: Logging) -> Result<(), Failure> {
+    let notices = Vec::from_iter(notices::bounded(&prepared.notices).iter().map(|it| format!("corelane: {it}")));
+    let explain = |why: String| Failure::new([&[why], &notices[..]].concat().join("\n"));
+    let node = restart::describe(&config).map_err(|failure| explain(failure.to_string()))?;
+    if !std::env::var(restart::ALLOWS_LESS_PROTECTION).is_ok_and(|value| value == "true") {
+        prepared.protection.check_restart().map_err(|failure| explain(failure.to_string()))?;
+    }
+    let settings =
+        process::open_settings(config, prepared.cores.len(), log).map_err(|error| explain(error.to_string()))?;
+    ports::check(&settings, std::env::var(restart::OWN_PORTS).ok().as_deref())?;
+    writeln!(std::io::stdout().lock(), "{node}")?;
+    notices.iter().for_each(note);
+    Ok(())
+}
+
 /// Advertises the machine's name on the listeners that have no host.
 fn name_machine(config: &mut BrokerConfig, notices: &mut Vec<Notice>) -> Result<(), Failure> {
     let listener = if config.is_broker { "PLAINTEXT" } else { &config.cluster.controller_listener };
@@ -209,27 +247,26 @@ fn name_machine(config: &mut BrokerConfig, notices: &mut Vec<Notice>) -> Result<
     Ok(())
 }
 
-fn print_introduction(config: &BrokerConfig, invitation: Option<String>, notices: Vec<Notice>) -> Result<(), Failure> {
+fn print_introduction(config: &BrokerConfig, invitation: Option<String>, notices: &[String]) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "corelane {}: data in {}", env!("CARGO_PKG_VERSION"), config.log_dir)?;
     if let Some(invitation) = invitation {
         writeln!(out, "{invitation}")?;
     }
     out.flush()?;
-    let mut notes = std::io::stderr().lock();
-    for notice in notices {
-        writeln!(notes, "corelane: {notice}")?;
-    }
-    note_open_listeners(config);
+    notices.iter().for_each(|notice| note(format!("corelane: {notice}")));
     Ok(())
 }
 
 pub(crate) fn note_open_listeners(config: &BrokerConfig) {
-    let open: Vec<String> = config.open_to_everybody().map(ToString::to_string).collect();
-    if !open.is_empty() {
-        let listeners = open.join(" and ");
-        note(format!("corelane: other machines can use {listeners} without a login (see docs/operate/security.md)"));
+    if let Some(notice) = open_listeners(config) {
+        note(format!("corelane: {notice}"));
     }
+}
+
+fn open_listeners(config: &BrokerConfig) -> Option<String> {
+    let open = Vec::from_iter(config.open_to_everybody().map(ToString::to_string)).join(" and ");
+    (!open.is_empty()).then(|| format!("other machines can use {open} without a login (see docs/operate/security.md)"))
 }
 
 fn print_ready(ready: &Ready, started: Instant, is_broker: bool) {

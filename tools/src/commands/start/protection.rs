@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use corelane_core::config::{BrokerConfig, Listener, ListenerSecurity, Setting, SettingSource, WebAccess};
 
 use super::forming::settings::{AUTHORIZER, CLIENT_AUTH, LISTENERS, PROTOCOLS, client_auth};
+use super::notices::LESS_PROTECTION;
+use super::safeguards::Safeguard;
 use crate::commands::format::write_secret;
 use crate::support::failure::Failure;
 use crate::support::output::note;
@@ -107,6 +109,35 @@ impl Protection {
         if losses.is_empty() { Ok(protection) } else { Err(protection.refusal(&losses)) }
     }
 
+    /// Adds these to the record, and their losses to the notice.
+    pub(super) fn compare(&mut self, safeguards: Vec<Safeguard>) {
+        for Safeguard { fact, holds, loss } in safeguards {
+            // Older releases take a record with nothing but safeguards for damaged.
+            if holds && !self.facts.is_empty() {
+                self.facts.push(fact);
+            } else if !holds && self.had(&fact) {
+                self.notice = Some(match &self.notice {
+                    Some(others) => format!("{others}; {loss}"),
+                    None => format!("{LESS_PROTECTION}: {loss}"),
+                });
+            }
+        }
+    }
+
+    /// Refuses even the losses that the settings state, because a rolling restart carries a typo to every node.
+    pub(super) fn check_restart(&self) -> Result<(), Failure> {
+        let path = self.path.display();
+        let why = match &self.notice {
+            Some(losses) => losses.replacen(" has ", " would have ", 1),
+            None if self.last.is_empty() && self.path.exists() => format!("{path} is damaged, and may hide a loss"),
+            None => return Ok(()),
+        };
+        Err(Failure::new(why).remedy(format!(
+            "If that is intended, run `corelane cluster restart --allow-less-protection`. If the running release lacks \
+             that flag, remove {path}."
+        )))
+    }
+
     /// The node is ready, so it holds the directory's lock. A start that fails leaves the record as it was.
     pub(super) fn record(self) {
         if self.facts == self.last {
@@ -197,7 +228,7 @@ fn read(path: &Path) -> std::io::Result<Vec<String>> {
 
 fn describe(losses: &[Loss]) -> String {
     let all: Vec<&str> = losses.iter().map(|loss| loss.what.as_str()).collect();
-    format!("this node has less protection than at its last start: {}", all.join("; "))
+    format!("{LESS_PROTECTION}: {}", all.join("; "))
 }
 
 /// Empty for a node without any protection, which needs no record.

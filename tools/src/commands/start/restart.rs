@@ -13,10 +13,12 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use corelane_core::config::BrokerConfig;
-use corelane_core::limits::{RESTART_CHECK_MS_MAX, RESTART_FAILURE_BYTES_MAX};
+use corelane_core::limits::{RESTART_CHECK_MS_MAX, RESTART_FAILURE_BYTES_MAX, RESTART_NOTICES_BYTES_MAX};
 use corelane_server::node::restart;
+use corelane_server::settings::START_NOTICES;
 use corelane_server::sys::linux::let_stop_signals_end_the_process;
 
+use super::{notices, ports};
 use crate::commands::format::{identity, usable};
 use crate::support::failure::Failure;
 use crate::support::output::note;
@@ -25,6 +27,10 @@ use crate::support::output::note;
 const ONE_TIME_SWITCHES: [&str; 2] = ["--move", "--recover-quorum"];
 const ONE_TIME_OPTIONS: [&str; 6] = ["--cluster", "--host", "--join", "--join-file", "--port", "--replace"];
 const POLL: Duration = Duration::from_millis(10);
+
+// The running node tells the check these by variables, because an older program would refuse flags.
+pub(super) const ALLOWS_LESS_PROTECTION: &str = "CORELANE_CHECK_ALLOWS_LESS_PROTECTION";
+pub(super) const OWN_PORTS: &str = "CORELANE_CHECK_OWN_PORTS";
 
 /// The command that starts this node again.
 #[derive(Clone)]
@@ -48,12 +54,16 @@ impl Program {
             return;
         }
         let (program, node) = (self.clone(), describe(config).unwrap_or_default());
-        restart::allow(Box::new(move || {
+        let ports = ports::listed(config);
+        restart::allow(Box::new(move |plan| {
+            let mut command = program.command();
+            command.env(OWN_PORTS, &ports).env(ALLOWS_LESS_PROTECTION, plan.allows_less_protection.to_string());
             let (program, node) = (program.clone(), node.clone());
             let (sender, verdict) = mpsc::channel();
             // If the thread cannot start, the node finds the channel closed.
             let _ = thread::Builder::new().name("restart check".to_owned()).spawn(move || {
-                let _ = sender.send(program.check(&node).map_err(|why| format!("{}: {why}", program.path.display())));
+                let _ = sender
+                    .send(Self::check(command, &node).map_err(|why| format!("{}: {why}", program.path.display())));
             });
             verdict
         }));
@@ -78,8 +88,7 @@ impl Program {
     }
 
     /// Fails unless the installed program would start as the same `node`.
-    fn check(&self, node: &str) -> io::Result<()> {
-        let mut command = self.command();
+    fn check(mut command: Command, node: &str) -> io::Result<()> {
         command.arg("--check-settings").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn()?;
         let deadline = Instant::now() + Duration::from_millis(RESTART_CHECK_MS_MAX);
@@ -92,20 +101,27 @@ impl Program {
             thread::sleep(POLL);
         }
         let (status, found, errors) = (child.wait()?, text_of(child.stdout)?, text_of(child.stderr)?);
-        Err(io::Error::other(match status.success() {
+        let mut why = match status.success() {
             true if found == node => return Ok(()),
             true => format!("it would start {found:?}, and this is {node:?}"),
             false if errors.contains("'--check-settings'") => "it is older; a downgrade needs --manual".to_owned(),
             false if errors.is_empty() => format!("its check has ended with {status}"),
-            false => errors.replace("corelane: ", ""),
-        }))
+            false => without_known_notices(&errors.replace("corelane: ", "")),
+        };
+        why.truncate(why.floor_char_boundary(RESTART_FAILURE_BYTES_MAX));
+        Err(io::Error::other(why))
     }
+}
+
+fn without_known_notices(errors: &str) -> String {
+    let known = START_NOTICES.get().map_or(&[][..], Vec::as_slice);
+    Vec::from_iter(errors.lines().filter(|line| notices::is_new(line, known))).join("\n")
 }
 
 fn text_of(pipe: Option<impl Read>) -> io::Result<String> {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe {
-        pipe.take(RESTART_FAILURE_BYTES_MAX).read_to_end(&mut bytes)?;
+        pipe.take((RESTART_FAILURE_BYTES_MAX + 2 * RESTART_NOTICES_BYTES_MAX) as u64).read_to_end(&mut bytes)?;
     }
     Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
 }
@@ -116,8 +132,16 @@ pub(super) fn describe(config: &BrokerConfig) -> Result<String, Failure> {
         return Ok("a single node".to_owned());
     }
     let (id, mut cluster) = (config.node_id, None);
+    let mut directory_ids = Vec::new();
     for directory in usable(config) {
         let meta = identity(&directory)?.filter(|meta| meta.node_id == id);
+        if let Some(directory_id) = meta.as_ref().and_then(|meta| meta.directory_id) {
+            if directory_ids.contains(&directory_id) {
+                return Err(Failure::new(format!("{} has the directory.id of another directory", directory.display()))
+                    .remedy("Take the copy out of log.dirs."));
+            }
+            directory_ids.push(directory_id);
+        }
         if meta.is_none_or(|meta| *cluster.get_or_insert_with(|| meta.cluster_id.clone()) != meta.cluster_id) {
             return Err(Failure::new(format!("{} is not formatted for node {id}", directory.display()))
                 .remedy("Check node.id and log.dirs. `corelane setup --add-disk` prepares a new directory."));

@@ -1,0 +1,39 @@
+//! Collects the report by which `corelane cluster restart` judges this broker.
+
+use std::collections::BTreeSet;
+
+use corelane_core::health::StartReport;
+use corelane_core::limits::START_REPORT_PARTITIONS_AT_ONCE;
+use corelane_core::metadata::operations::NodeState;
+
+use crate::settings::START_NOTICES;
+use crate::shard::calls::FetchingFollowers;
+use crate::shard::{Shard, ShardSys};
+
+pub(crate) async fn collect<S: ShardSys>(shard: &Shard<S>) -> StartReport {
+    let catalog = shard.catalog();
+    let image = &catalog.image;
+    let node = catalog.broker.node_id;
+    let mut absent = BTreeSet::new();
+    for (count, (_, partition)) in (1_usize..).zip(image.topics().flat_map(|topic| topic.partitions())) {
+        if partition.leader == Some(node) {
+            // A throttle may delay the first fetch of a new replica.
+            absent.extend(partition.replicas.iter().copied().filter(|id| !partition.adding_replicas.contains(id)));
+        }
+        if count.is_multiple_of(START_REPORT_PARTITIONS_AT_ONCE) {
+            shard.sys.yield_now().await;
+        }
+    }
+    for to in shard.all_shards() {
+        for id in shard.call(to, FetchingFollowers).await {
+            absent.remove(&id);
+        }
+    }
+    let runs = |id| image.broker(id).is_some_and(|it| !it.fenced && !it.in_controlled_shutdown);
+    StartReport {
+        incarnation_id: catalog.start.incarnation_id.map(|id| id.to_string()).unwrap_or_default(),
+        notices: START_NOTICES.get().cloned().unwrap_or_default(),
+        is_in_maintenance: image.operations().state(node) == NodeState::Maintenance,
+        absent_followers: absent.into_iter().filter(|id| *id != node && runs(*id)).collect(),
+    }
+}

@@ -1,0 +1,32 @@
+//! The notices of a start, as a rolling restart reports and compares them.
+
+use corelane_core::limits::RESTART_NOTICES_BYTES_MAX;
+
+use crate::support::output::{counted, escaped};
+
+/// The notice of a loss of protection begins so.
+pub(crate) const LESS_PROTECTION: &str = "this node has less protection than at its last start";
+
+/// The notices that fit into a report, each as one line.
+pub(super) fn bounded(notices: &[String]) -> Vec<String> {
+    let mut bytes = 0;
+    let fits = |notice: &String| {
+        bytes += notice.len();
+        bytes <= RESTART_NOTICES_BYTES_MAX
+    };
+    let mut kept = Vec::from_iter(notices.iter().map(|notice| escaped(notice)).take_while(fits));
+    if kept.len() < notices.len() {
+        kept.push(format!("a start prints {}", counted(notices.len() - kept.len(), "further notice")));
+    }
+    kept
+}
+
+/// A setting that has only moved to another line gives no new notice.
+pub(crate) fn is_new(notice: &str, known: &[String]) -> bool {
+    known.iter().all(|old| without_line_number(old) != without_line_number(notice))
+}
+
+fn without_line_number(notice: &str) -> (&str, &str) {
+    let (location, message) = notice.split_once(": ").unwrap_or(("", notice));
+    (location.trim_end_matches(|it: char| it.is_ascii_digit()), message)
+}
