@@ -84,6 +84,11 @@ pub(crate) fn of_connected(admin: &mut Admin, id: NodeId) -> Result<Settings, Fa
     describe_one(admin, Destination::Any, resource(BROKER, &id.to_string(), None))
 }
 
+/// Like [`of_connected`], but only these settings.
+pub(super) fn some_of_connected(admin: &mut Admin, id: NodeId, keys: &[&str]) -> Result<Settings, Failure> {
+    describe_one(admin, Destination::Any, resource(BROKER, &id.to_string(), Some(keys)))
+}
+
 /// The dynamic settings that apply to all brokers.
 pub(super) fn of_cluster(admin: &mut Admin) -> Result<Settings, Failure> {
     of_cluster_at(admin, Destination::Any)

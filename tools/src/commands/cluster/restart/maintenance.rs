@@ -2,7 +2,7 @@
 
 use clap::Args;
 use corelane_core::base::NodeId;
-use corelane_core::controller::maintenance::{REQUEST, Request, WAIT};
+use corelane_core::controller::maintenance::{REQUEST, Request, WAIT, awaiting_restart};
 use corelane_core::metadata::operations::{NodeState, Operations, STATE, node_key};
 
 use super::session::Progress::{Done, Waiting};
@@ -68,7 +68,7 @@ impl MaintenanceArguments {
         let settings = session.operations()?;
         let stored = Operations(&settings);
         let (request, is_out) = (Request::of(stored, id), stored.state(id) == NodeState::Maintenance);
-        if request.is_some_and(|it| it.is_restart) {
+        if awaiting_restart(stored).contains(&id) {
             return Err(Failure::new(format!("node {id} waits for its restart"))
                 .remedy("`corelane cluster restart --cancel` ends that."));
         }

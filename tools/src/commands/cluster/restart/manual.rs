@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use corelane_client::{Address, Destination};
 use corelane_core::base::NodeId;
+use corelane_core::controller::maintenance::{Plan, Turn};
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
 use corelane_core::protocol::messages::{ElectLeadersRequest, MetadataRequest};
 
+use super::gate::{Gate, Verdict};
 use super::listed;
 use super::session::Progress::{self, Done, Waiting};
 use super::session::{Session, answers, say};
@@ -27,24 +29,30 @@ const RENEWAL: Duration = Duration::from_secs(1);
 /// The last fetch of a stopped process counts for less than this.
 const LAST_FETCH_MS: i64 = 1_000;
 
-pub(super) fn guide(session: &mut Session, mut left: Vec<NodeId>, is_forced: bool) -> Result<(), Failure> {
+/// `plan` has the options, and the nodes that the controller restarts afterwards.
+pub(super) fn guide(session: &mut Session, gate: &mut Gate, mut left: Vec<NodeId>, plan: &Plan) -> Result<(), Failure> {
     while let Some(first) = left.first().copied() {
         let remedy = format!("To go on, repeat this command with --node {}.", listed(&left));
         let (id, view) = session.until(&remedy, |admin| {
             let view = confirmed_view(admin)?;
             let id = left.iter().copied().find(|id| *id != view.active_controller).unwrap_or(first);
             let down = (!view.presence.live.contains(&id)).then(|| "it is down".to_owned());
-            let obstacle = down.or_else(|| view.obstacles(id).reason(is_forced));
+            let obstacle = down.or_else(|| view.obstacles(id).reason(plan.is_forced));
             Ok(obstacle.map_or_else(|| Done((id, view)), |why| Waiting(format!("node {id}: {why}"))))
         })?;
+        left.retain(|other| *other != id);
+        let mut turns = vec![gate.survey(session, id)];
+        turns.extend(left.iter().copied().chain(plan.nodes()).map(|node| Turn { node, probes: Vec::new() }));
+        session.prefer(gate.others(id));
         await_stop(session, &view, id, &remedy)?;
         say(&format!("Node {id} has stopped."));
         await_metadata(session, id, &remedy)?;
         if view.brokers.contains(&id) {
             session.until(&remedy, |admin| bring_back(admin, id))?;
         }
-        say(&format!("Node {id} has restarted."));
-        left.retain(|other| *other != id);
+        if let Verdict::Failed(failure) = gate.judge(session, &Plan { turns, ..plan.clone() }, &mut |_, _| Ok(true))? {
+            return Err(failure);
+        }
     }
     Ok(())
 }

@@ -1,27 +1,33 @@
 //! `corelane cluster restart` and `cluster maintenance`: take one node at a time out of service.
 //!
-//! The [controller](corelane_core::controller::maintenance) does the work, and these commands follow it. Nodes that it
-//! cannot restart are left to the operator (`manual`).
+//! The [controller](corelane_core::controller::maintenance) restarts each node that the command requests (`rolling`).
+//! Nodes that it cannot restart are left to the operator (`manual`). After each node, `gate` decides whether to go on.
 
+mod gate;
 mod maintenance;
 mod manual;
+mod probes;
+mod rolling;
 mod session;
 mod view;
 
 use clap::Args;
 use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
+use corelane_core::compact::CompactSort;
 use corelane_core::controller::maintenance::{
-    FAILURE, HAS_BEGUN, IS_OLDER, REQUEST, RUN, Request, WAIT, awaiting_restart, nodes_with,
+    FAILURE, IS_OLDER, Plan, REQUEST, RUN, Request, awaiting_restart, nodes_with,
 };
 use corelane_core::metadata::operations::{NodeState, Operations, node_key};
 
+use self::gate::Gate;
 pub(super) use self::maintenance::MaintenanceArguments;
-use self::session::Progress::{Done, Waiting};
+use self::rolling::{Rolling, leftovers, under_way};
 use self::session::{Session, SessionArguments, say};
 use self::view::View;
 use super::operations;
 use crate::commands::format::random_id;
+use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 use crate::support::output::note;
 
@@ -42,8 +48,17 @@ pub(crate) struct RestartArguments {
     /// Restart nothing, but say when to restart each node: for a new container image, or for a downgrade.
     #[arg(long)]
     manual: bool,
+    /// Watch each restarted node for this long before the next one goes, such as 5m.
+    #[arg(long, value_name = "MS")]
+    pause: Option<u64>,
+    /// Go on although a node loses protection, such as its authorizer, authentication or TLS.
+    #[arg(long)]
+    allow_less_protection: bool,
+    /// Go on although a restarted node no longer answers this command, or its followers do not fetch from it.
+    #[arg(long)]
+    skip_probes: bool,
     /// Let no further node restart.
-    #[arg(long, conflicts_with_all = ["node", "force", "manual"])]
+    #[arg(long, conflicts_with_all = ["node", "force", "manual", "pause", "allow_less_protection", "skip_probes"])]
     cancel: bool,
 }
 
@@ -55,14 +70,46 @@ impl RestartArguments {
         if self.cancel {
             return cancel(session, stored);
         }
-        if let Some(run) = stored.get(RUN).filter(|_| !unfinished(stored).is_empty()) {
-            if self.manual || self.force || !self.node.is_empty() {
-                return Err(Failure::new("a restart is running")
-                    .remedy("Follow it with `corelane cluster restart` alone, or end it with --cancel."));
-            }
-            say("A restart is running already.");
-            return follow(session, run, unfinished(stored));
+        match Plan::of(stored).filter(|_| !unfinished(stored).is_empty()) {
+            Some(plan) => self.resume(session, plan, unfinished(stored)),
+            None => self.begin(session, stored),
         }
+    }
+
+    fn resume(&self, session: &mut Session, plan: Plan, mut left: Vec<NodeId>) -> Result<(), Failure> {
+        // The same command line may be repeated.
+        let differs = (self.force && !plan.is_forced)
+            || (self.allow_less_protection && !plan.allows_less_protection)
+            || (self.skip_probes && !plan.skips_probes)
+            || self.pause.is_some_and(|ms| ms != plan.pause_ms);
+        if self.manual || differs || !self.node.is_empty() {
+            return Err(Failure::new("a restart is running")
+                .remedy("Follow it with `corelane cluster restart` alone, or end it with --cancel."));
+        }
+        say("A restart is running already.");
+        let mut gate = Gate::default();
+        for id in session.retry(Admin::brokers)?.into_iter().filter(|id| Some(*id) != plan.current()) {
+            gate.survey(session, id);
+        }
+        left.extend(plan.current());
+        left.compact_sort();
+        left.dedup();
+        Rolling::new(plan)?.follow(session, &mut gate, left)
+    }
+
+    /// A new plan without nodes.
+    fn plan(&self) -> Result<Plan, Failure> {
+        Ok(Plan {
+            id: random_id()?.to_string(),
+            pause_ms: self.pause.unwrap_or_default(),
+            is_forced: self.force,
+            allows_less_protection: self.allow_less_protection,
+            skips_probes: self.skip_probes,
+            ..Plan::default()
+        })
+    }
+
+    fn begin(&self, session: &mut Session, stored: Operations<'_>) -> Result<(), Failure> {
         for (id, _, why) in stored.of_nodes().filter(|(_, field, _)| *field == FAILURE) {
             note(format!("corelane: the last restart has failed at node {id}: {why}"));
         }
@@ -71,21 +118,44 @@ impl RestartArguments {
         let mut ids = view.select(&self.node)?;
         ids.retain(|id| !self.node.is_empty() || stored.state(*id) != NodeState::Leaving);
         ids.iter().try_for_each(|id| view.check_can_ever_spare(*id, self.force))?;
-        let request = Request { is_restart: true, is_forced: self.force };
-        let (mut manual, mut automatic) = (Vec::new(), Vec::new());
-        for id in ids {
-            if self.manual || !restarts_itself(session, id, request, manual.is_empty())? {
+        let mut plan = self.plan()?;
+        let mut gate = Gate::default();
+        let mut manual = Vec::new();
+        for id in view.nodes.keys().copied() {
+            let turn = gate.survey(session, id);
+            if !ids.contains(&id) {
+                continue;
+            }
+            if self.manual || !restarts_itself(session, id, plan.request(), manual.is_empty())? {
                 manual.push(id);
             } else {
-                automatic.push(id);
+                plan.turns.push(turn);
             }
         }
-        manual::guide(session, manual, self.force)?;
+        manual::guide(session, &mut gate, manual, &plan)?;
+        let automatic = plan.nodes();
         if automatic.is_empty() {
             return Ok(());
         }
-        let run = begin(session, &automatic, request)?;
-        follow(session, &run, automatic)
+        plan.postpone(view.active_controller);
+        begin_at_last_stop(&mut plan, stored);
+        let mut rolling = Rolling::new(plan)?;
+        rolling.begin(session, &gate)?;
+        rolling.follow(session, &mut gate, automatic)
+    }
+}
+
+/// The node that has stopped the last restart goes first, and must pass the probes of that time. Otherwise each
+/// repetition of the command would break one more node.
+fn begin_at_last_stop(plan: &mut Plan, stored: Operations<'_>) {
+    let Some(failed) = Plan::of(stored).filter(|last| last.is_stopped).and_then(|last| last.turns.into_iter().next())
+    else {
+        return;
+    };
+    note(format!("corelane: the last restart has stopped after node {}", failed.node));
+    if let Some(index) = plan.turns.iter().position(|turn| turn.node == failed.node) {
+        plan.turns.remove(index);
+        plan.turns.insert(0, failed);
     }
 }
 
@@ -102,10 +172,14 @@ fn is_unsupported(failure: &Failure) -> bool {
     failure.code() == Some(ErrorCode::UNSUPPORTED_VERSION) || failure.to_string().contains(IS_OLDER)
 }
 
+fn validate(session: &mut Session, id: NodeId, request: Request) -> Result<(), Failure> {
+    let name = node_key(id, REQUEST);
+    session.retry(|admin| operations::write(admin, &[(name.as_str(), Some(request.text()))], true))
+}
+
 /// Whether the controller would take the request.
 fn restarts_itself(session: &mut Session, id: NodeId, request: Request, explains: bool) -> Result<bool, Failure> {
-    let name = node_key(id, REQUEST);
-    match session.retry(|admin| operations::write(admin, &[(name.as_str(), Some(request.text()))], true)) {
+    match validate(session, id, request) {
         Err(failure) if is_unsupported(&failure) => {
             if explains {
                 let why = failure.to_string();
@@ -119,73 +193,11 @@ fn restarts_itself(session: &mut Session, id: NodeId, request: Request, explains
 
 /// The nodes that wait for their restart, or have not returned from it.
 fn unfinished(stored: Operations<'_>) -> Vec<NodeId> {
-    let mut ids = stored.nodes_in(NodeState::Maintenance);
-    ids.retain(|id| Request::of(stored, *id).is_none());
-    ids.extend(awaiting_restart(stored));
-    ids
-}
-
-fn failure_keys(stored: Operations<'_>) -> Vec<String> {
-    nodes_with(stored, FAILURE).into_iter().map(|id| node_key(id, FAILURE)).collect()
-}
-
-/// Returns the id of the new restart.
-fn begin(session: &mut Session, ids: &[NodeId], request: Request) -> Result<String, Failure> {
-    let run = random_id()?.to_string();
-    let requests: Vec<String> = ids.iter().map(|id| node_key(*id, REQUEST)).collect();
-    session.retry(|admin| {
-        let failures = failure_keys(Operations(&operations::read(admin)?));
-        let mut changes = vec![(RUN, Some(run.as_str()))];
-        changes.extend(requests.iter().map(|name| (name.as_str(), Some(request.text()))));
-        changes.extend(failures.iter().map(|name| (name.as_str(), None)));
-        match operations::write(admin, &changes, false) {
-            // The answer to an earlier attempt was lost.
-            Err(failure) if failure.to_string().contains(HAS_BEGUN) => Ok(()),
-            written => written,
-        }
-    })?;
-    say("The controller restarts one node at a time. It goes on if this command ends; --cancel stops it.");
-    Ok(run)
-}
-
-fn follow(session: &mut Session, run: &str, mut left: Vec<NodeId>) -> Result<(), Failure> {
-    let mut misses = 0;
-    let remedy = "The controller keeps waiting. Repeat this command to follow it, or add --cancel.";
-    let last = session.until(remedy, |admin| {
-        let settings = operations::read(admin)?;
-        let stored = Operations(&settings);
-        if stored.get(RUN) != Some(run) {
-            misses += 1;
-            return Ok(if misses > MISSES_MAX { Done(None) } else { Waiting("the brokers' metadata".to_owned()) });
-        }
-        misses = 0;
-        let unfinished = unfinished(stored);
-        if nodes_with(stored, FAILURE).is_empty() {
-            for id in left.extract_if(.., |id| !unfinished.contains(id)) {
-                let is_leaving = stored.state(id) == NodeState::Leaving;
-                say(&format!("Node {id} {}.", if is_leaving { "is being removed" } else { "has restarted" }));
-            }
-        }
-        if unfinished.is_empty() {
-            return Ok(Done(Some(settings)));
-        }
-        let mut ids = stored.nodes_in(NodeState::Maintenance).into_iter().chain(unfinished);
-        let wait = ids.find_map(|id| Some(format!("node {id}: {}", stored.get(&node_key(id, WAIT))?)));
-        Ok(Waiting(wait.unwrap_or_else(|| "the controller".to_owned())))
-    })?;
-    let last = last.ok_or_else(|| Failure::new("another command has cancelled this restart, or reported its end"))?;
-    let stored = Operations(&last);
-    session.delete(&[failure_keys(stored), vec![RUN.to_owned()]].concat())?;
-    let Some(id) = nodes_with(stored, FAILURE).pop() else { return Ok(()) };
-    let why = stored.get(&node_key(id, FAILURE)).unwrap_or_default();
-    Err(Failure::new(format!("node {id} does not restart: {why}")).remedy(format!(
-        "It keeps running. Correct that, and go on with `corelane cluster restart --node {}`.",
-        listed(&left)
-    )))
+    [under_way(stored), awaiting_restart(stored)].concat()
 }
 
 fn cancel(session: &mut Session, stored: Operations<'_>) -> Result<(), Failure> {
-    let mut names = failure_keys(stored);
+    let mut names = leftovers(stored);
     names.extend(stored.get(RUN).map(|_| RUN.to_owned()));
     names.extend(awaiting_restart(stored).into_iter().map(|id| node_key(id, REQUEST)));
     session.delete(&names)?;

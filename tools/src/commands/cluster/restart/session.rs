@@ -5,9 +5,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use corelane_client::Destination;
+use corelane_client::{Address, Destination};
 use corelane_core::base::NodeId;
+use corelane_core::limits::RESTART_PROBE_MS_MAX;
 use corelane_core::protocol::messages::MetadataRequest;
+use corelane_perf::driver::Cluster;
 
 use crate::commands::cluster::operations;
 use crate::support::admin::Admin;
@@ -18,7 +20,6 @@ use crate::support::output::{line, note};
 const POLL: Duration = Duration::from_millis(200);
 /// Shorter waits are not mentioned.
 const QUIET: Duration = Duration::from_secs(2);
-const PING_TIMEOUT_MS: u64 = 5_000;
 
 #[derive(Args, Debug)]
 pub(super) struct SessionArguments {
@@ -31,10 +32,11 @@ pub(super) struct SessionArguments {
 
 impl SessionArguments {
     pub(super) fn open(&self) -> Result<Session, Failure> {
-        let mut admin = self.cluster.admin()?;
+        let cluster = self.cluster.cluster(false)?;
+        let mut admin = Admin::new(cluster.driver());
         // The first broker may be stopping.
         admin.brokers().or_else(|_| admin.brokers())?;
-        Ok(Session { admin, timeout: Duration::from_millis(self.timeout) })
+        Ok(Session { cluster, admin, timeout: Duration::from_millis(self.timeout) })
     }
 }
 
@@ -45,11 +47,47 @@ pub(super) enum Progress<T> {
 }
 
 pub(super) struct Session {
+    cluster: Cluster,
     admin: Admin,
     timeout: Duration,
 }
 
 impl Session {
+    /// The addresses that the user has named.
+    pub(super) fn bootstrap(&self) -> &[Address] {
+        &self.cluster.client.bootstrap
+    }
+
+    /// Another client with the same credentials.
+    pub(super) fn connect(&self, bootstrap: Vec<Address>) -> Admin {
+        let mut cluster = self.cluster.clone();
+        cluster.client.bootstrap = bootstrap;
+        Admin::new(cluster.driver())
+    }
+
+    /// Moves to these brokers, because the one that restarts may refuse this client afterwards.
+    pub(super) fn prefer(&mut self, mut addresses: Vec<Address>) {
+        addresses.extend_from_slice(self.bootstrap());
+        let mut admin = self.connect(addresses);
+        if admin.within(RESTART_PROBE_MS_MAX, Admin::brokers).is_ok() {
+            self.admin = admin;
+        }
+    }
+
+    /// Whether any broker answers now.
+    pub(super) fn has_answer(&mut self) -> bool {
+        self.admin.within(RESTART_PROBE_MS_MAX, Admin::brokers).is_ok()
+    }
+
+    /// The address that the metadata gives this client for a broker.
+    pub(super) fn address_of(&mut self, id: NodeId) -> Result<Address, Failure> {
+        let ask = |admin: &mut Admin| admin.metadata(Some(&[]));
+        let metadata = self.admin.within(RESTART_PROBE_MS_MAX, ask).inspect_err(|_| self.admin.reconnect())?;
+        let broker = metadata.brokers.iter().find(|it| it.node_id == id);
+        let broker = broker.ok_or_else(|| Failure::new("it is down, or lacks the listener that this command uses"))?;
+        Ok(Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or_default() })
+    }
+
     /// Repeats `look` until it is done, or a broker refuses it for good. `remedy` is for the timeout.
     pub(super) fn until<T>(
         &mut self,
@@ -119,7 +157,7 @@ impl Wait {
 
 pub(super) fn answers(admin: &mut Admin, id: NodeId) -> bool {
     let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-    admin.within(PING_TIMEOUT_MS, |admin| admin.call(Destination::Node(id), request)).is_ok()
+    admin.within(RESTART_PROBE_MS_MAX, |admin| admin.call(Destination::Node(id), request)).is_ok()
 }
 
 /// Prints a line. A closed output must not end the command early with success.
