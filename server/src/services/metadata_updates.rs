@@ -103,7 +103,7 @@ impl<S: ShardSys> Services<S> {
             coordinator.metadata_changed(&metadata, delta);
         }
         self.coordination.update_share_coordinators(&metadata, delta);
-        if may_have_settings {
+        if may_have_settings || has_topic_settings {
             self.coordination.transactions.refresh();
             self.coordination.groups.refresh();
         }
