@@ -238,3 +238,19 @@ def test_the_first_users_come_with_the_format(brokers, broker_kind, toolbox, tmp
         call = ("--bootstrap-server", secure_broker.address, "--command-config", file, "--list")
         status, out, err = toolbox.run("kafka-topics", *call)
         assert status == 0, out + err
+
+
+def test_each_step_of_a_login_has_its_own_time(secure_broker, connection):
+    """Java's consumer takes a step only inside poll(). Three pauses exceed LOGIN_MS_MAX."""
+    steps = [
+        ("ApiVersions", 0, {}),
+        ("SaslHandshake", 1, {"mechanism": "PLAIN"}),
+        ("SaslAuthenticate", 2, {"auth_bytes": TOKEN}),
+    ]
+    with secure_broker.connect() as stalled:
+        assert stalled.call("ApiVersions", 0).error == 0
+        for name, version, fields in steps:
+            time.sleep(3.6)
+            assert connection.call(name, version, **fields).error == 0
+        if not secure_broker.broker.is_reference:
+            stalled.expect_close(30)

@@ -4,6 +4,8 @@ import re
 import socket
 import ssl
 import subprocess
+import time
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -272,3 +274,23 @@ def test_clients_log_in_through_tls(brokers, broker_kind, authority, toolbox, tm
                                        "--command-config", client)
         assert (status != 0) == bool(said), out + err
         assert said in out + err
+
+
+@pytest.mark.full_only
+def test_each_step_of_a_handshake_has_its_own_time(tls, authority):
+    """Java's consumer takes a step only inside poll(). Two pauses exceed TLS_HANDSHAKE_MS_MAX."""
+    context = ssl.create_default_context(cafile=str(authority.certificate))
+    # In this version the broker sends the last message.
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    incoming = ssl.MemoryBIO()
+    outgoing = ssl.MemoryBIO()
+    client = context.wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
+    with socket.create_connection(("127.0.0.1", tls.port), SECONDS) as plain:
+        while True:
+            with suppress(ssl.SSLWantReadError):
+                client.do_handshake()
+                break
+            if outgoing.pending:
+                time.sleep(6)
+                plain.sendall(outgoing.read())
+            assert incoming.write(plain.recv(1 << 16)), "the broker has closed the connection"
