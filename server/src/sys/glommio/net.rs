@@ -19,11 +19,14 @@ use super::shard::{Operation, Shard};
 use super::zero_copy::{self, Loan, Message};
 use crate::sys::is_zero_copy_receive;
 use crate::sys::linux::address::PeerAddress;
+use crate::sys::linux::clock;
 use crate::sys::linux::sending::Outlet;
 use crate::sys::linux::socket::{self, Socket};
 
 /// Largest send that goes through the ring. Beside the work for more bytes, a system call does not count.
 const QUEUED_SEND_BYTES_MAX: usize = 16 * 1024;
+/// Longest pause between two polls of a half-closed connection whose send buffer is full.
+const HALF_CLOSED_PAUSE_MS_MAX: u64 = 128;
 
 /// A listening socket.
 pub struct Listener {
@@ -257,6 +260,16 @@ impl Outlet for Sender {
     }
 
     async fn writable(&self) -> io::Result<()> {
-        Operation::start(&self.shard, IoRequest::Writable { endpoint: Rc::clone(&self.endpoint) }).await.0.map(drop)
+        let mut pause_ms = 1;
+        loop {
+            let request = IoRequest::Writable { endpoint: Rc::clone(&self.endpoint) };
+            let events = Operation::start(&self.shard, request).await.0?;
+            if events != libc::POLLRDHUP as u32 {
+                return Ok(());
+            }
+            // io_uring adds POLLRDHUP to every poll, so none waits once the peer has closed its sending side.
+            self.shard.sleep_until(clock::now().plus_ms(pause_ms)).await;
+            pause_ms = (2 * pause_ms).min(HALF_CLOSED_PAUSE_MS_MAX);
+        }
     }
 }
