@@ -60,6 +60,7 @@ async fn describe<S: ShardSys>(
     let space = directory.space(&shard.sys).await;
     // A full disk is no error: it serves readers, and tools would hide the sizes that show what to delete.
     let works = space.is_some_and(|space| space.usable_bytes < RESUME_FREE_BYTES || !directory.is_failing());
+    let known = space.and_then(|space| space.known());
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     DescribeLogDirsResult {
         error_code: if works { ErrorCode::NONE } else { ErrorCode::KAFKA_STORAGE_ERROR },
@@ -72,8 +73,8 @@ async fn describe<S: ShardSys>(
                 DescribeLogDirsTopic { name: name.into(), partitions }
             })
             .collect(),
-        total_bytes: space.as_ref().map_or(-1, |space| bytes(space.total_bytes)),
-        usable_bytes: space.as_ref().map_or(-1, |space| bytes(space.usable_bytes)),
+        total_bytes: known.map_or(-1, |space| bytes(space.total_bytes)),
+        usable_bytes: known.map_or(-1, |space| bytes(space.usable_bytes)),
         is_cordoned: directory.is_cordoned(),
     }
 }

@@ -35,8 +35,8 @@ pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<Disk
     let catalog = shard.catalog();
     let disks = catalog.start.directories.0.iter().zip(spaces).map(|(directory, space)| Disk {
         path: directory.path.display().to_string(),
-        total_bytes: space.map(|space| space.total_bytes),
-        usable_bytes: space.map(|space| space.usable_bytes),
+        total_bytes: space.and_then(DiskSpace::known).map(|space| space.total_bytes),
+        usable_bytes: space.and_then(DiskSpace::known).map(|space| space.usable_bytes),
         floor_bytes: directory.floor_bytes(),
         is_below_floor: directory.is_below_floor(),
         is_failing: space.is_none() || directory.is_failing(),

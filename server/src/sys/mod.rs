@@ -47,7 +47,7 @@ pub enum OpenMode {
     /// Must not exist yet; reads and writes.
     CreateNew,
     /// Must exist; written past the page cache, only by [`Sys::write_blocks`] and [`Sys::write_buffer`]. Fails with
-    /// [`io::ErrorKind::InvalidInput`] on a file system that cannot do that.
+    /// [`io::ErrorKind::InvalidInput`] on a file system that cannot do that, or that needs larger blocks.
     Blocks,
 }
 
@@ -104,11 +104,20 @@ pub struct Download {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     pub total_bytes: u64,
-    /// Bytes that this process may still use.
+    /// Bytes that this process may still use, including those that XFS has preallocated for it.
     pub usable_bytes: u64,
 }
 
 impl DiskSpace {
+    /// A file system that reports no size, such as ramfs. It has room for everything, and sums do not overflow.
+    const UNKNOWN: Self = Self { total_bytes: 0, usable_bytes: 1 << 52 };
+
+    /// The figures to show to users; `None` if the file system reports no size.
+    #[must_use]
+    pub fn known(self) -> Option<Self> {
+        (self.total_bytes > 0).then_some(self)
+    }
+
     /// Whether less is free than a log needs to accept appends.
     pub(crate) fn is_full(self) -> bool {
         self.usable_bytes < RESUME_FREE_BYTES
@@ -392,6 +401,11 @@ pub trait Sys: Clone + Sized + 'static {
 
     /// The size and free space of the file system that holds `path`, queried off the shard.
     fn disk_space(&self, path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static;
+    /// Whether that file system is known to be full. Unlike its exact space, each log can afford to ask for this.
+    fn disk_is_full(&self, path: PathBuf) -> impl Future<Output = bool> + 'static {
+        let space = self.disk_space(path);
+        async move { space.await.is_ok_and(DiskSpace::is_full) }
+    }
 
     // Other machines.
 

@@ -358,6 +358,10 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         map_both!(&self.0, sys => sys.sync_directory(path))
     }
 
+    fn disk_is_full(&self, path: PathBuf) -> impl Future<Output = bool> + 'static {
+        map_both!(&self.0, sys => sys.disk_is_full(path))
+    }
+
     fn disk_space(&self, path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static {
         map_both!(&self.0, sys => sys.disk_space(path))
     }

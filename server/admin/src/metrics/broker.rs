@@ -44,13 +44,13 @@ pub(super) fn write(page: &mut Page, reports: &Reports, broker_state: u8) {
     let directories = || shards.iter().flat_map(|shard| &shard.directories);
     let mut size = page.metric(&n::DISK_BYTES);
     for directory in directories() {
-        if let Some(space) = directory.space {
+        if let Some(space) = directory.space.and_then(|space| space.known()) {
             size.add(&[("directory", &directory.path)], space.total_bytes);
         }
     }
     let mut usable = page.metric(&n::DISK_USABLE_BYTES);
     for directory in directories() {
-        if let Some(space) = directory.space {
+        if let Some(space) = directory.space.and_then(|space| space.known()) {
             usable.add(&[("directory", &directory.path)], space.usable_bytes);
         }
     }

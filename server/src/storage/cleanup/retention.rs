@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ use corelane_core::protocol::ErrorCode;
 use crate::storage::files::segments::{SEGMENT_FILES, path_of, remove_all, staged_path_of};
 use crate::storage::read::{LogOrError, readable};
 use crate::storage::{PartitionKey, PartitionLog, State};
-use crate::sys::{DiskSpace, Sys};
+use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
 const LOGGER: &str = "corelane_server::storage::retention";
@@ -236,7 +236,7 @@ impl<S: Sys> PartitionLog<S> {
         let floor = Arc::clone(self.credit.floor());
         self.sys.spawn("remove segment", async move {
             let due = sys.now().plus_ms(delay_ms);
-            while sys.now() < due && !floor.is_reached() && !is_full(&sys, &directory).await {
+            while sys.now() < due && !floor.is_reached() && !sys.disk_is_full(directory.clone()).await {
                 sys.sleep_until(due.min(sys.now().plus_ms(DELETED_FILES_CHECK_INTERVAL_MS))).await;
             }
             if let Err(error) = remove_all(&sys, deleted).await {
@@ -253,10 +253,6 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Whether the disk has less space than a log needs to accept appends.
     pub(crate) async fn disk_is_full(&self) -> bool {
-        is_full(&self.sys, &self.files.directory).await
+        self.sys.disk_is_full(self.files.directory.clone()).await
     }
-}
-
-async fn is_full<S: Sys>(sys: &S, directory: &Path) -> bool {
-    sys.disk_space(directory.to_owned()).await.is_ok_and(DiskSpace::is_full)
 }

@@ -146,7 +146,7 @@ impl LogDirectory {
             return None;
         }
         let space = self.space(sys).await.filter(|space| !space.is_full())?;
-        Some(space.usable_bytes / (space.total_bytes / 100).max(1))
+        Some(space.known().map_or(100, |space| space.usable_bytes / (space.total_bytes / 100).max(1)))
     }
 }
 

@@ -1,8 +1,11 @@
 //! File operations that go through the shard's ring: cold reads, syncs and direct writes.
+//!
+//! They need a kernel worker. If a limit on threads leaves the ring without any, a helper thread performs them.
 
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Once;
 
 use bytes::BytesMut;
 use corelane_core::base::FilePosition;
@@ -11,6 +14,8 @@ use corelane_core::limits::BLOCK_BYTES;
 use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
 use crate::sys::linux::file::{self, File};
+use crate::sys::linux::workers::Lane;
+use crate::sys::linux::{Host, device, thread_limit};
 use crate::sys::{BlockBuffer, OpenMode};
 
 /// Appends `len` bytes of a file to `buffer`; fewer at its end.
@@ -30,6 +35,9 @@ pub(super) async fn read(
             unreachable!("an operation gives back its own request")
         };
         buffer = back;
+        if never_ran(&result) {
+            return shard.work(Lane::Quick, move || file::read_rest(&file, position, len, buffer)).await;
+        }
         match result? {
             0 => break,
             count => position += u64::from(count),
@@ -55,6 +63,11 @@ pub(super) async fn write_buffer(
             unreachable!("an operation gives back its own request")
         };
         buffer = back;
+        if never_ran(&result) {
+            let rest = buffer.first(bytes)[written / BLOCK_BYTES..].to_vec();
+            let write = move || device::write_blocks_now(&file, position.plus(written as u64), &rest);
+            return (shard.work(Lane::Journal, write).await, buffer);
+        }
         let count = match result {
             Ok(count) => count as usize,
             Err(error) => return (Err(error), buffer),
@@ -70,11 +83,33 @@ pub(super) async fn write_buffer(
 
 /// Syncs a file's data (fdatasync). Concurrent syncs can share one commit of the file system's journal.
 pub(super) async fn sync_data(shard: Rc<Shard>, file: File) -> io::Result<()> {
-    Operation::start(&shard, IoRequest::Sync { file, is_whole: false }).await.0.map(drop)
+    sync(shard, file, false).await
 }
 
 /// Syncs the entries of a directory.
 pub(super) async fn sync_directory(shard: Rc<Shard>, path: PathBuf) -> io::Result<()> {
     let file = file::open(Rc::clone(&shard), path, OpenMode::Read).await?;
-    Operation::start(&shard, IoRequest::Sync { file, is_whole: true }).await.0.map(drop)
+    sync(shard, file, true).await
+}
+
+async fn sync(shard: Rc<Shard>, file: File, is_whole: bool) -> io::Result<()> {
+    let result = Operation::start(&shard, IoRequest::Sync { file: file.clone(), is_whole }).await.0;
+    if never_ran(&result) {
+        let sync_now = if is_whole { device::sync_now } else { device::sync_data_now };
+        return shard.work(Lane::Device, move || sync_now(&file)).await;
+    }
+    result.map(drop)
+}
+
+/// Whether the kernel took the operation out of its queue for lack of a worker (`create_worker_cont` in Linux's
+/// `io_uring/io-wq.c`). We never cancel one whose caller still waits.
+fn never_ran(result: &io::Result<u32>) -> bool {
+    static WARNING: Once = Once::new();
+    let is_cancelled = result.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::ECANCELED));
+    if is_cancelled {
+        WARNING.call_once(|| {
+            tracing::warn!("io_uring could not start a worker, so disk I/O is slower; {}", thread_limit::REMEDY);
+        });
+    }
+    is_cancelled
 }

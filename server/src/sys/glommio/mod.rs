@@ -39,7 +39,7 @@ use super::linux::file::File;
 use super::linux::mailbox::Mailbox;
 use super::linux::socket::Socket;
 use super::linux::workers::Lane;
-use super::linux::{self, Host, StopSignal, clock, device, directory, download, sending, signals};
+use super::linux::{self, Host, StopSignal, clock, device, directory, sending, signals};
 use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 use ring::IoRequest;
 use shard::{Operation, Shard};
@@ -169,7 +169,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
     }
 
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
-        self.shard.work(Lane::Own, move || download::download(&request))
+        self.shard.download(request)
     }
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
@@ -394,6 +394,10 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
 
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
         file::sync_directory(Rc::clone(&self.shard), path)
+    }
+
+    fn disk_is_full(&self, path: PathBuf) -> impl Future<Output = bool> + 'static {
+        self.shard.work(Lane::Quick, move || directory::disk_is_full_now(&path))
     }
 
     fn disk_space(&self, path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static {

@@ -57,7 +57,7 @@ fn kernel_problem(release: &str) -> Option<Problem> {
 
 fn io_uring_problem() -> Option<Problem> {
     // A seccomp filter may forbid any of the three system calls. Creating and entering a ring uses them all.
-    let tried = eventfd().and_then(|wake| Ring::new(Arc::new(wake), RingSize::SMALL)?.enter());
+    let tried = eventfd().and_then(|wake| Ring::new(Arc::new(wake), RingSize::SMALL, 1)?.enter());
     let error = tried.err()?;
     let setting = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
     let remedy = match (error.raw_os_error(), setting.trim()) {

@@ -29,11 +29,8 @@ use crate::sys::BlockBuffer;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::file::File;
 use crate::sys::linux::socket::SEND_FLAGS;
+use crate::sys::linux::thread_limit;
 
-/// Maximum number of kernel worker threads that wait for devices on behalf of one ring.
-const KERNEL_THREADS_MAX: u32 = SYNCS_MAX + 8;
-/// Syncs that the kernel has at once. Its workers have a single queue, where more would delay the write of a journal.
-const SYNCS_MAX: u32 = 32;
 /// How long dropping a ring waits for the kernel to release its buffers.
 const QUIESCE_MAX: Duration = Duration::from_secs(2);
 
@@ -96,6 +93,20 @@ impl IoRequest {
     fn waits_for_device(&self) -> bool {
         self.is_write() || matches!(self, Self::Read { .. })
     }
+
+    fn is_resubmitted(&self, error: &io::Error, is_abandoned: bool) -> bool {
+        if matches!(self, Self::Send { .. } | Self::SendZeroCopy { .. }) || (is_abandoned && !self.is_write()) {
+            return false;
+        }
+        match error.raw_os_error() {
+            Some(libc::EINTR) => true,
+            // A sync gets these only from its file system. A second one could succeed without the pages.
+            Some(libc::ENOBUFS | libc::EAGAIN) => !matches!(self, Self::Sync { .. }),
+            // The kernel could start no worker. The caller of a file operation then turns to a helper thread.
+            Some(libc::ECANCELED) => is_abandoned || !self.waits_for_device(),
+            _ => false,
+        }
+    }
 }
 
 /// Identifies an operation in flight. It is not reused while its holder can still poll it.
@@ -153,8 +164,10 @@ pub(super) struct Ring {
     received: Received,
     /// Operations in flight that may hold one of the kernel's worker threads.
     device_operations: u32,
-    /// Syncs that have not completed. Those beyond [`SYNCS_MAX`] are in `waiting_syncs`.
+    /// Syncs that have not completed. Those beyond `syncs_max` are in `waiting_syncs`.
     syncs: u32,
+    /// The kernel's workers have a single queue, where more syncs would delay the write of a journal.
+    syncs_max: u32,
     waiting_syncs: VecDeque<Key>,
     pub(super) uncopied: Uncopied,
 }
@@ -176,7 +189,7 @@ pub(super) struct Received {
 
 impl Ring {
     /// Makes the ring of the calling thread, which also wakes up when `wake`, an eventfd, is written.
-    pub(super) fn new(wake: Arc<OwnedFd>, size: RingSize) -> io::Result<Self> {
+    pub(super) fn new(wake: Arc<OwnedFd>, size: RingSize, kernel_threads: usize) -> io::Result<Self> {
         let uring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
@@ -187,7 +200,7 @@ impl Ring {
             .dontfork()
             .build(size.submissions)?;
         // Let all due syncs begin at once: a file system serves concurrent syncs with one commit of its journal.
-        uring.submitter().register_iowq_max_workers(&mut [KERNEL_THREADS_MAX, 0])?;
+        uring.submitter().register_iowq_max_workers(&mut [kernel_threads as u32, 0])?;
         let buffers = ProvidedBuffers::register(&uring.submitter(), size.buffers)?;
         uring.submitter().register_buffers_sparse(REGISTERED_BUFFERS_MAX)?;
         let no_iowait = if uring.params().is_feature_no_iowait() { EnterFlags::NO_IOWAIT } else { EnterFlags::empty() };
@@ -200,6 +213,7 @@ impl Ring {
             received: Received::default(),
             device_operations: 0,
             syncs: 0,
+            syncs_max: thread_limit::for_syncs(kernel_threads) as u32,
             waiting_syncs: VecDeque::new(),
             uncopied: Uncopied::default(),
             wake,
@@ -220,7 +234,7 @@ impl Ring {
         let slot = &mut self.slots[index as usize];
         let key = Key { index, generation: slot.generation };
         slot.state = State::InFlight { request, waker: None, abandoned: false };
-        if is_sync && self.syncs > SYNCS_MAX {
+        if is_sync && self.syncs > self.syncs_max {
             self.waiting_syncs.push_back(key);
         } else {
             self.submit(key);
@@ -276,7 +290,7 @@ impl Ring {
 
     /// Whether most of the kernel's worker threads are free.
     pub(super) fn has_spare_workers(&self) -> bool {
-        self.device_operations < SYNCS_MAX / 2
+        self.device_operations < self.syncs_max / 2
     }
 
     pub(super) fn submitter(&self) -> Submitter<'_> {
@@ -376,13 +390,9 @@ impl Ring {
         {
             slot.lent = Some(Rc::clone(message));
         }
-        if let Err(error) = &result {
-            let is_send = matches!(request, IoRequest::Send { .. } | IoRequest::SendZeroCopy { .. });
-            let later = matches!(error.raw_os_error(), Some(libc::ENOBUFS | libc::EINTR | libc::EAGAIN));
-            if later && !is_send && (!*abandoned || request.is_write()) {
-                self.again.push(key);
-                return CompletionEffects::default();
-            }
+        if result.as_ref().is_err_and(|error| request.is_resubmitted(error, *abandoned)) {
+            self.again.push(key);
+            return CompletionEffects::default();
         }
         self.device_operations -= u32::from(request.waits_for_device());
         match (&*request, &result) {

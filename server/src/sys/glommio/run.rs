@@ -13,6 +13,7 @@ use super::ring::{Ring, RingSize, Uncopied};
 use super::shard::Shard;
 use super::watchdog::{Pulse, Watchdog};
 use crate::sys::linux::mailbox::Mailbox;
+use crate::sys::linux::thread_limit::{self, Need};
 use crate::sys::linux::threads::{self, Beginning};
 use crate::sys::linux::workers::DeviceThreads;
 use crate::sys::linux::{Resources, ShardOptions, block_signals};
@@ -23,6 +24,12 @@ const EXECUTOR_IO_BYTES: usize = 64 * 1024;
 const CONTROL_EXECUTOR_RING_DEPTH: usize = 16;
 /// Helper threads per shard that truncate and close files. The ring does everything else that waits for the device.
 const DEVICE_THREADS: DeviceThreads = DeviceThreads { general: 3, for_journals: 0 };
+/// A shard's own thread, the unused one of its executor, and its helper for quick jobs.
+const FIXED_THREADS: usize = 3;
+/// The most kernel workers that wait for devices on behalf of one ring. They count as threads of the process.
+const KERNEL_THREADS_MAX: usize = 40;
+const THREADS: Need =
+    Need { at_start: FIXED_THREADS + 1, max: FIXED_THREADS + DEVICE_THREADS.general + KERNEL_THREADS_MAX };
 
 /// Runs one shard on each of `cores` until the task that `make` gives for each has returned.
 ///
@@ -44,18 +51,26 @@ where
 {
     // Block them before the watchdog starts: a signal ends the process if any thread does not block it.
     block_signals()?;
+    let for_device = thread_limit::share(cores.len(), options, THREADS)? - FIXED_THREADS;
+    let helpers = DeviceThreads { general: (for_device / 2).clamp(1, DEVICE_THREADS.general), ..DEVICE_THREADS };
+    let kernel_threads = (for_device - helpers.general).max(1);
     let count = cores.len() + usize::from(options.has_control_thread);
     let pulses: Vec<_> = (0..count).map(|shard| Arc::new(Pulse::new(ShardId(shard as u16)))).collect();
-    let _watchdog = Watchdog::start(pulses.clone())?;
-    threads::run(cores, options, DEVICE_THREADS, move |beginning: Beginning<M>| {
+    let _watchdog = Watchdog::start(pulses.clone()).map_err(thread_limit::explained)?;
+    threads::run(cores, options, helpers, move |beginning: Beginning<M>| {
         let pulse = Arc::clone(&pulses[usize::from(beginning.id.0)]);
-        run_shard(beginning, options, pulse, &make);
+        run_shard(beginning, options, kernel_threads, pulse, &make);
     })
 }
 
 /// The body of a shard's thread.
-fn run_shard<M, Make, Task>(beginning: Beginning<M>, options: ShardOptions, pulse: Arc<Pulse>, make: &Make)
-where
+fn run_shard<M, Make, Task>(
+    beginning: Beginning<M>,
+    options: ShardOptions,
+    kernel_threads: usize,
+    pulse: Arc<Pulse>,
+    make: &Make,
+) where
     M: Send + 'static,
     Make: Fn(GlommioSys<M>) -> Task,
     Task: Future<Output = ()> + 'static,
@@ -77,7 +92,7 @@ where
     // Order: pin first, so that the memory of the rings is local to the shard's core.
     let made = beginning.pin().and_then(|()| {
         // Order: the executor takes locked memory that it can do without, and the ring cannot.
-        let ring = Ring::new(Arc::clone(eventfd), size)?;
+        let ring = Ring::new(Arc::clone(eventfd), size, kernel_threads)?;
         let executor =
             builder.make().map_err(|error| io::Error::other(format!("the executor of shard {id}: {error}")))?;
         Ok((executor, ring))

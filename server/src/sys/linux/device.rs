@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, fallocate, fstat};
 use rustix::io::Errno;
 
-use super::check;
-use super::file::File;
+use super::file::{File, WeakFile};
+use super::{check, preallocation};
 
 static SYNCS_ARE_SKIPPED: AtomicBool = AtomicBool::new(false);
 
@@ -28,7 +28,20 @@ pub(crate) fn truncate_now(file: &File, len: u64) -> io::Result<()> {
 }
 
 pub(crate) fn reserve_now(file: &File, position: FilePosition, len: u64) -> io::Result<()> {
-    match fallocate(file.as_std(), FallocateFlags::KEEP_SIZE, position.0, len) {
+    let allocate = || fallocate(file.as_std(), FallocateFlags::KEEP_SIZE, position.0, len);
+    match allocate() {
+        Err(Errno::NOSPC) => {
+            let others = preallocation::candidates(fstat(file.as_std())?.st_dev);
+            if others.is_empty() {
+                return Err(Errno::NOSPC.into());
+            }
+            // For this call, XFS takes preallocation back only from files without dirty pages.
+            for other in others.iter().filter_map(WeakFile::upgrade) {
+                // This does not wait, so the next sync of that file still gets any error.
+                let _ = writeback_now(&other, FilePosition(0), 0);
+            }
+            Ok(allocate()?)
+        }
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
         result => Ok(result?),
     }

@@ -3,7 +3,11 @@
 use std::io;
 use std::path::Path;
 
+use super::preallocation::reclaimable_bytes;
 use crate::sys::{DirectoryEntry, DiskSpace};
+
+/// Attempts to measure a disk while its free space grows.
+const MEASUREMENTS_MAX: usize = 4;
 
 pub(crate) fn create_directory_now(path: &Path) -> io::Result<()> {
     match std::fs::create_dir(path) {
@@ -33,8 +37,32 @@ pub(crate) fn list_now(path: &Path) -> io::Result<Vec<DirectoryEntry>> {
     Ok(entries)
 }
 
+pub(crate) fn disk_is_full_now(path: &Path) -> bool {
+    reported_space(path).is_ok_and(DiskSpace::is_full) && disk_space_now(path).is_ok_and(DiskSpace::is_full)
+}
+
 pub(crate) fn disk_space_now(path: &Path) -> io::Result<DiskSpace> {
+    let mut space = reported_space(path)?;
+    let mut usable_bytes = 0;
+    for _ in 0..MEASUREMENTS_MAX {
+        let before_bytes = space.usable_bytes;
+        let preallocated_bytes = reclaimable_bytes(path).unwrap_or(0);
+        space = reported_space(path)?;
+        // Blocks may change sides meanwhile. With the lower figure, none counts twice.
+        usable_bytes = before_bytes.min(space.usable_bytes).saturating_add(preallocated_bytes);
+        if space.usable_bytes <= before_bytes {
+            break;
+        }
+    }
+    Ok(DiskSpace { usable_bytes: usable_bytes.max(space.usable_bytes), ..space })
+}
+
+/// The figures that `df` shows.
+fn reported_space(path: &Path) -> io::Result<DiskSpace> {
     let answer = rustix::fs::statvfs(path)?;
+    if answer.f_blocks == 0 {
+        return Ok(DiskSpace::UNKNOWN);
+    }
     Ok(DiskSpace {
         total_bytes: answer.f_frsize.saturating_mul(answer.f_blocks),
         usable_bytes: answer.f_frsize.saturating_mul(answer.f_bavail),

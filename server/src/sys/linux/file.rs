@@ -5,15 +5,16 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Timestamp};
-use corelane_core::limits::APPEND_BYTES_MAX;
-use rustix::fs::fstat;
+use corelane_core::limits::{APPEND_BYTES_MAX, BLOCK_BYTES};
+use rustix::fs::{AtFlags, StatxFlags, fstat, statx};
 use rustix::io::{pwrite, pwritev, retry_on_intr};
 
+use super::preallocation::{self, Writes};
 use super::vectors::Vectors;
 use super::workers::{Lane, Workers};
 use super::{Host, Resources, check, clock};
@@ -36,9 +37,28 @@ struct Opened {
     /// `None` only while it is dropped.
     descriptor: Option<std::fs::File>,
     workers: Arc<Workers>,
+    writes: Writes,
+}
+
+/// Refers to a file without keeping it open.
+#[derive(Clone)]
+pub(super) struct WeakFile(Weak<Opened>);
+
+impl WeakFile {
+    pub(super) fn upgrade(&self) -> Option<File> {
+        self.0.upgrade().map(File)
+    }
 }
 
 impl File {
+    pub(super) fn downgrade(&self) -> WeakFile {
+        WeakFile(Arc::downgrade(&self.0))
+    }
+
+    pub(super) fn writes(&self) -> &Writes {
+        &self.0.writes
+    }
+
     pub(super) fn as_std(&self) -> &std::fs::File {
         self.0.descriptor.as_ref().expect("open until dropped")
     }
@@ -73,8 +93,23 @@ fn open_now(path: &Path, mode: OpenMode, workers: Arc<Workers>) -> io::Result<Fi
         OpenMode::CreateNew => options.write(true).create_new(true),
         OpenMode::Blocks => options.write(true).custom_flags(libc::O_DIRECT),
     };
-    let file = options.open(path)?;
-    Ok(File(Arc::new(Opened { descriptor: Some(file), workers })))
+    let file = File(Arc::new(Opened { descriptor: Some(options.open(path)?), workers, writes: Writes::default() }));
+    match mode {
+        OpenMode::Read => {}
+        OpenMode::Write | OpenMode::Create | OpenMode::CreateNew => preallocation::track(&file),
+        OpenMode::Blocks => check_alignment(&file)?,
+    }
+    Ok(file)
+}
+
+/// Linux itself checks the alignment of direct I/O only at a write. A file system that states none reports 0.
+fn check_alignment(file: &File) -> io::Result<()> {
+    let status = statx(file.as_std(), "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+    let bytes = status.map_or(0, |status| status.stx_dio_offset_align.max(status.stx_dio_mem_align));
+    if bytes as usize > BLOCK_BYTES {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("O_DIRECT needs blocks of {bytes} bytes")));
+    }
+    Ok(())
 }
 
 /// Locks by an open-file-description lock: it excludes the record locks of Java's `FileChannel.tryLock`, and unlike
@@ -220,6 +255,7 @@ pub(in crate::sys) fn try_write_at<'a>(
     slices.for_each(|slice| buffer.extend_from_slice(slice));
     let started = clock::recent();
     let written = retry_on_intr(|| pwrite(file.as_std(), &buffer, position.0))?;
+    file.writes().add();
     resources.stall_guard.record(Duration::from_nanos(clock::now().since_ns(started)));
     Ok(written == buffer.len())
 }
@@ -309,6 +345,7 @@ fn write_some(file: &File, position: u64, slices: &mut Vec<Bytes>) -> io::Result
     let bytes_max = APPEND_BYTES_MAX - (position % APPEND_BYTES_MAX as u64) as usize;
     let vectors = Vectors::<WRITE_SLICES_MAX>::of(slices.iter().rev().map(|slice| &slice[..]), bytes_max);
     let written = retry_on_intr(|| pwritev(file.as_std(), vectors.as_slice(), position))?;
+    file.writes().add();
     if written == 0 {
         return Err(io::ErrorKind::WriteZero.into());
     }

@@ -12,6 +12,7 @@ pub(super) mod file;
 pub(super) mod jobs;
 pub(super) mod mailbox;
 pub(super) mod panics;
+mod preallocation;
 mod preflight;
 mod resolver;
 pub(super) mod sending;
@@ -19,6 +20,7 @@ pub(super) mod signals;
 pub(super) mod slow_tasks;
 pub(super) mod socket;
 pub(super) mod stall_guard;
+pub(super) mod thread_limit;
 pub(super) mod threads;
 pub mod tls_transport;
 mod vectors;
@@ -111,6 +113,17 @@ pub(super) trait Host: 'static {
         buffer: BytesMut,
     ) -> impl Future<Output = io::Result<BytesMut>> {
         self.work(Lane::Quick, move || file::read_rest(&file, position, len, buffer))
+    }
+
+    /// Gets a document, on a thread that is there for this job alone.
+    fn download(&self, request: super::Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
+        let (work, finish) = self.resources().jobs.await_result();
+        let thread = std::thread::Builder::new().name("corelane-get".to_owned());
+        let started = thread.spawn(move || finish(download::download(&request)));
+        async move {
+            started.map_err(thread_limit::explained)?;
+            work.await
+        }
     }
 
     /// Looks up the addresses of a host.

@@ -12,6 +12,7 @@ use std::thread;
 
 use corelane_core::limits::NAME_LOOKUPS_MAX;
 
+use super::thread_limit;
 use super::workers::lock;
 
 /// Finds the addresses of a name, and blocks meanwhile.
@@ -59,7 +60,9 @@ impl Resolver {
             let (lookup, shared) = (Arc::clone(&self.lookup), Arc::clone(&self.state));
             match thread::Builder::new().name("corelane-dns".to_owned()).spawn(move || run(&*lookup, &shared)) {
                 Ok(_) => state.threads += 1,
-                Err(error) => return deliver(Err(error)),
+                Err(error) if state.threads == 0 => return deliver(Err(thread_limit::explained(error))),
+                // A running thread takes the name.
+                Err(_) => {}
             }
         }
         state.callers.insert(host.clone(), vec![(port, Box::new(deliver))]);

@@ -13,7 +13,7 @@ use corelane_core::limits::SHARDS_MAX;
 use super::cores::pin_to_core;
 use super::mailbox::{self, Doorbell, MailboxParts};
 use super::workers::{DeviceThreads, Workers};
-use super::{ShardOptions, panics, signals};
+use super::{ShardOptions, panics, signals, thread_limit};
 
 /// Stack of a shard's thread. Futures pass through it when they are made, and are large in builds without optimisation.
 const STACK_BYTES: usize = 16 << 20;
@@ -133,8 +133,8 @@ where
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(beginning))) {
                 panics::abort(&format!("shard {id}"), &*panic);
             }
-        })?;
-        shards.push((start, thread));
+        });
+        shards.push((start, thread.map_err(thread_limit::explained)?));
     }
     drop(report);
     let started: io::Result<Vec<()>> = reports.iter().take(affinities.len()).collect();

@@ -10,13 +10,13 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError};
 use std::thread;
 
 use corelane_core::base::ShardId;
 
 use super::mailbox::Doorbell;
-use super::panics;
+use super::{panics, thread_limit};
 
 /// The scheduler time slice that a helper requests, which is the kernel's maximum.
 const TIME_SLICE_NS: u64 = 100_000_000;
@@ -32,8 +32,6 @@ pub(crate) enum Lane {
     Quick,
     /// The write of a journal. It runs on a thread of the device lane, ahead of all other jobs.
     Journal,
-    /// Waits for another machine, on a thread that is there for this job alone. Such jobs are few.
-    Own,
 }
 
 /// The most threads of the device lane.
@@ -128,14 +126,6 @@ impl Workers {
     }
 
     fn push(&self, lane: Lane, job: Job) {
-        if lane == Lane::Own {
-            let name = format!("corelane-w{}", self.shared.shard);
-            if let Err(error) = thread::Builder::new().name(name).spawn(job) {
-                // The job is lost. Its caller keeps waiting, as for a machine that never answers.
-                tracing::error!(%error, "a thread could not be started");
-            }
-            return;
-        }
         let mut queue = lock(&self.shared.queue);
         queue.jobs[lane as usize].push_back(job);
         let callers: &[Lane] = if lane == Lane::Quick { &[Lane::Quick, Lane::Device] } else { &[Lane::Device] };
@@ -160,7 +150,8 @@ impl Shared {
     fn start_thread(self: &Arc<Self>, lane: Lane) -> std::io::Result<()> {
         let this = Arc::clone(self);
         // The kernel shows 15 characters of a name.
-        thread::Builder::new().name(format!("corelane-w{}", self.shard)).spawn(move || this.run(lane)).map(drop)
+        let builder = thread::Builder::new().name(format!("corelane-w{}", self.shard));
+        builder.spawn(move || this.run(lane)).map(drop).map_err(thread_limit::explained)
     }
 
     /// Starts a device thread if none is idle. A helper does this, because a thread that a shard starts would inherit
@@ -173,7 +164,10 @@ impl Shared {
         queue.unstarted -= 1;
         drop(queue);
         if let Err(error) = self.start_thread(Lane::Device) {
-            tracing::warn!(%error, "a helper thread could not be started; the others do its work");
+            // A later job tries again.
+            lock(&self.queue).unstarted += 1;
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| tracing::warn!(%error, "the other helper threads do the work of a missing one"));
         }
     }
 

@@ -29,7 +29,7 @@ use super::linux::file::{self, File};
 use super::linux::mailbox::Mailbox;
 use super::linux::socket::Socket;
 use super::linux::workers::Lane;
-use super::linux::{Host, StopSignal, clock, device, directory, download, sending, signals};
+use super::linux::{Host, StopSignal, clock, device, directory, sending, signals};
 use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 use readable::Readable;
 use shard::Shard;
@@ -147,7 +147,7 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
     }
 
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
-        self.shard.work(Lane::Own, move || download::download(&request))
+        self.shard.download(request)
     }
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
@@ -363,6 +363,10 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         let opened = self.open(path, OpenMode::Read);
         let sys = self.clone();
         async move { sys.with_file(&opened.await?, device::sync_now).await }
+    }
+
+    fn disk_is_full(&self, path: PathBuf) -> impl Future<Output = bool> + 'static {
+        self.shard.work(Lane::Quick, move || directory::disk_is_full_now(&path))
     }
 
     fn disk_space(&self, path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static {

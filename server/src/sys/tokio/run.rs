@@ -10,13 +10,15 @@ use super::TokioSys;
 use super::readable::Readable;
 use super::shard::Shard;
 use crate::sys::linux::mailbox::Mailbox;
+use crate::sys::linux::thread_limit::{self, Need};
 use crate::sys::linux::threads::{self, Beginning};
 use crate::sys::linux::workers::DeviceThreads;
 use crate::sys::linux::{Resources, ShardOptions};
 
-/// Helper threads of a shard that wait for the device. Syncs that are due together share a commit of the file system's
-/// journal.
-const DEVICE_THREADS: DeviceThreads = DeviceThreads { general: 16, for_journals: 4 };
+/// A shard's own thread, and its helper for quick jobs.
+const FIXED_THREADS: usize = 2;
+/// The other threads wait for the device. Syncs that are due together share a commit of the file system's journal.
+const THREADS: Need = Need { at_start: FIXED_THREADS + 1, max: FIXED_THREADS + 20 };
 
 /// Runs one shard on each of `cores`, as [`glommio::run_shards`](crate::sys::glommio::run_shards) does.
 ///
@@ -28,7 +30,10 @@ where
     Make: Fn(TokioSys<M>) -> Task + Send + Clone + 'static,
     Task: Future<Output = ()> + 'static,
 {
-    threads::run(cores, options, DEVICE_THREADS, move |beginning: Beginning<M>| run_shard(beginning, options, &make))
+    let for_device = thread_limit::share(cores.len(), options, THREADS)? - FIXED_THREADS;
+    let general = thread_limit::for_syncs(for_device);
+    let device_threads = DeviceThreads { general, for_journals: for_device - general };
+    threads::run(cores, options, device_threads, move |beginning: Beginning<M>| run_shard(beginning, options, &make))
 }
 
 /// The body of a shard's thread.
