@@ -77,18 +77,29 @@ def own_mounts() -> list[str]:
     pytest.skip(f"a mount namespace cannot be made here: {'; '.join(reasons)}")
 
 
-def disk_image(path: Path, size_bytes: int, file_system: str) -> Path:
+def disk_image(path: Path, size_bytes: int, file_system: str, sector_bytes: int = 512) -> Path:
     """Makes a file system in a file. Skips the test where that cannot be mounted."""
     if shutil.which(f"mkfs.{file_system}") is None:
         pytest.skip(f"there is no mkfs.{file_system} here")
     path.touch()
     os.truncate(path, size_bytes)
     options = ["-b", "4096", "-m", "0"] if file_system == "ext4" else []
+    if sector_bytes > 4096:
+        options = ["-b", f"size={sector_bytes}", "-s", f"size={sector_bytes}"]
     subprocess.run([f"mkfs.{file_system}", "-q", *options, path], check=True)
     tried = subprocess.run([*own_mounts(), "mount", "-o", "loop", path, path.parent], capture_output=True, text=True)
     if tried.returncode != 0:
         pytest.skip(f"a loop device cannot be mounted here: {tried.stderr.strip()}")
     return path
+
+
+def loop_device(image: Path, sector_bytes: int) -> str:
+    """Skips the test where sectors cannot be that large. More than a page needs Linux 6.15."""
+    command = ["losetup", "--find", "--show", "--sector-size", str(sector_bytes), image]
+    tried = subprocess.run(command, capture_output=True, text=True)
+    if tried.returncode != 0:
+        pytest.skip(f"no loop device has such sectors here: {tried.stderr.strip()}")
+    return tried.stdout.strip()
 
 
 class SmallDisk:
@@ -97,20 +108,26 @@ class SmallDisk:
     `inside` goes before a command that is to see it; `outside` is how this process gets at the same files.
     """
 
-    def __init__(self, mount_point: Path, size_bytes: int, file_system: str = "tmpfs"):
+    def __init__(self, mount_point: Path, size_bytes: int, file_system: str = "tmpfs", sector_bytes: int = 512):
         mount_point.mkdir(parents=True)
         self.mount_point = mount_point
         self.filled = mount_point / "ballast"
         source = ["-t", "tmpfs", "-o", f"size={size_bytes},mode=0755", "none"]
         if file_system != "tmpfs":
-            self.image = disk_image(mount_point.with_suffix(".image"), size_bytes, file_system)
+            self.image = disk_image(mount_point.with_suffix(".image"), size_bytes, file_system, sector_bytes)
             source = ["-o", "loop", str(self.image)]
+        if sector_bytes != 512:
+            source = [loop_device(self.image, sector_bytes)]
         script = 'mount "$@" && echo mounted && exec sleep infinity'
         self.holder = subprocess.Popen(
             [*own_mounts(), "sh", "-c", script, "sh", *source, str(mount_point)],
             stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True,
         )
-        assert self.holder.stdout.readline() == "mounted\n", "the small disk was not mounted"
+        answer = self.holder.stdout.readline()
+        if sector_bytes != 512:
+            # The kernel defers this until the disk is unmounted.
+            subprocess.run(["losetup", "--detach", *source], check=True)
+        assert answer == "mounted\n", "the small disk was not mounted"
         user = os.readlink("/proc/self/ns/user") != os.readlink(f"/proc/{self.holder.pid}/ns/user")
         self.inside = [
             "nsenter", "--target", str(self.holder.pid), "--mount",

@@ -34,6 +34,7 @@ use corelane_core::log::SegmentFileKind;
 use corelane_core::log::blocks::{BlockTail, block_end, block_start, zeros};
 
 use super::LogWriter;
+use crate::error_hints::lacks_space;
 use crate::storage::files::segments::path_of;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::Signal;
@@ -168,13 +169,14 @@ impl<S: Sys> LogWriter<S> {
         self.direct_io.is_allowed.get() && self.machine.borrow().settings().flush_messages == 1
     }
 
-    /// Writes slices at the log's end by direct I/O. Writes nothing and returns false if the file system has none.
+    /// Writes slices at the log's end by direct I/O. Returns false if they need a buffered write instead.
     pub(in crate::storage) async fn write_direct(
         &self,
         position: FilePosition,
         slices: &[Bytes],
     ) -> Result<bool, DirectWriteError> {
         let open = self.direct_io.file.borrow().clone();
+        let is_first = open.is_none();
         let file = match open {
             Some(file) => file,
             None => match self.open_direct(position).await.map_err(DirectWriteError::Before)? {
@@ -183,8 +185,29 @@ impl<S: Sys> LogWriter<S> {
             },
         };
         let segment_bytes = self.machine.borrow().settings().roll.segment_bytes;
-        file.append(position, slices, segment_bytes).await?;
-        Ok(true)
+        let Err(failure) = file.append(position, slices, segment_bytes).await else { return Ok(true) };
+        match &failure {
+            // Linux refuses a misaligned write before it changes anything.
+            DirectWriteError::Before(error) | DirectWriteError::Within(error)
+                if is_first && error.kind() == io::ErrorKind::InvalidInput =>
+            {
+                self.give_up_direct_io(error);
+            }
+            // XFS takes back the preallocation of busy files only for a buffered write.
+            DirectWriteError::Before(error) if lacks_space(error) => {
+                if self.sys.disk_is_full(self.files.directory.clone()).await {
+                    return Err(failure);
+                }
+            }
+            _ => return Err(failure),
+        }
+        self.leave_direct_io(false).await.map_err(DirectWriteError::Before)?;
+        Ok(false)
+    }
+
+    fn give_up_direct_io(&self, error: &io::Error) {
+        tracing::warn!(target: LOGGER, partition = %self.name, %error, "O_DIRECT does not work here; using buffered writes");
+        self.direct_io.is_allowed.set(false);
     }
 
     /// Opens the active segment, which ends at `end`. Returns `None`, and the log does not try again, if the file
@@ -194,8 +217,7 @@ impl<S: Sys> LogWriter<S> {
         let path = path_of(&self.files.directory, base, SegmentFileKind::Log);
         let file = match self.files.open(path, OpenMode::Blocks).await {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                tracing::warn!(target: LOGGER, partition = %self.name, "the file system has no writes past the page cache; it is used");
-                self.direct_io.is_allowed.set(false);
+                self.give_up_direct_io(&error);
                 return Ok(None);
             }
             file => file?,
