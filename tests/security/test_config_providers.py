@@ -66,7 +66,7 @@ def settings_file(folder: Path, settings: dict) -> Path:
 
 def run(*arguments: object, **variables: str) -> subprocess.CompletedProcess:
     command = [Corelane.binary, *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, env=os.environ | variables)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False, env=os.environ | variables)
     assert SECRET.lower() not in (done.stdout + done.stderr).lower()
     return done
 
@@ -185,10 +185,13 @@ def test_every_kind_of_setting_is_guarded_and_no_error_shows_a_secret(tmp_path):
         assert WORD in refusal(tmp_path, settings | {name: WORD})
 
 
-def test_format_and_the_container_resolve_them_too(tmp_path):
+def test_other_commands_and_the_container_resolve_them_too(tmp_path):
     file = settings_file(tmp_path, {"node.id": "${strimzienv:TEST_UNSET}"})
     done = run("format", "-t", CLUSTER, "-c", file, "--override", "node.id=${strimzienv:TEST_NUMBER}")
     assert f"{tmp_path}/data: node 7" in done.stdout, done.stderr
+    file = settings_file(tmp_path, {"node.id": "${strimzienv:TEST_NUMBER}"})
+    run("setup", "--config", file, "--add-disk", tmp_path / "disk").check_returncode()
+    assert f"\nlog.dirs=${{strimzienv:TEST_DATA}},{tmp_path}/disk\n" in file.read_text()
     variables = {"KAFKA_" + name.upper().replace(".", "_"): value for name, value in PROVIDERS.items()} | {
         "KAFKA_LOG_DIRS": "${strimzienv:TEST_DATA}",
         "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:${strimzienv:TEST_NUMBER}",
@@ -212,3 +215,20 @@ def test_a_member_stores_the_placeholder_of_a_secret(tmp_path):
         assert files_with_secrets(node.directory, node.log_path) == []
         node.settings = dict(PROVIDERS)
         node.start().stop()
+
+
+@pytest.mark.full_only
+def test_a_restart_reads_the_files_again(tmp_path, secrets):
+    count = secrets / "count"
+    count.write_text("2")
+    with Machines(tmp_path) as machines:
+        settings = {"num.partitions": f"${{dir:{secrets}:count}}", "delegation.token.secret.key": WORD}
+        nodes = machines.form(settings=PROVIDERS | settings)
+        restart = ("cluster", "restart", "-b", nodes[0].address)
+        count.write_text(SECRET)
+        done = run(*restart)
+        assert done.returncode == 1 and "num.partitions=${dir:" in done.stdout + done.stderr, done
+        count.write_text("3")
+        done = run(*restart)
+        assert done.returncode == 0, done
+        assert files_with_secrets(*(path for node in nodes for path in (node.directory, node.log_path))) == []
