@@ -52,7 +52,7 @@ def leaders(cluster):
 
 
 def starts(cluster):
-    return [node.log_path.read_text().count("ready in ") for node in cluster.brokers.values()]
+    return [node.log_path.read_text().count("\nready in ") for node in cluster.brokers.values()]
 
 
 def refusal(cluster, *arguments):

@@ -67,3 +67,12 @@ def test_each_loss_of_protection_fails_the_check(machines, tmp_path):
         assert checked.returncode == 1 and LESS in checked.stderr and loss in checked.stderr, (loss, checked.stderr)
     (node.directory / RECORD).write_text("?")
     assert "is damaged" in check(node, settings).stderr
+
+
+@pytest.mark.parametrize("setting", ["a.typo", "num.partitions", "corelane.console.password", "sasl.jaas.config"])
+def test_the_check_shows_no_secret_of_a_provider(machines, monkeypatch, setting):
+    monkeypatch.setenv("APP_PASSWORD", "hunter2")
+    provider = "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+    settings = {"config.providers": "env", "config.providers.env.class": provider, setting: "${env:APP_PASSWORD}"}
+    checked = check(machines.add(), settings)
+    assert setting in checked.stderr and "hunter2" not in checked.stdout + checked.stderr

@@ -157,18 +157,24 @@ impl Web {
         }
     }
 
-    /// Notices about access for the operator. `password_source` names the way to set the console's password.
+    /// Tells the operator the console's random password. `password_source` names the way to set one.
+    #[must_use]
+    pub fn password_notice(&self, password_source: &str) -> Option<String> {
+        match (&self.console, &self.console_login, &self.options.console_password) {
+            (Some(_), Login::Password(password), None) => Some(format!(
+                "log in to the console as admin with the password {password} ({password_source} sets one)"
+            )),
+            _ => None,
+        }
+    }
+
+    /// The other notices about access, which hold no secret.
     #[must_use]
     pub fn notices(&self, password_source: &str) -> Vec<String> {
         let mut notices = Vec::new();
-        match (&self.console, &self.console_login, &self.options.console_password) {
-            (Some(_), Login::Password(password), None) => notices.push(format!(
-                "log in to the console as admin with the password {password} ({password_source} sets one)"
-            )),
-            (Some(_), Login::Sasl(_), Some(_)) => {
-                notices.push(format!("{password_source} has no effect: users log in with their Kafka passwords"));
-            }
-            _ => {}
+        if let (Some(_), Login::Sasl(_), Some(_)) = (&self.console, &self.console_login, &self.options.console_password)
+        {
+            notices.push(format!("{password_source} has no effect: users log in with their Kafka passwords"));
         }
         for Server { name, has_login, .. } in self.servers().filter(|server| !server.address.ip().is_loopback()) {
             if !has_login {

@@ -127,7 +127,8 @@ pub(crate) fn reach(
 /// Opens the ports, and prints what the operator must know about access.
 pub(crate) fn listen(web: PreparedWeb, shards: Option<MetricsClient>, password_source: &str) -> Result<Web, Failure> {
     let web = Web::listen(web, shards)?;
-    web.notices(password_source).iter().for_each(|notice| note(format!("corelane: {notice}")));
+    let notices = web.password_notice(password_source).into_iter().chain(web.notices(password_source));
+    notices.for_each(|notice| note(format!("corelane: {notice}")));
     Ok(web)
 }
 

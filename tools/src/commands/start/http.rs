@@ -22,6 +22,8 @@ use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
 
+const PASSWORD: &str = "corelane.console.password";
+
 /// The console and the registry of a broker that is not ready yet.
 pub(super) struct OwnWeb<W = Web> {
     web: W,
@@ -100,12 +102,16 @@ impl OwnWeb<PreparedWeb> {
 
     fn listen(self, metrics_client: MetricsClient) -> Result<OwnWeb, Failure> {
         let Self { web, has_users, cluster, advertised, inter_broker } = self;
-        let web = listen(web, Some(metrics_client), "corelane.console.password")?;
+        let web = listen(web, Some(metrics_client), PASSWORD)?;
         Ok(OwnWeb { web, has_users, cluster, advertised, inter_broker })
     }
 }
 
 impl OwnWeb {
+    pub(super) fn notices(&self) -> Vec<String> {
+        self.web.notices(PASSWORD)
+    }
+
     /// Starts serving once the broker is ready. A port that the system chose is not known earlier.
     pub(super) fn serve(mut self, ready: &Ready) -> WebEndpoints {
         if let Some(listener) = self.advertised {

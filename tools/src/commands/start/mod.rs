@@ -117,10 +117,11 @@ impl Start {
             container.prepare(&config)?;
         }
         first_start::prepare_single(&config)?;
-        let prepared = self.prepare(&mut config, protection, notices)?;
-        let notices = Vec::from_iter(prepared.protection.notice.iter().chain(&prepared.notices).cloned());
-        print_introduction(&config, invitation, &notices)?;
-        START_NOTICES.get_or_init(|| notices::bounded(&notices));
+        let mut prepared = self.prepare(&mut config, protection, notices)?;
+        if let Some(loss) = prepared.protection.notice.take() {
+            prepared.notices.insert(0, loss);
+        }
+        print_introduction(&config, invitation, &prepared.notices)?;
         program.allow_restarts(&config);
         let joining = first_join.map(FirstJoin::spawn).transpose()?;
         let ready_file = dev_files.ready_file.as_ref();
@@ -174,13 +175,15 @@ impl Start {
         log: Logging,
         joining: Option<Joining>,
         recovery: Option<Recovery>,
-        Prepared { protection, web, cores, is_unpinned, .. }: Prepared,
+        Prepared { protection, web, cores, is_unpinned, mut notices }: Prepared,
         ready_file: Option<&ReadyFile>,
     ) -> Result<(), Failure> {
         hang_up::stop_at_hang_up()?;
         // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
         let (queries, web) =
             http::start(&config, web, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
+        notices.extend(web.iter().flat_map(OwnWeb::notices));
+        START_NOTICES.get_or_init(|| notices::bounded(&notices));
         let started = Instant::now();
         let is_broker = config.is_broker;
         let ready_file = ready_file.map(ReadyFile::writer).zip(config.advertised.first().cloned());

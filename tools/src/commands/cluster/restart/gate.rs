@@ -42,7 +42,13 @@ pub(super) type Between<'a> = &'a mut dyn FnMut(&mut Session, bool) -> Result<bo
 impl Gate {
     /// Looks at a node before its restart.
     pub(super) fn survey(&mut self, session: &mut Session, node: NodeId) -> Turn {
-        let broker = Broker::reach(session, node, &[]).ok().inspect(|broker| self.remember(node, broker));
+        let mut broker = Broker::reach(session, node, &[]).ok();
+        // It may have just become a leader.
+        if broker.as_ref().is_some_and(|it| !it.report.absent_followers.is_empty()) {
+            sleep(WATCH);
+            broker = Broker::reach(session, node, &[]).ok().or(broker);
+        }
+        let broker = broker.inspect(|broker| self.remember(node, broker));
         Turn { node, probes: broker.map(|broker| broker.survey(session)).unwrap_or_default() }
     }
 

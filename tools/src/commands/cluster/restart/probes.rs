@@ -126,7 +126,7 @@ fn describe(session: &Session, id: NodeId, address: &Address) -> Result<Settings
     let keys = [ADVERTISED, LISTENERS, PROTOCOLS, StartReport::KEY];
     let mut admin = session.connect(vec![address.clone()]);
     let answer = admin.within(RESTART_PROBE_MS_MAX, |admin| settings::some_of_connected(admin, id, &keys));
-    answer.map_err(|failure| failure.during(&format!("it does not answer at {address}")))
+    answer.map_err(|failure| failure.during("it does not answer"))
 }
 
 fn connect(address: &Address) -> Result<(), Failure> {
