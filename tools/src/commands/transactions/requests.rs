@@ -187,21 +187,14 @@ pub(crate) fn hanging(
         duration_filter: -1,
         ..ListTransactionsRequest::default()
     };
-    let transactional_ids: BTreeMap<i64, KafkaString> = list(admin, &request)?
-        .into_iter()
-        .map(|(_, listed)| (listed.producer_id, listed.transactional_id))
-        .collect_map();
-    let mut found = Vec::new();
-    for (at, producer) in candidates {
-        let known = match transactional_ids.get(&producer.producer_id.0) {
-            None => None,
-            Some(id) => Some(state_of(admin, id)?),
-        };
-        if !known.is_some_and(|state| will_end(&state, &producer, &at.topic, at.partition)) {
-            found.push((at, producer));
-        }
+    let mut states = BTreeMap::new();
+    for (_, listed) in list(admin, &request)? {
+        states.insert(listed.producer_id, state_of(admin, &listed.transactional_id)?);
     }
-    Ok(found)
+    candidates.retain(|(at, producer)| {
+        !states.get(&producer.producer_id.0).is_some_and(|state| will_end(state, producer, &at.topic, at.partition))
+    });
+    Ok(candidates)
 }
 
 /// Finds the producer whose open transaction starts at `offset`.
