@@ -85,6 +85,7 @@ def test_this_release_and_the_last_replay_each_other(released_program, rack):
 
 
 @pytest.mark.cluster
+@pytest.mark.full_only
 def test_a_leader_that_accepts_the_loss_fetches_the_records_again(rack, toolbox):
     rack.start_cluster({}, toolbox)
     rack.cluster.create_topic(TOPIC, *[[1, 2, 3]] * len(INDEXES), flush_messages=1)
