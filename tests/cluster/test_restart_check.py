@@ -17,7 +17,9 @@ def check(node, settings):
     return subprocess.run(node.command(), capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("setting", ["web.ssl.keystore.location", "web.client.config", "console.connect.a.ssl.truststore.location"])
+@pytest.mark.parametrize(
+    "setting", ["web.ssl.keystore.location", "web.client.config", "console.connect.a.ssl.truststore.location"]
+)
 def test_the_check_reads_the_files_of_the_console(machines, tmp_path, setting):
     node = machines.add()
     settings = {

@@ -21,9 +21,9 @@ def restart(cluster, *flags):
     return done.stderr
 
 
-def advertise_wrong_port(machines, listener):
+def advertise_wrong_port(machines):
     for machine in machines.all:
-        machine.file.write_text(f"advertised.listeners={listener}://{machine.host}:{free_port()}\n")
+        machine.file.write_text(f"advertised.listeners=PLAINTEXT://{machine.host}:{free_port()}\n")
 
 
 def test_a_node_keeps_running_unless_its_start_would_work_and_keep_its_protection(machines):
@@ -45,10 +45,9 @@ def test_a_node_keeps_running_unless_its_start_would_work_and_keep_its_protectio
     assert "no ACLs" in notices and "authoriser.class.name" in notices and "first.typo" not in notices
 
 
-@pytest.mark.parametrize("listener", ["PLAINTEXT", pytest.param("INTERNAL", marks=pytest.mark.full_only)])
-def test_a_wrong_address_reaches_one_node(machines, listener, full):
+def test_a_wrong_address_reaches_one_node(machines, full):
     cluster = form(machines, Corelane.binary, **PATIENT)
-    advertise_wrong_port(machines, listener)
+    advertise_wrong_port(machines)
     assert "the restart stops after node 2" in refusal(cluster, "restart")
     assert starts(cluster) == [1, 2, 1]
     until_equal(lambda: leaders(cluster), [1, 2, 3])
@@ -58,6 +57,20 @@ def test_a_wrong_address_reaches_one_node(machines, listener, full):
             machine.file.write_text("")
         restart(cluster)
         until_equal(lambda: starts(cluster), [2, 4, 2])
+
+
+@pytest.mark.full_only
+def test_a_wrong_inter_broker_address_is_corrected_by_hand(machines):
+    cluster = form(machines, Corelane.binary, **PATIENT)
+    node = cluster.brokers[2]
+    node.file.write_text(f"advertised.listeners=INTERNAL://{node.host}:{free_port()}\n")
+    assert "after node 2: listener INTERNAL" in refusal(cluster, "restart")
+    cluster.await_isr("t", 2, index=1)
+    node.file.write_text("")
+    node.stop()
+    node.start()
+    cluster.await_isr("t", 1, 2, 3, index=1)
+    assert starts(cluster) == [1, 3, 1]
 
 
 @pytest.mark.full_only
@@ -109,7 +122,7 @@ def test_the_pause_outlasts_the_terminal_and_a_crash_in_it_stops_the_restart(mac
 @pytest.mark.full_only
 def test_without_a_command_the_controller_goes_on_until_an_address_changes(machines):
     cluster = form(machines, Corelane.binary, **PATIENT)
-    advertise_wrong_port(machines, "PLAINTEXT")
+    advertise_wrong_port(machines)
     cluster.brokers[2].file.write_text("")
     with running(cluster.address, "restart") as command:
         read_until(command, "It goes on if this command ends")

@@ -152,7 +152,8 @@ fn announce(Turn { node, probes }: &Turn, pause: Duration) {
 fn failed(plan: &Plan, why: &str, flag: &str) -> Verdict {
     let nodes = plan.nodes();
     Verdict::Failed(Failure::new(format!("the restart stops after node {}: {why}", nodes[0])).remedy(format!(
-        "Correct that node, and repeat this command with --node {}. If the change is intended, add {flag}.",
+        "Correct that node, and repeat this command with --node {}. If its followers cannot reach it, first restart \
+         it by hand. If the change is intended, add {flag}.",
         listed(&nodes)
     )))
 }
