@@ -1,6 +1,7 @@
 """Do coordinators compress their large batches, and do they name an id whose batch does not fit?"""
 
 import random
+import struct
 
 import pytest
 
@@ -16,7 +17,10 @@ from protocol.test_group_requests import find, join
 
 ASKS_KAFKA = False
 ZSTD = 4
-SUBSCRIPTIONS = b"".join(b"production.changes.inventory.table_%04d" % number for number in range(500)) * 60
+# One member names as many topics as sixty would. Kafka parses the subscription when it loads the group.
+TOPICS = [b"production.changes.inventory.table_%04d" % number for number in range(500)] * 60
+NAMES = b"".join(struct.pack(">h", len(name)) + name for name in TOPICS)
+SUBSCRIPTIONS = struct.pack(">hi", 0, len(TOPICS)) + NAMES + struct.pack(">i", -1)
 each_codec = pytest.mark.parametrize("codec", [1, 2, 3, ZSTD])
 
 
