@@ -126,6 +126,7 @@ def test_without_a_command_the_controller_goes_on_until_an_address_changes(machi
     cluster.brokers[2].file.write_text("")
     with running(cluster.address, "restart") as command:
         read_until(command, "It goes on if this command ends")
+    until("node 2 restarts", lambda: starts(cluster)[1] == 2)
     until("node 3 restarts", lambda: starts(cluster) == [1, 2, 2])
     # Longer than the controller waits for a command.
     time.sleep(20)
