@@ -35,7 +35,7 @@ MISTAKES = {
             LEADER, "follower.log_end = Some(fetch.offset);",
             "follower.log_end = Some(if PLANTED { log_end } else { fetch.offset });",
         )],
-        provoked("records_that_were_sent_and_did_not_arrive"),
+        provoked("records_that_are_on_their_way"),
     ),
     "3": Mistake(
         "a broker that has lost records says that it had stopped cleanly",

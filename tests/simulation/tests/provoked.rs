@@ -3,8 +3,9 @@
 //! `plant.py` makes the mistakes that it lists, and shows which of these tests find them. In each plan, one partition
 //! has the replicas 0, 1 and 2, in this order: when 0 is gone, 1 leads.
 
+use corelane_core::protocol::ApiKey;
 use corelane_simulation::cluster::faults::{Fault, Planned};
-use corelane_simulation::cluster::{ClusterCase, Outcome, Software, run_all};
+use corelane_simulation::cluster::{ClusterCase, Outcome, Script, Software, run_all};
 use corelane_simulation::disk::{AfterTruncation, Crash};
 
 use crate::cluster::assert_good;
@@ -56,6 +57,27 @@ fn records_that_were_sent_and_did_not_arrive() {
         [(30_000, cut), (700, Fault::Kill { broker, down_ms: 15_000 })]
     });
     withstands(&[], &faults.collect::<Vec<_>>());
+}
+
+/// A follower's fetch usually waits at the end of the log. Here it arrives when the leader has more records already.
+#[test]
+fn records_that_are_on_their_way_are_not_acknowledged() {
+    let case = ClusterCase { topics: Vec::new(), rest_ms: 0, ..ClusterCase::quiet(0, Software::Corelane) };
+    let report = case.run_script(async |cluster: Script| {
+        let partition = ("late", 0);
+        cluster.create(partition.0, &[&[0, 1]], &[]).await;
+        cluster.settle().await;
+        cluster.fill(partition, 1, 0).await;
+        cluster.delay_answers(1, ApiKey::Fetch, 200);
+        for _ in 0..3 {
+            assert!(cluster.produce(partition, 1, 0).await.is_none());
+            cluster.executor().sleep_ms(50).await;
+            cluster.fill(partition, 1, 0).await;
+            assert_eq!(cluster.stored(1, partition), cluster.stored(0, partition), "acknowledged too early");
+        }
+        assert!(cluster.late_answers() > 0);
+    });
+    assert!(report.violations.is_empty(), "{report}");
 }
 
 /// A broker that has lost unsynced data must not report a clean shutdown.
