@@ -12,7 +12,7 @@ use corelane_core::record::{BatchError, Batches, CodecError, RecordError};
 use crate::client::{Link, Lost};
 use crate::promises::Partition;
 
-const FETCH_VERSION: i16 = 12;
+pub(crate) const FETCH_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 12;
 
 /// Longest that the last reader's fetches wait for records, of which there are no more.

@@ -94,14 +94,10 @@ fn logs_that_are_cleaned_with_a_kill_at_every_point() {
     check_exactly(&compacted_life(seed), Crash::Kill);
 }
 
-/// In a compacted topic that is not strict, a loss of power may leave a gap that looks like compaction, as in Kafka.
 #[test]
 #[ignore = "slow: tests/run --wide"]
 fn logs_that_are_cleaned_with_a_loss_of_power_at_every_point() {
-    let mut life = compacted_life(SEED);
-    life.plan.topics.retain(|topic| topic.name == "compacted-strict");
-    life.plan.producers.retain(|(partition, _)| partition.0 == "compacted-strict");
-    check(&life, Crash::PowerLoss);
+    check(&compacted_life(SEED), Crash::PowerLoss);
 }
 
 /// Folders that are created together share one sync of their parent directory.

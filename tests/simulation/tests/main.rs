@@ -10,6 +10,7 @@ mod cluster_mistakes;
 mod contract;
 mod controller;
 mod controller_crashes;
+mod crashes_in_a_row;
 mod device_errors;
 mod every_point;
 mod failed_syncs;

@@ -37,6 +37,7 @@ impl Cluster {
             self.executor().sleep_ms(LOOK_MS).await;
         };
         let mut left = Left::new();
+        let mut final_logs = Vec::new();
         let partitions = self.clients.history.borrow().partitions(&self.clients.controller.image());
         for partition in partitions.into_iter().filter(|(topic, _)| !topic.starts_with("__")) {
             let log = logs::read(self.nodes[self.clients.first_replica(partition)].machine(), partition);
@@ -47,6 +48,7 @@ impl Cluster {
             }
             self.clients.history.borrow_mut().check_transactions(partition, &logs::transactions(&log));
             left.insert(partition, logs::values(&log));
+            final_logs.push((partition, log));
         }
         let missing = match missing {
             Some(missing) => Some(missing),
@@ -54,6 +56,10 @@ impl Cluster {
         };
         if let Some(missing) = missing {
             self.clients.violation(format!("after the last fault: {missing}"));
+            return left;
+        }
+        for (partition, log) in final_logs {
+            self.compare_committed(partition, &log, give_up).await;
         }
         left
     }

@@ -21,6 +21,11 @@ const OPENED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Keys of a compacted topic: more than a producer has records in flight, so that it never repeats a superseded one.
 const KEYS: u64 = 32;
+/// A value that begins so has a key of its own.
+pub(super) const UNIQUE_KEY: &str = "unique";
+
+/// The extensions of the files that a log is read and recovered from.
+const FILE_KINDS: [&str; 5] = ["log", "index", "timeindex", "txnindex", "snapshot"];
 
 /// The log of one replica: each batch by its base offset, with its leader epoch.
 pub(crate) type ReplicaLog = BTreeMap<i64, (i32, Bytes)>;
@@ -96,16 +101,42 @@ pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &Rep
 /// Finds a batch below the recovery point that the device lacks. Recovery after a loss of power would not check it.
 /// A copy in a journal does not count.
 pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
+    let point = recovery_point(machine, partition)?;
+    let synced = read_by(machine, partition, |path| machine.synced_file(path));
+    let (offset, _) = log.range(..point).find(|(offset, batch)| synced.get(offset) != Some(batch))?;
+    Some(format!("the recovery point is {point}, and the device lacks the batch at offset {offset}"))
+}
+
+/// Finds a file that the next start would trust after a loss of power, and that the device has only in part. A clean
+/// stop vouches for all files, and a recovery point for those of the segments that end below it.
+pub(super) fn unsynced_behind_mark(machine: &Machine, partition: Partition, has_stopped: bool) -> Option<String> {
+    let folder = folder_of(machine, partition);
+    let names = machine.names(&folder);
+    let (mark, below) = if has_stopped {
+        ("a clean stop", i64::MAX)
+    } else {
+        let point = recovery_point(machine, partition)?;
+        let bases = names.iter().filter_map(|name| name.strip_suffix(".log")?.parse().ok());
+        ("the recovery point", bases.filter(|base| *base < point).max()?)
+    };
+    names.iter().find_map(|name| {
+        let (base, kind) = name.split_once('.')?;
+        let is_trusted = base.parse::<i64>().ok()? < below && FILE_KINDS.contains(&kind);
+        let path = format!("{folder}/{name}");
+        (is_trusted && machine.file(&path)? != machine.synced_file(&path).unwrap_or_default())
+            .then(|| format!("{mark} has passed {name}, which is not synced"))
+    })
+}
+
+/// The recovery point on the device.
+fn recovery_point(machine: &Machine, partition: Partition) -> Option<i64> {
     let checkpoint = |name: &str| {
         let text = machine.synced_file(format!("{}/{name}-offset-checkpoint", directory_of(machine, partition)))?;
         let file = OffsetCheckpoint::parse(std::str::from_utf8(&text).ok()?).ok()?;
         file.offsets.get(&(partition.0.to_owned(), PartitionIndex(partition.1))).map(|offset| offset.0)
     };
     // The point follows the log's start over deleted records, and recovery then trusts nothing.
-    let point = checkpoint("recovery-point").filter(|point| Some(*point) > checkpoint("log-start"))?;
-    let synced = read_by(machine, partition, |path| machine.synced_file(path));
-    let (offset, _) = log.range(..point).find(|(offset, batch)| synced.get(offset) != Some(batch))?;
-    Some(format!("the recovery point is {point}, and the device lacks the batch at offset {offset}"))
+    checkpoint("recovery-point").filter(|point| Some(*point) > checkpoint("log-start"))
 }
 
 fn read_by(machine: &Machine, partition: Partition, file: impl Fn(String) -> Option<Bytes>) -> ReplicaLog {
@@ -177,7 +208,8 @@ pub(super) fn difference(one: &ReplicaLog, other: &ReplicaLog, from: i64, cleanu
 /// The key of a record in a compacted topic. It is derived from the value, so that checks can compute it too.
 pub(super) fn key_of(value: &[u8]) -> u64 {
     let digits = value.iter().skip_while(|byte| **byte != b'#').skip(1).take_while(|byte| byte.is_ascii_digit());
-    digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0')) % KEYS
+    let number = digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0'));
+    if value.starts_with(UNIQUE_KEY.as_bytes()) { KEYS + number } else { number % KEYS }
 }
 
 /// The state that a reader of committed records builds. It counts the records of open transactions too.
@@ -217,7 +249,7 @@ fn keyed_records_of(bytes: &Bytes) -> Vec<(i64, Bytes, Option<Bytes>)> {
     records.map(|it| (base + i64::from(it.offset_delta), copy(it.key).unwrap_or_default(), copy(it.value))).collect()
 }
 
-fn batch_of(bytes: &Bytes) -> Batch {
+pub(super) fn batch_of(bytes: &Bytes) -> Batch {
     Batch::split_from(&mut bytes.clone()).expect("was read as a batch")
 }
 
@@ -262,6 +294,16 @@ pub(super) fn transactions(log: &ReplicaLog) -> BTreeMap<Bytes, Option<bool>> {
         }
     }
     found
+}
+
+/// A log without its markers, and without the batches that they abort.
+pub(super) fn committed(log: &ReplicaLog) -> ReplicaLog {
+    let outcomes = transactions(log);
+    let is_aborted =
+        |bytes: &Bytes| records_of(bytes).iter().any(|(_, value)| outcomes.get(value) == Some(&Some(false)));
+    let mut kept = log.clone();
+    kept.retain(|_, (_, bytes)| !batch_of(bytes).header().attributes().is_control() && !is_aborted(bytes));
+    kept
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 //! | each transaction has ended as its producer was told, and none is open | `history` |
 //! | the leader does not serve records that a client was told are deleted | `deletions` |
 //! | replicas are equal, byte for byte; compacted ones have the same last record of each key | `logs` |
+//! | each replica serves exactly the committed records to a `read_committed` consumer | `committed` |
 //! | each leader epoch had one leader: where two logs have a batch of one epoch at one offset, it is the same one, at any time | `logs` |
 //! | a batch that a follower has replaced is gone from its device too | `logs` |
 //! | every replica is in sync again within minutes, and no broker has put one aside as stray | `checks` |
@@ -21,6 +22,8 @@
 mod bad_days;
 mod checks;
 mod clients;
+mod committed;
+mod crashes_in_a_row;
 mod deletions;
 pub mod faults;
 pub mod history;
@@ -206,8 +209,8 @@ impl ClusterCase {
         let configs = [&rolling[..], &compacting].concat();
         case.topics = vec![
             TopicPlan { name: "plain", partitions: 2, durability: Durability::Plain, configs: rolling },
-            // A loss of power may take records of a plain topic in a way that looks like compaction.
-            TopicPlan { name: "compacted", partitions: 1, durability: Durability::Strict, configs },
+            TopicPlan { name: "compacted", partitions: 1, durability: Durability::Strict, configs: configs.clone() },
+            TopicPlan { name: "compacted-plain", partitions: 1, durability: Durability::Plain, configs },
         ];
         (case.deletes_records, case.has_transactions) = (true, true);
         case.settings = vec![

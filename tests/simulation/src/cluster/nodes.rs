@@ -153,6 +153,11 @@ impl Node {
         self.0.has_ever_crashed.get()
     }
 
+    pub(super) fn has_marked_clean_stop(&self) -> bool {
+        let is_marked = |directory| self.0.machine.file(format!("{directory}/.kafka_cleanshutdown")).is_some();
+        self.0.directories.get().iter().all(is_marked)
+    }
+
     pub(super) fn note_loss(&self, loss: Loss) {
         self.0.has_ever_crashed.set(true);
         let now = self.0.machine.0.executor.now();
@@ -184,7 +189,9 @@ impl Node {
             };
             if let Some(loss) = loss {
                 // A start that fails or crashes may leave the marker of the last clean stop, which is still valid.
-                if self.is_ready() || loss == Loss::Disk || self.0.software != Software::Corelane {
+                // So is that of a stop which crashes in its last steps.
+                let has_stopped = !has_failed && self.0.stop.borrow().is_raised() && self.has_marked_clean_stop();
+                if self.is_ready() && !has_stopped || loss == Loss::Disk || self.0.software != Software::Corelane {
                     self.0.controller.note_unclean_stop(self.0.id);
                 }
                 self.note_loss(loss);

@@ -3,6 +3,7 @@
 //! An operation begins and, some time later, completes; both are *points* at which a test can crash the machine. At a
 //! crash, each operation in progress is randomly done, not done or, for a write, half done.
 
+mod aims;
 pub mod file;
 mod file_faults;
 pub mod journals;
@@ -21,6 +22,8 @@ use bytes::Bytes;
 use corelane_server::sys::{DirectoryEntry, OpenMode};
 
 use crate::random::Random;
+pub(crate) use aims::Aim;
+pub use aims::LogStep;
 use file::{File, Loss};
 pub use file_faults::FileFault;
 use journals::JournalUse;
@@ -147,6 +150,7 @@ pub struct Disk {
     crash_at: Option<(u64, Crash)>,
     /// Strikes as soon as the process has truncated synced bytes of a segment.
     pub after_truncation: Option<AfterTruncation>,
+    pub(crate) aim: Option<Aim>,
     /// Set at the point of a crash; until the crash is carried out the disk does nothing more.
     dead: Option<Crash>,
 
@@ -154,6 +158,9 @@ pub struct Disk {
     file_faults: BTreeMap<Inode, FileFault>,
     /// A loss of power leaves nothing that was not synced, instead of a random part.
     pub(crate) loses_all_unsynced: bool,
+    /// The next crash, if it is a loss of power, leaves all names and no unsynced contents. On ext4 and XFS, the fsync
+    /// of any other file leads to that state.
+    keeps_only_names: bool,
     pub faults: Faults,
     pub planted: Planted,
     random: Random,
@@ -180,10 +187,12 @@ impl Disk {
             points: 0,
             crash_at: None,
             after_truncation: None,
+            aim: None,
             dead: None,
             failed_directory: None,
             file_faults: BTreeMap::new(),
             loses_all_unsynced: false,
+            keeps_only_names: false,
             faults: Faults::default(),
             planted: Planted::default(),
             random,
@@ -273,6 +282,7 @@ impl Disk {
         }
         let begun = self.in_flight.remove(&id)?;
         self.strike_if_truncation(&begun.operation);
+        self.strike_if_aimed_at(&begun.operation);
         Some(match self.reach(&begun.operation).err().or_else(|| self.fault(&begun)) {
             Some(error) => {
                 self.failed_at.get_or_insert(self.points);
@@ -306,9 +316,13 @@ impl Disk {
                 }
             }
         }
+        let keeps_only_names = std::mem::take(&mut self.keeps_only_names) && crash == Crash::PowerLoss;
+        if keeps_only_names {
+            self.names.keep_unsynced();
+        }
         let loses_contents = crash == Crash::PowerLoss || self.planted == Planted::WriteStaysInProcess;
         if loses_contents {
-            let overall = if self.loses_all_unsynced { 0 } else { self.random.below(4) };
+            let overall = if self.loses_all_unsynced || keeps_only_names { 0 } else { self.random.below(4) };
             for file in self.files.values_mut() {
                 let loss = [Loss::All, Loss::Nothing, Loss::Some][match overall {
                     0 => 0,

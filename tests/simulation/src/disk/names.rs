@@ -215,6 +215,13 @@ impl Names {
         }
         self.cached.clone_from(&self.durable);
     }
+
+    /// Makes all names durable, as a commit of the file system's journal does.
+    pub(super) fn keep_unsynced(&mut self) {
+        for (_, change) in std::mem::take(&mut self.unsynced) {
+            change.apply(&mut self.durable);
+        }
+    }
 }
 
 impl Unsynced {

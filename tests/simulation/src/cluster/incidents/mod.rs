@@ -6,6 +6,7 @@
 mod compaction;
 mod disks;
 mod outages;
+mod sequences;
 
 use bytes::Bytes;
 use corelane_core::record::{BatchBuilder, BatchOptions};
@@ -16,6 +17,8 @@ use super::clients::{PRODUCE_VERSION, RETRY_MS, produce_request};
 use crate::disk::Crash;
 use crate::promises::Partition;
 use crate::sys::wall_at;
+pub(super) use sequences::ENDS_MAX;
+pub use sequences::{COMPACTED_LEDGER, Cause, End, ROLLING_LEDGER, Sequence};
 
 /// Longest wait for one step. All other faults end sooner.
 const STEP_MS_MAX: u64 = 150_000;
@@ -44,6 +47,8 @@ pub enum Incident {
     SlowElection { sync_ms: u64 },
     /// A replica misses a tombstone and an abort marker, and stays away while the others compact.
     AwayDuringCompaction { broker: usize, end: Option<Crash>, ms: u64 },
+    /// Several processes of a node end in a row.
+    Sequence(Sequence),
 }
 
 /// The harm that a node's data come to while it is down.
@@ -91,6 +96,7 @@ impl Cluster {
             Incident::HangingSyncs { broker, ms } => self.hang_syncs(broker, ms).await,
             Incident::SlowElection { sync_ms } => self.elect_slowly(sync_ms).await,
             Incident::AwayDuringCompaction { broker, end, ms } => self.miss_compaction(broker, end, ms).await,
+            Incident::Sequence(sequence) => self.end_in_a_row(sequence).await,
         }
     }
 
