@@ -2,6 +2,8 @@
 
 from .mistake import Check, Edit, Mistake, Suite
 
+RECOVERY = "server/src/storage/recovery/mod.rs"
+
 MISTAKES = {
     "1": Mistake(
         "the worst copy wins an election",
@@ -73,5 +75,27 @@ MISTAKES = {
         "a log that hangs after a failed write is not noticed",
         [Edit("server/src/storage/append/stall.rs", "is_probing.get()", "is_probing.get() && !PLANTED")],
         [Check(Suite.SIMULATION, "failover::disks::syncs_hang_after_a_failed_write")],
+    ),
+    "12": Mistake(
+        "a start after a kill takes the transaction indexes for synced",
+        [Edit(
+            RECOVERY, "|| with_transaction_index.contains(base))",
+            "|| !PLANTED && with_transaction_index.contains(base))",
+        )],
+        [Check(Suite.SIMULATION, "crashes_in_a_row::aborted_records_stay_aborted")],
+    ),
+    "13": Mistake(
+        "a compacted log rolls before it syncs, and a start takes every gap for compaction",
+        [
+            Edit("server/src/storage/writer/segment_end.rs", "if is_compacted &&", "if !PLANTED && is_compacted &&"),
+            Edit(RECOVERY, "self.scope.may_be_compacted(next.base_offset)",
+                 "(PLANTED || self.scope.may_be_compacted(next.base_offset))"),
+        ],
+        [Check(Suite.SIMULATION, "crashes_in_a_row::a_loss_of_power_at_a_roll")],
+    ),
+    "14": Mistake(
+        "a start after a kill takes the producer snapshots for synced",
+        [Edit(RECOVERY, ".chain(snapshots.iter()", ".chain(snapshots.iter().filter(|_| !PLANTED)")],
+        [Check(Suite.SIMULATION, "crashes_in_a_row::a_clean_stop_syncs")],
     ),
 }

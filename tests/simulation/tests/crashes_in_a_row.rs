@@ -1,7 +1,7 @@
 //! Sequences of kills, clean stops and losses of power. `chosen` has the variables that select runs.
 
 use corelane_simulation::cluster::ClusterCase;
-use corelane_simulation::cluster::incidents::{COMPACTED_LEDGER, Cause, End};
+use corelane_simulation::cluster::incidents::{COMPACTED_LEDGER, Cause, End, ROLLING_LEDGER};
 use corelane_simulation::disk::{Crash, LogStep};
 use corelane_simulation::promises::Durability;
 
@@ -10,6 +10,7 @@ use crate::cluster::{assert_good, run_drawn};
 
 /// Seeds of the default tier.
 const SEEDS: u64 = 3;
+const IDLE_STOP: End = End { cause: Cause::Stop { after_ms: 0 }, is_idle: true, then_loses_power: true };
 
 fn busy(cause: Cause) -> End {
     End { cause, is_idle: false, then_loses_power: false }
@@ -35,10 +36,17 @@ fn aborted_records_stay_aborted_after_a_kill_a_clean_stop_and_a_loss_of_power() 
     for durability in [Durability::Plain, Durability::Strict] {
         let mut case = ClusterCase::for_sequences(base_seed(), durability);
         let kill = End { is_idle: true, ..busy(Cause::Crash { crash: Crash::Kill, after_ms: 100 }) };
-        let stop = End { cause: Cause::Stop { after_ms: 0 }, is_idle: true, then_loses_power: true };
-        case.add_sequence(0, true, &[kill, stop]);
+        case.add_sequence(0, true, &[kill, IDLE_STOP]);
         withstands(&case);
     }
+}
+
+#[test]
+fn a_clean_stop_syncs_the_files_of_a_roll_that_a_kill_has_interrupted() {
+    let mut case = ClusterCase::for_sequences(base_seed(), Durability::Plain);
+    let kill = busy(Cause::CrashAfter { step: LogStep::Roll, topic: ROLLING_LEDGER, crash: Crash::Kill, points: 0 });
+    case.add_sequence(0, false, &[kill, IDLE_STOP]);
+    withstands(&case);
 }
 
 /// The name of the new segment may survive without the records of the old one, which looks like compaction.
