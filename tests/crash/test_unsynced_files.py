@@ -150,3 +150,21 @@ def test_a_replica_refills_a_hole_although_its_topic_became_compacted_while_it_w
     cluster.start_broker(3)
     cluster.await_isr("table", 1, 2, 3)
     assert offsets() == [0, 1, 2]
+
+
+@pytest.mark.cluster
+def test_the_only_replica_in_a_cluster_keeps_the_records_behind_a_gap_of_compaction(rack, toolbox):
+    rack.start_cluster({}, toolbox)
+    cluster = rack.cluster
+    data = rack.machines[0].data
+    cluster.create_topic("table", [1], cleanup_policy="compact", segment_ms=1000, min_compaction_lag_ms=9 * HOUR_MS)
+    with Session(cluster.await_leader("table", 1).address) as session:
+        assert [session.produce("table", hours_ago(hours)).error for hours in (3, 2, 1)] == [0] * 3
+    cluster.kill(1)
+    rack.machines[0].boot()
+    # As in a copy whose checkpoints are older than the last cleaning.
+    (data / "recovery-point-offset-checkpoint").write_text("0\n1\ntable 0 1\n")
+    segments(data, "table", 0)[1].write_bytes(b"")
+    cluster.start_broker(1)
+    cluster.await_leader("table", 1)
+    assert [it.base_offset for path in segments(data, "table", 0) for it in decode_all(path.read_bytes())] == [0, 2]

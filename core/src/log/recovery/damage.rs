@@ -123,6 +123,12 @@ impl CrashScope {
         Self { compacted_to: self.compacted_to.max(cleaned_to.unwrap_or(Offset(0))), ..self }
     }
 
+    /// Keeps every gap of a compacted log, because no other replica has the records behind it.
+    #[must_use]
+    pub fn of_sole_replica(self) -> Self {
+        Self { compacted_to: Offset(i64::MAX), ..self }
+    }
+
     /// Whether compaction can explain a gap in front of the segment at `next_base`. A compacted log syncs a segment
     /// before it rolls, but the topic may have had another `cleanup.policy` then.
     #[must_use]

@@ -65,6 +65,8 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) checkpoints: &'a Checkpoints,
     /// The log is only a cache of one that other nodes have, so it is truncated at any damage.
     pub(crate) is_cache: bool,
+    /// No other broker has a replica. At its start, a broker of a cluster does not lead such a log yet.
+    pub(crate) is_sole: bool,
     pub(crate) lower_entries: LowerEntries,
     /// Latency histograms of the shard.
     pub(crate) stages: Rc<Stages>,
@@ -99,6 +101,7 @@ pub(crate) fn open<'a, S: Sys>(
         let is_replica = options.on_progress.is_some();
         let scope =
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
+        let scope = if options.is_sole { scope.of_sole_replica() } else { scope };
         let reserve = Reserve::beside(sys, &directory, Priority::of(key));
         let log = reserve.write(|| recover(sys, &directory, &settings, scope)).await?;
         let RecoveredLog {
