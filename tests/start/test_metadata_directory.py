@@ -63,6 +63,14 @@ def test_a_new_single_node_needs_no_format_but_misses_a_lost_log(broker, tmp_pat
     assert consume(broker.start()) == [0, 1]
 
 
+def test_the_only_controller_misses_a_lost_log(broker, tmp_path):
+    broker.settings |= {"metadata.log.dir": tmp_path / "metadata", "corelane.controller.listen": "true"}
+    form(broker).check_returncode()
+    fill(broker)
+    broker.settings["metadata.log.dir"] = tmp_path / "misspelt"
+    assert "has no metadata log" in form(broker).stderr and "has no metadata log" in refusal(broker)
+
+
 def test_a_second_log_is_neither_begun_nor_chosen(broker, tmp_path):
     other = tmp_path / "other"
     form(broker).check_returncode()

@@ -63,8 +63,8 @@ fn check_new(config: &BrokerConfig) -> Result<(), Failure> {
         );
         return Err(Failure::new(what).remedy("Keep it first in log.dirs, and put new directories last."));
     }
-    // The broker checks the directory of the log itself. A node of a cluster gets the metadata from the others.
-    if config.takes_members() || config.keeps_metadata_in_log_dir {
+    // The broker checks the directory of the log itself. Other controllers can supply the metadata.
+    if config.controller.as_ref().is_none_or(|controller| controller.names_others) || config.keeps_metadata_in_log_dir {
         return Ok(());
     }
     let is_partition = |name: String| {
