@@ -69,6 +69,9 @@ def test_the_only_controller_misses_a_lost_log(broker, tmp_path):
     fill(broker)
     broker.settings["metadata.log.dir"] = tmp_path / "misspelt"
     assert "has no metadata log" in form(broker).stderr and "has no metadata log" in refusal(broker)
+    del broker.settings["metadata.log.dir"]
+    checked = subprocess.run([*broker.command(), "--check-settings"], capture_output=True, text=True, check=False)
+    assert checked.returncode == 1 and "Check metadata.log.dir" in checked.stderr
 
 
 def test_a_second_log_is_neither_begun_nor_chosen(broker, tmp_path):

@@ -342,7 +342,7 @@ async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path, is_broker: bool) -> R
             Some(topic) if !live.iter().any(is_metadata) => Err(StartError(format!(
                 "{} has topics (as {}) and no metadata log ({METADATA_TOPIC_NAME}-0), so nobody knows what they are; if a \
                  Kafka with ZooKeeper wrote them, migrate it to KRaft first; if its metadata.log.dir was another directory, \
-                 move {METADATA_TOPIC_NAME}-0 from there to here; else name another directory with log.dirs",
+                 set that again; else name another directory with log.dirs",
                 root.display(),
                 topic.name()
             ))),

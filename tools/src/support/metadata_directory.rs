@@ -67,15 +67,28 @@ fn check_new(config: &BrokerConfig) -> Result<(), Failure> {
     if config.controller.as_ref().is_none_or(|controller| controller.names_others) || config.keeps_metadata_in_log_dir {
         return Ok(());
     }
-    let is_partition = |name: String| {
-        PartitionDirectory::parse(&name)
-            .is_some_and(|it| it.stage == DirectoryStage::Live && it.topic != METADATA_TOPIC_NAME)
-    };
-    match config.log_dirs.iter().find(|directory| names(Path::new(directory)).into_iter().any(is_partition)) {
+    match config.log_dirs.iter().find(|directory| has_topics(directory)) {
         Some(other) => Err(Failure::new(format!("{other} has topics, and {place} has no metadata log"))
             .remedy(format!("Check {NAME}, and that its disk is mounted and readable."))),
         None => Ok(()),
     }
+}
+
+/// A controller refuses this when it opens its directory, which the check before a restart does not do.
+pub(crate) fn check_present(config: &BrokerConfig) -> Result<(), Failure> {
+    let place = config.metadata_log_dir();
+    if config.controller.is_some() && content(place) == Content::Nothing && has_topics(place) {
+        return Err(Failure::new(format!("{place} has topics, and no metadata log")).remedy(format!("Check {NAME}.")));
+    }
+    Ok(())
+}
+
+fn has_topics(directory: &str) -> bool {
+    let is_partition = |name: String| {
+        PartitionDirectory::parse(&name)
+            .is_some_and(|it| it.stage == DirectoryStage::Live && it.topic != METADATA_TOPIC_NAME)
+    };
+    names(Path::new(directory)).into_iter().any(is_partition)
 }
 
 fn content(directory: &str) -> Content {

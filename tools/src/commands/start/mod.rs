@@ -26,6 +26,7 @@ use self::restart::Program;
 use crate::commands::format::first_start;
 use crate::support::broker_settings::BrokerSettings;
 use crate::support::failure::Failure;
+use crate::support::metadata_directory;
 use crate::support::output::{counted, note};
 
 mod container;
@@ -219,6 +220,7 @@ fn check(config: BrokerConfig, prepared: &Prepared, log: Logging) -> Result<(), 
     let notices = Vec::from_iter(notices::bounded(&prepared.notices).iter().map(|it| format!("corelane: {it}")));
     let explain = |why: String| Failure::new([&[why], &notices[..]].concat().join("\n"));
     let node = restart::describe(&config).map_err(|failure| explain(failure.to_string()))?;
+    metadata_directory::check_present(&config).map_err(|failure| explain(failure.to_string()))?;
     if !std::env::var(restart::ALLOWS_LESS_PROTECTION).is_ok_and(|value| value == "true") {
         prepared.protection.check_restart().map_err(|failure| explain(failure.to_string()))?;
     }
