@@ -67,6 +67,11 @@ def test_each_loss_of_protection_fails_the_check(machines, tmp_path):
     for loss, change in losses.items():
         checked = check(node, {name: value for name, value in (settings | change).items() if value})
         assert checked.returncode == 1 and LESS in checked.stderr and loss in checked.stderr, (loss, checked.stderr)
+    # As fd7462c5 wrote it.
+    facts = (node.directory / RECORD).read_text().splitlines(keepends=True)
+    (node.directory / RECORD).write_text("".join(it for it in facts if not it.startswith("safeguard ")))
+    assert check(node, settings).returncode == 0
+    assert LESS in check(node, settings | losses["without authentication"]).stderr
     (node.directory / RECORD).write_text("?")
     assert "is damaged" in check(node, settings).stderr
 

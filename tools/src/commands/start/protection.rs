@@ -115,7 +115,7 @@ impl Protection {
             // Older releases take a record with nothing but safeguards for damaged.
             if holds && !self.facts.is_empty() {
                 self.facts.push(fact);
-            } else if !holds && self.had(&fact) {
+            } else if !holds && (self.had(&fact) || self.implies(&fact)) {
                 self.notice = Some(match &self.notice {
                     Some(others) => format!("{others}; {loss}"),
                     None => format!("{LESS_PROTECTION}: {loss}"),
@@ -156,6 +156,24 @@ impl Protection {
 
     fn had(&self, fact: &str) -> bool {
         self.last.iter().any(|it| it == fact)
+    }
+
+    /// Whether a safeguard follows from the recorded listeners. Older releases recorded no safeguards.
+    fn implies(&self, safeguard: &str) -> bool {
+        let (guards, counts_loopback) = match safeguard {
+            "safeguard all-authentication" => (&[Guard::Sasl, Guard::Certificates][..], true),
+            "safeguard remote-authentication" => (&[Guard::Sasl, Guard::Certificates][..], false),
+            "safeguard all-TLS" => (&[Guard::Tls][..], true),
+            "safeguard remote-TLS" => (&[Guard::Tls][..], false),
+            _ => return false,
+        };
+        let was_open = |name: &str, is_local: bool| guards.iter().all(|guard| self.had(&guard.absent(name, is_local)));
+        let mut listeners = self.last.iter().filter_map(|fact| Some(fact.strip_prefix("no ")?.split_once(' ')?.1));
+        let is_open = |name: &str| match name.strip_suffix(" on loopback") {
+            Some(name) => counts_loopback && was_open(name, true),
+            None => was_open(name, false),
+        };
+        !self.last.is_empty() && !listeners.any(is_open)
     }
 
     /// Whether a fact with this beginning no longer holds.
