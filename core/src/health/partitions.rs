@@ -111,8 +111,9 @@ fn finding(kind: Kind, cause: Cause, faulty: &Faulty, brokers: &[NodeId]) -> Fin
         Cause::FullDisk => ("This shows the size of each partition:", "cluster log-dirs"),
         _ => (
             "An unclean election loses no record that was acknowledged with acks=all and flush.messages=1, if fewer \
-             than min.insync.replicas replicas are missing, and none of the others was restored or has lost files. \
-             Otherwise it can lose records. If the replicas are gone for good, run this before you replace them:",
+             than min.insync.replicas replicas are missing, and none of the others is new, was restored or has lost \
+             files. Otherwise it can lose records. If the replicas are gone for good, run this before you replace \
+             them:",
             "cluster elect --unclean",
         ),
     };
