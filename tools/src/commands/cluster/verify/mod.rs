@@ -68,12 +68,24 @@ impl VerifyArguments {
                     continue;
                 }
             };
-            for state in partitions {
+            let mut left = partitions.into_iter();
+            while let Some(state) = left.next() {
+                let index = state.partition_index;
+                let began = Instant::now();
                 let partition = TopicPartition::new(name, state.partition_index.0);
                 let wait = Duration::from_millis(self.wait);
                 let report = verify(Source { admin, partition, wait, unreachable: &mut unreachable }, state, rules);
                 if json { report.print_json() } else { report.print() }?;
                 verdicts.push(report.verdict());
+                // A leader that has died meanwhile would cost the whole wait for each of its partitions.
+                if began.elapsed() >= wait
+                    && let Ok((mut current, _)) = self.describe(admin, name)
+                {
+                    current.retain(|it| it.partition_index > index);
+                    if current.len() >= left.len() {
+                        left = current.into_iter();
+                    }
+                }
             }
         }
         conclude(&verdicts, skipped_topics, json)
