@@ -365,7 +365,6 @@ impl Admin {
                 isolation_level: committed_only.into(),
                 topics: topics.collect(),
                 timeout_ms: CHANGE_TIMEOUT_MS,
-                ..ListOffsetsRequest::default()
             };
             for topic in self.call(Destination::Node(node), request)?.topics {
                 for part in topic.partitions {
