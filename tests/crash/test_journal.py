@@ -44,8 +44,16 @@ def assert_no_journal(directory):
 
 
 def assert_journal(broker):
-    assert len(token_files(broker.directory)) == len(INDEXES)
-    until("each shard has a journal", lambda: len(journals(broker.directory)) == broker.shards)
+    """Returns the records that it writes. A log takes its token with a write after the journal is ready."""
+    written = {}
+
+    def all_have_tokens():
+        written.update(write(broker))
+        return len(token_files(broker.directory)) == len(INDEXES)
+
+    until("each log has a token", all_have_tokens)
+    assert len(journals(broker.directory)) == broker.shards
+    return written
 
 
 def write_strictly(broker):
@@ -105,8 +113,7 @@ def test_none_with_other_engines(brokers, engine):
 
 def test_a_new_directory_has_one_in_each_run_and_none_after_a_clean_stop(brokers):
     broker = brokers.create("corelane-2").start()
-    written = write_strictly(broker)
-    assert_journal(broker)
+    written = write_strictly(broker) | assert_journal(broker)
     broker.stop()
     assert_no_journal(broker.directory)
     assert read(broker.start()) == written
