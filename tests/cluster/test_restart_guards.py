@@ -52,6 +52,9 @@ def test_a_wrong_address_reaches_one_node(machines, full):
     assert starts(cluster) == [1, 2, 1]
     until_equal(lambda: leaders(cluster), [1, 2, 3])
     if full:
+        cluster.brokers[2].file.write_text("num.partitions=many\n")
+        assert "node 2 does not restart" in refusal(cluster, "restart")
+        advertise_wrong_port(machines)
         assert "the restart stops after node 2" in refusal(cluster, "restart")
         for machine in machines.all:
             machine.file.write_text("")

@@ -138,25 +138,23 @@ impl RestartArguments {
             return Ok(());
         }
         plan.postpone(view.active_controller);
-        begin_at_last_stop(&mut plan, stored);
+        let suspect = begin_at_last_stop(&mut plan, stored);
         let mut rolling = Rolling::new(plan)?;
+        rolling.suspect = suspect;
         rolling.begin(session, &gate)?;
         rolling.follow(session, &mut gate, automatic)
     }
 }
 
 /// The node that has stopped the last restart goes first, and must pass the probes of that time. Otherwise each
-/// repetition of the command would break one more node.
-fn begin_at_last_stop(plan: &mut Plan, stored: Operations<'_>) {
-    let Some(failed) = Plan::of(stored).filter(|last| last.is_stopped).and_then(|last| last.turns.into_iter().next())
-    else {
-        return;
-    };
+/// repetition of the command would break one more node. Returns that node.
+fn begin_at_last_stop(plan: &mut Plan, stored: Operations<'_>) -> Option<NodeId> {
+    let failed = Plan::of(stored).filter(|last| last.is_stopped)?.turns.into_iter().next()?;
     note(format!("corelane: the last restart has stopped after node {}", failed.node));
-    if let Some(index) = plan.turns.iter().position(|turn| turn.node == failed.node) {
-        plan.turns.remove(index);
-        plan.turns.insert(0, failed);
-    }
+    let index = plan.turns.iter().position(|turn| turn.node == failed.node)?;
+    plan.turns.remove(index);
+    plan.turns.insert(0, failed);
+    plan.current()
 }
 
 fn check_none_is_out(stored: Operations<'_>) -> Result<(), Failure> {

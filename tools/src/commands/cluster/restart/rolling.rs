@@ -63,6 +63,8 @@ pub(super) struct Rolling {
     /// The newest version that this command knows.
     plan: Plan,
     has_lost_terminal: Arc<AtomicBool>,
+    /// This node has failed the probes of the last restart. Only the plan remembers them.
+    pub(super) suspect: Option<NodeId>,
 }
 
 impl Rolling {
@@ -70,7 +72,7 @@ impl Rolling {
     pub(super) fn new(plan: Plan) -> Result<Self, Failure> {
         let has_lost_terminal = Arc::default();
         signal_hook::flag::register(SIGHUP, Arc::clone(&has_lost_terminal))?;
-        Ok(Self { plan, has_lost_terminal })
+        Ok(Self { plan, has_lost_terminal, suspect: None })
     }
 
     pub(super) fn begin(&mut self, session: &mut Session, gate: &Gate) -> Result<(), Failure> {
@@ -144,7 +146,11 @@ impl Rolling {
             Ok(Waiting(wait.unwrap_or_else(|| "the controller".to_owned())))
         })?;
         let Some(why) = failed else { return Ok(()) };
-        self.forget(session)?;
+        if self.suspect.is_some() && self.suspect == self.plan.current() {
+            self.stop(session);
+        } else {
+            self.forget(session)?;
+        }
         Err(Failure::new(why).remedy(format!(
             "It keeps running. Correct that, and go on with `corelane cluster restart --node {}`.",
             listed(left)
