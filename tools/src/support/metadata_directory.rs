@@ -83,6 +83,11 @@ pub(crate) fn check_present(config: &BrokerConfig) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Whether a broker that has run before would begin a new copy of the metadata log.
+pub(crate) fn is_moved(config: &BrokerConfig) -> bool {
+    !has_log(config.metadata_log_dir()) && config.log_dirs.iter().any(|directory| has_topics(directory))
+}
+
 fn has_topics(directory: &str) -> bool {
     let is_partition = |name: String| {
         PartitionDirectory::parse(&name)

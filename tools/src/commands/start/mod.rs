@@ -222,7 +222,7 @@ fn check(config: BrokerConfig, prepared: &Prepared, log: Logging) -> Result<(), 
     let node = restart::describe(&config).map_err(|failure| explain(failure.to_string()))?;
     metadata_directory::check_present(&config).map_err(|failure| explain(failure.to_string()))?;
     if !std::env::var(restart::ALLOWS_LESS_PROTECTION).is_ok_and(|value| value == "true") {
-        prepared.protection.check_restart().map_err(|failure| explain(failure.to_string()))?;
+        prepared.protection.check_restart(&config).map_err(|failure| explain(failure.to_string()))?;
     }
     let settings =
         process::open_settings(config, prepared.cores.len(), log).map_err(|error| explain(error.to_string()))?;

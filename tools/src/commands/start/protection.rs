@@ -13,6 +13,7 @@ use super::notices::LESS_PROTECTION;
 use super::safeguards::Safeguard;
 use crate::commands::format::write_secret;
 use crate::support::failure::Failure;
+use crate::support::metadata_directory;
 use crate::support::output::note;
 
 const RECORD: &str = ".corelane_protection";
@@ -125,7 +126,12 @@ impl Protection {
     }
 
     /// Refuses even the losses that the settings state, because a rolling restart carries a typo to every node.
-    pub(super) fn check_restart(&self) -> Result<(), Failure> {
+    pub(super) fn check_restart(&self, config: &BrokerConfig) -> Result<(), Failure> {
+        if metadata_directory::is_moved(config) {
+            let why = "metadata.log.dir has changed, so the protection of the last start is unknown";
+            return Err(Failure::new(why)
+                .remedy("If that is intended, run `corelane cluster restart --allow-less-protection`."));
+        }
         let path = self.path.display();
         let why = match &self.notice {
             Some(losses) => losses.replacen(" has ", " would have ", 1),
