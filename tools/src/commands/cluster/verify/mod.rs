@@ -130,7 +130,8 @@ fn conclude(verdicts: &[Verdict], skipped_topics: usize, json: bool) -> Result<E
         Err(Failure::new("some replicas could not be verified")
             .remedy("Remove the cause, and repeat the command. `corelane cluster status` shows faults of brokers."))
     } else if verdicts.is_empty() {
-        Err(Failure::new("there is no topic to verify").remedy("With ACLs, you need Read and DescribeConfigs on each."))
+        Err(Failure::new("there is no topic to verify")
+            .remedy("If you expected one, check your ACLs: you need Read and DescribeConfigs on each."))
     } else {
         Ok(ExitCode::SUCCESS)
     }
