@@ -114,6 +114,8 @@ fn a_segment_that_is_compacted() {
     let cleaner = [("log.cleaner.backoff.ms", "200"), ("log.cleaner.dedupe.buffer.size", "1048576")];
     survives_crashes(&cleaner, async |node: &Node| {
         node.create_journaled(PAYMENTS, &[]).await;
+        // The first record is no entry. Unless the cleaning removes it, a wrong replay only restores the old segment.
+        node.records_sent.update(|number| number.next_multiple_of(2));
         node.create_journaled(ORDERS, &[SMALL_SEGMENTS, ("cleanup.policy", "compact")]).await;
         let first = node.active_segment(ORDERS);
         let before = node.machine.file(&first).unwrap();
