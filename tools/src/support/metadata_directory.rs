@@ -1,4 +1,5 @@
-//! Finds a node's metadata log. A second log would know no topics, and the node would rename its partitions to `-stray`.
+//! Finds a node's metadata log. A second log would know no topics, and the node would rename its partitions
+//! to `-stray`.
 //!
 //! Earlier releases ignored `metadata.log.dir` on a single node. Such a log stays in the first of `log.dirs`, because
 //! the id of that directory is part of the voter's identity.
@@ -23,7 +24,8 @@ enum Content {
     Log,
 }
 
-/// Tells `config` where the log is. Refuses settings with which the node would begin another, or might take the wrong one.
+/// Tells `config` where the log is. Refuses settings with which the node would begin another, or might take
+/// the wrong one.
 pub(super) fn locate(config: &mut BrokerConfig, settings: &[Setting]) -> Result<Option<Notice>, Failure> {
     let named = config.metadata_log_dir().to_owned();
     let first = &config.log_dir;

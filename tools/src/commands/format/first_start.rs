@@ -44,7 +44,8 @@ pub(crate) fn prepare(arguments: &BrokerSettings) -> Result<Vec<Setting>, Failur
     Ok(settings)
 }
 
-/// Formats both directories of a new single node with `metadata.log.dir`. If only one is empty, its disk may be missing.
+/// Formats both directories of a new single node with `metadata.log.dir`. If only one is empty, its disk may be
+/// missing.
 pub(crate) fn prepare_single(config: &BrokerConfig) -> Result<(), Failure> {
     let both = [Path::new(&config.log_dir), Path::new(config.metadata_log_dir())];
     let has_two = !config.takes_members() && config.log_dirs.len() == 1 && both[0] != both[1];
