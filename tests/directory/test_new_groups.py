@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from test_released import RELEASED, released
+from test_released import released
 
 from harness import errors
 from harness.broker import Corelane
@@ -16,7 +16,7 @@ from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
 
-DIRECTORIES = sorted(path.name.removesuffix(".tar.gz") for path in RELEASED.glob("*.tar.gz"))
+DIRECTORIES = ["6f66891", "6f66891-ordinary-internal-topics", "f55f2ce"]
 # The directories have their own numbers of partitions for groups and transactions.
 SETTINGS = {name: value for name, value in QUICK_GROUPS.items() if name.startswith(("group.", "share."))}
 
