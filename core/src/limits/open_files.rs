@@ -20,3 +20,6 @@ pub const OPEN_RETRY_MS_MAX: u64 = 100;
 
 /// Time after which a file that cannot be opened for lack of descriptors is an error.
 pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
+
+/// Files of a shard that wait behind the device's work to be closed. Further ones are closed before the next open.
+pub const QUEUED_CLOSES_MAX: usize = 8;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Timestamp};
-use corelane_core::limits::{APPEND_BYTES_MAX, BLOCK_BYTES};
+use corelane_core::limits::{APPEND_BYTES_MAX, BLOCK_BYTES, QUEUED_CLOSES_MAX};
 use rustix::fs::{AtFlags, StatxFlags, fstat, statx};
 use rustix::io::{pwrite, pwritev, retry_on_intr};
 
@@ -74,7 +74,10 @@ impl Drop for Opened {
     /// Closes on a helper thread: the last close of an unlinked file frees its blocks, which may take long.
     fn drop(&mut self) {
         let descriptor = self.descriptor.take();
-        self.workers.run_detached(Lane::Device, move || drop(descriptor));
+        // Opens overtake the device lane, so a long queue there would use up the descriptors.
+        let is_linked = |file: &std::fs::File| fstat(file).is_ok_and(|status| status.st_nlink > 0);
+        let is_urgent = self.workers.queued(Lane::Device) >= QUEUED_CLOSES_MAX && descriptor.iter().any(is_linked);
+        self.workers.run_detached(if is_urgent { Lane::Quick } else { Lane::Device }, move || drop(descriptor));
     }
 }
 

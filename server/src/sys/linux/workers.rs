@@ -4,9 +4,9 @@
 //! runtime's own blocking pool would deliver it only when the executor polls its rings, which a busy shard does every
 //! 100 ms.
 //!
-//! There are two lanes, because a truncation or a close may wait for the device indefinitely. Such a job never takes
-//! the thread that is kept for reads, opens and computations. With io_uring, syncs do not run here: the shard's ring
-//! starts them all at once.
+//! There are two lanes, because a truncation or the close of a deleted file may wait for the device indefinitely. Such
+//! a job never takes the thread that is kept for reads, opens and computations. With io_uring, syncs do not run here:
+//! the shard's ring starts them all at once.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -118,6 +118,11 @@ impl Workers {
     /// Queues a job. Its end is reported only if it calls a [`finisher`](Self::finisher).
     pub(crate) fn run_detached(&self, lane: Lane, job: impl FnOnce() + Send + 'static) {
         self.push(lane, Box::new(job));
+    }
+
+    /// The number of jobs of a lane that wait for a thread.
+    pub(crate) fn queued(&self, lane: Lane) -> usize {
+        lock(&self.shared.queue).jobs[lane as usize].len()
     }
 
     /// Appends the numbers of the jobs that ended since the last call to `to`.

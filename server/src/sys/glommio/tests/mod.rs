@@ -1,5 +1,6 @@
 //! Tests that are specific to io_uring, and the shared tests of all implementations.
 
+mod closing;
 mod cold_reads;
 mod fairness;
 mod watchdog;
