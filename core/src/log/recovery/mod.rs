@@ -97,7 +97,9 @@ impl LogPlan {
             PreviousRun::Stopped | PreviousRun::SameBoot => Offset(i64::MAX),
             PreviousRun::OtherBoot => recovery_point,
         };
-        let producer_snapshot = producer_snapshots.iter().rev().find(|offset| **offset <= sure_up_to).copied();
+        // A snapshot below the first segment may know an open transaction whose marker is deleted.
+        let usable = segments.first().map_or(Offset(i64::MIN), |first| first.base_offset)..=sure_up_to;
+        let producer_snapshot = producer_snapshots.iter().rev().find(|offset| usable.contains(offset)).copied();
         let replay_from = producer_snapshot.unwrap_or(Offset(i64::MIN));
         let plans = segments.iter().enumerate().map(|(at, segment)| {
             let next_base = segments.get(at.saturating_add(1)).map(|next| next.base_offset);

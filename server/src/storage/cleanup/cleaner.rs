@@ -286,6 +286,7 @@ impl<S: Sys> PartitionLog<S> {
         let revoked = self.writer.revoke_entries().await;
         self.check_interrupted()?;
         revoked.map_err(PassError::Failed)?;
+        self.writer.remove_snapshots_below(cleanable.end).await?;
         let begun = self.sys.now();
         let mut throttle = Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second };
         let map = KeyMap::new(limits.key_bytes, limits.key_load, (self.sys.random(), self.sys.random()));

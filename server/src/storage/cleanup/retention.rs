@@ -202,6 +202,7 @@ impl<S: Sys> PartitionLog<S> {
             } else {
                 self.remove_after_delay(deleted).await?;
             }
+            self.writer.remove_snapshots_below(base.plus(1)).await?;
         }
     }
 

@@ -9,13 +9,17 @@ use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset, ProducerId};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::producers::ProducerEntry;
+use corelane_core::partition::Segment;
 
 use crate::storage::PartitionLog;
-use crate::storage::files::segments::path_of;
+use crate::storage::files::segments::{path_of, remove_all};
 use crate::storage::writer::LogWriter;
 use crate::sys::{OpenMode, Sys};
 
-/// Producer snapshots that are kept: one may be damaged, and one may lie beyond what was synced.
+/// The newest producer snapshots are always kept: one may be damaged, and one may lie beyond what was synced.
+///
+/// An older one stays if a segment begins at it. The checkpointed recovery point may lie far behind, and a truncation
+/// may go back far. Kafka's tiered storage also needs one for each segment.
 const SNAPSHOTS_KEPT: usize = 3;
 
 /// A producer that has written to a partition.
@@ -49,10 +53,17 @@ impl ProducerSnapshots {
         self.0.borrow_mut().insert(offset);
     }
 
-    /// Forgets the oldest snapshot, if there are more than are kept.
-    fn take_surplus(&self) -> Option<Offset> {
+    /// Forgets the last snapshot before the newest ones, unless a segment begins at it.
+    fn take_surplus(&self, segments: &[Segment]) -> Option<Offset> {
         let mut offsets = self.0.borrow_mut();
-        if offsets.len() > SNAPSHOTS_KEPT { offsets.pop_first() } else { None }
+        let older = *offsets.iter().nth_back(SNAPSHOTS_KEPT)?;
+        segments.binary_search_by_key(&older, |segment| segment.base).err().and_then(|_| offsets.take(&older))
+    }
+
+    /// Forgets the oldest snapshot if it lies below `end`, and is not among the newest.
+    fn take_below(&self, end: Offset) -> Option<Offset> {
+        let mut offsets = self.0.borrow_mut();
+        if offsets.len() > SNAPSHOTS_KEPT && *offsets.first()? < end { offsets.pop_first() } else { None }
     }
 }
 
@@ -67,7 +78,7 @@ impl<S: Sys> LogWriter<S> {
         self.store_producer_snapshot(end, contents)
     }
 
-    /// Writes a snapshot as of `end`, and removes the oldest above [`SNAPSHOTS_KEPT`].
+    /// Writes a snapshot as of `end`, and removes those that it makes needless.
     pub(in crate::storage) async fn store_producer_snapshot(&self, end: Offset, contents: Bytes) -> io::Result<()> {
         // Order: after a kill, a start reads only the batches from the last snapshot on.
         if self.has_unwritten_epoch_below(end) {
@@ -80,8 +91,19 @@ impl<S: Sys> LogWriter<S> {
         self.note_changed([(end, SegmentFileKind::ProducerSnapshot)]);
         self.unsynced.add_name();
         self.producer_snapshots.add(end);
-        while let Some(oldest) = self.producer_snapshots.take_surplus() {
-            self.sys.remove_file(path_of(&self.files.directory, oldest, SegmentFileKind::ProducerSnapshot)).await?;
+        self.remove_snapshots(&|| self.producer_snapshots.take_surplus(self.machine.borrow().segments())).await
+    }
+
+    /// Removes the snapshots of segments that are deleted or compacted. Such a snapshot may know an open transaction
+    /// whose marker is gone.
+    pub(in crate::storage) async fn remove_snapshots_below(&self, end: Offset) -> io::Result<()> {
+        self.remove_snapshots(&|| self.producer_snapshots.take_below(end)).await
+    }
+
+    async fn remove_snapshots(&self, next: &dyn Fn() -> Option<Offset>) -> io::Result<()> {
+        while let Some(offset) = next() {
+            let path = path_of(&self.files.directory, offset, SegmentFileKind::ProducerSnapshot);
+            remove_all(&self.sys, [path]).await.inspect_err(|_| self.producer_snapshots.add(offset))?;
         }
         Ok(())
     }
