@@ -283,7 +283,14 @@ impl<S: Sys> PartitionLog<S> {
             if self.write_failure.needs_reopen() {
                 self.reopen().await?;
             }
-            self.writer.finish_files().await
+            self.writer.finish_files().await?;
+            // On a full disk, the other logs need the space for their snapshots.
+            if !self.credit.floor().is_reached()
+                && let Err(error) = self.writer.store_recent_batches().await
+            {
+                tracing::warn!(partition = %self.name, %error, "the last batches of producers could not be stored; the next start will take longer");
+            }
+            Ok(())
         })
     }
 }

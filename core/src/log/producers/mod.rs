@@ -13,6 +13,7 @@ use crate::protocol::ErrorCode;
 use crate::record::{BatchHeader, EndMarker};
 
 pub mod in_flight;
+mod recent_batches;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ mod tests;
 /// The sequence of a coordinator's batch. It needs none, because it is the only writer of its records.
 const NO_SEQUENCE: Sequence = Sequence(-1);
 
+pub use recent_batches::RECENT_BATCHES_FILE;
 pub use snapshot::SnapshotError;
 
 /// The result of checking a batch against the producer state.

@@ -12,7 +12,7 @@ use corelane_core::log::recovery::CrashScope;
 use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
-use super::producer_recovery::restore_batches;
+use super::producer_recovery::restore_batches_of_stop;
 use super::unusable::is_unusable_log;
 use super::{RecoveredLog, recover, rewrite_unsynced};
 use crate::counters::latency::Stages;
@@ -123,7 +123,7 @@ pub(crate) fn open<'a, S: Sys>(
         if is_replica && checkpoints.previous == PreviousRun::Stopped {
             // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to
             // this broker.
-            restore_batches(sys, &directory, &recovered.segments, &mut recovered.producers).await?;
+            restore_batches_of_stop(sys, &directory, &mut recovered).await?;
         }
         if settings.is_strict() && recovered.durable < recovered.log_end {
             // No reader has seen the records that the last run did not sync. They are visible from now on.

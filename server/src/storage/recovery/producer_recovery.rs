@@ -11,14 +11,30 @@ use corelane_core::limits::{TASK_BUDGET_US, WALK_BYTES};
 use corelane_core::log::ProducerStates;
 use corelane_core::log::index::OffsetIndex;
 use corelane_core::log::names::SegmentFileKind;
+use corelane_core::log::producers::RECENT_BATCHES_FILE;
 use corelane_core::log::read_plan::HeaderWalk;
 use corelane_core::log::recovery::{ProducerScan, producer_scans};
-use corelane_core::partition::Segment;
+use corelane_core::partition::{Recovered, Segment};
 
 use crate::storage::files::segments::path_of;
 use crate::sys::{OpenMode, Sys};
 
 const LOGGER: &str = "corelane_server::storage::producer_recovery";
+
+/// As [`restore_batches`], after a clean stop. That has usually stored them.
+pub(in crate::storage) async fn restore_batches_of_stop<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    Recovered { segments, producers, log_end, epochs, .. }: &mut Recovered,
+) -> io::Result<()> {
+    if producers.is_empty() {
+        return Ok(());
+    }
+    match sys.read_file(directory.join(RECENT_BATCHES_FILE)).await {
+        Ok(Some(file)) if producers.restore_recent_batches(&file, *log_end, epochs) => Ok(()),
+        _ => restore_batches(sys, directory, segments, producers).await,
+    }
+}
 
 /// Adds the batches that the snapshot does not list, as far as they are in the last part of the log. Skips the rest of
 /// a damaged segment: a repeated batch of it is then refused as out of order, as Kafka always does.

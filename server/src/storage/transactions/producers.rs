@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset, ProducerId};
 use corelane_core::log::names::SegmentFileKind;
-use corelane_core::log::producers::ProducerEntry;
+use corelane_core::log::producers::{ProducerEntry, RECENT_BATCHES_FILE};
 use corelane_core::partition::Segment;
 
 use crate::storage::PartitionLog;
@@ -92,6 +92,21 @@ impl<S: Sys> LogWriter<S> {
         self.unsynced.add_name();
         self.producer_snapshots.add(end);
         self.remove_snapshots(&|| self.producer_snapshots.take_surplus(self.machine.borrow().segments())).await
+    }
+
+    /// Stores the batches that the snapshot of a clean stop omits. The file needs no fsync: without it, a start finds
+    /// them in the log.
+    pub(in crate::storage) async fn store_recent_batches(&self) -> io::Result<()> {
+        let contents = {
+            let machine = self.machine.borrow();
+            if machine.producers().is_empty() {
+                return Ok(());
+            }
+            machine.producers().to_recent_batches(machine.log_end(), machine.epochs())
+        };
+        let file = self.files.open(self.files.directory.join(RECENT_BATCHES_FILE), OpenMode::Create).await?;
+        self.sys.truncate(&file, contents.len() as u64).await?;
+        self.sys.write_at(&file, FilePosition(0), vec![contents]).await
     }
 
     /// Removes the snapshots of segments that are deleted or compacted. Such a snapshot may know an open transaction
