@@ -492,6 +492,9 @@ pub const RECENT_BATCHES_MAX: usize = 16;
 /// Index entries that wait in memory before they are written to their files.
 pub const UNWRITTEN_INDEX_ENTRIES_MAX: usize = 512;
 
+/// Written entries of each index that an active segment keeps in memory. By default they cover at least 4 MiB.
+pub const CACHED_INDEX_ENTRIES: usize = 1_024;
+
 /// Bytes of an index file that a search reads at once when its range is small enough: one page.
 pub const INDEX_WINDOW_BYTES: u64 = 4 * 1024;
 

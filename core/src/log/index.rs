@@ -4,15 +4,14 @@
 //! time entry holds the largest timestamp so far and the last offset of the batch that has it. A search always ends
 //! with a walk over batches, so a missing entry only costs time.
 //!
-//! The indexes of an active segment are kept in memory whole, because every search in it begins there. They take 20
-//! bytes for each `index.interval.bytes` appended: 5 MiB for a full segment of 1 GiB with Kafka's defaults, and never
-//! more than twice `segment.index.bytes`. A roll frees them.
+//! An active segment keeps the newest entries in memory, where most searches end. Older ones are only in the files.
 
 use bytes::Bytes;
 use zerocopy::byteorder::big_endian::{I32, I64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use crate::base::{FilePosition, Offset, Timestamp};
+use crate::limits::CACHED_INDEX_ENTRIES;
 use crate::record::header::HEADER_BYTES;
 
 /// Bytes of an entry of the offset index.
@@ -259,6 +258,8 @@ pub struct IndexBuilder {
     largest: TimeEntry,
     /// Numbers of offset and time entries that [`take_unwritten`](Self::take_unwritten) has returned.
     written: (usize, usize),
+    /// Numbers of offset and time entries that precede all these, and are only in the files.
+    evicted: (usize, usize),
 }
 
 /// Entries to append to the index files. Write the time index first: after a kill between the two writes,
@@ -287,6 +288,7 @@ impl IndexBuilder {
             since_entry_bytes: 0,
             largest: TimeEntry { timestamp: Timestamp::NONE, offset: base },
             written: (0, 0),
+            evicted: (0, 0),
         }
     }
 
@@ -303,6 +305,30 @@ impl IndexBuilder {
         }
         builder.written = (builder.offsets.len(), builder.times.len());
         builder
+    }
+
+    /// Notes that the files have so many entries before those that [`resume`](Self::resume) has got.
+    pub fn set_evicted(&mut self, offsets: usize, times: usize) {
+        self.evicted = (offsets, times);
+    }
+
+    /// Frees all but the newest entries. The files must have those of [`take_unwritten`](Self::take_unwritten).
+    pub fn evict_written(&mut self) {
+        evict(&mut self.offsets, &mut self.written.0, &mut self.evicted.0);
+        evict(&mut self.times, &mut self.written.1, &mut self.evicted.1);
+    }
+
+    /// The offset index in memory, if a search needs no older entry. `precedes` tells whether an entry lies at or before
+    /// the goal.
+    #[must_use]
+    pub fn offsets_for(&self, precedes: impl FnOnce(OffsetEntry) -> bool) -> Option<OffsetIndex<'_>> {
+        Some(self.offsets()).filter(|index| self.evicted.0 == 0 || index.get(0).is_some_and(precedes))
+    }
+
+    /// The same for the time index.
+    #[must_use]
+    pub fn times_for(&self, precedes: impl FnOnce(TimeEntry) -> bool) -> Option<TimeIndex<'_>> {
+        Some(self.times()).filter(|index| self.evicted.1 == 0 || index.get(0).is_some_and(precedes))
     }
 
     /// Start of the batch that has the last entry, 0 if there is none.
@@ -340,6 +366,7 @@ impl IndexBuilder {
     /// Removes the entries for `end` and later offsets. The batches from [`resume_position`](Self::resume_position) up
     /// to `end` must be added again.
     pub fn truncate_to(&mut self, end: Offset) {
+        assert_eq!(self.evicted, (0, 0), "only a recovery truncates, before it evicts");
         let keep = end - self.base;
         let offsets = self.offsets.partition_point(|entry| i64::from(entry.relative_offset.get()) < keep);
         self.offsets.truncate(offsets);
@@ -357,13 +384,13 @@ impl IndexBuilder {
         self.offsets.len().saturating_sub(self.written.0)
     }
 
-    /// The offset index so far.
+    /// The entries of the offset index that are in memory.
     #[must_use]
     pub fn offsets(&self) -> OffsetIndex<'_> {
         OffsetIndex { base: self.base, entries: &self.offsets }
     }
 
-    /// The time index so far.
+    /// The entries of the time index that are in memory.
     #[must_use]
     pub fn times(&self) -> TimeIndex<'_> {
         TimeIndex { base: self.base, entries: &self.times }
@@ -383,15 +410,18 @@ impl IndexBuilder {
             FilePosition(u64::try_from(entries.saturating_mul(bytes)).unwrap_or(u64::MAX))
         };
         UnwrittenEntries {
-            offset_position: position(offsets, OFFSET_ENTRY_BYTES),
+            offset_position: position(offsets.saturating_add(self.evicted.0), OFFSET_ENTRY_BYTES),
             offset_entries: Bytes::copy_from_slice(self.offsets.get(offsets..).unwrap_or_default().as_bytes()),
-            time_position: position(times, TIME_ENTRY_BYTES),
+            time_position: position(times.saturating_add(self.evicted.1), TIME_ENTRY_BYTES),
             time_entries: Bytes::copy_from_slice(self.times.get(times..).unwrap_or_default().as_bytes()),
         }
     }
 
+    /// The entries that fit behind the evicted ones.
     fn entries_max(&self) -> (usize, usize) {
-        (self.options.file_bytes_max / OFFSET_ENTRY_BYTES, self.options.file_bytes_max / TIME_ENTRY_BYTES)
+        let offsets = self.options.file_bytes_max / OFFSET_ENTRY_BYTES;
+        let times = self.options.file_bytes_max / TIME_ENTRY_BYTES;
+        (offsets.saturating_sub(self.evicted.0), times.saturating_sub(self.evicted.1))
     }
 
     /// Skips an entry that does not fit. The segment is rolled before that happens, and a missing entry is harmless.
@@ -410,6 +440,18 @@ impl IndexBuilder {
             self.times.push(RawTimeEntry { timestamp: I64::new(self.largest.timestamp.0), relative_offset });
         }
     }
+}
+
+fn evict<T>(entries: &mut Vec<T>, written: &mut usize, evicted: &mut usize) {
+    let count = written.saturating_sub(CACHED_INDEX_ENTRIES);
+    entries.drain(..count);
+    // Exactly twice the kept entries, because a vector that grows by itself may reach four times as many.
+    if count > 0 {
+        entries.shrink_to(2 * CACHED_INDEX_ENTRIES);
+        entries.reserve_exact((2 * CACHED_INDEX_ENTRIES).saturating_sub(entries.len()));
+    }
+    *written = written.saturating_sub(count);
+    *evicted = evicted.saturating_add(count);
 }
 
 #[cfg(test)]
@@ -574,5 +616,33 @@ mod tests {
         index.add_batch(FilePosition(0), 100, BASE, Timestamp(1));
         index.add_batch(FilePosition(100), 100, far, Timestamp(2));
         assert!(index.offsets().is_empty());
+    }
+
+    #[test]
+    fn eviction_bounds_the_memory_and_changes_neither_files_nor_searches() {
+        let mut whole = IndexBuilder::new(Offset(0), IndexOptions { interval_bytes: 0, file_bytes_max: 120_000 });
+        let mut evicting = whole.clone();
+        let mut number = 0_u32;
+        while !whole.is_full() {
+            assert!(!evicting.is_full());
+            number += 1;
+            for index in [&mut whole, &mut evicting] {
+                index.add_batch(FilePosition(number.into()), 1, Offset(number.into()), Timestamp(number.into()));
+            }
+            if number.is_multiple_of(500) {
+                assert_eq!(evicting.take_unwritten(), whole.take_unwritten());
+                evicting.evict_written();
+            }
+        }
+        assert!(evicting.is_full());
+        let offset_bytes = evicting.offsets.capacity() * OFFSET_ENTRY_BYTES;
+        assert!(offset_bytes + evicting.times.capacity() * TIME_ENTRY_BYTES <= 40 * 1024);
+        let mut in_memory = 0;
+        for goal in (0..=i64::from(number)).map(Offset) {
+            let Some(index) = evicting.offsets_for(|entry| entry.offset <= goal) else { continue };
+            assert_eq!(index.walk_start(goal), whole.offsets().walk_start(goal));
+            in_memory += 1;
+        }
+        assert!(in_memory >= CACHED_INDEX_ENTRIES);
     }
 }

@@ -146,7 +146,9 @@ impl<S: Sys> LogFiles<S> {
         base: Offset,
         kind: SegmentFileKind,
     ) -> io::Result<S::File> {
-        self.opened_file(base, kind, OpenMode::Read).await
+        // Appends share the indexes of the active segment.
+        let mode = if base == self.active.borrow().0 { OpenMode::Write } else { OpenMode::Read };
+        self.opened_file(base, kind, mode).await
     }
 
     /// A file of a segment, opened in `mode` if it is not open.

@@ -196,7 +196,7 @@ impl<S: Sys> PartitionLog<S> {
         offsets: Range<Offset>,
         last: FilePosition,
     ) -> io::Result<Option<FilePosition>> {
-        let start = self.scan_start(extent.segment, extent.active, offsets.start.plus(-1).max(extent.segment)).await?;
+        let start = self.scan_start(extent.segment, offsets.start.plus(-1).max(extent.segment)).await?;
         let (mut previous, mut suspect) = (None::<BatchAt>, None);
         let is_done = |batch: &BatchAt, _: &BatchHeader| {
             let overlapped = previous.replace(*batch).filter(|previous| batch.base_offset <= previous.last_offset);

@@ -1,8 +1,7 @@
 //! Reads a log: finds records by offset or by time, and the ends of leader epochs.
 //!
-//! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). The index of the active
-//! segment is in memory, the others are read from their files. Data in the page cache is read at once, other data off
-//! the shard.
+//! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). Data in the page cache is
+//! read at once, other data off the shard.
 
 pub(crate) mod batches;
 pub(crate) mod index_search;

@@ -106,7 +106,7 @@ impl<S: Sys> PartitionLog<S> {
         if recent.is_some() {
             return Ok(recent);
         }
-        let from = self.scan_start(extent.segment, extent.active, offset).await?;
+        let from = self.scan_start(extent.segment, offset).await?;
         let end = FilePosition(extent.visible_bytes);
         self.scan_headers(file, from, end, |batch, _| batch.last_offset >= offset).await
     }
@@ -122,36 +122,12 @@ impl<S: Sys> PartitionLog<S> {
         bound: FilePosition,
     ) -> io::Result<(u64, Option<Offset>)> {
         let start = first.position;
-        let indexed = self.indexed_before(extent.segment, extent.active, bound).await?;
-        let from = indexed.filter(|position| *position > start).unwrap_or(start);
+        let indexed = self.indexed_before(extent.segment, bound).await?;
+        let from = indexed.map(|entry| entry.position).filter(|position| *position > start).unwrap_or(start);
         let beyond = self.scan_headers(file, from, end, |batch, _| batch.end > bound).await?;
         let whole_end = beyond.map_or(end, |batch| batch.position).max(first.end);
         let behind = beyond.map(|batch| batch.base_offset.max(first.last_offset.plus(1)));
         Ok((whole_end.0 - start.0, behind))
-    }
-
-    /// The position of the last indexed batch that begins at or before `bound`.
-    async fn indexed_before(
-        &self,
-        segment: Offset,
-        active: bool,
-        bound: FilePosition,
-    ) -> io::Result<Option<FilePosition>> {
-        let entry = if active && self.machine.borrow().active().base == segment {
-            self.machine.borrow().index().offsets().at_or_before(bound)
-        } else {
-            self.ended_at_or_before(segment, bound).await?
-        };
-        Ok(entry.map(|entry| entry.position))
-    }
-
-    /// Where the scan for an offset begins, by the segment's index.
-    pub(super) async fn scan_start(&self, segment: Offset, active: bool, offset: Offset) -> io::Result<FilePosition> {
-        // The segment may have ended since the caller looked it up.
-        if active && self.machine.borrow().active().base == segment {
-            return Ok(self.machine.borrow().index().offsets().walk_start(offset));
-        }
-        self.ended_scan_start(segment, offset).await
     }
 
     /// Scans the headers of the batches from `from` to `end`, and returns the first batch that is `wanted`.

@@ -61,16 +61,12 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn find_time_in(&self, segment: Offset, time: Timestamp) -> io::Result<Option<FoundRecord>> {
-        let Some(Extent { active, visible_bytes, .. }) = self.machine.borrow().extent_of(segment) else {
+        let Some(Extent { visible_bytes, .. }) = self.machine.borrow().extent_of(segment) else {
             return Ok(None);
         };
         let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
-        let first = if active {
-            self.machine.borrow().index().times().walk_start(time)
-        } else {
-            self.ended_time_scan_start(segment, time).await?
-        };
-        let mut from = self.scan_start(segment, active, first).await?;
+        let first = self.time_scan_start(segment, time).await?;
+        let mut from = self.scan_start(segment, first).await?;
         let visible = FilePosition(visible_bytes);
         loop {
             // The batch before the candidate. If it hides its times, it may also have a matching record.
@@ -118,12 +114,12 @@ impl<S: Sys> PartitionLog<S> {
             machine.segments().iter().filter_map(|segment| machine.extent_of(segment.base)).collect()
         };
         let mut last = None;
-        for Extent { segment, visible_bytes, active } in extents {
+        for Extent { segment, visible_bytes, .. } in extents {
             let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
             let from = if largest > Timestamp::NONE {
                 FilePosition(0)
             } else {
-                self.scan_start(segment, active, Offset(i64::MAX)).await?
+                self.scan_start(segment, Offset(i64::MAX)).await?
             };
             let mut hidden = None;
             let is_candidate = |batch: &BatchAt, header: &BatchHeader| {

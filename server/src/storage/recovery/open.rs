@@ -129,6 +129,7 @@ pub(crate) fn open<'a, S: Sys>(
             // No reader has seen the records that the last run did not sync. They are visible from now on.
             sync_recovered(sys, &directory, &mut recovered, std::mem::take(&mut unsynced)).await?;
         }
+        recovered.index.evict_written();
         let leader_epoch_file = LeaderEpochFile::new(epochs_in_file);
         let mut machine = Partition::new(settings, options.leadership, recovered, sys.random());
         if options.journal.is_some() {
@@ -265,6 +266,7 @@ impl<S: Sys> PartitionLog<S> {
                 return Err(error);
             }
             recovered.durable = durable.min(recovered.log_end);
+            recovered.index.evict_written();
             // Order: the leadership may have changed during the recovery.
             let leadership = self.machine.borrow().leadership();
             let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());

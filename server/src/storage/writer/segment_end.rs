@@ -40,6 +40,7 @@ impl<S: Sys> LogWriter<S> {
                 .write(|| self.sys.write_at(&file, offset_position, vec![offset_entries.clone()]))
                 .await?;
         }
+        self.machine.borrow_mut().index_mut().evict_written();
         Ok(())
     }
 
