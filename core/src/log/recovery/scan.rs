@@ -116,6 +116,18 @@ pub struct IndexFiles<'a> {
     pub times: &'a [u8],
 }
 
+impl IndexFiles<'_> {
+    /// Whether a scan from `from` can begin with these last entries of the files, in place of all.
+    #[must_use]
+    pub fn suffice_as_tails(self, base: Offset, file_bytes: FilePosition, from: Offset) -> bool {
+        let offsets = OffsetIndex::new(base, self.offsets).ascending_prefix(file_bytes);
+        let times = TimeIndex::new(base, self.times).ascending_prefix(Offset(i64::MAX));
+        let is_resumable =
+            |last: OffsetEntry| last.offset < from && times.get(0).is_none_or(|first| first.offset <= last.offset);
+        offsets.bytes() == self.offsets && times.bytes() == self.times && offsets.last().is_some_and(is_resumable)
+    }
+}
+
 impl SegmentScan {
     /// Begins a scan of a `.log` of `file_bytes`.
     #[must_use]

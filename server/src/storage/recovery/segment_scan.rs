@@ -6,8 +6,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset, Timestamp};
-use corelane_core::limits::RECOVERY_CHUNK_BYTES;
-use corelane_core::log::index::{IndexBuilder, TIME_ENTRY_BYTES, TimeIndex, UnwrittenEntries};
+use corelane_core::limits::{CACHED_INDEX_ENTRIES, RECOVERY_CHUNK_BYTES};
+use corelane_core::log::PreviousRun;
+use corelane_core::log::index::{IndexBuilder, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TimeIndex, UnwrittenEntries};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::recovery::{
     CrashScope, Damage, IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentFacts, SegmentScan,
@@ -63,8 +64,8 @@ impl SegmentToScan<'_> {
         // empty ones.
         let index_files = if self.has_indexes { Some(self.open_indexes(sys).await?) } else { None };
         let mut entries = match &index_files {
-            Some((offsets, times)) => (read_whole(sys, offsets).await?, read_whole(sys, times).await?),
-            None => (Bytes::new(), Bytes::new()),
+            Some(files) => self.read_indexes(sys, files, FilePosition(file_bytes)).await?,
+            None => IndexEntries::default(),
         };
         let mut is_trusted = self.checksums_from.is_none();
         let scan = loop {
@@ -73,11 +74,14 @@ impl SegmentToScan<'_> {
                 FilePosition(file_bytes),
                 ScanDepth { from: self.from, checksums_from: self.checksums_from.unwrap_or(Offset(i64::MAX)) },
                 self.settings.index,
-                IndexFiles { offsets: &entries.0, times: &entries.1 },
+                entries.files(),
             );
             match scan_batches(sys, &log, &mut scan, on_batch).await? {
                 // The scan checks the index entry first, so it has not reported any batch yet.
-                ScanEnd::WrongIndex => (entries, is_trusted) = ((Bytes::new(), Bytes::new()), false),
+                ScanEnd::WrongIndex => {
+                    entries = IndexEntries::default();
+                    is_trusted = false;
+                }
                 ScanEnd::Whole | ScanEnd::Damaged(_) => break scan,
             }
         };
@@ -89,6 +93,7 @@ impl SegmentToScan<'_> {
         }
         let is_truncated = damage.is_some();
         let mut index = scan.into_index();
+        index.set_evicted(entries.offsets.skipped, entries.times.skipped);
         if is_trusted && !is_truncated {
             // The index files are on the device and the next start trusts them, so they stay as they are.
             let segment = trusted_segment(sys, self.directory, self.base).await?;
@@ -122,12 +127,29 @@ impl SegmentToScan<'_> {
         Ok(ScannedSegment { segment, log, index, next_offset, is_truncated })
     }
 
+    /// After a clean stop, the last entries usually suffice for the active segment.
+    async fn read_indexes<S: Sys>(
+        &self,
+        sys: &S,
+        files: &(S::File, S::File),
+        file_bytes: FilePosition,
+    ) -> io::Result<IndexEntries> {
+        if self.scope.previous == PreviousRun::Stopped && self.later.is_empty() {
+            let last = IndexEntries::read(sys, files, CACHED_INDEX_ENTRIES).await?;
+            let are_all = last.offsets.skipped == 0 && last.times.skipped == 0;
+            if are_all || last.files().suffice_as_tails(self.base, file_bytes, self.from) {
+                return Ok(last);
+            }
+        }
+        IndexEntries::read(sys, files, usize::MAX).await
+    }
+
     /// Stores the indexes of a segment that the recovery point has passed. No later start checks them, so each file is
     /// synced before it replaces the old one. `found` has the offset entries and time entries that the scan began with.
-    async fn replace_indexes<S: Sys>(&self, sys: &S, found: &(Bytes, Bytes), new: UnwrittenEntries) -> io::Result<()> {
+    async fn replace_indexes<S: Sys>(&self, sys: &S, found: &IndexEntries, new: UnwrittenEntries) -> io::Result<()> {
         for (kind, found, position, tail) in [
-            (SegmentFileKind::TimeIndex, &found.1, new.time_position, new.time_entries),
-            (SegmentFileKind::OffsetIndex, &found.0, new.offset_position, new.offset_entries),
+            (SegmentFileKind::TimeIndex, &found.times.bytes, new.time_position, new.time_entries),
+            (SegmentFileKind::OffsetIndex, &found.offsets.bytes, new.offset_position, new.offset_entries),
         ] {
             let kept = usize::try_from(position.0).ok().and_then(|bytes| found.get(..bytes));
             let contents = Bytes::from([kept.ok_or(io::ErrorKind::UnexpectedEof)?, &tail[..]].concat());
@@ -221,7 +243,39 @@ async fn replace_tail<S: Sys>(sys: &S, file: &S::File, position: FilePosition, e
     if entries.is_empty() { Ok(()) } else { sys.write_at(file, position, vec![entries]).await }
 }
 
-async fn read_whole<S: Sys>(sys: &S, file: &S::File) -> io::Result<Bytes> {
-    let len = usize::try_from(sys.len(file)?).map_err(io::Error::other)?;
-    sys.read_at(file, FilePosition(0), len).await
+/// The entries that a scan begins with.
+#[derive(Default)]
+struct IndexEntries {
+    offsets: IndexTail,
+    times: IndexTail,
+}
+
+impl IndexEntries {
+    async fn read<S: Sys>(sys: &S, (offsets, times): &(S::File, S::File), count_max: usize) -> io::Result<Self> {
+        Ok(Self {
+            offsets: IndexTail::read(sys, offsets, OFFSET_ENTRY_BYTES, count_max).await?,
+            times: IndexTail::read(sys, times, TIME_ENTRY_BYTES, count_max).await?,
+        })
+    }
+
+    fn files(&self) -> IndexFiles<'_> {
+        IndexFiles { offsets: &self.offsets.bytes, times: &self.times.bytes }
+    }
+}
+
+/// The last entries of an index file.
+#[derive(Default)]
+struct IndexTail {
+    /// The number of entries before them.
+    skipped: usize,
+    bytes: Bytes,
+}
+
+impl IndexTail {
+    async fn read<S: Sys>(sys: &S, file: &S::File, entry_bytes: usize, count_max: usize) -> io::Result<Self> {
+        let len = usize::try_from(sys.len(file)?).map_err(io::Error::other)?;
+        let skipped = (len / entry_bytes).saturating_sub(count_max);
+        let start = skipped * entry_bytes;
+        Ok(Self { skipped, bytes: sys.read_at(file, FilePosition(start as u64), len - start).await? })
+    }
 }
