@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::config::LogCleanupConfig;
-use corelane_core::limits::{CLEANINGS_AT_ONCE_MAX, RESUME_INTERVAL_MS};
+use corelane_core::limits::RESUME_INTERVAL_MS;
 
 use super::Services;
 use crate::logging::loggers;
@@ -17,7 +17,7 @@ use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
-use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
+use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog, key_bytes_for};
 
 /// Periodically deletes segments that exceed the retention limits or lie below the log start offset.
 pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
@@ -66,11 +66,9 @@ pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: usi
 /// Returns whether a log was cleaned. If so, the caller skips the backoff.
 async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, config: &LogCleanupConfig) -> bool {
     let shard = &services.shard;
-    if dirtiest(shard, directory).await.is_none() {
-        return false;
-    }
+    let Some((_, DirtyLog { cleanable, .. })) = dirtiest(shard, directory).await else { return false };
     let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
-    let _permit = permits.take(&shard.sys).await;
+    let permit = permits.take(&shard.sys, key_bytes_for(cleanable, config.key_load), config.key_bytes).await;
     // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard, directory).await else { return false };
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
@@ -78,11 +76,11 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, c
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
         return false;
     }
-    let cleaners = usize::from(shard.sys.shards()) * shard.settings.log_directories.len().max(1);
     let limits = CleaningLimits {
-        key_bytes: config.key_bytes / cleaners.min(CLEANINGS_AT_ONCE_MAX as usize),
+        key_bytes: permit.key_bytes,
         key_load: config.key_load,
         bytes_per_second: config.bytes_per_second,
+        permits: Arc::clone(&permits),
         cleaned_by_others: cleaned_by_others(shard, &log).await,
     };
     let cleaned = log.clean(dirty.cleanable.end, limits).await;

@@ -5,27 +5,19 @@ use std::hash::Hasher;
 
 use crate::base::Offset;
 
-const FREE: i64 = -1;
-/// Slots of a map that is empty.
-const SLOTS_MIN: usize = 1 << 10;
+/// A key's 128-bit hash, and the complement of its offset. Colliding keys would count as one, but an attacker needs the
+/// random seed to construct them.
+///
+/// A free slot is all zeros, so the pages of a large map take no memory until they get a key.
+type Slot = [u64; 3];
 
-/// A key, represented by a 128-bit hash. Colliding keys would count as one, but an attacker needs the random seed to
-/// construct them.
-#[derive(Clone, Copy, Debug)]
-struct Slot {
-    high: u64,
-    low: u64,
-    offset: i64,
-}
-
-const EMPTY: Slot = Slot { high: 0, low: 0, offset: FREE };
+const FREE: Slot = [0; 3];
 
 /// Maps keys to their last offsets, within a memory limit.
 #[derive(Debug)]
 pub struct KeyMap {
     seed: (u64, u64),
     slots: Vec<Slot>,
-    slots_max: usize,
     keys: usize,
     keys_max: usize,
     end: Offset,
@@ -35,7 +27,16 @@ impl KeyMap {
     /// Bytes that a key takes.
     pub const SLOT_BYTES: usize = size_of::<Slot>();
 
-    /// An empty map that grows to `bytes_max` (`log.cleaner.dedupe.buffer.size`). It is full when the share `load`
+    /// The size of a map that takes so many keys.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, clippy::cast_sign_loss, clippy::cast_possible_truncation, reason = "a share")]
+    pub fn bytes_for(keys: u64, load: f64) -> usize {
+        // Lookups in a fuller map are slow.
+        let slots = (keys.saturating_add(2) as f64 / load.clamp(0.0, 0.75)) as usize;
+        slots.saturating_mul(Self::SLOT_BYTES)
+    }
+
+    /// An empty map of `bytes_max`. It never grows, because it would then hold two tables. It is full when the share `load`
     /// (`log.cleaner.io.buffer.load.factor`) is in use, but takes at least one key. `seed` must be random.
     #[must_use]
     pub fn new(bytes_max: usize, load: f64, seed: (u64, u64)) -> Self {
@@ -47,8 +48,7 @@ impl KeyMap {
             reason = "a share"
         )]
         let keys_max = (slots_max as f64 * load.clamp(0.0, 0.95)) as usize;
-        let slots = vec![EMPTY; SLOTS_MIN.min(slots_max)];
-        Self { seed, slots, slots_max, keys: 0, keys_max: keys_max.max(1), end: Offset(0) }
+        Self { seed, slots: vec![FREE; slots_max], keys: 0, keys_max: keys_max.max(1), end: Offset(0) }
     }
 
     #[must_use]
@@ -77,18 +77,14 @@ impl KeyMap {
     pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
         let (high, low) = self.hash(key);
         let at = self.find(high, low);
-        if let Some(slot) = self.slots.get_mut(at).filter(|slot| slot.offset != FREE) {
-            slot.offset = offset.0;
-            return true;
+        let Some(slot) = self.slots.get_mut(at) else { return false };
+        if *slot == FREE {
+            if self.keys >= self.keys_max {
+                return false;
+            }
+            self.keys = self.keys.saturating_add(1);
         }
-        if self.keys >= self.keys_max {
-            return false;
-        }
-        if self.slots.len() < self.slots_max && self.keys.saturating_mul(4) >= self.slots.len().saturating_mul(3) {
-            self.grow();
-        }
-        self.put(Slot { high, low, offset: offset.0 });
-        self.keys = self.keys.saturating_add(1);
+        *slot = [high, low, !offset.0.cast_unsigned()];
         true
     }
 
@@ -96,7 +92,8 @@ impl KeyMap {
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Offset> {
         let (high, low) = self.hash(key);
-        self.slots.get(self.find(high, low)).filter(|slot| slot.offset != FREE).map(|slot| Offset(slot.offset))
+        let [.., complement] = self.slots.get(self.find(high, low)).filter(|slot| **slot != FREE)?;
+        Some(Offset(!complement.cast_signed()))
     }
 
     fn hash(&self, key: &[u8]) -> (u64, u64) {
@@ -112,21 +109,8 @@ impl KeyMap {
         // The upper half of the product: slots are used evenly, however many there are.
         let first = usize::try_from((u128::from(low) * count as u128) >> 64).unwrap_or(0);
         let from = (first..count).chain(0..first);
-        let is_it = |slot: &Slot| slot.offset == FREE || (slot.high == high && slot.low == low);
+        let is_it = |slot: &Slot| *slot == FREE || slot.starts_with(&[high, low]);
         from.into_iter().find(|at| self.slots.get(*at).is_some_and(is_it)).unwrap_or(count)
-    }
-
-    fn put(&mut self, slot: Slot) {
-        let at = self.find(slot.high, slot.low);
-        if let Some(target) = self.slots.get_mut(at) {
-            *target = slot;
-        }
-    }
-
-    fn grow(&mut self) {
-        let count = self.slots.len().saturating_mul(2).min(self.slots_max);
-        let before = std::mem::replace(&mut self.slots, vec![EMPTY; count]);
-        before.into_iter().filter(|slot| slot.offset != FREE).for_each(|slot| self.put(slot));
     }
 }
 
@@ -138,7 +122,7 @@ mod tests {
     use crate::test_support::Random;
 
     #[test]
-    fn each_key_has_its_last_offset_however_the_map_has_grown() {
+    fn each_key_has_its_last_offset() {
         let mut random = Random::new(1);
         let mut map = KeyMap::new(1 << 20, 0.9, (1, 2));
         let mut model = BTreeMap::new();
@@ -150,6 +134,15 @@ mod tests {
         assert_eq!(map.len(), model.len());
         assert!(model.iter().all(|(key, offset)| map.get(key.as_bytes()) == Some(*offset)));
         assert_eq!(map.get(b"none"), None);
+    }
+
+    #[test]
+    fn a_map_takes_the_keys_that_it_was_sized_for() {
+        for load in [0.01, 0.3, 0.75, 0.9, 1.0] {
+            assert!(
+                (0..200).all(|keys| KeyMap::new(KeyMap::bytes_for(keys, load), load, (1, 2)).keys_max as u64 >= keys)
+            );
+        }
     }
 
     #[test]

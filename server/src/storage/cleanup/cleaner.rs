@@ -16,6 +16,7 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Monotonic, Offset, Timestamp};
@@ -30,6 +31,7 @@ use corelane_core::partition::Segment;
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::{BatchError, BatchHeader};
 
+use super::permits::CleaningPermits;
 use super::segment_swap::CleanedSegment;
 use crate::storage::files::segments::staged_path_of;
 use crate::storage::{PartitionLog, State};
@@ -44,16 +46,21 @@ const THROTTLE_STEP_MS: u64 = 100;
 const RETRY_MS: u64 = 60_000;
 
 /// Limits of one pass.
-#[derive(Clone, Copy, Debug)]
 pub(crate) struct CleaningLimits {
     /// Memory for the map of keys.
     pub(crate) key_bytes: usize,
     /// Share of that memory that is used.
     pub(crate) key_load: f64,
-    /// Rate of reading and writing together.
+    /// Rate of reading and writing together, for all cleanings that have a permit.
     pub(crate) bytes_per_second: f64,
+    pub(crate) permits: Arc<CleaningPermits>,
     /// The offset up to which all other replicas are known to have compacted.
     pub(crate) cleaned_by_others: Offset,
+}
+
+/// The size of a key map with which one pass suffices.
+pub(crate) fn key_bytes_for(cleanable: Cleanable, load: f64) -> usize {
+    KeyMap::bytes_for((cleanable.end - cleanable.from).unsigned_abs(), load)
 }
 
 /// A log that can be cleaned.
@@ -137,6 +144,7 @@ struct Throttle {
     begun: Monotonic,
     bytes: f64,
     bytes_per_second: f64,
+    permits: Arc<CleaningPermits>,
 }
 
 impl Throttle {
@@ -144,7 +152,7 @@ impl Throttle {
     async fn count<S: Sys>(&mut self, log: &PartitionLog<S>, bytes: usize) -> Result<(), PassError> {
         #[expect(clippy::cast_precision_loss, reason = "the rate need not be exact")]
         let bytes = bytes as f64;
-        self.bytes += bytes;
+        self.bytes += bytes * f64::from(self.permits.running());
         #[expect(clippy::cast_sign_loss, clippy::cast_possible_truncation, reason = "saturates, and is not negative")]
         let due_ms = (self.bytes / self.bytes_per_second.max(1.0) * 1_000.0) as u64;
         let due = self.begun.plus_ms(due_ms);
@@ -288,8 +296,10 @@ impl<S: Sys> PartitionLog<S> {
         revoked.map_err(PassError::Failed)?;
         self.writer.remove_snapshots_below(cleanable.end).await?;
         let begun = self.sys.now();
-        let mut throttle = Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second };
-        let map = KeyMap::new(limits.key_bytes, limits.key_load, (self.sys.random(), self.sys.random()));
+        let mut throttle =
+            Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second, permits: limits.permits };
+        let key_bytes = limits.key_bytes.min(key_bytes_for(cleanable, limits.key_load));
+        let map = KeyMap::new(key_bytes, limits.key_load, (self.sys.random(), self.sys.random()));
         let map = self.build_key_map(map, cleanable, &mut throttle).await?;
         let (segments, delete_retention_ms, segment_bytes, last_batches) = {
             let machine = self.machine.borrow();
