@@ -23,9 +23,9 @@ use corelane_core::base::{FilePosition, Monotonic, Offset, Timestamp};
 use corelane_core::limits::{CLEANER_DAMAGE_RETRY_MS, CLEANER_PIECE_BYTES};
 use corelane_core::log::aborted::to_bytes;
 use corelane_core::log::compaction::{
-    Cleanable, CleaningError, CompactedLog, Copying, KeyMap, KeyWalk, PendingExpiry, Step, group,
+    Cleanable, CleaningError, CompactedLog, CopiedBatch, Copying, KeyMap, KeyWalk, PendingExpiry, Step, group,
 };
-use corelane_core::log::index::{IndexBuilder, UnwrittenEntries};
+use corelane_core::log::index::{IndexBuilder, IndexOptions, UnwrittenEntries};
 use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::partition::Segment;
 use corelane_core::record::header::HEADER_BYTES;
@@ -198,12 +198,28 @@ impl SegmentCursor {
 }
 
 /// The copy of a group while it is written.
-struct SegmentCopy<S: Sys> {
+struct SegmentCopy {
     base: Offset,
-    log: S::File,
     index: IndexBuilder,
     bytes: u64,
     first_timestamp: Timestamp,
+}
+
+impl SegmentCopy {
+    fn new(base: Offset, options: IndexOptions) -> Self {
+        Self { base, index: IndexBuilder::new(base, options), bytes: 0, first_timestamp: Timestamp::NONE }
+    }
+
+    /// Counts the next batch, and returns its bytes.
+    fn add(&mut self, batch: CopiedBatch) -> Bytes {
+        if self.bytes == 0 {
+            self.first_timestamp = batch.max_timestamp;
+        }
+        let bytes = batch.bytes.len() as u64;
+        self.index.add_batch(FilePosition(self.bytes), bytes, batch.last_offset, batch.max_timestamp);
+        self.bytes += bytes;
+        batch.bytes
+    }
 }
 
 impl<S: Sys> PartitionLog<S> {
@@ -412,25 +428,27 @@ impl<S: Sys> PartitionLog<S> {
                 return Err(error);
             }
         };
-        let (mut copying, before, cleaned) = copied;
+        let (copying, before, cleaned) = copied;
+        let Some(cleaned) = cleaned else { return Ok((copying, before, before)) };
         let after = cleaned.segment.bytes;
-        if !copying.take_changed() && bases.len() == 1 {
-            self.remove_copy(first, FileStage::Cleaned).await?;
-            return Ok((copying, before, after));
-        }
         self.swap_in(bases, cleaned).await?;
         Ok((copying, before, after))
     }
 
-    /// Writes the copy of a group as `.cleaned`, and syncs it. Returns it with the size of the group.
+    /// Writes the copy of a group as `.cleaned`, and syncs it. Returns it with the size of the group. A lone
+    /// segment gets no copy unless it changes.
     async fn copy_group(
         &self,
         first: Offset,
         bases: &[Offset],
         mut copying: Copying,
         throttle: &mut Throttle,
-    ) -> Result<(Copying, u64, CleanedSegment), PassError> {
-        let mut copy = self.create_copy(first).await?;
+    ) -> Result<(Copying, u64, Option<CleanedSegment>), PassError> {
+        let mut copy = SegmentCopy::new(first, self.machine.borrow().settings().index);
+        let mut log = None;
+        if bases.len() > 1 {
+            log = Some(self.create_cleaned(first, SegmentFileKind::Log).await?);
+        }
         let mut before = 0;
         for base in bases.iter().copied() {
             let (bytes, next) = self.ended_segment(base).ok_or(PassError::Interrupted)?;
@@ -448,27 +466,22 @@ impl<S: Sys> PartitionLog<S> {
                     })
                     .await;
                 let (step, copied) = fed.map_err(PassError::Damaged)?;
-                let mut slices = Vec::with_capacity(copied.len());
-                let position = FilePosition(copy.bytes);
-                for batch in copied {
-                    if copy.bytes == 0 {
-                        copy.first_timestamp = batch.max_timestamp;
-                    }
-                    let bytes = batch.bytes.len() as u64;
-                    copy.index.add_batch(FilePosition(copy.bytes), bytes, batch.last_offset, batch.max_timestamp);
-                    copy.bytes += bytes;
-                    slices.push(batch.bytes);
+                if copying.take_changed() && log.is_none() {
+                    log = Some(self.copy_unchanged(first, &file, copy.bytes, throttle).await?);
                 }
-                if !slices.is_empty() {
+                let position = FilePosition(copy.bytes);
+                let slices: Vec<Bytes> = copied.into_iter().map(|batch| copy.add(batch)).collect();
+                if let Some(log) = log.as_ref().filter(|_| !slices.is_empty()) {
                     let written = slices.iter().map(Bytes::len).sum();
-                    self.sys.write_at(&copy.log, position, slices).await?;
+                    self.sys.write_at(log, position, slices).await?;
                     throttle.count(self, written).await?;
                 }
                 cursor.advance(step)?;
             }
         }
-        let cleaned = self.finish_copy(copy, to_bytes(&copying.take_aborted())).await?;
-        Ok((copying, before, cleaned))
+        let aborted = to_bytes(&copying.take_aborted());
+        let Some(log) = log else { return Ok((copying, before, None)) };
+        Ok((copying, before, Some(self.finish_copy(copy, &log, aborted).await?)))
     }
 
     /// Size of a segment that has ended, and the base offset of the next.
@@ -479,10 +492,23 @@ impl<S: Sys> PartitionLog<S> {
         Some((segments.get(index)?.bytes, segments.get(index + 1)?.base))
     }
 
-    async fn create_copy(&self, base: Offset) -> io::Result<SegmentCopy<S>> {
-        let index = IndexBuilder::new(base, self.machine.borrow().settings().index);
+    /// Begins the copy of a segment with its first `bytes`.
+    async fn copy_unchanged(
+        &self,
+        base: Offset,
+        source: &S::File,
+        bytes: u64,
+        throttle: &mut Throttle,
+    ) -> Result<S::File, PassError> {
         let log = self.create_cleaned(base, SegmentFileKind::Log).await?;
-        Ok(SegmentCopy { base, log, index, bytes: 0, first_timestamp: Timestamp::NONE })
+        let mut cursor = SegmentCursor::new(bytes);
+        while let Some(chunk) = self.read_chunk(source, &mut cursor, throttle).await? {
+            let consumed_bytes = chunk.len();
+            self.sys.write_at(&log, cursor.position, vec![chunk]).await?;
+            throttle.count(self, consumed_bytes).await?;
+            cursor.advance(Step { consumed_bytes, needed_bytes: 0 })?;
+        }
+        Ok(log)
     }
 
     async fn create_cleaned(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
@@ -493,7 +519,12 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Writes the indexes of a copy, and syncs all of it.
-    async fn finish_copy(&self, mut copy: SegmentCopy<S>, aborted: Bytes) -> Result<CleanedSegment, PassError> {
+    async fn finish_copy(
+        &self,
+        mut copy: SegmentCopy,
+        log: &S::File,
+        aborted: Bytes,
+    ) -> Result<CleanedSegment, PassError> {
         copy.index.finish();
         let UnwrittenEntries { offset_entries, time_entries, .. } = copy.index.take_unwritten();
         let transaction_index_bytes = aborted.len() as u64;
@@ -511,7 +542,7 @@ impl<S: Sys> PartitionLog<S> {
             }
             self.sys.sync_data(&file).await?;
         }
-        self.sys.sync_data(&copy.log).await?;
+        self.sys.sync_data(log).await?;
         self.check_interrupted()?;
         let segment = Segment {
             bytes: copy.bytes,
