@@ -144,6 +144,35 @@ impl GroupCommit {
     }
 }
 
+/// Hands out permits in order of arrival.
+#[derive(Default)]
+pub(crate) struct Semaphore {
+    taken: Cell<usize>,
+    mutex: Mutex,
+    returned: Signal,
+}
+
+impl Semaphore {
+    pub(crate) async fn acquire(self: &Rc<Self>, permits_max: usize) -> Permit {
+        let _guard = self.mutex.lock().await;
+        while self.taken.get() >= permits_max {
+            self.returned.next().await;
+        }
+        self.taken.set(self.taken.get() + 1);
+        Permit(Rc::clone(self))
+    }
+}
+
+/// Returns its place in a [`Semaphore`] on drop.
+pub(crate) struct Permit(Rc<Semaphore>);
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.0.taken.set(self.0.taken.get() - 1);
+        self.0.returned.raise();
+    }
+}
+
 /// A recurring event. Waiters are woken at its next occurrence.
 #[derive(Default)]
 pub(crate) struct Signal {

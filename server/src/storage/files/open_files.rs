@@ -26,7 +26,7 @@ use corelane_core::limits::{
 use super::log_files::LogFiles;
 use crate::error_hints::lacks_descriptors;
 use crate::sys::{OpenMode, Sys};
-use crate::task_sync::{Mutex, Signal};
+use crate::task_sync::{Permit, Semaphore};
 
 /// The files that the logs of a shard hold open.
 pub(crate) struct OpenFiles<S: Sys> {
@@ -37,35 +37,6 @@ pub(crate) struct OpenFiles<S: Sys> {
     syncs: Rc<Semaphore>,
     /// The process ran out of descriptors, and the other shards were not notified yet.
     was_short: Cell<bool>,
-}
-
-/// Hands out permits in order of arrival.
-#[derive(Default)]
-struct Semaphore {
-    taken: Cell<usize>,
-    mutex: Mutex,
-    returned: Signal,
-}
-
-impl Semaphore {
-    async fn acquire(self: &Rc<Self>, permits_max: usize) -> Permit {
-        let _guard = self.mutex.lock().await;
-        while self.taken.get() >= permits_max {
-            self.returned.next().await;
-        }
-        self.taken.set(self.taken.get() + 1);
-        Permit(Rc::clone(self))
-    }
-}
-
-/// Permission to hold files open, returned on drop.
-pub(in crate::storage) struct Permit(Rc<Semaphore>);
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        self.0.taken.set(self.0.taken.get() - 1);
-        self.0.returned.raise();
-    }
 }
 
 impl<S: Sys> Default for OpenFiles<S> {

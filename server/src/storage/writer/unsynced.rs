@@ -22,10 +22,11 @@ use corelane_core::limits::UNSYNCED_BYTES_MAX;
 use corelane_core::log::names::SegmentFileKind;
 
 use crate::storage::files::log_files::LogFiles;
-use crate::storage::files::open_files::{OpenFiles, Permit};
+use crate::storage::files::open_files::OpenFiles;
 use crate::storage::files::segments::{path_of, sync_file};
 use crate::storage::report::UnsyncedReport;
 use crate::sys::{OpenMode, Sys};
+use crate::task_sync::Permit;
 
 /// Files of a log's directory, by the offset that names them.
 pub(in crate::storage) type FileSet = BTreeSet<(Offset, SegmentFileKind)>;
