@@ -26,9 +26,9 @@ use self::responses::ResponseQueue;
 use self::table::Connections;
 use crate::request::handover::Handover;
 use crate::request::peer::{Origin, Peer};
+use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::topology::FIRST_SHARD;
-use crate::shard::{Shard, ShardSys};
 use crate::transport::Transport;
 
 /// The reason why this shard no longer serves a connection.
@@ -68,7 +68,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
                     this.services.fetches.sessions.borrow_mut().adopt(session, this.shard.sys.now());
                 }
                 if !this.shard.stopping.get() {
-                    let greeted = match begin_tls(&this.shard, &transport, origin, principal).await {
+                    let greeted = match begin_tls(&this, &transport, origin, principal).await {
                         Ok(principal) => {
                             let peer = Rc::new(Peer::new(origin, principal, login));
                             peer.set_software(software);
@@ -108,15 +108,16 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
 
 /// Performs the TLS handshake if the listener requires it. Returns the client's principal.
 async fn begin_tls<S: ShardSys>(
-    shard: &Shard<S>,
+    Connections { shard, handshakes, .. }: &Connections<S>,
     transport: &Transport<S>,
     origin: Origin,
     principal: Arc<Principal>,
 ) -> Result<Arc<Principal>, End<S>> {
     match shard.settings.tls.get(origin.listener) {
-        Some(listener) if !transport.has_tls() => {
-            Box::pin(transport.begin_tls(listener)).await.map(Arc::new).map_err(|error| End::Broker(error.to_string()))
-        }
+        Some(listener) if !transport.has_tls() => Box::pin(transport.begin_tls(listener, handshakes))
+            .await
+            .map(Arc::new)
+            .map_err(|error| End::Broker(error.to_string())),
         _ => Ok(principal),
     }
 }

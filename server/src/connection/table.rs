@@ -22,6 +22,7 @@ use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
 use crate::sys::Activity;
 use crate::task_sync::{Signal, all_of};
+use crate::transport::encrypted::HandshakeQueues;
 
 const LOGGER: &str = "corelane_server::shard::connections";
 
@@ -37,6 +38,7 @@ pub(crate) struct Connections<S: ShardSys> {
     pub(crate) request_budget: RequestBudget,
     /// The same for the large frames of logins.
     pub(super) login_budget: RequestBudget,
+    pub(super) handshakes: HandshakeQueues,
     /// Decides which shard serves a connection.
     pub(crate) placement: Placement,
     /// The connections that this shard serves.
@@ -63,6 +65,7 @@ impl<S: ShardSys> Connections<S> {
             services: Rc::clone(services),
             request_budget: RequestBudget::new(settings.request_memory_bytes_max),
             login_budget: RequestBudget::new(LOGIN_MEMORY_BYTES_MAX),
+            handshakes: HandshakeQueues::default(),
             placement: Placement::new(sys.shard(), sys.shards(), may_move, sys.now()),
             serving: RefCell::default(),
             by_listener: RefCell::new(vec![0; settings.config.listeners.len()]),

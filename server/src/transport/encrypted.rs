@@ -6,18 +6,20 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::io;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::FilePosition;
 use corelane_core::limits::{
-    TLS_FAREWELL_MS_MAX, TLS_HANDSHAKE_MS_MAX, TLS_HANDSHAKE_TOTAL_MS_MAX, TLS_RECEIVE_BYTES, TLS_SEND_BYTES,
+    TLS_FAREWELL_MS_MAX, TLS_HANDSHAKE_JOBS_MAX, TLS_HANDSHAKE_MS_MAX, TLS_HANDSHAKE_TOTAL_MS_MAX, TLS_RECEIVE_BYTES,
+    TLS_SEND_BYTES,
 };
 use corelane_tls::{Engine, ServerSide, Session};
 use rustls::ServerConfig;
 
 use crate::sys::{Sys, is_zero_copy_receive};
-use crate::task_sync::{Either, Progress, first_of};
+use crate::task_sync::{Either, Progress, Semaphore, first_of};
 use crate::tls::PrincipalError;
 
 const LOGGER: &str = "corelane_server::connection::transport::encrypted";
@@ -37,6 +39,13 @@ pub(crate) enum HandshakeError {
     Principal(PrincipalError),
 }
 
+/// The handshakes of a shard that wait for a helper thread. Those that have begun do not wait behind new ones.
+#[derive(Default)]
+pub(crate) struct HandshakeQueues {
+    new: Rc<Semaphore>,
+    begun: Rc<Semaphore>,
+}
+
 /// The encrypted side of a connection. `E` says whether this node is the TLS server or the client.
 pub(crate) struct Encrypted<E = ServerSide> {
     /// `None` once the connection has moved to another shard.
@@ -52,10 +61,11 @@ impl Encrypted {
         sys: &S,
         connection: &S::Connection,
         config: Arc<ServerConfig>,
+        queues: &HandshakeQueues,
     ) -> Result<Self, HandshakeError> {
         let progress = Progress::default();
         let deadline = progress.timeout(sys, TLS_HANDSHAKE_MS_MAX, TLS_HANDSHAKE_TOTAL_MS_MAX);
-        match first_of(shake_hands(sys, connection, config, &progress), deadline).await {
+        match first_of(shake_hands(sys, connection, config, queues, &progress), deadline).await {
             Either::First(session) => session.map(|session| Self::new(Box::new(session))).map_err(HandshakeError::Io),
             Either::Second(()) => Err(HandshakeError::TimedOut),
         }
@@ -182,10 +192,12 @@ async fn shake_hands<S: Sys>(
     sys: &S,
     connection: &S::Connection,
     config: Arc<ServerConfig>,
+    queues: &HandshakeQueues,
     progress: &Progress,
 ) -> io::Result<Session> {
     let mut session = Session::new(config)?;
     let mut is_first = true;
+    let mut queue = &queues.new;
     loop {
         let (received, incoming) = sys.receive(connection, session.receive_buffer(0), 0).await;
         if received? == 0 {
@@ -195,8 +207,12 @@ async fn shake_hands<S: Sys>(
             // No alert is sent, because the client would read it as a response: Java's clients as one of 352 MB.
             return Err(io::Error::other("the client does not use TLS"));
         }
-        is_first = false;
         session.has_received(incoming);
+        let permit = queue.acquire(TLS_HANDSHAKE_JOBS_MAX).await;
+        if std::mem::take(&mut is_first) {
+            // A client that is given up just after its turn has come would waste the signature.
+            progress.step(sys.now());
+        }
         // Signing takes too long to run on the shard's thread.
         let (continued, outcome) = sys
             .spawn_blocking(move || {
@@ -204,9 +220,11 @@ async fn shake_hands<S: Sys>(
                 (session, outcome)
             })
             .await;
+        drop(permit);
         session = continued;
         let records = session.take_outgoing();
         if !records.is_empty() {
+            queue = &queues.begun;
             progress.step(sys.now());
             sys.send(connection, vec![records]).await?;
         }

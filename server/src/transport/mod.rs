@@ -13,7 +13,7 @@ use corelane_core::base::FilePosition;
 use corelane_core::security::Principal;
 use corelane_tls::Session;
 
-use self::encrypted::{Encrypted, HandshakeError};
+use self::encrypted::{Encrypted, HandshakeError, HandshakeQueues};
 use crate::sys::Sys;
 use crate::tls::TlsListener;
 
@@ -54,8 +54,12 @@ impl<S: Sys> Transport<S> {
 
     /// Performs the TLS handshake, before anything else is received or sent. Returns the principal of the client's
     /// certificate. After an error the connection must be closed.
-    pub(crate) async fn begin_tls(&self, listener: &TlsListener) -> Result<Principal, HandshakeError> {
-        let encrypted = Encrypted::begin(&self.sys, &self.connection, listener.config()).await?;
+    pub(crate) async fn begin_tls(
+        &self,
+        listener: &TlsListener,
+        queues: &HandshakeQueues,
+    ) -> Result<Principal, HandshakeError> {
+        let encrypted = Encrypted::begin(&self.sys, &self.connection, listener.config(), queues).await?;
         let principal = listener.principal(&encrypted.session());
         assert!(self.tls.set(Box::new(encrypted)).is_ok(), "TLS begins once");
         principal.map_err(HandshakeError::Principal)
