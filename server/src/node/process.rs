@@ -9,7 +9,9 @@ use std::time::Duration;
 use corelane_core::base::ShardId;
 use corelane_core::compact::CompactSort;
 use corelane_core::config::{BrokerConfig, IoEngine, Listener};
-use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN};
+use corelane_core::limits::{
+    ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN,
+};
 
 use super::Ready;
 use crate::error_hints::StartError;
@@ -21,7 +23,9 @@ use crate::settings::Settings;
 use crate::settings::token_keys::TokenKeys;
 use crate::shard::ShardSys;
 use crate::sys::linux::download::download;
-use crate::sys::linux::{Problem, ShardOptions, let_stop_signals_end_the_process, raise_open_files};
+use crate::sys::linux::{
+    Problem, ShardOptions, cgroup, descriptors_max, let_stop_signals_end_the_process, raise_open_files,
+};
 use crate::sys::runtime::RuntimeSys;
 use crate::sys::{Sys, glommio, tokio};
 use crate::tls::TlsListeners;
@@ -44,6 +48,7 @@ pub fn run(
     ready: OnReady,
 ) -> Result<(), StartError> {
     let settings = Arc::new(open_settings(config, cores.len(), log)?);
+    warn_of_large_buffers(&settings);
     let node = Arc::new(Node { settings, queries, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });
     run_shards(cores, is_unpinned, &node)?;
     node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
@@ -60,6 +65,7 @@ pub fn open_settings(config: BrokerConfig, shards: usize, log: Logging) -> Resul
         glommio::preflight().map_err(|problems| StartError(IoUringError::Preflight(problems).to_string()))?;
     }
     let addresses = config.listeners.iter().map(resolve).collect::<Result<_, _>>()?;
+    let machine = MachineLimits { memory_bytes: cgroup::memory_bytes_max(), descriptors: descriptors_max() };
     Ok(Settings {
         data_directory: absolute(config.metadata_log_dir())?,
         log_directories: config.log_dirs.iter().map(|directory| absolute(directory)).collect::<Result<_, _>>()?,
@@ -69,12 +75,25 @@ pub fn open_settings(config: BrokerConfig, shards: usize, log: Logging) -> Resul
             .map_err(|error| StartError(error.to_string()))?,
         token_keys: TokenKeys::open(&config, |path| std::fs::read(path), download)
             .map_err(|error| StartError(error.to_string()))?,
-        request_memory_bytes_max: request_memory_bytes_max(&config)?,
-        answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX.max(shards * SHARD_ANSWER_MEMORY_BYTES_MIN),
+        request_memory_bytes_max: request_memory_bytes_max(&config, machine)?,
+        answer_memory_bytes_max: machine
+            .buffer_bytes(ANSWER_MEMORY_BYTES_MAX.max(shards * SHARD_ANSWER_MEMORY_BYTES_MIN)),
+        machine,
         log: Arc::new(log),
         boot_id: boot_id(),
         config,
     })
+}
+
+fn warn_of_large_buffers(settings: &Settings) {
+    let buffer_bytes = settings.request_memory_bytes_max.saturating_add(settings.cleaner_bytes(&settings.config));
+    if let Some(limit_bytes) = settings.machine.memory_bytes.filter(|limit| buffer_bytes > limit / 2) {
+        tracing::warn!(
+            target: loggers::PROCESS, buffer_bytes, limit_bytes,
+            "queued.max.request.bytes and log.cleaner.dedupe.buffer.size take over half of the memory limit, so the \
+             broker may run out of memory; lower or remove these settings, or raise the limit"
+        );
+    }
 }
 
 /// The inputs that all shards share, and the outcome of the node.
@@ -167,10 +186,10 @@ where
 
 /// The memory budget for large requests. As in Kafka, it must fit the largest request. A value that is not positive
 /// selects the default.
-fn request_memory_bytes_max(config: &BrokerConfig) -> Result<usize, StartError> {
+fn request_memory_bytes_max(config: &BrokerConfig, machine: MachineLimits) -> Result<usize, StartError> {
     let configured = config.value("queued.max.request.bytes").and_then(|text| text.trim().parse::<i64>().ok());
     let Some(configured) = configured.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0) else {
-        return Ok(REQUEST_MEMORY_BYTES_MAX);
+        return Ok(machine.buffer_bytes(REQUEST_MEMORY_BYTES_MAX));
     };
     let largest = u64::from(config.request_max_bytes);
     if configured < largest {

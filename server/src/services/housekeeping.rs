@@ -68,7 +68,8 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, c
     let shard = &services.shard;
     let Some((_, DirtyLog { cleanable, .. })) = dirtiest(shard, directory).await else { return false };
     let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
-    let permit = permits.take(&shard.sys, key_bytes_for(cleanable, config.key_load), config.key_bytes).await;
+    let buffer_bytes = shard.settings.cleaner_bytes(&shard.catalog().broker);
+    let permit = permits.take(&shard.sys, key_bytes_for(cleanable, config.key_load), buffer_bytes).await;
     // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard, directory).await else { return false };
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.

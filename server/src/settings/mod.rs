@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use corelane_core::config::BrokerConfig;
+use corelane_core::limits::MachineLimits;
 
 use self::token_keys::TokenKeys;
 use crate::logging::Logging;
@@ -46,6 +47,7 @@ pub struct Settings {
     pub request_memory_bytes_max: usize,
     /// The memory limit for fetch responses, over all shards. Each response may use a little beyond it.
     pub answer_memory_bytes_max: usize,
+    pub machine: MachineLimits,
     /// The log levels.
     pub log: Arc<Logging>,
     /// Names this boot of the machine: if it is the same at the next start, the page cache has survived.
@@ -62,6 +64,12 @@ impl Settings {
     pub(crate) fn directories(&self) -> impl Iterator<Item = &PathBuf> {
         let others = self.log_directories.iter().filter(|directory| **directory != self.data_directory);
         std::iter::once(&self.data_directory).chain(others)
+    }
+
+    /// The memory for the cleaner's keys, with the current settings.
+    pub(crate) fn cleaner_bytes(&self, current: &BrokerConfig) -> usize {
+        let bytes = current.log_cleanup().key_bytes;
+        if current.set("log.cleaner.dedupe.buffer.size").is_some() { bytes } else { self.machine.buffer_bytes(bytes) }
     }
 
     /// Largest request frame.

@@ -10,7 +10,7 @@ use std::task::Poll;
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{ShardId, Uuid};
 use corelane_core::config::{BrokerConfig, LogLevel, LogLevels, Setting};
-use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX};
+use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX};
 use corelane_core::log::MetaProperties;
 use corelane_core::protocol::messages::RequestHeader;
 use corelane_core::protocol::wire::{KafkaString, Writer};
@@ -134,6 +134,7 @@ fn settings(configured: &[(&str, &str)]) -> Settings {
         token_keys: TokenKeys::default(),
         request_memory_bytes_max: REQUEST_MEMORY_BYTES_MAX,
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
+        machine: MachineLimits::default(),
         log: Arc::new(Logging::new(LogLevels::new(LogLevel::Warn, []), |_| {})),
         boot_id: "boot".into(),
     }

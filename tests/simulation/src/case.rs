@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use corelane_core::base::{ShardId, Uuid};
 use corelane_core::config::{BrokerConfig, LogLevel, LogLevels, Setting};
-use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX};
+use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX};
 use corelane_server::TokenKeys;
 use corelane_server::logging::Logging;
 use corelane_server::settings::{ClusterAccess, Settings};
@@ -381,6 +381,7 @@ pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]
         token_keys: TokenKeys::default(),
         request_memory_bytes_max: REQUEST_MEMORY_BYTES_MAX,
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
+        machine: MachineLimits::default(),
         log: Arc::new(Logging::new(LogLevels::new(LogLevel::Warn, []), |_| {})),
         boot_id: Uuid::from_random(u128::from(machine.boot())).to_string(),
     }

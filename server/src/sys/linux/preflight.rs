@@ -32,6 +32,11 @@ pub fn raise_open_files() -> Result<(), Problem> {
     }
 }
 
+/// The limit on open files.
+pub(crate) fn descriptors_max() -> Option<usize> {
+    getrlimit(Resource::Nofile).current?.try_into().ok()
+}
+
 fn open_files_problem(files: u64) -> Option<Problem> {
     (files < OPEN_FILES_MIN).then(|| Problem {
         what: format!("only {files} files may be open, and {OPEN_FILES_MIN} are the least that is useful"),

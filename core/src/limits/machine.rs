@@ -1,0 +1,18 @@
+//! The bounds that follow the limits of the process.
+
+/// The limits of the process. `None` is no known limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MachineLimits {
+    /// Of its control group.
+    pub memory_bytes: Option<usize>,
+    pub descriptors: Option<usize>,
+}
+
+impl MachineLimits {
+    /// The default size of a large buffer. Requests, fetch responses and the cleaner's keys each get at most an eighth
+    /// of the memory. The rest is for the program, its state, the sockets and the page cache.
+    #[must_use]
+    pub fn buffer_bytes(self, usual_bytes: usize) -> usize {
+        self.memory_bytes.map_or(usual_bytes, |limit| usual_bytes.min(limit / 8))
+    }
+}
