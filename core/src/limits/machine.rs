@@ -1,5 +1,7 @@
 //! The bounds that follow the limits of the process.
 
+use super::{CACHED_FILES_MAX, CACHED_FILES_MIN, CACHED_FILES_OF_A_SHARD_MIN};
+
 /// The limits of the process. `None` is no known limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MachineLimits {
@@ -14,5 +16,12 @@ impl MachineLimits {
     #[must_use]
     pub fn buffer_bytes(self, usual_bytes: usize) -> usize {
         self.memory_bytes.map_or(usual_bytes, |limit| usual_bytes.min(limit / 8))
+    }
+
+    /// Segment files that one shard keeps open for their next use. Responses may hold as many again.
+    #[must_use]
+    pub fn cached_files(self, shards: u16) -> usize {
+        let of_node = (self.descriptors.unwrap_or(0) / 8).clamp(CACHED_FILES_MIN, CACHED_FILES_MAX);
+        (of_node / usize::from(shards.max(1))).max(CACHED_FILES_OF_A_SHARD_MIN)
     }
 }

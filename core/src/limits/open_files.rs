@@ -6,14 +6,17 @@ pub const ENDED_LOGS_MAX: usize = 2048;
 /// One shard's minimum share of those segments.
 pub const ENDED_LOGS_OF_A_SHARD_MIN: usize = 64;
 
-/// Segments that a shard rolls at the same time, and syncs that open files.
+/// Segments that a shard rolls at the same time, and as many syncs and searches that open files.
 pub const FILES_AT_ONCE_MAX: usize = 32;
 
-/// Segments whose files are temporarily open, over all shards.
-pub const OPENED_SEGMENTS_MAX: usize = 256;
+/// Segment files that stay open for their next use, over all shards, if the limit on open files is low.
+pub const CACHED_FILES_MIN: usize = 256;
 
-/// One shard's minimum share of those segments.
-pub const OPENED_SEGMENTS_OF_A_SHARD_MIN: usize = 16;
+/// The same if that limit is high.
+pub const CACHED_FILES_MAX: usize = 16 * 1024;
+
+/// One shard's minimum share of those files.
+pub const CACHED_FILES_OF_A_SHARD_MIN: usize = 16;
 
 /// Longest wait between two tries to open a file while the process has no descriptor left. The first waits are shorter.
 pub const OPEN_RETRY_MS_MAX: u64 = 100;

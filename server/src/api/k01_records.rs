@@ -85,6 +85,11 @@ pub(super) async fn read_found<S: ShardSys>(
     bytes_max: usize,
     version: i16,
 ) -> ResponseMemory {
+    if partitions.iter().any(|partition| partition.taken.result.is_unplanned) {
+        let taken = partitions.iter_mut().map(|partition| &mut partition.taken);
+        let mut with_records: Vec<_> = taken.filter(|it| it.result.is_unplanned || it.result.range.is_some()).collect();
+        Box::pin(lease.plan(&mut with_records, bytes_max as u64)).await;
+    }
     let format = Format::of_fetch(version);
     let mut found = Vec::with_capacity(partitions.len());
     found.extend(partitions.iter_mut().filter(|partition| partition.taken.result.range.is_some()));

@@ -369,6 +369,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
         connections.close_idle_and_slow();
         connections.check_load();
         shard.counters.advance_window(&shard.sys, now);
+        shard.open_files.close_released();
         shard.report_file_shortage();
     }
 }

@@ -13,15 +13,15 @@ use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
     CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
-    ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Producers, Publish, Read, RecordTimes,
-    RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, ShareWaits, TakeStartFacts, TakeTokenKeys,
-    Transaction, WriteCheckpoints, WriteMarkers,
+    ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Plan, Producers, Publish, Read,
+    RecordTimes, RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, ShareWaits, TakeStartFacts,
+    TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
 use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
 use crate::storage::transactions::producers::producers;
-use crate::task_sync::all_of;
+use crate::task_sync::{all_of, each_of};
 
 /// Matches a call to its arm. Each arm is a future of its own, so a call that waits takes only the memory that it
 /// needs.
@@ -44,7 +44,10 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         Read(Read(item)) => {
             Box::new(read::find_listing(shard.partitions.served(item.partition), &item, usize::MAX).await)
         },
-        List(List(items)) => all_of(items.into_iter().map(|item| services.leading.list_offset(item)).collect()).await,
+        Plan(Plan(item, is_first)) => {
+            Box::new(read::plan(shard.partitions.served(item.partition), *item, is_first).await)
+        },
+        List(List(items)) => each_of(items.into_iter().map(|item| services.leading.list_offset(item))).await,
         Segments(Segments(items)) => {
             let find = |item: SegmentsItem| segment_offsets(shard.partitions.served(item.partition), item);
             all_of(items.into_iter().map(find).collect()).await

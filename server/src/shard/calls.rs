@@ -163,6 +163,8 @@ calls! { <File>
     Append(Vec<AppendItem>, Option<Monotonic>) -> Vec<AppendResult>;
     /// Plans one read outside a subscription, with all its aborted transactions.
     Read(Box<ReadItem>) -> Box<ReadResult<File>>;
+    /// Makes a plan that a feed has put off. The flag says that the response has no records before it.
+    Plan(Box<ReadItem>, bool) -> Box<ReadResult<File>>;
     /// Looks offsets up by timestamp. One result for each item.
     List(Vec<ListItem>) -> Vec<ListResult>;
     /// Looks offsets up by the time at which segments were last written to. One result for each item.

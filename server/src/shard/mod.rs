@@ -100,7 +100,7 @@ impl<S: ShardSys> Shard<S> {
                 .collect(),
             write_batcher: Rc::default(),
             tail_cache: Rc::new(TailCache::new(sys.shard())),
-            open_files: Rc::default(),
+            open_files: OpenFiles::new(settings.machine, sys.shards()),
             response_budget: ResponseBudget::new(fetch_bytes_max, settings.response_bytes_max()),
             stopping: Cell::new(false),
             settings,

@@ -47,6 +47,28 @@ impl Reader {
     }
 }
 
+/// The plans that a feed has made for one request.
+///
+/// A plan takes a search, and holds a file. So once the request is sure to be answered without a wait, further plans
+/// are put off. The reader then asks for those that fit into its response.
+#[derive(Default)]
+struct Planned {
+    bytes: u64,
+    has_ended_segment: bool,
+}
+
+impl Planned {
+    fn puts_off<S: ShardSys>(&self, reader: &Reader, log: &LogOrError<S>, offset: Offset) -> bool {
+        self.bytes > reader.bytes_max.unsigned_abs().into()
+            || (self.has_ended_segment && log.as_ref().is_ok_and(|log| log.is_in_ended_segment(offset)))
+    }
+
+    fn add<File>(&mut self, result: &ReadResult<File>) {
+        self.bytes += result.range.as_ref().map_or(0, |range| range.whole_bytes);
+        self.has_ended_segment |= result.goes_on;
+    }
+}
+
 impl<S: ShardSys> Watcher for FeedRow<S> {
     fn watch(&self) -> &Watch {
         &self.watch
@@ -182,6 +204,7 @@ impl<S: ShardSys> Fetches<S> {
     pub(super) async fn collect(&self, feed: &Feed<S>) -> Notice<S::File> {
         let (mut due, announced, answers) = (feed.due.take(), feed.announced.get(), feed.unanswered.take());
         let mut findings = Vec::with_capacity(due.len());
+        let mut planned = Planned::default();
         for row in due.drain(..) {
             let Some(mut entry) = *row.entry.borrow() else { continue };
             let log = self.log_of(&row, entry.partition);
@@ -189,12 +212,14 @@ impl<S: ShardSys> Fetches<S> {
             let notices = if entry.notices.0 == request { entry.notices.1 } else { 0 };
             let (found, is_stale) = match entry.state {
                 EntryState::Requested(_) => {
-                    let (found, is_stale) = self.read_entry(&log, &feed.board.reader, &entry).await;
+                    let is_put_off = planned.puts_off(&feed.board.reader, &log, entry.wanted.offset);
+                    let (found, is_stale) = self.read_entry(&log, &feed.board.reader, &entry, is_put_off).await;
+                    planned.add(&found.result);
                     (Some(found), is_stale)
                 }
                 EntryState::Changed(true) if notices < NOTICES_PER_FETCH_MAX && has_same_role(&log, &entry) => {
                     entry.notices = (request, notices + 1);
-                    let (found, is_stale) = self.read_entry(&log, &feed.board.reader, &entry).await;
+                    let (found, is_stale) = self.read_entry(&log, &feed.board.reader, &entry, false).await;
                     // A later request may use this result, so it must not be a transient one.
                     let is_useful = !is_stale && (found.lasts_at.is_some() || found.result.range.is_some());
                     (is_useful.then_some(found), !is_useful)
@@ -221,28 +246,41 @@ impl<S: ShardSys> Fetches<S> {
     }
 
     /// Reads one partition. The flag says whether its log has changed while the read waited.
-    async fn read_entry(&self, log: &LogOrError<S>, reader: &Reader, entry: &FeedEntry) -> (Found<S::File>, bool) {
+    async fn read_entry(
+        &self,
+        log: &LogOrError<S>,
+        reader: &Reader,
+        entry: &FeedEntry,
+        is_put_off: bool,
+    ) -> (Found<S::File>, bool) {
         let FeedEntry { partition, wanted, .. } = *entry;
         let mut item = reader.read_item(partition, wanted);
         let follower = item.follower;
-        item.is_held_back = follower
+        let is_held_back = follower
             .is_some_and(|fetch| !fetch.has_room || throttling::holds_back(&self.shard, partition, fetch.replica));
+        item.is_held_back = is_held_back || is_put_off;
         let interest = reader.interest(&wanted);
         let before = log.as_ref().ok().map(|log| (log, log.view(interest)));
         let mut result = read::find(log.clone(), &item).await;
         let is_stale = before.is_some_and(|(log, view)| {
             log.traffic.fetched(result.error);
             log.load.note_read(result.range.as_ref().map_or(0, |range| range.whole_bytes));
-            log.note_reader(result.range.as_ref().map_or(0, |range| range.bytes));
+            if !is_put_off {
+                log.note_reader(result.range.as_ref().map_or(0, |range| range.bytes));
+            }
             log.view(interest) != view
         });
-        let mut lasts = !item.is_held_back;
+        let mut lasts = !is_held_back;
         // Only a follower's own request reports its progress.
         if let (Some(fetch), EntryState::Requested(is_fresh)) = (follower, entry.state) {
             lasts &= log.as_ref().is_ok_and(|log| self.leading.followed(log, fetch, is_fresh, &mut result));
         }
         if let Some(rack) = &reader.rack {
             lasts &= !self.leading.redirect_to_rack(&item, rack, &mut result);
+        }
+        if is_put_off && !is_held_back {
+            let is_served = result.error.is_none() && result.diverging.is_none() && result.preferred.is_none();
+            result.is_unplanned = is_served && log.as_ref().is_ok_and(|log| log.is_ahead_of(&item));
         }
         let lasts_at = lasting_offset(&item, interest, &result).filter(|_| lasts);
         (Found { offset: wanted.offset, result, lasts_at }, is_stale)
@@ -272,7 +310,7 @@ fn has_same_role<S: ShardSys>(log: &LogOrError<S>, entry: &FeedEntry) -> bool {
 /// The offset for which a result holds, without its records, until the log changes.
 fn lasting_offset<File>(item: &ReadItem, interest: Interest, result: &ReadResult<File>) -> Option<Offset> {
     match &result.range {
-        _ if !result.error.is_none() || result.diverging.is_some() => None,
+        _ if !result.error.is_none() || result.diverging.is_some() || result.is_unplanned => None,
         None => Some(item.wanted.offset),
         // A consumer that gets all available records fetches from the end next.
         Some(range) if interest == Interest::HighWatermark && range.whole_bytes == range.bytes && !result.goes_on => {

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::{
-    REPLICA_STEP_WAIT_MS_MAX, SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX,
+    REPLICA_STEP_WAIT_MS_MAX, REQUESTED_AT_ONCE_MAX, SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS,
+    SUBSCRIPTION_ROWS_MAX,
 };
 
 use super::state::{Fetches, Subscription};
 use super::table::{Router, Taken};
 use crate::request::peer::{Peer, SubscriptionId};
 use crate::shard::ShardSys;
-use crate::shard::calls::{Mail, Read};
+use crate::shard::calls::{Mail, Plan, Read};
 use crate::shard::notices::{Change, Reader, Subscribe};
-use crate::task_sync::{Either, first_of};
+use crate::task_sync::{Either, all_of, first_of};
 
 /// A subscription while one request uses it. It ends if the request is dropped.
 pub(crate) struct Lease<'a, S: ShardSys> {
@@ -97,6 +98,34 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 }
             }
             self.collect_here().await;
+        }
+    }
+
+    /// Makes the plans that the owners have put off, in the order of the response, until they fill it. Their sizes are
+    /// not known in advance, so each round asks for twice as many.
+    pub(crate) async fn plan(&self, mut rest: &mut [&mut Taken<S::File>], bytes_max: u64) {
+        let (shard, reader) = (&self.fetches.shard, &self.subscription.board.reader);
+        let mut bytes = 0_u64;
+        let mut planned = 0_u64;
+        while !rest.is_empty() && (bytes == 0 || (bytes < bytes_max && !self.peer.has_ended())) {
+            // No more than would fit if they had the average size so far.
+            let fitting = bytes_max.saturating_sub(bytes).saturating_mul(planned).div_ceil(bytes.max(1));
+            let count = usize::try_from(fitting.min(planned)).unwrap_or(usize::MAX).clamp(1, REQUESTED_AT_ONCE_MAX);
+            let (round, later) = rest.split_at_mut(count.min(rest.len()));
+            let calls = round.iter_mut().filter(|taken| taken.result.is_unplanned).map(|taken| async move {
+                let partition = taken.partition.expect("a result comes from an owner");
+                let plan = Plan(Box::new(reader.read_item(partition, taken.wanted)), bytes == 0);
+                taken.result = *shard.call(shard.owner_of(partition), plan).await;
+            });
+            all_of(calls.collect()).await;
+            let found: u64 = round.iter().flat_map(|taken| &taken.result.range).map(|range| range.whole_bytes).sum();
+            if found == 0 && bytes > 0 && count == REQUESTED_AT_ONCE_MAX {
+                // The owners have no files to spare.
+                return;
+            }
+            bytes += found;
+            planned += if bytes > 0 { round.len() as u64 } else { 0 };
+            rest = later;
         }
     }
 

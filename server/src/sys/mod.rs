@@ -301,6 +301,10 @@ pub trait Sys: Clone + Sized + 'static {
     /// Opens (making it if missing) and locks a file against other processes until the last clone is dropped.
     /// Fails with [`io::ErrorKind::WouldBlock`] if another process holds it.
     fn lock(&self, path: PathBuf) -> impl Future<Output = io::Result<Self::File>> + 'static;
+    /// Whether a file has other clones, which keep its descriptor open.
+    fn is_shared(_file: &Self::File) -> bool {
+        false
+    }
     /// Length in bytes.
     fn len(&self, file: &Self::File) -> io::Result<u64>;
     /// When its content last changed, by the wall clock.

@@ -251,6 +251,10 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         map_both!(&self.0, sys => sys.lock(path))
     }
 
+    fn is_shared(file: &File) -> bool {
+        file.is_shared()
+    }
+
     fn len(&self, file: &File) -> io::Result<u64> {
         file::len(file)
     }

@@ -281,6 +281,7 @@ mod tests {
     use super::*;
     use crate::storage::PartitionKey;
     use crate::storage::files::checkpoints::Checkpoints;
+    use crate::storage::files::open_files::OpenFiles;
     use crate::storage::read::tail_cache::TailCache;
     use crate::storage::recovery::open::{OpenOptions, open};
     use crate::sys::linux::ShardOptions;
@@ -322,7 +323,7 @@ mod tests {
             journal: None,
             write_batcher: Rc::default(),
             credit: Rc::default(),
-            open_files: Rc::default(),
+            open_files: OpenFiles::new(Default::default(), 1),
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             due_logs: Rc::default(),
             verify_with_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),

@@ -120,14 +120,20 @@ impl<S: Sys> LogFiles<S> {
         self.segments.borrow_mut().remove(&base);
     }
 
-    /// Closes the files of a segment that can be opened again when they are needed: all but the active `.log`.
-    pub(in crate::storage) fn close_unneeded(&self, base: Offset) {
-        let mut files = self.segments.borrow_mut();
-        if files.last_key_value().is_none_or(|(active, _)| *active != base) {
-            files.remove(&base);
-        } else if let Some(active) = files.get_mut(&base) {
-            active.close_indexes();
+    /// Closes the files of a segment that can be opened again when they are needed: all but the active `.log`. Returns
+    /// true if the `.log` of an ended segment stays because it is in use. The next reader would open it a second time.
+    pub(in crate::storage) fn close_unneeded(&self, base: Offset) -> bool {
+        let mut segments = self.segments.borrow_mut();
+        let Some(files) = segments.get_mut(&base) else { return false };
+        files.close_indexes();
+        if base == self.active.borrow().0 {
+            return false;
         }
+        let is_in_use = files.log.as_ref().is_some_and(S::is_shared);
+        if !is_in_use {
+            segments.remove(&base);
+        }
+        is_in_use
     }
 
     /// The space for small writes on a full disk.
@@ -162,8 +168,11 @@ impl<S: Sys> LogFiles<S> {
             return Ok(file);
         }
         let file = Box::pin(self.open_files.open(&self.sys, path_of(&self.directory, base, kind), mode)).await?;
+        if let Some(opened_meanwhile) = self.get(base, kind) {
+            return Ok(opened_meanwhile);
+        }
         self.insert(base, kind, file.clone());
-        self.open_files.note_opened(&self.sys, self, base);
+        self.open_files.note_opened(self, base);
         Ok(file)
     }
 

@@ -4,23 +4,22 @@
 //! | --- | --- | --- |
 //! | the `.log` of the active segment | always | one a partition |
 //! | the `.log` of a segment that has ended | until it is on the device, so that no writeback error is missed | [`ENDED_LOGS_MAX`]; one more segment waits to end |
-//! | files that a roll needs, and those that a sync needs besides the logs | for a moment | [`FILES_AT_ONCE_MAX`] of either kind on a shard |
-//! | files that readers, the cleaner and the indexes need | until others are needed | [`OPENED_SEGMENTS_MAX`] segments, the oldest closed first |
+//! | files that a roll, a sync or a search needs | for a moment | [`FILES_AT_ONCE_MAX`] of each kind on a shard |
+//! | files that readers, the cleaner and the indexes need | until others are needed | [`MachineLimits::cached_files`], the oldest closed first |
+//! | a `.log` that has left that cache while a response holds it | until it is sent; other readers share it | as many again; beyond that, a consumer's fetch gets few ended segments |
 //!
-//! These bounds do not depend on the limit of the process, so the files of the last row can use up its descriptors. An
-//! operation that runs out of descriptors closes those files: at once on its own shard, and with the next housekeeping
-//! on the others.
+//! An operation that runs out of descriptors closes the cached files: at once on its own shard, and with the next
+//! housekeeping on the others.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
 use corelane_core::base::Offset;
 use corelane_core::limits::{
-    ENDED_LOGS_MAX, ENDED_LOGS_OF_A_SHARD_MIN, FILES_AT_ONCE_MAX, OPEN_RETRY_MS_MAX, OPEN_WAIT_MS_MAX,
-    OPENED_SEGMENTS_MAX, OPENED_SEGMENTS_OF_A_SHARD_MIN,
+    ENDED_LOGS_MAX, ENDED_LOGS_OF_A_SHARD_MIN, FILES_AT_ONCE_MAX, MachineLimits, OPEN_RETRY_MS_MAX, OPEN_WAIT_MS_MAX,
 };
 
 use super::log_files::LogFiles;
@@ -28,30 +27,38 @@ use crate::error_hints::lacks_descriptors;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::{Permit, Semaphore};
 
+/// The address of a log's [`LogFiles`], and the base offset of a segment.
+type SegmentKey = (usize, Offset);
+
 /// The files that the logs of a shard hold open.
 pub(crate) struct OpenFiles<S: Sys> {
     /// Segments with files that can be closed, in the order in which these were opened.
     opened: RefCell<VecDeque<(Weak<LogFiles<S>>, Offset)>>,
+    opened_max: usize,
+    /// Segments that have left `opened` while their `.log` was in use.
+    in_use: RefCell<BTreeMap<SegmentKey, Weak<LogFiles<S>>>>,
     ended_logs: Rc<Semaphore>,
     rolls: Rc<Semaphore>,
     syncs: Rc<Semaphore>,
+    searches: Rc<Semaphore>,
     /// The process ran out of descriptors, and the other shards were not notified yet.
     was_short: Cell<bool>,
 }
 
-impl<S: Sys> Default for OpenFiles<S> {
-    fn default() -> Self {
-        Self {
+impl<S: Sys> OpenFiles<S> {
+    pub(crate) fn new(machine: MachineLimits, shards: u16) -> Rc<Self> {
+        Rc::new(Self {
             opened: RefCell::default(),
+            opened_max: machine.cached_files(shards),
+            in_use: RefCell::default(),
             ended_logs: Rc::default(),
             rolls: Rc::default(),
             syncs: Rc::default(),
+            searches: Rc::default(),
             was_short: Cell::new(false),
-        }
+        })
     }
-}
 
-impl<S: Sys> OpenFiles<S> {
     /// Waits until one more segment may end. Returns a permit to hold until its log is on the device, and one to hold
     /// until it has ended.
     pub(in crate::storage) async fn permit_roll(&self, sys: &S) -> (Permit, Permit) {
@@ -66,11 +73,25 @@ impl<S: Sys> OpenFiles<S> {
         self.syncs.acquire(FILES_AT_ONCE_MAX).await
     }
 
+    /// Waits until one more search may open files. The caller must not hold the lock of a log's segments yet.
+    pub(in crate::storage) async fn permit_search(&self) -> Permit {
+        self.searches.acquire(FILES_AT_ONCE_MAX).await
+    }
+
+    /// Whether responses may hold further files.
+    pub(in crate::storage) fn has_room_for_responses(&self) -> bool {
+        self.in_use.borrow().len() < self.opened_max
+    }
+
+    /// Closes the files that have left the cache, and are no longer in use.
+    pub(crate) fn close_released(&self) {
+        self.in_use.borrow_mut().retain(|(_, base), files| files.upgrade().is_some_and(|it| it.close_unneeded(*base)));
+    }
+
     /// Notes that files of a segment were opened, and closes those of the oldest segments above the bound.
-    pub(in crate::storage) fn note_opened(&self, sys: &S, files: &Rc<LogFiles<S>>, base: Offset) {
-        let segments_max = (OPENED_SEGMENTS_MAX / usize::from(sys.shards())).max(OPENED_SEGMENTS_OF_A_SHARD_MIN);
+    pub(in crate::storage) fn note_opened(&self, files: &Rc<LogFiles<S>>, base: Offset) {
         self.opened.borrow_mut().push_back((Rc::downgrade(files), base));
-        self.close_oldest(segments_max);
+        self.close_oldest(self.opened_max);
     }
 
     /// Closes the files of the oldest segments until `segments_max` are left.
@@ -78,14 +99,15 @@ impl<S: Sys> OpenFiles<S> {
         let mut opened = self.opened.borrow_mut();
         while opened.len() > segments_max {
             let Some((files, base)) = opened.pop_front() else { return };
-            if let Some(files) = files.upgrade() {
-                files.close_unneeded(base);
+            if files.upgrade().is_some_and(|files| files.close_unneeded(base)) {
+                self.in_use.borrow_mut().insert((files.as_ptr().addr(), base), files);
             }
         }
     }
 
     /// Closes all files that can be opened again when they are needed.
     pub(crate) fn close_unneeded(&self) {
+        self.close_released();
         self.close_oldest(0);
     }
 

@@ -39,7 +39,7 @@ pub struct ReadItem {
     pub from_any_replica: bool,
     /// The reader is a follower of the partition. It reads above the high watermark too.
     pub follower: Option<FollowerFetch>,
-    /// The follower gets no records now, because it has no room or the replication throttle is exceeded.
+    /// The reader gets no records now, because it has no room or the replication throttle is exceeded.
     pub is_held_back: bool,
 }
 
@@ -75,6 +75,8 @@ pub struct ReadResult<File> {
     /// The preferred read replica for a consumer.
     pub preferred: Option<NodeId>,
     pub range: Option<Range<File>>,
+    /// The log has records for this reader, which were not looked up. [`plan`] does that if the response has room.
+    pub is_unplanned: bool,
     /// A later segment has more for this reader.
     pub goes_on: bool,
     /// For a reader of committed data, the aborted transactions that have records in the range's whole batches.
@@ -94,6 +96,7 @@ impl<File> ReadResult<File> {
             leader: None,
             preferred: None,
             range: None,
+            is_unplanned: false,
             goes_on: false,
             aborted: Some(Vec::new()),
         }
@@ -123,7 +126,8 @@ pub(crate) fn is_enough<'a, File: 'a>(
         }
         // A fetch reads one segment of a partition. A reader that is catching up must not wait for bytes that this one
         // lacks.
-        if result.goes_on || result.preferred.is_some() || result.diverging.is_some() || !result.error.is_none() {
+        let is_behind = result.goes_on || result.is_unplanned;
+        if is_behind || result.preferred.is_some() || result.diverging.is_some() || !result.error.is_none() {
             return true;
         }
         bytes += result.range.as_ref().map_or(0, |range| range.bytes);
@@ -230,6 +234,37 @@ pub(crate) fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> impl Future<O
     find_listing(log, item, PLANNED_ABORTED_MAX)
 }
 
+/// Makes a plan that was put off. While responses hold too many files, a consumer gets an ended segment only for the
+/// first partition of its response.
+pub(crate) async fn plan<S: Sys>(log: LogOrError<S>, mut item: ReadItem, is_first: bool) -> ReadResult<S::File> {
+    let mut permit = None;
+    if let Ok(log) = &log
+        && item.follower.is_none()
+        && log.is_in_ended_segment(item.wanted.offset)
+    {
+        permit = Some(log.files.open_files.permit_search().await);
+        item.is_held_back = !is_first && !log.files.open_files.has_room_for_responses();
+    }
+    let result = find(log.clone(), &item).await;
+    drop(permit);
+    if let (Ok(log), Some(range)) = (log, &result.range) {
+        log.load.note_read(range.whole_bytes);
+    }
+    result
+}
+
+impl<S: Sys> PartitionLog<S> {
+    pub(crate) fn is_in_ended_segment(&self, offset: Offset) -> bool {
+        offset < self.machine.borrow().active().base
+    }
+
+    /// Whether a reader's offset lies before the end that it may see.
+    pub(crate) fn is_ahead_of(&self, item: &ReadItem) -> bool {
+        let for_follower = item.follower.map(|_| self.machine.borrow().end_for_followers());
+        item.wanted.offset < for_follower.unwrap_or_else(|| self.visible_end(item.committed_only))
+    }
+}
+
 /// As [`find`], with a list of up to `aborted_max` aborted transactions.
 pub(crate) async fn find_listing<S: Sys>(
     log: LogOrError<S>,
@@ -257,6 +292,7 @@ pub(crate) async fn find_listing<S: Sys>(
             leader: None,
             preferred: None,
             range: None,
+            is_unplanned: false,
             goes_on: false,
             aborted: Some(Vec::new()),
         };
@@ -299,6 +335,12 @@ pub(crate) async fn find_listing<S: Sys>(
 /// Looks up an offset.
 pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> ListResult {
     let failed = |error| ListResult { error, timestamp: Timestamp::NONE, offset: Offset(-1), epoch: LeaderEpoch::NONE };
+    let _permit = match (&log, item.target) {
+        (Ok(log), ListTarget::MaxTimestamp | ListTarget::AtOrAfter(_)) => {
+            Some(log.files.open_files.permit_search().await)
+        }
+        _ => None,
+    };
     let log = match if item.target == ListTarget::Cleaned { log.and_then(open) } else { readable(log) } {
         Ok(log) => log,
         Err(error) => return failed(error),

@@ -87,7 +87,7 @@ impl<S: Sys> LogWriter<S> {
         self.request_sync();
         self.close_durable_logs();
         // Readers at the end of the log will want the rest of it.
-        self.files.open_files.note_opened(&self.sys, &self.files, ended);
+        self.files.open_files.note_opened(&self.files, ended);
         if reserved > 0
             && let Err(error) = self.files.reserve().write(|| self.reserve_ahead(reserved)).await
         {

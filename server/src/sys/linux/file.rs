@@ -55,6 +55,10 @@ impl File {
         WeakFile(Arc::downgrade(&self.0))
     }
 
+    pub(in crate::sys) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     pub(super) fn writes(&self) -> &Writes {
         &self.0.writes
     }
