@@ -24,4 +24,11 @@ impl MachineLimits {
         let of_node = (self.descriptors.unwrap_or(0) / 8).clamp(CACHED_FILES_MIN, CACHED_FILES_MAX);
         (of_node / usize::from(shards.max(1))).max(CACHED_FILES_OF_A_SHARD_MIN)
     }
+
+    /// Whether a descriptor is among the last sixteenth, which is kept for logs and the quorum. Linux always hands out
+    /// the lowest free one.
+    #[must_use]
+    pub fn is_reserved(self, descriptor: usize) -> bool {
+        self.descriptors.is_some_and(|limit| descriptor >= limit - limit / 16)
+    }
 }

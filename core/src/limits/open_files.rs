@@ -26,3 +26,6 @@ pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
 
 /// Files of a shard that wait behind the device's work to be closed. Further ones are closed before the next open.
 pub const QUEUED_CLOSES_MAX: usize = 8;
+
+/// Connections that a node takes even from the reserved descriptors, so that an operator can still delete a topic.
+pub const CONNECTIONS_MIN: usize = 32;

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
-use corelane_core::limits::CONNECTIONS_MAX;
 use corelane_core::limits::PORT_WAIT_MS_MAX;
+use corelane_core::limits::{CONNECTIONS_MAX, CONNECTIONS_MIN};
 use corelane_core::quota::Admission;
 
 use crate::connection;
@@ -17,6 +17,8 @@ use crate::request::handover::Handover;
 use crate::request::peer::Origin;
 use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
+
+const REFUSAL_WARNING_INTERVAL_MS: u64 = 10_000;
 
 /// A listener that is open.
 pub(super) struct OpenListener<S: ShardSys> {
@@ -157,6 +159,7 @@ async fn accept<S: ShardSys>(
 ) {
     let (shard, services) = (&connections.shard, &connections.services);
     let quotas = services.connection_quotas().expect("only threads with listeners accept");
+    let mut warn_at = shard.sys.now();
     loop {
         let (socket, peer) = match shard.sys.accept(&listener).await {
             Ok(accepted) => accepted,
@@ -168,6 +171,22 @@ async fn accept<S: ShardSys>(
                 continue;
             }
         };
+        if S::descriptor(&socket).is_some_and(|number| shard.settings.machine.is_reserved(number))
+            && let Some(count) = services.node.as_ref().map(|node| node.connection_counts.total())
+            && count >= CONNECTIONS_MIN
+        {
+            drop(socket);
+            shard.open_files.free_descriptors();
+            if warn_at <= shard.sys.now() {
+                warn_at = shard.sys.now().plus_ms(REFUSAL_WARNING_INTERVAL_MS);
+                tracing::warn!(
+                    %peer, connections = count,
+                    "connection refused: the last file descriptors are kept for logs; look for a client that leaks \
+                     connections, or raise the limit: LimitNOFILE in systemd, `ulimit -Hn` in a shell"
+                );
+            }
+            continue;
+        }
         let origin = Origin { listener: index, peer: peer.ip(), port: peer.port() };
         let admission = quotas.admit(index, origin.peer).await;
         if shard.stopping.get() {

@@ -53,6 +53,10 @@ impl ConnectionsPerShard {
         ShardId(u16::try_from(shard).expect("as many as shards"))
     }
 
+    pub(crate) fn total(&self) -> usize {
+        self.0.borrow().iter().sum()
+    }
+
     /// Counts a new connection for a shard. Returns false if the shard is at its limit.
     pub(crate) fn accepted_for(&self, shard: ShardId) -> bool {
         let count = &mut self.0.borrow_mut()[usize::from(shard.0)];

@@ -258,6 +258,10 @@ pub trait Sys: Clone + Sized + 'static {
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<Self::Connection>> + 'static;
     /// Resolves a host name off the shard. Lookups and file operations never wait for each other.
     fn resolve(&self, host: String, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + 'static;
+    /// The number of a socket's descriptor, if it has one.
+    fn descriptor(_socket: &Self::Socket) -> Option<usize> {
+        None
+    }
     /// Makes an accepted connection this shard's own.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::pin::Pin;
 
@@ -198,6 +199,10 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
 
     fn resolve(&self, host: String, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + 'static {
         map_both!(&self.0, sys => sys.resolve(host, port))
+    }
+
+    fn descriptor(socket: &Socket) -> Option<usize> {
+        socket.descriptor.as_raw_fd().try_into().ok()
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Connection> {

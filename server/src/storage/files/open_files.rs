@@ -114,9 +114,14 @@ impl<S: Sys> OpenFiles<S> {
     /// Frees descriptors if `error` says that the process has none left.
     pub(crate) fn close_files_after(&self, error: &io::Error) {
         if lacks_descriptors(error) {
-            self.close_unneeded();
-            self.was_short.set(true);
+            self.free_descriptors();
         }
+    }
+
+    /// Closes the cached files of all shards.
+    pub(crate) fn free_descriptors(&self) {
+        self.close_unneeded();
+        self.was_short.set(true);
     }
 
     /// Whether the process ran out of descriptors since the last call. The other shards should then close files too.
