@@ -85,7 +85,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             self.read_from_owners(std::mem::take(&mut is_fresh)).await;
             let deadline = self.shortened(deadline);
             let may_wait = fetches.shard.sys.now() < deadline && !fetches.shard.stopping.get() && !peer.has_ended();
-            if !may_wait || subscription.table.borrow().is_enough(bytes_min) {
+            if !may_wait || subscription.table.borrow().is_enough(bytes_min) || self.has_news_for_rack() {
                 return;
             }
             if subscription.table.borrow().has_stale_rows() || self.has_news_here() {
@@ -182,6 +182,13 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         while subscription.unanswered.get() > 0 {
             subscription.news.next().await;
         }
+    }
+
+    /// The consumers of a follower see records only once it has learnt their high watermark.
+    fn has_news_for_rack(&self) -> bool {
+        self.fetches.shard.settings.config.cluster.reads_by_rack
+            && self.subscription.board.reader.replica.is_some()
+            && self.subscription.table.borrow().has_new_high_watermark()
     }
 
     fn has_news_here(&self) -> bool {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use corelane_core::base::{ShardId, TopicId};
+use corelane_core::base::{Offset, ShardId, TopicId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::protocol::ErrorCode;
 
@@ -50,6 +50,8 @@ struct Row<File> {
     found: Option<Found<File>>,
     /// The log has changed since `found`, which still serves the request in progress.
     is_stale: bool,
+    /// The high watermark in the last response.
+    sent_high_watermark: Option<Offset>,
     is_touched: bool,
     is_free: bool,
     /// The last full request that listed this row, and the row that followed it there.
@@ -201,6 +203,7 @@ impl<File> Table<File> {
             stamp: 0,
             found: None,
             is_stale: false,
+            sent_high_watermark: None,
             is_touched: self.rows.get(number as usize).is_some_and(|free| free.is_touched),
             is_free: false,
             listed_in: 0,
@@ -344,6 +347,12 @@ impl<File> Table<File> {
         self.touched_rows().any(|row| row.is_stale)
     }
 
+    /// Whether a high watermark has risen since the last response.
+    pub(crate) fn has_new_high_watermark(&self) -> bool {
+        let mut pairs = self.touched_rows().filter_map(|row| row.found.as_ref().zip(row.sent_high_watermark));
+        pairs.any(|(found, sent)| found.result.high_watermark > sent)
+    }
+
     /// Whether the request can be answered without waiting for more records.
     pub(crate) fn is_enough(&self, bytes_min: u64) -> bool {
         let results = self.touched_rows().filter_map(|row| row.found.as_ref()).map(|found| &found.result);
@@ -362,6 +371,7 @@ impl<File> Table<File> {
                 continue;
             }
             let found = row.found.as_mut().expect("each row has a result before a response");
+            row.sent_high_watermark = Some(found.result.high_watermark);
             let has_records = found.result.range.is_some();
             let (result, partition) = (found.result.take_records(), row.source.map(|(_, partition)| partition));
             taken.push(make(Taken { key: row.key.clone(), wanted: row.wanted, partition, result }));
