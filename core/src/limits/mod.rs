@@ -24,6 +24,7 @@ mod peer_queries;
 mod planner;
 mod queue_settings;
 mod quorum;
+mod requests;
 mod responses;
 mod share_fetch;
 mod share_group;
@@ -54,6 +55,7 @@ pub use peer_queries::*;
 pub use planner::*;
 pub use queue_settings::*;
 pub use quorum::*;
+pub use requests::*;
 pub use responses::*;
 pub use share_fetch::*;
 pub use share_group::*;
@@ -373,36 +375,6 @@ pub const UNKNOWN_TOPIC_MS_MAX: u64 = 10_000;
 /// Time after which our own consumer reports a partition as unavailable. It keeps trying.
 pub const UNAVAILABLE_PARTITION_MS: u64 = 5_000;
 
-/// Bytes that the large requests of all shards together hold in memory while they are received and served, unless
-/// `queued.max.request.bytes` says otherwise. One request may go beyond it.
-pub const REQUEST_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
-
-/// One part in this many of that memory is reserved for requests that arrive quickly.
-pub const QUICK_MEMORY_DIVISOR: usize = 4;
-
-/// Memory beyond its frame that a request may use without charging that budget. It suffices for a fetch of a thousand
-/// partitions.
-pub const SERVED_BYTES_FREE: usize = 1024 * 1024;
-
-/// Group or transaction lookups that one request has in flight to coordinators.
-pub const REQUESTED_AT_ONCE_MAX: usize = 256;
-
-/// Extra memory for each part of a request until it is answered: its part of the response and of the messages between
-/// shards. tests/hostile measures this for every API.
-pub const SERVED_PART_BYTES: usize = 768;
-
-/// Bytes of a large request that must arrive before it can count as quick.
-pub const QUICK_PROOF_BYTES: usize = 32 * 1024;
-
-/// Time within which those bytes must arrive.
-pub const QUICK_PROOF_MS: u64 = 100;
-
-/// Minimum rate of a quick request.
-pub const QUICK_BYTES_PER_MS_MIN: u64 = QUICK_PROOF_BYTES as u64 / QUICK_PROOF_MS;
-
-/// Interval at which a shard with waiting requests checks whether other shards have freed memory.
-pub const MEMORY_CHECK_INTERVAL_MS: u64 = 10;
-
 /// Memory for fetch responses that clients have not read yet. Beyond it, each fetch gets only a small response.
 pub const ANSWER_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -441,19 +413,6 @@ pub const FETCH_SESSION_ERRORS_MAX: usize = SERVED_BYTES_FREE / SERVED_PART_BYTE
 /// Partitions of a fetch session that may serve several requests at once. No budget covers the memory of these
 /// requests.
 pub const FETCH_SESSION_SHARED_ENTRIES_MAX: usize = SERVED_BYTES_FREE / SERVED_PART_BYTES;
-
-/// Bytes of a large request that must arrive before its whole buffer is allocated.
-pub const FRAME_PART_BYTES: usize = 1024 * 1024;
-
-/// Grace time of a large request beyond [`FRAME_BYTES_PER_MS_MIN`], while others wait for the memory that it holds.
-pub const FRAME_WAIT_MS: u64 = 5_000;
-
-/// Minimum rate of such a request. A client that sends 500 KB more slowly times out itself after 30 s
-/// (`request.timeout.ms`).
-pub const FRAME_BYTES_PER_MS_MIN: u64 = 16;
-
-/// Interval of the check for requests below that rate.
-pub const FRAME_CHECK_INTERVAL_MS: u64 = 500;
 
 /// Batches that one write to a partition takes together.
 pub const APPEND_GROUP_BATCHES_MAX: usize = 256;
