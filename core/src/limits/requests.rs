@@ -30,8 +30,8 @@ pub const QUICK_BYTES_PER_MS_MIN: u64 = QUICK_PROOF_BYTES as u64 / QUICK_PROOF_M
 /// Interval at which a shard with waiting requests checks whether other shards have freed memory.
 pub const MEMORY_CHECK_INTERVAL_MS: u64 = 10;
 
-/// Bytes of a large request that must arrive before its whole buffer is allocated.
-pub const FRAME_PART_BYTES: usize = 1024 * 1024;
+/// A larger request gets no memory until [`QUICK_PROOF_BYTES`] of it have arrived.
+pub const ANNOUNCED_BYTES_MAX: usize = 1024 * 1024;
 
 /// Grace time of a large request beyond [`FRAME_BYTES_PER_MS_MIN`], while others wait for the memory that it holds.
 pub const FRAME_WAIT_MS: u64 = 5_000;

@@ -2,13 +2,13 @@
 //!
 //! If fewer than [`EXACT_RECEIVE_BYTES_MIN`] bytes of a request are missing, they arrive through the shard's shared
 //! buffers and are copied once, unless they are [read ahead](super::read_ahead). The rest of a larger request is
-//! received straight into its own buffer. Its memory is reserved in two steps, because any client can announce a large
-//! request: first for one part, and for the rest once that part has arrived.
+//! received straight into its own buffer. All its memory is reserved at once, so a request that is admitted can finish.
+//! Any client can announce a huge request, so that gets memory only after its first bytes have arrived.
 
 use bytes::BytesMut;
 use corelane_core::base::Monotonic;
 use corelane_core::limits::{
-    EXACT_RECEIVE_BYTES_MIN, FRAME_PART_BYTES, MEMORY_CHECK_INTERVAL_MS, QUICK_BYTES_PER_MS_MIN, QUICK_PROOF_BYTES,
+    ANNOUNCED_BYTES_MAX, EXACT_RECEIVE_BYTES_MIN, MEMORY_CHECK_INTERVAL_MS, QUICK_BYTES_PER_MS_MIN, QUICK_PROOF_BYTES,
     QUICK_PROOF_MS,
 };
 
@@ -24,8 +24,7 @@ const SIZE_BYTES: usize = 4;
 /// The state of the request that a connection receives. It is empty unless that request is large.
 #[derive(Default)]
 pub(super) struct LargeRequest {
-    /// One reservation for the first part, and one for the rest.
-    memory: Vec<RequestMemory>,
+    memory: Option<RequestMemory>,
     /// When the broker noticed that it is large.
     found_at: Option<Monotonic>,
     /// When it got memory.
@@ -43,13 +42,13 @@ pub(super) enum Step {
 
 impl LargeRequest {
     pub(super) fn holds_memory(&self) -> bool {
-        !self.memory.is_empty()
+        self.memory.is_some()
     }
 
     /// Resets the state for the next request. Returns the memory of the complete one, which its handler holds from now
     /// on.
     pub(super) fn complete(&mut self) -> Vec<RequestMemory> {
-        std::mem::take(self).memory
+        Vec::from_iter(std::mem::take(self).memory)
     }
 
     /// Decides the next step, and takes memory if there is some. Adds bytes that are moved in memory to `copied_bytes`.
@@ -61,32 +60,27 @@ impl LargeRequest {
         now: Monotonic,
         copied_bytes: &mut u64,
     ) -> Step {
-        let Some(bytes) = self.wanted_bytes(buffer, missing) else {
-            let missing = if self.holds_memory() { receivable(buffer, missing) } else { missing };
+        if self.holds_memory() {
+            return Step::Receive { missing: receivable(buffer, missing) };
+        }
+        if missing < EXACT_RECEIVE_BYTES_MIN {
             return Step::Receive { missing };
-        };
+        }
         let found_at = *self.found_at.get_or_insert(now);
         let is_quick = is_quick(buffer.len(), now.since_ns(found_at) / 1_000_000);
-        let more = self.memory.iter().find_map(RequestMemory::more);
-        match more.or_else(|| budget.take(bytes, is_quick == Some(true))) {
+        if missing > ANNOUNCED_BYTES_MAX && buffer.len() < QUICK_PROOF_BYTES {
+            return Step::Receive { missing: 0 };
+        }
+        match budget.take(missing, is_quick == Some(true)) {
             Some(memory) => Step::Receive { missing: self.grow(memory, buffer, missing, now, copied_bytes) },
             // It is not known yet whether the client sends quickly. A little more of the request shows that.
             None if is_quick.is_none() => Step::Receive { missing: 0 },
-            None => Step::Wait { bytes },
+            None => Step::Wait { bytes: missing },
         }
     }
 
-    /// The memory that the request needs before more of it can be received.
-    fn wanted_bytes(&self, buffer: &BytesMut, missing: usize) -> Option<usize> {
-        if !self.holds_memory() {
-            return (missing >= EXACT_RECEIVE_BYTES_MIN).then_some(missing.min(FRAME_PART_BYTES));
-        }
-        let spare = buffer.capacity() - buffer.len();
-        (spare < missing && spare < EXACT_RECEIVE_BYTES_MIN).then_some(missing)
-    }
-
-    /// Grows the buffer by the part that `memory` was reserved for, and by the size field of the next request. Returns
-    /// the number of bytes that may be received now.
+    /// Grows the buffer by the rest of the request, and by the size field of the next one. Returns the number of
+    /// bytes that may be received now.
     pub(super) fn grow(
         &mut self,
         memory: RequestMemory,
@@ -95,16 +89,14 @@ impl LargeRequest {
         now: Monotonic,
         copied_bytes: &mut u64,
     ) -> usize {
-        let is_first = !self.holds_memory();
-        let wanted = missing + SIZE_BYTES;
         // This reserves addresses only. The kernel adds pages as bytes arrive.
-        let capacity = if is_first { wanted.min(FRAME_PART_BYTES + SIZE_BYTES) } else { wanted };
+        let capacity = missing + SIZE_BYTES;
         if buffer.capacity() - buffer.len() < capacity {
             *copied_bytes += buffer.len() as u64;
             buffer.reserve(capacity);
         }
-        self.memory.push(memory);
-        self.held_since.get_or_insert(now);
+        self.memory = Some(memory);
+        self.held_since = Some(now);
         receivable(buffer, missing)
     }
 
@@ -149,6 +141,7 @@ pub(super) async fn wait_for_memory<S: ShardSys>(
 mod tests {
     use super::*;
 
+    const MIB: usize = 1024 * 1024;
     const NOW: Monotonic = Monotonic(0);
 
     fn step(
@@ -164,7 +157,7 @@ mod tests {
     #[test]
     fn a_large_request_is_received_into_its_place_and_the_size_of_the_next_with_it() {
         let (budget, mut buffer, mut request) =
-            (RequestBudget::new(8 * FRAME_PART_BYTES), BytesMut::from(&[0; 100][..]), LargeRequest::default());
+            (RequestBudget::new(8 * MIB), BytesMut::from(&[0; 100][..]), LargeRequest::default());
         assert_eq!(step(&mut request, &budget, &mut buffer, 900_000, 0), Step::Receive { missing: 900_004 });
         assert!(buffer.capacity() >= 900_104);
         buffer.resize(900_099, 0);
@@ -176,19 +169,19 @@ mod tests {
     #[test]
     fn a_huge_request_gets_its_whole_buffer_when_its_first_part_has_come() {
         let (budget, mut buffer, mut request) =
-            (RequestBudget::new(400 * FRAME_PART_BYTES), BytesMut::new(), LargeRequest::default());
-        let len = 100 * FRAME_PART_BYTES;
-        let Step::Receive { missing } = step(&mut request, &budget, &mut buffer, len, 0) else { panic!() };
-        assert!(buffer.capacity() < 2 * FRAME_PART_BYTES, "anybody can announce much");
-        buffer.resize(missing, 0);
-        let rest = len - missing;
+            (RequestBudget::new(400 * MIB), BytesMut::new(), LargeRequest::default());
+        let len = 100 * MIB;
+        assert_eq!(step(&mut request, &budget, &mut buffer, len, 0), Step::Receive { missing: 0 });
+        assert!(!request.holds_memory(), "anybody can announce much");
+        buffer.resize(QUICK_PROOF_BYTES, 0);
+        let rest = len - QUICK_PROOF_BYTES;
         assert_eq!(step(&mut request, &budget, &mut buffer, rest, 0), Step::Receive { missing: rest + SIZE_BYTES });
     }
 
     #[test]
     fn with_the_memory_used_up_a_quick_request_goes_on_and_a_slow_one_waits() {
-        let budget = RequestBudget::new(8 * FRAME_PART_BYTES);
-        let _slow = budget.take(6 * FRAME_PART_BYTES, false).expect("three quarters");
+        let budget = RequestBudget::new(8 * MIB);
+        let _slow = budget.take(6 * MIB, false).expect("three quarters");
         let mut buffer = BytesMut::from(&[0; 8_000][..]);
         let mut quick = LargeRequest::default();
         assert_eq!(step(&mut quick, &budget, &mut buffer, 900_000, 0), Step::Receive { missing: 0 });

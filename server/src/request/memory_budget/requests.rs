@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use corelane_core::limits::QUICK_MEMORY_DIVISOR;
+use corelane_core::limits::{ANNOUNCED_BYTES_MAX, QUICK_MEMORY_DIVISOR};
 
 use crate::task_sync::{Mutex, Signal, first_of};
 
@@ -132,7 +132,9 @@ impl RequestBudget {
         if !self.is_awaited() && pool.ordinary.take(bytes) {
             return Some(self.memory(&pool, bytes, 0, false));
         }
-        (is_quick && pool.quick.take(bytes)).then(|| self.memory(&pool, 0, bytes, false))
+        // A client that stops after a quick beginning must not take all of it.
+        let is_modest = bytes <= (pool.quick.bytes_max / 16).max(ANNOUNCED_BYTES_MAX);
+        (is_quick && is_modest && pool.quick.take(bytes)).then(|| self.memory(&pool, 0, bytes, false))
     }
 
     /// Waits in the queue for memory. Shards do not notify each other of released memory, so this checks again after
