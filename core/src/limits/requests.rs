@@ -7,6 +7,13 @@ pub const REQUEST_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// One part in this many of that memory is reserved for requests that arrive quickly.
 pub const QUICK_MEMORY_DIVISOR: usize = 4;
 
+/// Requests other than Produce have a reserve beside that memory, of one part in this many. So have followers.
+pub const RESERVE_MEMORY_DIVISOR: usize = 16;
+
+/// Bytes of the unanswered requests of a connection from which its next one waits. It bounds how far one producer can
+/// drive a leader ahead of its followers.
+pub const PIPELINE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// Memory beyond its frame that a request may use without charging that budget. It suffices for a fetch of a thousand
 /// partitions.
 pub const SERVED_BYTES_FREE: usize = 1024 * 1024;

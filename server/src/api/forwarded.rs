@@ -93,7 +93,7 @@ fn unknown_outcome() -> ApiError {
 }
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let (shard, frame) = (&services.shard, request.body.whole().clone());
+    let (shard, frame) = (&services.shard, request.received());
     match forward(shard, request, frame).await {
         Ok(None) => Err(ServeError::Abandoned(Box::new(unknown_outcome()))),
         Ok(Some(response)) => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 use corelane_core::coordinator::TransactionVerification;
+use corelane_core::limits::EXACT_RECEIVE_BYTES_MIN;
 use corelane_core::log::producers::in_flight::{ProducerPartition, SentBatch, Sequences};
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -61,6 +62,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     // As in Kafka, the timeout counts only for clients that wait for all replicas.
     let deadline = (acks == -1).then(|| services.shard.sys.recent().plus_ms(timeout_ms));
     let (mut response, appends) = check_batches(services, request, body);
+    if acks == -1 && request.bytes() >= EXACT_RECEIVE_BYTES_MIN {
+        // The frame is then freed once its records are written, and not only when slow followers have them.
+        response.responses.iter_mut().for_each(|topic| topic.name = KafkaString::copied(&topic.name));
+        request.release_frame();
+    }
     request.peer.affinity.note(appends.owners());
     let place = |position: ResultPosition, result: AppendResult| {
         position.note_result(request, result.as_ref().map_or_else(|error| error.code, |_| ErrorCode::NONE));

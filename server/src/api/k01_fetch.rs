@@ -36,7 +36,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let shard = &services.shard;
     let (now, is_of_follower) = (shard.sys.now(), replica(&body).is_some());
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
-    let is_privileged = is_of_follower && body.session_epoch == 0 && services.security.access(request).may_follow();
+    if is_of_follower && (body.session_epoch == 0 || !request.peer.is_follower.get()) {
+        request.peer.is_follower.set(services.security.access(request).may_follow());
+    }
+    let is_privileged = is_of_follower && body.session_epoch == 0 && request.peer.is_follower.get();
     let begun = k01_session::begin(&mut services.fetches.sessions.borrow_mut(), &body, by_id, is_privileged, now);
     let mut fetch = match begun {
         Ok(fetch) => fetch,

@@ -11,6 +11,7 @@ use corelane_core::limits::{
     ANNOUNCED_BYTES_MAX, EXACT_RECEIVE_BYTES_MIN, MEMORY_CHECK_INTERVAL_MS, QUICK_BYTES_PER_MS_MIN, QUICK_PROOF_BYTES,
     QUICK_PROOF_MS,
 };
+use corelane_core::protocol::ApiKey;
 
 use crate::connection::responses::ResponseQueue;
 use crate::request::memory_budget::requests::{RequestBudget, RequestMemory};
@@ -71,7 +72,9 @@ impl LargeRequest {
         if missing > ANNOUNCED_BYTES_MAX && buffer.len() < QUICK_PROOF_BYTES {
             return Step::Receive { missing: 0 };
         }
-        match budget.take(missing, is_quick == Some(true)) {
+        let may_use_reserve = is_quick == Some(true) && api_of(buffer) != Some(ApiKey::Produce);
+        let reserved = || may_use_reserve.then(|| budget.take_reserved(missing))?;
+        match budget.take(missing, is_quick == Some(true)).or_else(reserved) {
             Some(memory) => Step::Receive { missing: self.grow(memory, buffer, missing, now, copied_bytes) },
             // It is not known yet whether the client sends quickly. A little more of the request shows that.
             None if is_quick.is_none() => Step::Receive { missing: 0 },
@@ -104,6 +107,11 @@ impl LargeRequest {
     pub(super) fn held_since(&self) -> Option<Monotonic> {
         self.held_since
     }
+}
+
+/// The API of the request that `buffer` begins with, once that much of it has arrived.
+pub(super) fn api_of(buffer: &[u8]) -> Option<ApiKey> {
+    ApiKey::from_i16(i16::from_be_bytes(*buffer.get(SIZE_BYTES..)?.first_chunk()?))
 }
 
 /// How many bytes of a large request, and of the size field after it, fit into the buffer.

@@ -330,7 +330,7 @@ impl<S: ShardSys> Login<'_, S> {
     async fn serve(&self, request: Request) {
         let (key, version, begun) = (request.key, request.version, self.shard.sys.now());
         self.shard.counters.requests.begun(key, version);
-        let number = self.responses.push(key, begun);
+        let number = self.responses.push(key, 0, begun);
         let response = api::serve(Rc::clone(&self.connections.services), request).await;
         self.responses.complete(number, response, self.shard.sys.now());
         self.responses.flush().await;
@@ -340,7 +340,7 @@ impl<S: ShardSys> Login<'_, S> {
         let now = self.shard.sys.now();
         self.progress.step(now);
         self.shard.counters.requests.begun(request.key, request.version);
-        let number = self.responses.push(request.key, now);
+        let number = self.responses.push(request.key, 0, now);
         self.responses.complete(number, response, now);
         self.responses.flush().await;
     }

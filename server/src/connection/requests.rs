@@ -20,7 +20,7 @@ use corelane_core::protocol::wire::{Frame, next_frame};
 
 use super::End;
 use super::in_progress::{InProgress, poll_once};
-use super::large::{LargeRequest, Step, wait_for_memory};
+use super::large::{LargeRequest, Step, api_of, wait_for_memory};
 use super::login::Login;
 use super::read_ahead::ReadAhead;
 use super::responses::ResponseQueue;
@@ -157,14 +157,15 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 self.now = self.shard.sys.now();
                 yielded_at = self.now;
             }
-            let frame = match next_frame(&mut self.buffer, self.shard.settings.request_bytes_max()) {
+            let mut frame = match next_frame(&mut self.buffer, self.shard.settings.request_bytes_max()) {
                 Ok(Frame::Complete(frame)) => frame,
                 Ok(Frame::Incomplete { missing_bytes }) => return Ok(missing_bytes),
                 Err(error) => return Err(End::Broker(error.to_string())),
             };
             let is_more_at_hand = !self.buffer.is_empty() || self.transport.holds_more();
             let memory = self.large.complete();
-            if !memory.is_empty() {
+            if let Some(memory) = memory.first() {
+                frame = memory.release_with(frame);
                 self.responses.liveness.has_received_large();
                 // The next request gets a buffer of its own, or it would keep the memory of the large one.
                 self.buffer = BytesMut::from(&*self.buffer);
@@ -182,6 +183,10 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let Self { shard, connections, transport, responses, peer, .. } = *self;
         if peer.muted_until.get().is_some() && !self.large.holds_memory() && !self.wait_while_muted().await {
             return false;
+        }
+        if missing_bytes >= EXACT_RECEIVE_BYTES_MIN && !self.large.holds_memory() && !responses.has_capacity() {
+            // The request would hold its memory while it waits for earlier ones.
+            Box::pin(self.wait_until_admitted(true)).await;
         }
         let mut copied_bytes = 0;
         let step =
@@ -209,7 +214,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 &mut copied_bytes,
             ),
             Step::Wait { bytes } => {
-                let Some(memory) = wait_for_memory(shard, &connections.request_budget, responses, bytes).await else {
+                let budget = connections.budget_to_await(peer, api_of(&self.buffer));
+                let Some(memory) = wait_for_memory(shard, budget, responses, bytes).await else {
                     return false;
                 };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
@@ -307,7 +313,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let begun = self.now;
         shard.counters.stages.add(Stage::Socket, self.received_at, begun);
         shard.counters.requests.begun(request.key, request.version);
-        let number = responses.push(request.key, self.received_at);
+        let number = responses.push(request.key, request.bytes(), self.received_at);
         let is_watched = !overlaps && self.buffer.is_empty() && api::goes_to_controllers(shard, request.key);
         let mut handler = api::serve(Rc::clone(&connections.services), request);
         if !overlaps {
@@ -397,12 +403,15 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             .iter()
             .find_map(RequestMemory::more)
             .or_else(|| connections.request_budget.take(bytes, false))
-        {
+            .or_else(|| {
+                (postponed.api() != ApiKey::Produce).then(|| connections.request_budget.take_reserved(bytes))?
+            }) {
             Some(more) => more,
             None => {
                 self.write_deferred();
                 responses.flush().await;
-                wait_for_memory(shard, &connections.request_budget, responses, bytes).await.ok_or(Response::Close)?
+                let budget = connections.budget_to_await(self.peer, Some(postponed.api()));
+                wait_for_memory(shard, budget, responses, bytes).await.ok_or(Response::Close)?
             }
         };
         memory.push(more);

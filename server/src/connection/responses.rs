@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::Monotonic;
-use corelane_core::limits::PIPELINE_REQUESTS_MAX;
+use corelane_core::limits::{PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX};
 use corelane_core::protocol::ApiKey;
 
 use super::liveness::Liveness;
@@ -29,6 +29,7 @@ use crate::transport::Transport;
 /// A request from its last byte until its response is sent.
 struct QueuedRequest<F> {
     key: ApiKey,
+    bytes: usize,
     received_at: Monotonic,
     served_at: Monotonic,
     response: Option<Response<F>>,
@@ -57,6 +58,8 @@ pub(crate) struct ResponseQueue<S: ShardSys> {
     first_number: Cell<u64>,
     /// At most [`PIPELINE_REQUESTS_MAX`].
     requests: RefCell<VecDeque<QueuedRequest<S::File>>>,
+    /// The size of their frames.
+    request_bytes: Cell<usize>,
     /// A task is sending.
     is_sending: Cell<bool>,
     /// A task will send at the end of this iteration of the event loop.
@@ -78,6 +81,7 @@ impl<S: ShardSys> ResponseQueue<S> {
             counters: Rc::clone(&shard.counters.requests),
             first_number: Cell::new(0),
             requests: RefCell::default(),
+            request_bytes: Cell::new(0),
             is_sending: Cell::new(false),
             will_send: Cell::new(false),
             is_closed: Cell::new(false),
@@ -87,9 +91,10 @@ impl<S: ShardSys> ResponseQueue<S> {
     }
 
     /// Adds a request whose last byte came at `received_at`.
-    pub(crate) fn push(&self, key: ApiKey, received_at: Monotonic) -> RequestNumber {
+    pub(crate) fn push(&self, key: ApiKey, bytes: usize, received_at: Monotonic) -> RequestNumber {
+        self.request_bytes.update(|sum| sum + bytes);
         let mut requests = self.requests.borrow_mut();
-        requests.push_back(QueuedRequest { key, received_at, served_at: received_at, response: None });
+        requests.push_back(QueuedRequest { key, bytes, received_at, served_at: received_at, response: None });
         RequestNumber(self.first_number.get() + requests.len() as u64 - 1)
     }
 
@@ -121,7 +126,8 @@ impl<S: ShardSys> ResponseQueue<S> {
 
     /// Whether another request may be read now.
     pub(crate) fn has_capacity(&self) -> bool {
-        self.is_closed.get() || self.requests.borrow().len() < PIPELINE_REQUESTS_MAX
+        self.is_closed.get()
+            || (self.unanswered() < PIPELINE_REQUESTS_MAX && self.request_bytes.get() < PIPELINE_BYTES_MAX)
     }
 
     /// Whether there is anything to send.
@@ -159,7 +165,8 @@ impl<S: ShardSys> ResponseQueue<S> {
         let mut slices: Vec<Bytes> = Vec::new();
         let mut sent: Vec<SentResponse> = Vec::new();
         loop {
-            let Some(QueuedRequest { key, received_at, served_at, response: Some(response) }) = self.pop_ready() else {
+            let Some(QueuedRequest { key, received_at, served_at, response: Some(response), .. }) = self.pop_ready()
+            else {
                 if sent.is_empty() {
                     break;
                 }
@@ -200,6 +207,7 @@ impl<S: ShardSys> ResponseQueue<S> {
         let mut requests = self.requests.borrow_mut();
         requests.front()?.response.as_ref()?;
         let request = requests.pop_front()?;
+        self.request_bytes.update(|sum| sum - request.bytes);
         self.first_number.set(self.first_number.get() + 1);
         Some(request)
     }

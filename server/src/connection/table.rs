@@ -10,13 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::{FRAME_CHECK_INTERVAL_MS, LOGIN_MEMORY_BYTES_MAX};
+use corelane_core::limits::{FRAME_CHECK_INTERVAL_MS, LOGIN_MEMORY_BYTES_MAX, RESERVE_MEMORY_DIVISOR};
+use corelane_core::protocol::ApiKey;
 
 use super::adopt;
 use super::placement::Placement;
 use super::responses::ResponseQueue;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestBudget;
+use crate::request::peer::Peer;
 use crate::services::Services;
 use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
@@ -36,6 +38,8 @@ pub(crate) struct Connections<S: ShardSys> {
     pub(crate) services: Rc<Services<S>>,
     /// Bounds the memory of large requests while they are received and served.
     pub(crate) request_budget: RequestBudget,
+    /// The same for the fetches of followers, while the other is full. Producers wait for them.
+    follower_budget: RequestBudget,
     /// The same for the large frames of logins.
     pub(super) login_budget: RequestBudget,
     pub(super) handshakes: HandshakeQueues,
@@ -60,10 +64,12 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn new(services: &Rc<Services<S>>) -> Rc<Self> {
         let Shard { sys, settings, .. } = &*services.shard;
         let may_move = settings.config.connections_move && !services.shard.is_control();
+        let reserve_bytes = settings.request_memory_bytes_max / RESERVE_MEMORY_DIVISOR;
         Rc::new(Self {
             shard: Rc::clone(&services.shard),
             services: Rc::clone(services),
             request_budget: RequestBudget::new(settings.request_memory_bytes_max),
+            follower_budget: RequestBudget::new(reserve_bytes / usize::from(sys.shards())),
             login_budget: RequestBudget::new(LOGIN_MEMORY_BYTES_MAX),
             handshakes: HandshakeQueues::default(),
             placement: Placement::new(sys.shard(), sys.shards(), may_move, sys.now()),
@@ -75,6 +81,11 @@ impl<S: ShardSys> Connections<S> {
             next_checks: RefCell::default(),
             slow_check_at: Cell::new(Monotonic(0)),
         })
+    }
+
+    /// The budget in whose queue a request waits if it gets no memory at once.
+    pub(super) fn budget_to_await(&self, peer: &Peer, api: Option<ApiKey>) -> &RequestBudget {
+        if peer.is_follower.get() && api == Some(ApiKey::Fetch) { &self.follower_budget } else { &self.request_budget }
     }
 
     /// How many connections this shard serves.
@@ -183,8 +194,8 @@ impl<S: ShardSys> Connections<S> {
 
     /// Closes the connections whose clients are too slow to hold the memory that others wait for.
     fn close_slow(&self, now: Monotonic) {
-        let (for_requests, for_responses) =
-            (self.request_budget.is_awaited(), self.shard.response_budget.pool().is_exceeded());
+        let for_requests = self.request_budget.is_awaited() || self.follower_budget.is_awaited();
+        let for_responses = self.shard.response_budget.pool().is_exceeded();
         if !(for_requests || for_responses) || now < self.slow_check_at.get() {
             return;
         }

@@ -12,13 +12,13 @@ mod outcome;
 pub(crate) mod peer;
 pub(crate) mod response;
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::limits::{SERVED_BYTES_FREE, SERVED_PART_BYTES};
+use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, SERVED_BYTES_FREE, SERVED_PART_BYTES};
 use corelane_core::protocol::Request as RequestMessage;
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, KafkaString, Reader, Writer};
@@ -70,7 +70,9 @@ pub(crate) struct Request {
     pub(crate) meter: Option<Rc<Meter>>,
     /// A broker has sent it in an Envelope. `peer` is then the client of that broker.
     pub(crate) is_forwarded: bool,
-    pub(crate) body: Reader,
+    /// Empty after [`Request::release_frame`].
+    body: RefCell<Reader>,
+    frame_bytes: usize,
     budget: ResponseBudget,
     account: OnceCell<Arc<Account>>,
     turn: Option<Rc<Turn>>,
@@ -101,7 +103,9 @@ impl Request {
         let (client_id, body) = if served.contains(&version) {
             let mut body = Reader::new(frame);
             let header = RequestHeader::decode(&mut body, key.request_header_version(version))?;
-            (header.client_id, body)
+            // A range would keep a large frame in memory.
+            let is_large = body.whole().len() >= EXACT_RECEIVE_BYTES_MIN;
+            (header.client_id.map(|id| if is_large { KafkaString::copied(&id) } else { id }), body)
         } else if key == ApiKey::ApiVersions {
             // Only this API responds to versions that are not served. It does not read their body.
             (None, Reader::new(Bytes::new()))
@@ -117,7 +121,8 @@ impl Request {
             peer: Rc::clone(peer),
             meter: None,
             is_forwarded: false,
-            body: body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES),
+            frame_bytes: body.whole().len(),
+            body: body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES).into(),
             budget: budget.clone(),
             account: OnceCell::new(),
             turn: None,
@@ -134,7 +139,8 @@ impl Request {
             client_id: self.client_id.as_deref().map(KafkaString::copied),
             peer: Rc::clone(&self.peer),
             meter: self.meter.clone(),
-            body: Reader::new(Bytes::new()),
+            body: Reader::new(Bytes::new()).into(),
+            frame_bytes: 0,
             budget: self.budget.clone(),
             account: OnceCell::new(),
             turn: None,
@@ -146,7 +152,17 @@ impl Request {
 
     /// Bytes of the whole request.
     pub(crate) fn bytes(&self) -> usize {
-        self.body.whole().len()
+        self.frame_bytes
+    }
+
+    /// The request as it was received.
+    pub(crate) fn received(&self) -> Bytes {
+        self.body.borrow().whole().clone()
+    }
+
+    /// Drops this reference to the frame. The request cannot be decoded or served again afterwards.
+    pub(crate) fn release_frame(&self) {
+        self.body.replace_with(|body| Reader::new(Bytes::new()).with_memory(body.memory_left(), SERVED_PART_BYTES));
     }
 
     /// Decodes the body. Comes before everything else that a handler does, because it may end in
@@ -155,8 +171,8 @@ impl Request {
         if let Some(error) = &self.rejection {
             return Err(ServeError::Rejected(error.clone(), Self::refuse::<M>));
         }
-        let mut body = M::decode(&mut self.body.clone(), self.version).map_err(|error| match error.kind {
-            DecodeErrorKind::OutOfMemory { .. } => match M::decoded_bytes(&self.body, self.version) {
+        let mut body = M::decode(&mut self.body.borrow().clone(), self.version).map_err(|error| match error.kind {
+            DecodeErrorKind::OutOfMemory { .. } => match M::decoded_bytes(&self.body.borrow(), self.version) {
                 Ok(bytes) => Self::lacks_memory::<M>(bytes),
                 Err(error) => ServeError::Decode(error),
             },
@@ -206,19 +222,23 @@ impl Request {
 
     /// Marks the request as the content of an Envelope. It may use the memory that the Envelope was granted.
     pub(crate) fn forwarded_in(self, envelope: &Self) -> Self {
-        Self { is_forwarded: true, turn: envelope.turn.clone(), ..self.with_memory(envelope.body.memory_left()) }
+        Self {
+            is_forwarded: true,
+            turn: envelope.turn.clone(),
+            ..self.with_memory(envelope.body.borrow().memory_left())
+        }
     }
 
     /// The response that refuses the whole request. It names the request's parts if there is memory to decode them.
     fn refuse<M: RequestMessage>(&self, error: &ApiError) -> Option<Vec<Bytes>> {
-        let mut body = M::decode(&mut self.body.clone(), self.version).unwrap_or_default();
+        let mut body = M::decode(&mut self.body.borrow().clone(), self.version).unwrap_or_default();
         body.drop_repeats(self.version);
         self.encode(self.version, &body.refusal(error)).ok()?.into_frame().ok()
     }
 
     /// Lets the decoded request use up to `bytes` of memory.
     fn with_memory(self, bytes: usize) -> Self {
-        Self { body: self.body.with_memory(bytes, SERVED_PART_BYTES), ..self }
+        Self { body: self.body.into_inner().with_memory(bytes, SERVED_PART_BYTES).into(), ..self }
     }
 
     /// Encodes the response.
@@ -246,7 +266,7 @@ impl Request {
 
     /// The size of response that the request's own size accounts for.
     fn prepaid_bytes(&self) -> usize {
-        self.body.memory_left().saturating_add(ECHOES_MAX * self.bytes())
+        self.body.borrow().memory_left().saturating_add(ECHOES_MAX * self.bytes())
     }
 
     /// Encodes header and body of the response. The result still has to become a frame.

@@ -44,6 +44,10 @@ pub(crate) struct Postponed {
 }
 
 impl Postponed {
+    pub(crate) fn api(&self) -> ApiKey {
+        self.request.key
+    }
+
     /// The request, to be served again with the memory that it wants.
     pub(crate) fn granted(self) -> Request {
         self.request.with_memory(self.bytes)

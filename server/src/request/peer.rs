@@ -42,6 +42,8 @@ pub(crate) struct Peer {
     pub(crate) affinity: ShardAffinity,
     /// The share sessions that it has opened. They end with the connection.
     pub(crate) share_sessions: RefCell<Sessions>,
+    /// It has fetched as a follower, and had the right to.
+    pub(crate) is_follower: Cell<bool>,
     /// The fetch session that it used last; 0 is none.
     pub(crate) fetch_session: Cell<i32>,
     /// The subscription that its last fetch has left.
@@ -65,6 +67,7 @@ impl Peer {
             next: Cell::new(0),
             affinity: ShardAffinity::default(),
             share_sessions: RefCell::default(),
+            is_follower: Cell::new(false),
             fetch_session: Cell::new(0),
             subscription: Cell::new(None),
             muted_until: Cell::new(None),

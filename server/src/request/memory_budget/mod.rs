@@ -6,7 +6,7 @@
 //! | a request arrives of which less than `EXACT_RECEIVE_BYTES_MIN` are missing | the connection's buffer | that, and one shared buffer, for each of `CONNECTIONS_MAX` connections |
 //! | a large request has begun and has no memory yet | the same, because its socket is not read beyond `QUICK_PROOF_BYTES` | the same |
 //! | a large request is received | a buffer for all of it | [`requests`]: `queued.max.request.bytes` for the whole process, and one request beyond it |
-//! | it is served: its records are ranges of the received frame | the same memory, until its response is ready | the same |
+//! | it is served: its records are ranges of the received frame | the same memory, until its records are written or its response is ready | the same |
 //! | it has many parts, and takes more than `SERVED_BYTES_FREE` beside its frame | the amount that decoding it needs | the same; a request that takes more than `socket.request.max.bytes` is refused |
 //! | a large frame is part of a login | the frame, until the login ends | `LOGIN_MEMORY_BYTES_MAX` for each shard, and one frame beyond it |
 //! | the same with TLS | also encrypted bytes that have come, and records that the client does not take | `TLS_RECEIVE_BYTES` and `TLS_SEND_BYTES` for each connection |

@@ -10,6 +10,14 @@
 //! The first request in the queue may exceed the bound, one request of the process at a time. So one request always
 //! goes on, however large it is, and the bound is exceeded by at most `socket.request.max.bytes`. While requests wait,
 //! connections whose requests come too slowly are closed (see [`Liveness`](crate::connection::liveness::Liveness)).
+//!
+//! A request holds memory while it waits for other requests. Those never queue behind it:
+//!
+//! | request | waits for | when the pool is full |
+//! | --- | --- | --- |
+//! | Produce | the disk, and the verification of its transaction; with many partitions also for followers | waits |
+//! | any other | followers, the controller, or its own timeout | uses a reserve, and waits if that is full too |
+//! | the Fetch of an authorized follower | only its own timeout | uses a budget that only followers share |
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -17,7 +25,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use corelane_core::limits::{ANNOUNCED_BYTES_MAX, QUICK_MEMORY_DIVISOR};
+use bytes::Bytes;
+use corelane_core::limits::{ANNOUNCED_BYTES_MAX, QUICK_MEMORY_DIVISOR, RESERVE_MEMORY_DIVISOR};
 
 use crate::task_sync::{Mutex, Signal, first_of};
 
@@ -28,6 +37,8 @@ pub struct RequestPool {
     ordinary: Part,
     /// The part for requests that come quickly, once the other part is used up.
     quick: Part,
+    /// The reserve for requests other than Produce.
+    reserve: Part,
     /// A request holds memory beyond the bound.
     has_beyond: AtomicBool,
     /// Number of shards on which a request waits.
@@ -59,6 +70,7 @@ impl RequestPool {
         Self {
             ordinary: Part::new(bytes_max - quick),
             quick: Part::new(quick),
+            reserve: Part::new(bytes_max / RESERVE_MEMORY_DIVISOR),
             has_beyond: AtomicBool::new(false),
             waiting: AtomicUsize::new(0),
         }
@@ -79,10 +91,57 @@ struct SharedBudget {
 /// Memory of one request; given back on drop.
 pub(crate) struct RequestMemory {
     budget: Rc<SharedBudget>,
+    reservation: Arc<Reservation>,
+}
+
+/// The part of the pool that a request has got.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Ordinary,
+    Quick,
+    Reserve,
+    Beyond,
+}
+
+struct Reservation {
     pool: Arc<RequestPool>,
-    ordinary_bytes: usize,
-    quick_bytes: usize,
-    is_beyond: bool,
+    source: Source,
+    bytes: usize,
+    is_held: AtomicBool,
+}
+
+impl Reservation {
+    /// Only the first call has an effect.
+    fn release(&self) {
+        if !self.is_held.swap(false, Relaxed) {
+            return;
+        }
+        let part = match self.source {
+            Source::Ordinary => &self.pool.ordinary,
+            Source::Quick => &self.pool.quick,
+            Source::Reserve => &self.pool.reserve,
+            Source::Beyond => return self.pool.has_beyond.store(false, Relaxed),
+        };
+        part.bytes_held.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+/// A frame that gives its memory back when its last range is dropped, on whichever thread.
+struct ChargedFrame {
+    frame: Bytes,
+    reservation: Arc<Reservation>,
+}
+
+impl AsRef<[u8]> for ChargedFrame {
+    fn as_ref(&self) -> &[u8] {
+        &self.frame
+    }
+}
+
+impl Drop for ChargedFrame {
+    fn drop(&mut self) {
+        self.reservation.release();
+    }
 }
 
 /// Counts this shard among those on which a request waits, until it is dropped.
@@ -130,11 +189,18 @@ impl RequestBudget {
     pub(crate) fn take(&self, bytes: usize, is_quick: bool) -> Option<RequestMemory> {
         let pool = self.0.pool.borrow();
         if !self.is_awaited() && pool.ordinary.take(bytes) {
-            return Some(self.memory(&pool, bytes, 0, false));
+            return Some(RequestMemory::new(&self.0, &pool, Source::Ordinary, bytes));
         }
         // A client that stops after a quick beginning must not take all of it.
         let is_modest = bytes <= (pool.quick.bytes_max / 16).max(ANNOUNCED_BYTES_MAX);
-        (is_quick && is_modest && pool.quick.take(bytes)).then(|| self.memory(&pool, 0, bytes, false))
+        (is_quick && is_modest && pool.quick.take(bytes))
+            .then(|| RequestMemory::new(&self.0, &pool, Source::Quick, bytes))
+    }
+
+    /// Takes memory of the reserve, if that has some now.
+    pub(crate) fn take_reserved(&self, bytes: usize) -> Option<RequestMemory> {
+        let pool = self.0.pool.borrow();
+        pool.reserve.take(bytes).then(|| RequestMemory::new(&self.0, &pool, Source::Reserve, bytes))
     }
 
     /// Waits in the queue for memory. Shards do not notify each other of released memory, so this checks again after
@@ -149,10 +215,10 @@ impl RequestBudget {
         }
         loop {
             if pool.ordinary.take(bytes) {
-                return self.memory(&pool, bytes, 0, false);
+                return RequestMemory::new(&self.0, &pool, Source::Ordinary, bytes);
             }
             if !pool.has_beyond.swap(true, Relaxed) {
-                return self.memory(&pool, 0, 0, true);
+                return RequestMemory::new(&self.0, &pool, Source::Beyond, 0);
             }
             if waiting.is_alone() {
                 first_of(self.0.released.next(), pause()).await;
@@ -161,34 +227,34 @@ impl RequestBudget {
             }
         }
     }
-
-    fn memory(
-        &self,
-        pool: &Arc<RequestPool>,
-        ordinary_bytes: usize,
-        quick_bytes: usize,
-        is_beyond: bool,
-    ) -> RequestMemory {
-        RequestMemory { budget: Rc::clone(&self.0), pool: Arc::clone(pool), ordinary_bytes, quick_bytes, is_beyond }
-    }
 }
 
 impl RequestMemory {
+    fn new(budget: &Rc<SharedBudget>, pool: &Arc<RequestPool>, source: Source, bytes: usize) -> Self {
+        let reservation = Reservation { pool: Arc::clone(pool), source, bytes, is_held: AtomicBool::new(true) };
+        Self { budget: Rc::clone(budget), reservation: Arc::new(reservation) }
+    }
+
+    /// Gives this memory back as soon as `frame` is freed, if that comes before the end of the request. The right to
+    /// exceed the bound stays, because it also covers the decoded request.
+    pub(crate) fn release_with(&self, frame: Bytes) -> Bytes {
+        if self.reservation.source == Source::Beyond {
+            return frame;
+        }
+        Bytes::from_owner(ChargedFrame { frame, reservation: Arc::clone(&self.reservation) })
+    }
+
     /// Grants more memory to the request that already exceeds the bound. It must not wait, because no other request can
     /// exceed the bound until it ends.
     pub(crate) fn more(&self) -> Option<Self> {
-        let (budget, pool) = (Rc::clone(&self.budget), Arc::clone(&self.pool));
-        self.is_beyond.then_some(Self { budget, pool, ordinary_bytes: 0, quick_bytes: 0, is_beyond: false })
+        let Reservation { pool, source, .. } = &*self.reservation;
+        (*source == Source::Beyond).then(|| Self::new(&self.budget, pool, Source::Ordinary, 0))
     }
 }
 
 impl Drop for RequestMemory {
     fn drop(&mut self) {
-        self.pool.ordinary.bytes_held.fetch_sub(self.ordinary_bytes, Relaxed);
-        self.pool.quick.bytes_held.fetch_sub(self.quick_bytes, Relaxed);
-        if self.is_beyond {
-            self.pool.has_beyond.store(false, Relaxed);
-        }
+        self.reservation.release();
         self.budget.released.raise();
     }
 }
@@ -217,6 +283,18 @@ mod tests {
         assert!(budget.take(1, true).is_none());
         assert_eq!(held(&budget.pool()), (300, 100));
         drop((slow, quick));
+        assert_eq!(held(&budget.pool()), (0, 0));
+    }
+
+    #[test]
+    fn memory_returns_once_with_the_last_range_of_its_frame() {
+        let budget = RequestBudget::new(400);
+        let memory = budget.take(100, false).unwrap();
+        let records = memory.release_with(Bytes::from(vec![0; 100])).slice(10..);
+        assert_eq!(held(&budget.pool()), (100, 0));
+        drop(records);
+        assert_eq!(held(&budget.pool()), (0, 0));
+        drop(memory);
         assert_eq!(held(&budget.pool()), (0, 0));
     }
 
