@@ -14,6 +14,7 @@ use corelane_core::limits::{APPEND_BYTES_MAX, BLOCK_BYTES, QUEUED_CLOSES_MAX};
 use rustix::fs::{AtFlags, StatxFlags, fstat, statx};
 use rustix::io::{pwrite, pwritev, retry_on_intr};
 
+use super::page_cache::{by_cachestat, by_mincore};
 use super::preallocation::{self, Writes};
 use super::vectors::Vectors;
 use super::workers::{Lane, Workers};
@@ -185,14 +186,17 @@ pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosi
 }
 
 /// Appends up to `want` bytes of the file to `buffer`, which has the capacity. Returns `None` if they are not in the
-/// page cache, or the file system does not support RWF_NOWAIT.
+/// page cache.
 fn read_cached(file: &File, position: u64, want: usize, buffer: &mut BytesMut) -> io::Result<Option<usize>> {
     // On newer kernels even such a read starts the read-ahead, and sleeps while the device's queue is full.
-    if is_resident(file, position, want) == Some(false) {
-        return Ok(None);
+    let if_resident =
+        |buffer: &mut BytesMut| by_mincore(file, position, want).then(|| read_some(file, position, want, buffer, 0));
+    if by_cachestat(file, position, want) == Some(false) {
+        return if_resident(buffer).transpose();
     }
     match read_some(file, position, want, buffer, libc::RWF_NOWAIT) {
-        Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EOPNOTSUPP)) => Ok(None),
+        Err(error) if error.raw_os_error() == Some(libc::EAGAIN) => Ok(None),
+        Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => if_resident(buffer).transpose(),
         result => result.map(Some),
     }
 }
@@ -228,24 +232,10 @@ fn read_some(file: &File, position: u64, want: usize, buffer: &mut BytesMut, fla
 
 /// Loads a range into the page cache, so that sending it does not wait for the device.
 pub(crate) async fn make_resident(shard: &Rc<impl Host>, file: &File, position: u64, len: usize) -> io::Result<()> {
-    if is_resident(file, position, len) == Some(true) {
+    if by_cachestat(file, position, len) == Some(true) || by_mincore(file, position, len) {
         return Ok(());
     }
     shard.read_cold(file.clone(), position, len, BytesMut::with_capacity(len)).await.map(drop)
-}
-
-/// Whether the page cache holds the whole range. `None` if the kernel lacks cachestat(2).
-fn is_resident(file: &File, position: u64, len: usize) -> Option<bool> {
-    /// Since Linux 6.5; the same number on every architecture.
-    const SYS_CACHESTAT: libc::c_long = 451;
-    let page_bytes = rustix::param::page_size() as u64;
-    let range = [position, len as u64];
-    let mut pages = [0u64; 5];
-    // SAFETY: the kernel reads the two numbers of the range and writes five counts.
-    let answer = unsafe { libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), pages.as_mut_ptr(), 0) };
-    let first = position / page_bytes;
-    let end = (position + len as u64).div_ceil(page_bytes);
-    (answer == 0).then_some(pages[0] >= end - first)
 }
 
 pub(in crate::sys) fn try_write_at<'a>(

@@ -12,6 +12,7 @@ pub(crate) mod download;
 pub(super) mod file;
 pub(super) mod jobs;
 pub(super) mod mailbox;
+mod page_cache;
 pub(super) mod panics;
 mod preallocation;
 mod preflight;
