@@ -29,6 +29,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use corelane_server::metrics::queries::MetricsClient;
+use tokio::runtime::Handle;
+use tokio::sync::Mutex;
 
 pub(crate) use self::loads::load_source;
 pub(crate) use self::page::escape;
@@ -43,11 +45,13 @@ use crate::health::Watch;
 struct Metrics {
     scraper: Arc<Scraper>,
     watch: Watch,
+    /// One scrape at a time has a thread, also if its client has gone.
+    turn: Arc<Mutex<()>>,
 }
 
 pub(crate) fn routes(metrics_client: MetricsClient, watch: Watch) -> Router {
     let scraper = Arc::new(Scraper::new(metrics_client));
-    Router::new().route("/metrics", get(metrics)).with_state(Metrics { scraper, watch })
+    Router::new().route("/metrics", get(metrics)).with_state(Metrics { scraper, watch, turn: Arc::default() })
 }
 
 async fn metrics(State(metrics): State<Metrics>, Query(parameters): Query<Vec<(String, String)>>) -> Response {
@@ -60,11 +64,16 @@ async fn metrics(State(metrics): State<Metrics>, Query(parameters): Query<Vec<(S
             return (StatusCode::BAD_REQUEST, message).into_response();
         }
     };
-    match metrics.scraper.reports().await {
-        Ok(reports) => {
-            let text = write(dialect, &reports, metrics.watch.status().number());
-            ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
-        }
+    // A large broker takes seconds for this, and the probes share this thread.
+    let turn = Arc::clone(&metrics.turn).lock_owned().await;
+    let scrape = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        let reports = Handle::current().block_on(metrics.scraper.reports());
+        reports.map(|reports| write(dialect, &reports, metrics.watch.status().number()))
+    });
+    let Ok(scraped) = scrape.await else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
+    match scraped {
+        Ok(text) => ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response(),
         // A part of the shards would make every sum wrong.
         Err(silence) => (StatusCode::SERVICE_UNAVAILABLE, format!("{silence}; try again\n")).into_response(),
     }
