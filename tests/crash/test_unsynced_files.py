@@ -43,8 +43,7 @@ def aborted_producers(rack):
         return [it.producer_id for it in until("the marker is visible", ended).aborted_transactions]
 
 
-@pytest.mark.parametrize("settings", [{"log.flush.interval.messages": 1}, {}], ids=["strict", "plain"])
-def test_an_abort_survives_a_kill_then_a_clean_stop_then_a_loss_of_power(rack, settings):
+def start_with_an_abort(rack, settings):
     rack.start_single(QUICK_GROUPS | settings | {"transaction.state.log.num.partitions": 1})
     rack.create_topic("ledger", 1)
     with Session(rack.address) as session:
@@ -53,6 +52,21 @@ def test_an_abort_survives_a_kill_then_a_clean_stop_then_a_loss_of_power(rack, s
     assert producer.write(rack.address, PRODUCE_ADDING, "ledger") == {0}
     producer.end(END_RAISING, committed=False)
     assert aborted_producers(rack) == [producer.producer_id]
+    return producer
+
+
+def test_an_abort_survives_the_deletion_of_all_indexes(rack):
+    producer = start_with_an_abort(rack, {})
+    rack.stop()
+    for index in rack.machines[0].data.glob("ledger-0/*index"):
+        index.unlink()
+    rack.start()
+    assert aborted_producers(rack) == [producer.producer_id]
+
+
+@pytest.mark.parametrize("settings", [{"log.flush.interval.messages": 1}, {}], ids=["strict", "plain"])
+def test_an_abort_survives_a_kill_then_a_clean_stop_then_a_loss_of_power(rack, settings):
+    producer = start_with_an_abort(rack, settings)
     rack.nodes[0].kill()
     rack.start()
     rack.stop()

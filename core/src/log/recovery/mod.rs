@@ -97,6 +97,9 @@ impl LogPlan {
             PreviousRun::Stopped | PreviousRun::SameBoot => Offset(i64::MAX),
             PreviousRun::OtherBoot => recovery_point,
         };
+        // A segment without indexes may have lost its `.txnindex` too, and only a replay finds the aborts again.
+        let unindexed = segments.iter().find(|segment| !segment.has_indexes);
+        let sure_up_to = unindexed.map_or(sure_up_to, |segment| segment.base_offset.min(sure_up_to));
         // A snapshot below the first segment may know an open transaction whose marker is deleted.
         let usable = segments.first().map_or(Offset(i64::MIN), |first| first.base_offset)..=sure_up_to;
         let producer_snapshot = producer_snapshots.iter().rev().find(|offset| usable.contains(offset)).copied();

@@ -87,10 +87,16 @@ fn each_row_of_the_table() {
 #[test]
 fn a_segment_without_indexes_is_walked_from_its_start() {
     let mut bases = segments(&[0, 100, 200]);
-    bases[0].has_indexes = false;
-    let plan = LogPlan::new(PreviousRun::Stopped, Offset(250), &bases, &[Offset(250)]);
-    assert_eq!(plan.segments[0], scan_plan(i64::MIN, i64::MAX));
-    assert_eq!(plan.segments[1], SegmentPlan::Trust);
+    bases[1].has_indexes = false;
+    let plan = LogPlan::new(PreviousRun::Stopped, Offset(250), &bases, &[Offset(100), Offset(250)]);
+    assert_eq!(plan.segments, [SegmentPlan::Trust, scan_plan(i64::MIN, i64::MAX), scan_plan(100, i64::MAX)]);
+    assert_eq!(plan.producer_snapshot, Some(Offset(100)), "its aborts are replayed");
+}
+
+#[test]
+fn a_snapshot_below_the_first_segment_is_not_used() {
+    let plan = LogPlan::new(PreviousRun::OtherBoot, Offset(60), &segments(&[100]), &[Offset(50), Offset(100)]);
+    assert_eq!(plan.producer_snapshot, None);
 }
 
 /// A segment of random batches; also the batches.
