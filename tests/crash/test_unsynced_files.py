@@ -131,7 +131,8 @@ def test_a_compacted_log_has_no_hole_after_a_loss_of_power_during_its_roll(rack)
 
 
 @pytest.mark.cluster
-def test_a_replica_refills_a_hole_although_its_topic_became_compacted_while_it_was_down(rack, toolbox):
+@pytest.mark.parametrize("lost", [0, pytest.param(1, marks=pytest.mark.full_only)])
+def test_a_replica_refills_a_hole_although_its_topic_became_compacted_while_it_was_down(rack, toolbox, lost):
     rack.start_cluster({}, toolbox)
     cluster = rack.cluster
     data = rack.machines[2].data
@@ -155,9 +156,9 @@ def test_a_replica_refills_a_hole_although_its_topic_became_compacted_while_it_w
     produce(1)
     cluster.kill(3)
     rack.machines[2].boot()
-    # As if the power had failed before the sync of the second segment.
-    recovery_points.write_bytes(before_rolls)
-    segments(data, "table", 0)[1].write_bytes(b"")
+    # As if the power had failed before the sync of that segment.
+    recovery_points.write_bytes(before_rolls.replace(b"table 0 1", b"table 0 %d" % lost))
+    segments(data, "table", 0)[lost].write_bytes(b"")
     policy = {"name": "cleanup.policy", "value": "compact"}
     resource = {"type": TOPIC_RESOURCE, "name": "table", "configs": [policy]}
     assert cluster.change("IncrementalAlterConfigs", 1, resources=[resource]).results[0].error == 0

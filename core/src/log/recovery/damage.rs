@@ -117,6 +117,12 @@ impl CrashScope {
         Self { previous, recovery_point, intact_to, compacted_to }
     }
 
+    /// For a replica that the checkpoint file lists. Its recovery point then counts even at the log's start.
+    #[must_use]
+    pub fn with_checkpoint(self) -> Self {
+        Self { compacted_to: self.recovery_point, ..self }
+    }
+
     /// Adds the checkpoint of the log cleaner. Kafka's cleaner does not wait for the recovery point.
     #[must_use]
     pub fn with_cleaned_to(self, cleaned_to: Option<Offset>) -> Self {

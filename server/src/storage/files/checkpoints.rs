@@ -127,8 +127,14 @@ impl Checkpoints {
     /// The part of a partition's log that the end of the last run can have damaged.
     pub(crate) fn scope(&self, topic: &str, index: PartitionIndex, is_replica: bool) -> CrashScope {
         let high_watermark = is_replica.then(|| self.high_watermark(topic, index));
-        CrashScope::new(self.previous, self.recovery_point(topic, index), self.log_start(topic, index), high_watermark)
-            .with_cleaned_to(self.cleaned_to(topic, index))
+        let scope = CrashScope::new(
+            self.previous,
+            self.recovery_point(topic, index),
+            self.log_start(topic, index),
+            high_watermark,
+        );
+        let scope = if is_replica && self.has(topic, index) { scope.with_checkpoint() } else { scope };
+        scope.with_cleaned_to(self.cleaned_to(topic, index))
     }
 
     /// Whether the files have a partition.
