@@ -83,7 +83,13 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
     let (segments, orphans): (BTreeMap<_, _>, BTreeMap<_, _>) =
         kinds.into_iter().partition(|(_, kinds)| kinds.contains(&SegmentFileKind::Log));
     for (base, kinds) in orphans {
-        // Their segment was being removed.
+        // Their segment was being removed, but retention and truncation take only the ends of a log.
+        if segments.range(..base).next().is_some() && segments.range(base..).next().is_some() {
+            tracing::warn!(
+                file = %path_of(directory, base, SegmentFileKind::Log).display(),
+                "a segment is missing in the middle of a log; `corelane cluster verify` shows whether records are lost"
+            );
+        }
         for kind in kinds {
             sys.remove_file(path_of(directory, base, kind)).await?;
         }
