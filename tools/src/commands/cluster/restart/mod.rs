@@ -11,18 +11,21 @@ mod rolling;
 mod session;
 mod view;
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactSort;
 use corelane_core::controller::maintenance::{
-    FAILURE, IS_OLDER, Plan, REQUEST, RUN, Request, awaiting_restart, nodes_with,
+    FAILURE, IS_OLDER, IS_TAKEN, Plan, REQUEST, RUN, Request, awaiting_restart, nodes_with,
 };
 use corelane_core::metadata::operations::{NodeState, Operations, node_key};
 
 use self::gate::Gate;
 pub(super) use self::maintenance::MaintenanceArguments;
 use self::rolling::{Rolling, leftovers, under_way};
+use self::session::Progress::{Done, Waiting};
 use self::session::{Session, SessionArguments, say};
 use self::view::View;
 use super::operations;
@@ -65,7 +68,7 @@ pub(crate) struct RestartArguments {
 impl RestartArguments {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let session = &mut self.session.open()?;
-        let stored = session.operations()?;
+        let stored = self.read_operations(session)?;
         let stored = Operations(&stored);
         if self.cancel {
             return cancel(session, stored);
@@ -74,6 +77,27 @@ impl RestartArguments {
             Some(plan) => self.resume(session, plan, unfinished(stored)),
             None => self.begin(session, stored),
         }
+    }
+
+    /// A broker may not know a running restart yet, so the controller must confirm that there is none.
+    fn read_operations(&self, session: &mut Session) -> Result<BTreeMap<String, String>, Failure> {
+        let mut settings = session.operations()?;
+        let probe = self.plan()?.to_string();
+        session.until("`corelane cluster status` shows the nodes.", |admin| {
+            if !unfinished(Operations(&settings)).is_empty() {
+                return Ok(Done(()));
+            }
+            match operations::write(admin, &[(RUN, Some(probe.as_str()))], true) {
+                Err(failure) if failure.to_string().contains(IS_TAKEN) => {
+                    settings = operations::read(admin)?;
+                    Ok(Waiting("the brokers' metadata".to_owned()))
+                }
+                Err(failure) if failure.code().is_none_or(ErrorCode::is_retriable) => Err(failure),
+                // The later steps deal with older controllers and missing rights.
+                _ => Ok(Done(())),
+            }
+        })?;
+        Ok(settings)
     }
 
     fn resume(&self, session: &mut Session, plan: Plan, mut left: Vec<NodeId>) -> Result<(), Failure> {
