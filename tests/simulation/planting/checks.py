@@ -18,7 +18,8 @@ CARGO_ARGUMENTS = {
     Suite.CORE: ["test", "--no-run", "--package", "corelane-core", "--lib"],
     # The dependencies that `tests/run --wide` has compiled have the features of the whole workspace.
     Suite.SIMULATION: ["test", "--no-run", "--workspace", "--test", "simulation"],
-    Suite.PYTEST: ["build", "--package", "corelane"],
+    # With these features, the program shares `core` and `server` with the simulation.
+    Suite.PYTEST: ["build", "--workspace", "--bin", "corelane", "--test", "simulation"],
 }
 # Each matches the name of a failed test and the beginning of its message.
 RUST_FAILURE = re.compile(r"^---- (\S+) stdout ----$.*?panicked at [^\n]*\n([^\n]*\n?[^\n]*\n?[^\n]*)", re.M | re.S)
@@ -37,7 +38,7 @@ class Checks:
     def findings(self, check: Check, mistake: str) -> list[str]:
         """The tests that fail with a mistake, each with its reason."""
         if check.suite not in self.programs:
-            self.programs[check.suite] = self.tree.compile(*CARGO_ARGUMENTS[check.suite])
+            self.programs[check.suite] = self.tree.compile(CARGO_ARGUMENTS[check.suite], check.suite is not Suite.PYTEST)
         if check not in self.usual_seconds:
             begun = time.monotonic()
             if accused := self._failures(check, "", RUN_SECONDS_MAX):

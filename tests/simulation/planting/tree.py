@@ -74,12 +74,13 @@ class PlantedTree:
                 own = shutil.ignore_patterns("*corelane*")
                 shutil.copytree(compiled / part, self.target / PROFILE / part, copy_function=take, ignore=own)
 
-    def compile(self, *arguments: str) -> str:
-        """Runs a cargo command that builds one program, and returns its path."""
+    def compile(self, arguments: list[str], is_test: bool) -> str:
+        """Runs a cargo command, and returns the path of its only test program, or of its only other one."""
         environment = {**os.environ, "CARGO_TARGET_DIR": str(self.target)}
         cargo = ["cargo", *arguments, "--profile", PROFILE, "--message-format", "json-render-diagnostics"]
         built = subprocess.run(cargo, cwd=self.root, env=environment, check=False, capture_output=True, text=True)
         if built.returncode:
             sys.exit(f"{' '.join(cargo)} failed:\n{built.stderr}")
-        (program,) = filter(None, (json.loads(line).get("executable") for line in built.stdout.splitlines()))
+        messages = map(json.loads, built.stdout.splitlines())
+        (program,) = (it["executable"] for it in messages if it.get("executable") and it["profile"]["test"] == is_test)
         return str(program)
