@@ -1,0 +1,75 @@
+"""Do followers and other topics go on while producers hold memory, or a long poll lasts?"""
+
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+
+from harness.batch import small
+from harness.cluster import Cluster
+from harness.links import NoLinks
+from harness.patient_cluster import HOUR_MS
+from harness.session import Session
+from harness.waiting import until
+
+POOL_BYTES = 4 << 20
+# A fetch of so many needs memory of a pool.
+PARTITIONS = 1_500
+
+
+class SmallPool(Cluster):
+    """No timeout ends a wait. Only the test's own does."""
+
+    def settings_of(self, _number):
+        sizes = dict.fromkeys(["queued.max.request.bytes", "socket.request.max.bytes"], POOL_BYTES)
+        times = dict.fromkeys(["replica.lag.time.max.ms", "broker.session.timeout.ms"], HOUR_MS)
+        return sizes | times | {"replica.fetch.wait.max.ms": 25_000}
+
+
+@pytest.fixture
+def pair(tmp_path, cluster_toolbox):
+    cluster = SmallPool(tmp_path, ["corelane"] * 2, cluster_toolbox, links=NoLinks, controller="corelane")
+    cluster.controller.settings |= {"broker.session.timeout.ms": HOUR_MS, "corelane.fast.failover.enable": "false"}
+    try:
+        yield cluster.start()
+    finally:
+        cluster.end()
+
+
+def test_a_slow_follower_does_not_hold_up_other_topics(pair):
+    pair.create_topic("replicated", [1, 2])
+    pair.create_topic("other", [1])
+    large = small(bytes(900_000)).encode()
+    pair.brokers[2].process.send_signal(signal.SIGSTOP)
+    with ExitStack() as stack:
+        stack.callback(pair.brokers[2].process.send_signal, signal.SIGCONT)
+        for count in range(1, 2 * POOL_BYTES // len(large)):
+            stack.enter_context(Session(pair.brokers[1].address)).send_produce("replicated", large)
+            until("it is written", lambda count=count: len(pair.log(1, "replicated")) == count * len(large), 20)
+        assert stack.enter_context(Session(pair.brokers[1].address)).produce("other", large, acks=1).error == 0
+
+
+@pytest.mark.full_only
+def test_followers_fetch_while_producers_hold_all_memory(pair):
+    """Each shard of the follower fetches its own half of the partitions."""
+    pair.create_topic("wide", *[[1, 2]] * 2 * PARTITIONS)
+    partitions = [{"index": index, "records": small(b"x").encode()} for index in range(2 * PARTITIONS)]
+
+    def errors(_=None):
+        with Session(pair.brokers[1].address, timeout_seconds=120) as session:
+            topics = [{"name": "wide", "partitions": partitions}]
+            answer = session.call("Produce", 9, acks=-1, timeout_ms=HOUR_MS, topics=topics)
+        return {partition.error for partition in answer.topics[0].partitions}
+
+    with ThreadPoolExecutor(6) as threads:
+        assert list(threads.map(errors, range(6))) == [{0}] * 6
+
+
+def test_a_follower_shows_a_record_before_its_own_long_poll_ends(pair):
+    pair.create_topic("t", [1, 2])
+    with Session(pair.brokers[1].address) as leader, Session(pair.brokers[2].address) as follower:
+        # The polls of a new follower are short for half a second.
+        assert not follower.fetch("t", 0, max_wait_ms=1_000, min_bytes=1).records
+        assert leader.produce("t", small(b"x")).error == 0
+        assert follower.fetch("t", 0, max_wait_ms=15_000, min_bytes=1).records
