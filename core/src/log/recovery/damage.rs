@@ -92,6 +92,8 @@ pub struct CrashScope {
     intact_to: Offset,
     /// Compaction may have left gaps between the segments up to here.
     compacted_to: Offset,
+    /// The checkpoint of the log cleaner.
+    pub cleaned_to: Option<Offset>,
 }
 
 impl CrashScope {
@@ -114,7 +116,7 @@ impl CrashScope {
         // Kafka, so the only replica is never truncated on this evidence.
         let is_known = high_watermark.is_some() && recovery_point > log_start;
         let compacted_to = if is_known { recovery_point } else { Offset(i64::MAX) };
-        Self { previous, recovery_point, intact_to, compacted_to }
+        Self { previous, recovery_point, intact_to, compacted_to, cleaned_to: None }
     }
 
     /// For a replica that the checkpoint file lists. Its recovery point then counts even at the log's start.
@@ -126,7 +128,7 @@ impl CrashScope {
     /// Adds the checkpoint of the log cleaner. Kafka's cleaner does not wait for the recovery point.
     #[must_use]
     pub fn with_cleaned_to(self, cleaned_to: Option<Offset>) -> Self {
-        Self { compacted_to: self.compacted_to.max(cleaned_to.unwrap_or(Offset(0))), ..self }
+        Self { compacted_to: self.compacted_to.max(cleaned_to.unwrap_or(Offset(0))), cleaned_to, ..self }
     }
 
     /// Keeps every gap of a compacted log, because no other replica has the records behind it.

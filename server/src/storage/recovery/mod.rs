@@ -135,7 +135,7 @@ async fn recover_once<S: Sys>(
 ) -> io::Result<RecoveredLog<S>> {
     let mut listing = list(sys, directory).await?;
     let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
-    let (plan, producers) = plan(sys, directory, scope.previous, scope.recovery_point, &mut listing).await?;
+    let (plan, producers) = plan(sys, directory, scope, &mut listing).await?;
     let mut recovery = Recovery {
         sys,
         directory,
@@ -164,12 +164,12 @@ async fn recover_once<S: Sys>(
 async fn plan<S: Sys>(
     sys: &S,
     directory: &Path,
-    previous: PreviousRun,
-    recovery_point: Offset,
+    CrashScope { previous, recovery_point, cleaned_to, .. }: CrashScope,
     listing: &mut Listing,
 ) -> io::Result<(LogPlan, ProducerStates)> {
     loop {
-        let known: Vec<Offset> = listing.snapshots.iter().copied().collect();
+        // An older snapshot may know an open transaction whose marker is compacted away.
+        let known: Vec<Offset> = listing.snapshots.iter().copied().filter(|it| Some(*it) >= cleaned_to).collect();
         let plan = LogPlan::new(previous, recovery_point, &listing.segments, &known);
         let Some(offset) = plan.producer_snapshot else { return Ok((plan, ProducerStates::new())) };
         let path = path_of(directory, offset, SegmentFileKind::ProducerSnapshot);

@@ -16,7 +16,7 @@ use crate::storage::files::segments::{path_of, remove_all};
 use crate::storage::writer::LogWriter;
 use crate::sys::{OpenMode, Sys};
 
-/// The newest producer snapshots are always kept: one may be damaged, and one may lie beyond what was synced.
+/// The newest producer snapshots are kept: one may be damaged, and one may lie beyond what was synced.
 ///
 /// An older one stays if a segment begins at it. The checkpointed recovery point may lie far behind, and a truncation
 /// may go back far. Kafka's tiered storage also needs one for each segment.
@@ -60,10 +60,10 @@ impl ProducerSnapshots {
         segments.binary_search_by_key(&older, |segment| segment.base).err().and_then(|_| offsets.take(&older))
     }
 
-    /// Forgets the oldest snapshot if it lies below `end`, and is not among the newest.
+    /// Forgets the oldest snapshot if it lies below `end`, and another one does not.
     fn take_below(&self, end: Offset) -> Option<Offset> {
         let mut offsets = self.0.borrow_mut();
-        if offsets.len() > SNAPSHOTS_KEPT && *offsets.first()? < end { offsets.pop_first() } else { None }
+        if *offsets.first()? < end && *offsets.last()? >= end { offsets.pop_first() } else { None }
     }
 }
 
