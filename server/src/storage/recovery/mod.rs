@@ -5,6 +5,7 @@ pub(crate) mod producer_recovery;
 pub(crate) mod segment_scan;
 pub(crate) mod unusable;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -244,11 +245,11 @@ impl<S: Sys> Recovery<'_, S> {
         checksums_from: Option<Offset>,
     ) -> io::Result<()> {
         let Self { sys, directory, settings, scope, replay_from, .. } = *self;
-        let mut aborted = Vec::new();
+        let aborted = RefCell::new(Vec::new());
         let mut on_batch = |header: &BatchHeader, marker: Option<EndMarker>| {
             self.epochs.replay(header.leader_epoch(), header.base_offset());
             if header.base_offset() >= replay_from {
-                aborted.extend(self.producers.replay(header, marker).and_then(|ended| ended.aborted()));
+                aborted.borrow_mut().extend(self.producers.replay(header, marker).and_then(|ended| ended.aborted()));
             }
         };
         let (has_indexes, later) =
@@ -259,18 +260,21 @@ impl<S: Sys> Recovery<'_, S> {
             sys.sync_directory(directory.to_owned()).await?;
         }
         let segment = SegmentToScan { directory, base, settings, from, checksums_from, has_indexes, later, scope };
-        let scanned = segment.run(sys, &mut on_batch).await?;
+        let repair_aborts = async |next_offset: Offset| {
+            let aborted = aborted.take();
+            if self.listing.with_transaction_index.contains(&base) || !aborted.is_empty() {
+                let bytes = index::repair(sys, directory, base, replay_from.min(next_offset), &aborted).await?;
+                self.transaction_indexes.extend(bytes.map(|bytes| (base, bytes)));
+            }
+            Ok(())
+        };
+        let scanned = segment.run(sys, &mut on_batch, repair_aborts).await?;
         self.is_truncated = scanned.is_truncated;
         if !self.is_truncated && self.has_gap_behind(segment_index, scanned.next_offset) {
             let (next_offset, segments) = (scanned.next_offset.0, later.len());
             tracing::warn!(directory = %directory.display(), next_offset, segments, "log cut where batches are missing");
             remove_segments_durably(sys, directory, later).await?;
             self.is_truncated = true;
-        }
-        if self.listing.with_transaction_index.contains(&base) || !aborted.is_empty() {
-            let trusted_to = replay_from.min(scanned.next_offset);
-            let bytes = index::repair(sys, directory, base, trusted_to, &aborted).await?;
-            self.transaction_indexes.extend(bytes.map(|bytes| (base, bytes)));
         }
         self.segments.push(scanned.segment);
         self.last = Some(ScannedEnd { log: scanned.log, index: scanned.index, next_offset: scanned.next_offset });

@@ -57,6 +57,7 @@ impl SegmentToScan<'_> {
         &self,
         sys: &S,
         on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>),
+        repair_aborts: impl AsyncFnOnce(Offset) -> io::Result<()>,
     ) -> io::Result<ScannedSegment<S>> {
         let log = sys.open(path_of(self.directory, self.base, SegmentFileKind::Log), OpenMode::Create).await?;
         let file_bytes = sys.len(&log)?;
@@ -91,6 +92,8 @@ impl SegmentToScan<'_> {
         if let Some(damage) = damage {
             self.truncate_at_damage(sys, &log, damage).await?;
         }
+        // Order: once the other indexes exist, no start looks for the aborts again.
+        repair_aborts(next_offset).await?;
         let is_truncated = damage.is_some();
         let mut index = scan.into_index();
         index.set_evicted(entries.offsets.skipped, entries.times.skipped);

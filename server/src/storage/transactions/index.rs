@@ -194,7 +194,10 @@ pub(in crate::storage) async fn repair<S: Sys>(
     let added = to_bytes(scanned);
     let bytes = (kept + added.len()) as u64;
     let is_right = before.get(kept..).is_some_and(|rest| *rest == *added);
-    if !is_right {
+    if !is_right && kept < before.len() && !added.is_empty() {
+        // A failure between a truncation and a write would lose aborts of a segment that the next start trusts.
+        sys.replace_file(&path, [&before[..kept], &added[..]].concat().into()).await?;
+    } else if !is_right {
         let file = sys.open(path, OpenMode::Create).await?;
         sys.truncate(&file, kept as u64).await?;
         if !added.is_empty() {
