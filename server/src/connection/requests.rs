@@ -214,7 +214,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 &mut copied_bytes,
             ),
             Step::Wait { bytes } => {
-                let budget = connections.budget_to_await(peer, api_of(&self.buffer));
+                let budget = connections.budget_to_await(api_of(&self.buffer), || peer.is_follower.get());
                 let Some(memory) = wait_for_memory(shard, budget, responses, bytes).await else {
                     return false;
                 };
@@ -396,6 +396,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     ) -> Result<Request, Response<S::File>> {
         let Self { shard, connections, responses, .. } = *self;
         let bytes = postponed.bytes;
+        let api = postponed.request.key;
         if bytes > shard.settings.request_bytes_max() {
             return Err(postponed.refuse());
         }
@@ -403,14 +404,15 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             .iter()
             .find_map(RequestMemory::more)
             .or_else(|| connections.request_budget.take(bytes, false))
-            .or_else(|| {
-                (postponed.api() != ApiKey::Produce).then(|| connections.request_budget.take_reserved(bytes))?
-            }) {
+            .or_else(|| (api != ApiKey::Produce).then(|| connections.request_budget.take_reserved(bytes))?)
+        {
             Some(more) => more,
             None => {
                 self.write_deferred();
                 responses.flush().await;
-                let budget = connections.budget_to_await(self.peer, Some(postponed.api()));
+                // Its replica id is not decoded yet.
+                let may_follow = || connections.services.security.access(&postponed.request).may_follow();
+                let budget = connections.budget_to_await(Some(api), may_follow);
                 wait_for_memory(shard, budget, responses, bytes).await.ok_or(Response::Close)?
             }
         };

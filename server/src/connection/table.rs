@@ -18,7 +18,6 @@ use super::placement::Placement;
 use super::responses::ResponseQueue;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestBudget;
-use crate::request::peer::Peer;
 use crate::services::Services;
 use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
@@ -39,7 +38,7 @@ pub(crate) struct Connections<S: ShardSys> {
     /// Bounds the memory of large requests while they are received and served.
     pub(crate) request_budget: RequestBudget,
     /// The same for the fetches of followers, while the other is full. Producers wait for them.
-    follower_budget: RequestBudget,
+    pub(crate) follower_budget: RequestBudget,
     /// The same for the large frames of logins.
     pub(super) login_budget: RequestBudget,
     pub(super) handshakes: HandshakeQueues,
@@ -64,12 +63,11 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn new(services: &Rc<Services<S>>) -> Rc<Self> {
         let Shard { sys, settings, .. } = &*services.shard;
         let may_move = settings.config.connections_move && !services.shard.is_control();
-        let reserve_bytes = settings.request_memory_bytes_max / RESERVE_MEMORY_DIVISOR;
         Rc::new(Self {
             shard: Rc::clone(&services.shard),
             services: Rc::clone(services),
             request_budget: RequestBudget::new(settings.request_memory_bytes_max),
-            follower_budget: RequestBudget::new(reserve_bytes / usize::from(sys.shards())),
+            follower_budget: RequestBudget::new(settings.request_memory_bytes_max / RESERVE_MEMORY_DIVISOR),
             login_budget: RequestBudget::new(LOGIN_MEMORY_BYTES_MAX),
             handshakes: HandshakeQueues::default(),
             placement: Placement::new(sys.shard(), sys.shards(), may_move, sys.now()),
@@ -84,8 +82,8 @@ impl<S: ShardSys> Connections<S> {
     }
 
     /// The budget in whose queue a request waits if it gets no memory at once.
-    pub(super) fn budget_to_await(&self, peer: &Peer, api: Option<ApiKey>) -> &RequestBudget {
-        if peer.is_follower.get() && api == Some(ApiKey::Fetch) { &self.follower_budget } else { &self.request_budget }
+    pub(super) fn budget_to_await(&self, api: Option<ApiKey>, may_follow: impl FnOnce() -> bool) -> &RequestBudget {
+        if api == Some(ApiKey::Fetch) && may_follow() { &self.follower_budget } else { &self.request_budget }
     }
 
     /// How many connections this shard serves.

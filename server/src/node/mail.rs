@@ -18,7 +18,10 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
     let (shard, services) = (&connections.shard, &connections.services);
     if shard.sys.shard() == FIRST_SHARD {
         for other in shard.all_shards().filter(|other| *other != FIRST_SHARD) {
-            shard.outbox.post(other, Mail::Pools(connections.request_budget.pool(), shard.response_budget.pool()));
+            let Connections { request_budget, follower_budget, .. } = &*connections;
+            shard
+                .outbox
+                .post(other, Mail::Pools(request_budget.pool(), follower_budget.pool(), shard.response_budget.pool()));
         }
     }
     // Appends that may only wait for the write batcher. They then need no task, and their replies share a wake-up.
@@ -39,7 +42,8 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Ended(origin) => services.node().connection_ended(from, origin),
             Mail::Busy(is_busy) => connections.placement.set_busy(from, is_busy),
             Mail::CloseFiles => shard.open_files.close_unneeded(),
-            Mail::Pools(requests, responses) => {
+            Mail::Pools(requests, of_followers, responses) => {
+                connections.follower_budget.share(of_followers);
                 connections.request_budget.share(requests);
                 shard.response_budget.share(responses);
             }

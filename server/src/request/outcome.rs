@@ -37,17 +37,13 @@ pub(crate) enum ServeError {
 
 /// A request that waits for memory.
 pub(crate) struct Postponed {
-    request: Request,
+    pub(crate) request: Request,
     /// The memory that it needs in addition to its frame.
     pub(crate) bytes: usize,
     refuse: Refuse,
 }
 
 impl Postponed {
-    pub(crate) fn api(&self) -> ApiKey {
-        self.request.key
-    }
-
     /// The request, to be served again with the memory that it wants.
     pub(crate) fn granted(self) -> Request {
         self.request.with_memory(self.bytes)

@@ -85,8 +85,8 @@ pub enum Mail<File, Socket> {
     Busy(bool),
     /// The process has run out of descriptors: the receiving shard closes the files that it can do without.
     CloseFiles,
-    /// The memory for large requests and responses that all shards share.
-    Pools(Arc<RequestPool>, Arc<ResponsePool>),
+    /// The memory for large requests, for those of followers, and for responses. All shards share it.
+    Pools(Arc<RequestPool>, Arc<RequestPool>, Arc<ResponsePool>),
     /// A call, and the number that its reply will carry.
     Call(Ticket, Call),
     /// The reply to the call of that number.

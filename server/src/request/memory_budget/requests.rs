@@ -17,7 +17,7 @@
 //! | --- | --- | --- |
 //! | Produce | the disk, and the verification of its transaction; with many partitions also for followers | waits |
 //! | any other | followers, the controller, or its own timeout | uses a reserve, and waits if that is full too |
-//! | the Fetch of an authorized follower | only its own timeout | uses a budget that only followers share |
+//! | the Fetch of a client that may follow | only its own timeout | also uses a second pool, which is only for these |
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -200,10 +200,11 @@ impl RequestBudget {
     /// Takes memory of the reserve, if that has some now.
     pub(crate) fn take_reserved(&self, bytes: usize) -> Option<RequestMemory> {
         let pool = self.0.pool.borrow();
-        pool.reserve.take(bytes).then(|| RequestMemory::new(&self.0, &pool, Source::Reserve, bytes))
+        let is_modest = bytes <= (pool.reserve.bytes_max / 4).max(ANNOUNCED_BYTES_MAX);
+        (is_modest && pool.reserve.take(bytes)).then(|| RequestMemory::new(&self.0, &pool, Source::Reserve, bytes))
     }
 
-    /// Waits in the queue for memory. Shards do not notify each other of released memory, so this checks again after
+    /// Waits in the queue for memory. Other shards and freed frames do not notify this one, so it checks again after
     /// each `pause`.
     pub(crate) async fn wait<P: Future<Output = ()>>(&self, bytes: usize, pause: impl Fn() -> P) -> RequestMemory {
         let _guard = self.0.queue.lock().await;
