@@ -63,15 +63,19 @@ pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: usi
     }
 }
 
-/// Returns whether a log was cleaned. If so, the caller skips the backoff.
+/// Returns whether a log was cleaned, or needs a larger permit. If so, the caller skips the backoff.
 async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, config: &LogCleanupConfig) -> bool {
     let shard = &services.shard;
     let Some((_, DirtyLog { cleanable, .. })) = dirtiest(shard, directory).await else { return false };
     let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
     let buffer_bytes = shard.settings.cleaner_bytes(&shard.catalog().broker);
-    let permit = permits.take(&shard.sys, key_bytes_for(cleanable, config.key_load), buffer_bytes).await;
+    let wanted_bytes = |cleanable| key_bytes_for(cleanable, config.key_load).min(buffer_bytes);
+    let permit = permits.take(&shard.sys, wanted_bytes(cleanable), buffer_bytes).await;
     // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard, directory).await else { return false };
+    if wanted_bytes(dirty.cleanable) > wanted_bytes(cleanable).max(permit.key_bytes) {
+        return true;
+    }
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
     if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory)).await {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
