@@ -21,7 +21,7 @@ use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::recovery::unusable;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::subscription::state::Fetcher;
-use crate::task_sync::all_of;
+use crate::task_sync::{all_of, for_each_at_most};
 
 impl<S: ShardSys> Services<S> {
     /// Deletes the logs that are gone in a new state of the metadata, ahead of [`apply`](Self::apply).
@@ -256,6 +256,9 @@ impl<S: ShardSys> Services<S> {
                     source,
                 }));
             }
+        }
+        if errors.is_empty() && self.shard.settings.config.takes_members() {
+            for_each_at_most(LOGS_AT_ONCE_MAX, logs.iter().collect(), |log| log.store_recent_batches()).await;
         }
         for (directory_index, journal) in self.shard.journals.iter().enumerate() {
             let failure = journal.close().await.err();

@@ -283,14 +283,17 @@ impl<S: Sys> PartitionLog<S> {
             if self.write_failure.needs_reopen() {
                 self.reopen().await?;
             }
-            self.writer.finish_files().await?;
-            // On a full disk, the other logs need the space for their snapshots.
-            if !self.credit.floor().is_reached()
-                && let Err(error) = self.writer.store_recent_batches().await
-            {
-                tracing::warn!(partition = %self.name, %error, "the last batches of producers could not be stored; the next start will take longer");
-            }
-            Ok(())
+            self.writer.finish_files().await
         })
+    }
+
+    /// Follows [`close`](Self::close) in a cluster, where producers repeat batches after a clean stop.
+    pub(crate) async fn store_recent_batches(&self) {
+        // On a full disk, the checkpoints need the space.
+        if !self.credit.floor().is_reached()
+            && let Err(error) = self.writer.store_recent_batches().await
+        {
+            tracing::warn!(partition = %self.name, %error, "the last batches of producers could not be stored; the next start will take longer");
+        }
     }
 }
