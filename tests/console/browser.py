@@ -15,8 +15,9 @@ from harness.waiting import until_equal
 
 @contextmanager
 def chromium() -> Iterator[Browser]:
-    program = shutil.which("chromium")
-    assert program, "chromium is not on PATH; tests/run --wide installs it"
+    # It takes less than half the CPU time of the whole browser.
+    program = shutil.which("chromium-headless-shell")
+    assert program, "chromium-headless-shell is not on PATH; tests/run --wide installs it"
     expect.set_options(timeout=WAIT_SECONDS_MAX * 1000)
     # The browser looks up no host, and so reaches only the consoles on loopback.
     options = ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
