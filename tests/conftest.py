@@ -141,6 +141,8 @@ class ByBroker(LoadScopeScheduling):
         case = test.partition("[")[2]
         if file.startswith("cluster/") and (cluster := re.search(r"(?<!under-)(mixed|corelane|reference)", case)):
             return f"cluster {cluster[0]} {'under-kafka' in case}"
+        if file in ("growth/test_apis.py", "growth/test_routes.py"):
+            return "large node"
         kind = re.search(rf"\[({'|'.join(sorted(KINDS, reverse=True))})", test)
         # What Kafka prints is played once for all.
         return file if kind is None or file.endswith("test_kafka_tools_diff.py") else f"{file} {kind[1]}"

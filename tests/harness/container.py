@@ -36,9 +36,9 @@ class Image:
             (described,) = self._json(layout, "index.json")["manifests"]
             manifest = json.loads(self._blob(layout, described))
             self.configuration = json.loads(self._blob(layout, manifest["config"]))
-            self.layers = [self._blob(layout, layer) for layer in manifest["layers"]]
+            self.layers = [gzip.decompress(self._blob(layout, layer)) for layer in manifest["layers"]]
             (self.for_docker,) = self._json(layout, "manifest.json")
-        digests = [f"sha256:{hashlib.sha256(gzip.decompress(layer)).hexdigest()}" for layer in self.layers]
+        digests = [f"sha256:{hashlib.sha256(layer).hexdigest()}" for layer in self.layers]
         assert self.configuration["rootfs"]["diff_ids"] == digests
         assert self.for_docker["Layers"] == [f"blobs/sha256/{layer['digest'][7:]}" for layer in manifest["layers"]]
         assert self.for_docker["Config"] == f"blobs/sha256/{manifest['config']['digest'][7:]}"
@@ -91,7 +91,7 @@ class Container:
         self.begin = 0
         for layer in image.layers:
             # Like an engine without root: all files belong to whoever unpacks them.
-            self._as_nobody('mkdir -p "$1" && tar -xpz -C "$1" --no-same-owner', layer)
+            self._as_nobody('mkdir -p "$1" && tar -xp -C "$1" --no-same-owner', layer)
         addresses = {"localhost": "127.0.0.1", name: "127.0.0.1", **(hosts or {})}
         self._as_nobody('cat >"$1/etc/hosts"', "".join(f"{at}\t{host}\n" for host, at in addresses.items()).encode())
         namespaces = ["unshare", "--mount", "--uts", "--propagation=private"]
