@@ -129,6 +129,7 @@ def put_sink(worker, path, topic):
     )
 
 
+@pytest.mark.full_only
 def test_lines_go_from_a_file_through_a_topic_into_a_file(brokers, broker_kind, worker_on, tmp_path):
     broker = brokers.create(broker_kind, **SETTINGS).start()
     worker = worker_on(broker).start()

@@ -114,6 +114,7 @@ def test_a_config_without_effect_is_kept(admin, broker, topic):
     "name", ["", ".", "..", "white space", "slash/ed", "col:on", "umläut", "x" * 250],
     ids=["empty", "dot", "dots", "space", "slash", "colon", "umlaut", "long"],
 )
+@pytest.mark.one_of("admin")
 def test_invalid_names(admin, broker, name):
     if admin.name == "confluent-kafka" and name == "":
         pytest.skip("librdkafka refuses an empty name itself")

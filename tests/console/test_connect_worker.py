@@ -37,6 +37,7 @@ def await_tasks(worker, name, *states):
     until_equal(current, states)
 
 
+@pytest.mark.full_only
 def test_a_failed_sink_is_found_restarted_paused_and_resumed(site, new_tab, topic, tmp_path):
     name, file = "orders to <b>file?", tmp_path / "confidential" / "out"
     site.produce(topic, [{"value": "first"}])

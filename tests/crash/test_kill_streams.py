@@ -241,7 +241,7 @@ def application(tmp_path, protocol):
         each.kill()
 
 
-@pytest.mark.default_cases(protocol=["classic", "streams-4.4"])
+@pytest.mark.default_cases(protocol=["classic"])
 @pytest.mark.parametrize("protocol", CLIENTS)
 def test_kills_with_streams(brokers, broker_kind, protocol, application, full, capsys):
     seed = random.randrange(1 << 32)

@@ -57,6 +57,7 @@ def corelane(brokers, tmp_path):
     return brokers.started[-1]
 
 
+@pytest.mark.full_only
 def test_a_directory_in_use_is_taken_over(kafka, corelane, full):
     kafka.start()
     for topic in ("orders", "closed"):

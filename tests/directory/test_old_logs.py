@@ -49,6 +49,7 @@ def test_each_segment_has_a_producer_snapshot_until_it_is_deleted(brokers):
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
+@pytest.mark.default_cases(end=["stop"])
 def test_index_entries_that_have_left_the_memory_are_found_and_continued(brokers, tmp_path, end):
     def write(first):
         write_all(broker, (small(b"x", base_timestamp=BEGUN_MS + n) for n in range(first, first + INDEXED_BATCHES)))

@@ -17,7 +17,9 @@ from growth.vocabulary import RESOURCE_VARIANTS, VARIANTS, usual_words
 # A response exists as a message, and encoded in a buffer that doubles as it grows.
 BUDGET_BYTES = REQUEST_BYTES_MAX + 3 * RESPONSE_BYTES_MAX
 # Without --full, for each variant.
-PAIRS_MAX, PAIR_ELEMENTS, VARIED_ARRAYS_MAX = 16, 500, 8
+PAIRS_MAX = 6
+PAIR_ELEMENTS = 500
+VARIED_ARRAYS_MAX = 4
 CREATING_LOGS = {("CreateTopics", "inverted validate_only"), ("Metadata", "inverted allow_auto_topic_creation")}
 
 # The plain request of every other API succeeds, which shows that the generated ones get past the first checks.

@@ -152,6 +152,7 @@ def settings_of_apaches_image(folder, variables: dict[str, str], file: str) -> d
         "/etc/kafka/kafka.properties",
     ],
 )
+@pytest.mark.one_of("path")
 def test_a_mounted_settings_file_is_read_or_named(containers, path):
     container = containers()
     container.run("sh", "-c", f"mkdir -p $(dirname {path}) && cat >{path}", given="num.partitions=5\n")

@@ -125,7 +125,7 @@ def assert_serves(container, address: str, value: str = "tea") -> None:
     assert done.stdout == f"{value}\n", done.stderr + container.said()
 
 
-@pytest.mark.default_cases(name=["java", "java-confluent"])
+@pytest.mark.default_cases(name=["java"])
 @pytest.mark.parametrize("name", MODULES)
 def test_a_module_gets_a_broker(container, name):
     assert_serves(container, MODULES[name].start(container))

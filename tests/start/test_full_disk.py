@@ -139,6 +139,7 @@ def test_full_at_a_later_start(disk, broker_on, kind, end, spare_bytes):
 @pytest.mark.parametrize("ends", ["serves on", "stopped", "killed"])
 @pytest.mark.parametrize("engine", ["journal", "direct"])
 @pytest.mark.one_of("engine")
+@pytest.mark.default_cases(kind=["corelane-2"])
 def test_it_fills_up_while_it_is_written_to(disk, broker_on, kind, ends, engine):
     broker = broker_on(kind)
     broker.settings["corelane.append.engine"] = engine

@@ -108,3 +108,8 @@ pub(crate) fn sample<I: IntoIterator>(all: I, by_default: usize, exhaustive: usi
     let first = base_seed() % all.len().clamp(1, step) as u64;
     all.into_iter().skip(usize::try_from(first).expect("is small")).step_by(step)
 }
+
+/// A fifth of many similar cases in the default tier, and all of them in the full one.
+pub(crate) fn some(cases: Vec<Case>) -> Vec<Case> {
+    sample(cases, 5, 1).collect()
+}

@@ -36,7 +36,7 @@ fn a_start_that_cannot_read_a_log_loses_nothing_of_it() {
             }
         }
     }
-    check(&cases);
+    check(&chosen::some(cases));
 }
 
 /// The approximate number of reads with which a start recovers its few partitions.
@@ -87,7 +87,7 @@ fn what_a_failed_sync_of_a_directory_left_open_is_not_promised() {
         }
     }
     assert!(cases.len() > 150, "{} cases", cases.len());
-    check(&cases);
+    check(&chosen::some(cases));
 }
 
 /// Power is lost within this many disk points after the failure.

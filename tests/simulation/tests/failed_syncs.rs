@@ -42,6 +42,7 @@ fn what_a_failed_sync_left_in_the_cache_alone_is_written_again_before_it_is_show
             }
         }
     }
+    let cases = chosen::some(cases);
     let outcome = run_all(&cases);
     assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     assert!(outcome.crashes as usize > cases.len() * 3 / 2, "{} crashes in {} cases", outcome.crashes, cases.len());
