@@ -26,7 +26,6 @@ REFUSED = {
 
 @pytest.fixture(scope="module")
 def site(built_node, tmp_path_factory):
-    built_node.repair()
     with built_node.usual_response_budget(), site_for(built_node, tmp_path_factory.mktemp("site")) as site:
         yield site
 

@@ -318,8 +318,8 @@ impl IndexBuilder {
         evict(&mut self.times, &mut self.written.1, &mut self.evicted.1);
     }
 
-    /// The offset index in memory, if a search needs no older entry. `precedes` tells whether an entry lies at or before
-    /// the goal.
+    /// The offset index in memory, if a search needs no older entry. `precedes` tells whether an entry lies at or
+    /// before the goal.
     #[must_use]
     pub fn offsets_for(&self, precedes: impl FnOnce(OffsetEntry) -> bool) -> Option<OffsetIndex<'_>> {
         Some(self.offsets()).filter(|index| self.evicted.0 == 0 || index.get(0).is_some_and(precedes))

@@ -38,7 +38,8 @@ class Checks:
     def findings(self, check: Check, mistake: str) -> list[str]:
         """The tests that fail with a mistake, each with its reason."""
         if check.suite not in self.programs:
-            self.programs[check.suite] = self.tree.compile(CARGO_ARGUMENTS[check.suite], check.suite is not Suite.PYTEST)
+            arguments = CARGO_ARGUMENTS[check.suite]
+            self.programs[check.suite] = self.tree.compile(arguments, check.suite is not Suite.PYTEST)
         if check not in self.usual_seconds:
             begun = time.monotonic()
             if accused := self._failures(check, "", RUN_SECONDS_MAX):

@@ -36,8 +36,8 @@ impl KeyMap {
         slots.saturating_mul(Self::SLOT_BYTES)
     }
 
-    /// An empty map of `bytes_max`. It never grows, because it would then hold two tables. It is full when the share `load`
-    /// (`log.cleaner.io.buffer.load.factor`) is in use, but takes at least one key. `seed` must be random.
+    /// An empty map of `bytes_max`. It never grows, because it would then hold two tables. It is full when the share
+    /// `load` (`log.cleaner.io.buffer.load.factor`) is in use, but takes at least one key. `seed` must be random.
     #[must_use]
     pub fn new(bytes_max: usize, load: f64, seed: (u64, u64)) -> Self {
         let slots_max = (bytes_max / Self::SLOT_BYTES).max(2);
