@@ -135,10 +135,11 @@ MISTAKES = {
         [Edit(
             FOLLOWING, "    let appended = log.append_replicated(batches).await",
             "    let stamp = |batch: corelane_core::record::Batch| {\n"
-            "        let mut bytes = batch.bytes().to_vec();\n"
-            "        if PLANTED {\n"
-            "            bytes[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());\n"
+            "        if !PLANTED {\n"
+            "            return batch;\n"
             "        }\n"
+            "        let mut bytes = batch.bytes().to_vec();\n"
+            "        bytes[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());\n"
             "        corelane_core::record::Batch::split_from(&mut bytes.into()).expect(\"is as before\")\n"
             "    };\n"
             "    let appended = log.append_replicated(batches.map(stamp)).await",
