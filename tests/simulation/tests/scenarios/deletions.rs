@@ -15,7 +15,7 @@ const COMPACTED: Partition = ("compacted", 0);
 const SLOW_CLEANER: [(&str, &str); 3] = [
     ("log.cleaner.backoff.ms", "500"),
     ("log.cleaner.dedupe.buffer.size", "1048576"),
-    ("log.cleaner.io.max.bytes.per.second", "1000"),
+    ("log.cleaner.io.max.bytes.per.second", "400"),
 ];
 
 /// The client has not heard of the election.
@@ -78,7 +78,12 @@ async fn begin_cleaning(cluster: &Script) {
     // Each shard has a partition, and so one shares the fetcher of the compacted log.
     cluster.create(ORDERS.0, &[&[0, 1], &[0, 1]], &[("min.insync.replicas", "2")]).await;
     cluster.settle().await;
-    cluster.fill(COMPACTED, 22, 1000).await;
+    // Keys repeat after 32 records, and only a segment with a repeated key is copied.
+    cluster.fill(COMPACTED, 1, 1000).await;
+    cluster.fill((ORDERS.0, 0), 31, 0).await;
+    cluster.fill(COMPACTED, 21, 1000).await;
+    // The cleaner reads the segment twice before it writes.
+    cluster.executor().sleep_ms(80_000).await;
     cluster.until("both replicas are being cleaned", || is_cleaning(cluster, 0) && is_cleaning(cluster, 1)).await;
 }
 
