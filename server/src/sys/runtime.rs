@@ -5,7 +5,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::pin::Pin;
 
@@ -202,7 +201,7 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
     }
 
     fn descriptor(socket: &Socket) -> Option<usize> {
-        socket.descriptor.as_raw_fd().try_into().ok()
+        socket.number()
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Connection> {

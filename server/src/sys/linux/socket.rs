@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +23,13 @@ pub(crate) const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NO
 /// A connection that belongs to no shard.
 pub struct Socket {
     pub(crate) descriptor: OwnedFd,
+}
+
+impl Socket {
+    /// The number of the descriptor.
+    pub(crate) fn number(&self) -> Option<usize> {
+        self.descriptor.as_raw_fd().try_into().ok()
+    }
 }
 
 /// A new TCP socket for an address of that family.
