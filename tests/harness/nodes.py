@@ -40,6 +40,8 @@ CONTROLLER_SETTINGS = {
 BROKER_SETTINGS = {
     **EVERY_NODE,
     "process.roles": "broker",
+    # Brokers start beside their controller. On a busy machine, Kafka's takes longer than the default of a minute.
+    "initial.broker.registration.timeout.ms": READY_SECONDS_MAX * 1_000,
     # A follower that does not fetch leaves the ISR after this time or half as much again, 30 s by default.
     "replica.lag.time.max.ms": SESSION_SECONDS * 1_000,
     "replica.fetch.backoff.ms": 200,
