@@ -9,7 +9,7 @@
 //! A kill leaves one of two traces. A write through the page cache ends early, so the file ends inside a batch. A write
 //! into a file that was filled with zeros ahead leaves sectors that still hold those zeros.
 
-use super::PreviousRun;
+use super::{IndexFiles, PreviousRun};
 use crate::base::{FilePosition, Offset};
 use crate::limits::{DAMAGE_EXAMINED_BYTES_MAX, SECTOR_BYTES};
 use crate::record::BatchHeader;
@@ -154,6 +154,15 @@ impl CrashScope {
     #[must_use]
     pub fn is_trusted_up_to(&self, end: Offset) -> bool {
         self.previous == PreviousRun::Stopped || end < self.recovery_point
+    }
+
+    /// The offset below which a scan may rely on the indexes of a segment that the crash can have touched.
+    #[must_use]
+    pub fn indexed_to(&self, base: Offset, files: IndexFiles<'_>) -> Offset {
+        match self.previous {
+            PreviousRun::Stopped | PreviousRun::SameBoot => Offset(i64::MAX),
+            PreviousRun::OtherBoot => self.intact_to.min(files.complete_to(base)),
+        }
     }
 
     /// Why the log must not be truncated at `damage`; `None` if the crash explains it. `examined` are the

@@ -7,7 +7,7 @@
 //! | was killed, same boot | closed but for the last such | nothing: what was written is in the page cache |
 //! | | the last closed and the active one | checksums from the last index entry: the last write may be torn |
 //! | ended with its machine | wholly below the recovery point | nothing: it was synced, with its indexes |
-//! | | the others | indexes rebuilt; checksums from the recovery point |
+//! | | the others | indexes rebuilt from where they [may lack entries](IndexFiles::complete_to); checksums from the recovery point |
 //!
 //! The scan always starts no later than the newest trusted producer snapshot, and reads only headers until checksums
 //! are due. A segment without indexes is scanned from its start. A snapshot has only the last batch of each producer,
@@ -65,7 +65,8 @@ pub enum SegmentPlan {
     Replay { from: Offset },
     /// It is walked.
     Scan {
-        /// Batches from this offset on are scanned, and their index entries are rebuilt.
+        /// Batches from this offset on are scanned, and their index entries are rebuilt. The scan begins earlier if
+        /// the [indexes are not trusted](CrashScope::indexed_to) that far.
         from: Offset,
         /// Batches from this offset on must have the right checksum.
         checksums_from: Offset,
@@ -117,11 +118,7 @@ impl LogPlan {
             if segment.has_indexes && checksums_from.is_none() && next_base.is_some() {
                 return if is_replayed { SegmentPlan::Replay { from: replay_from } } else { SegmentPlan::Trust };
             }
-            let from = match previous {
-                _ if !segment.has_indexes => Offset(i64::MIN),
-                PreviousRun::OtherBoot if checksums_from.is_some() => Offset(i64::MIN),
-                _ => replay_from,
-            };
+            let from = if segment.has_indexes { replay_from } else { Offset(i64::MIN) };
             SegmentPlan::Scan { from, checksums_from: checksums_from.unwrap_or(Offset(i64::MAX)) }
         });
         Self { segments: plans.collect(), producer_snapshot }

@@ -117,6 +117,22 @@ pub struct IndexFiles<'a> {
 }
 
 impl IndexFiles<'_> {
+    /// The offset below which files that were never synced lack no entry.
+    ///
+    /// Both only grow, so a time entry proves those before it. Behind the last one, a lost entry looks like timestamps
+    /// that did not rise. A file with zeros proves nothing: it has a hole, or Kafka has preallocated it, and Kafka's
+    /// truncation leaves stale entries behind.
+    #[must_use]
+    pub fn complete_to(self, base: Offset) -> Offset {
+        let offsets = OffsetIndex::new(base, self.offsets);
+        let times = TimeIndex::new(base, self.times);
+        let is_ascending = offsets.ascending_prefix(FilePosition(u64::MAX)).len() == offsets.len()
+            && times.ascending_prefix(Offset(i64::MAX)).len() == times.len();
+        // The last entry may be torn.
+        let proof = times.len().checked_sub(2).and_then(|at| times.get(at));
+        proof.filter(|_| is_ascending).map_or(base, |entry| entry.offset)
+    }
+
     /// Whether a scan from `from` can begin with these last entries of the files, in place of all.
     #[must_use]
     pub fn suffice_as_tails(self, base: Offset, file_bytes: FilePosition, from: Offset) -> bool {

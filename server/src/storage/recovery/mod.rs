@@ -222,6 +222,10 @@ impl<S: Sys> Recovery<'_, S> {
             SegmentPlan::Trust => self.trust(base).await,
             SegmentPlan::Replay { from } => self.scan(segment_index, base, from, None).await,
             SegmentPlan::Scan { from, checksums_from } => {
+                // Without their file, the leader epochs are only in the batches.
+                let lacks_epochs =
+                    self.scope.previous == PreviousRun::OtherBoot && self.epochs_in_file == LeaderEpochs::default();
+                let from = if lacks_epochs { Offset(i64::MIN) } else { from };
                 self.scan(segment_index, base, from, Some(checksums_from)).await
             }
         }

@@ -69,11 +69,13 @@ impl SegmentToScan<'_> {
             None => IndexEntries::default(),
         };
         let mut is_trusted = self.checksums_from.is_none();
+        let from =
+            if is_trusted { self.from } else { self.from.min(self.scope.indexed_to(self.base, entries.files())) };
         let scan = loop {
             let mut scan = SegmentScan::new(
                 self.base,
                 FilePosition(file_bytes),
-                ScanDepth { from: self.from, checksums_from: self.checksums_from.unwrap_or(Offset(i64::MAX)) },
+                ScanDepth { from, checksums_from: self.checksums_from.unwrap_or(Offset(i64::MAX)) },
                 self.settings.index,
                 entries.files(),
             );

@@ -4,7 +4,7 @@
 //!
 //! | file | is listed |
 //! | --- | --- |
-//! | `.log`, `.index`, `.timeindex` | when its segment ends, and at a clean stop. After a loss of power, a start rebuilds the active segment's indexes. |
+//! | `.log`, `.index`, `.timeindex` | when its segment ends, and at a clean stop. After a loss of power, a start checks the active segment's indexes. |
 //! | `.txnindex` | with each entry, before its marker counts as written |
 //! | `.snapshot` | when it is written |
 //! | all of them | by a recovery, if an earlier run [may have left them unsynced](left_by_crash) |
