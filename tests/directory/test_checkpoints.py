@@ -90,3 +90,17 @@ def test_a_log_takes_no_records_until_its_entries_are_lowered(brokers, broker_ki
         obstacle.rmdir()
         until("the log takes records", lambda: session.produce("t", Batch([(None, b"x")])).error == 0)
     assert path.read_text().splitlines()[2:] == [f"t 0 {records}"]
+
+
+def test_a_deletion_writes_only_the_raised_log_starts(brokers):
+    broker = brokers.create("corelane-2").start()
+    create_topic(broker, "t", partitions=20)
+    with Session(broker.address) as session:
+        produce(session, "t", 5)
+
+        def entries():
+            delete_records(session, "t", 3)
+            return (broker.directory / "log-start-offset-checkpoint").read_text().splitlines()[2:]
+
+        # The periodic checkpoint lists all logs, and may come between once.
+        assert ["t 0 3"] in (entries(), entries())

@@ -181,7 +181,7 @@ def test_the_good_disk_works_beside_a_full_one(broker, good, bad, small_disk):
 def test_the_good_disk_is_cleaned_while_a_checkpoint_of_the_other_hangs(broker, good, bad):
     begin(broker, good)
     topics = [{"name": "t", "partitions": [{"index": first_on(bad, "t"), "offset": 1}]}]
-    with Session(broker.address) as session, stalling(bad / "recovery-point-offset-checkpoint.tmp") as is_reached:
+    with Session(broker.address) as session, stalling(bad / "log-start-offset-checkpoint.tmp") as is_reached:
         session.send("DeleteRecords", 2, topics=topics)
         until("the checkpoint hangs", is_reached)
         assert_is_cleaned(broker, good)

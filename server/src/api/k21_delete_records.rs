@@ -25,6 +25,7 @@ use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::retention::DeleteRecordsItem;
+use crate::storage::files::checkpoints::CheckpointScope;
 use crate::task_sync::all_of;
 
 /// The offset that stands for the high watermark.
@@ -96,7 +97,9 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
 async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {
-        let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory)).await else { return Ok(()) };
+        let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::LogStarts)).await else {
+            return Ok(());
+        };
         tries += 1;
         if tries == DELETE_RECORDS_TRIES_MAX || shard.stopping.get() {
             tracing::error!(%error, "where the logs begin could not be written down");

@@ -59,6 +59,7 @@ use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
+use crate::storage::files::checkpoints::CheckpointScope;
 use crate::storage::files::log_directories::FailingLogs;
 use crate::task_sync::{Either, Slot, all_of, first_of};
 
@@ -282,7 +283,7 @@ async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>, index: usize)
     let shard = &services.shard;
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(CHECKPOINT_INTERVAL_MS)).await;
-        if let Err(error) = services.node().checkpoint_writer.write(index).await
+        if let Err(error) = services.node().checkpoint_writer.write(index, CheckpointScope::All).await
             && !shard.stopping.get()
         {
             let path = shard.catalog().start.directories.0[index].path.display().to_string();

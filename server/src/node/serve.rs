@@ -12,10 +12,10 @@ use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
-    CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List, ListGroups,
-    ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Plan, Producers, Publish, Read,
-    RecordTimes, RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, ShareWaits, TakeStartFacts,
-    TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
+    CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, GetCheckpointOffsets, Group, Join, List,
+    ListGroups, ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Plan, Producers, Publish,
+    Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, ShareWaits,
+    TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -137,8 +137,10 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
             keys.into_iter().filter_map(|key| cluster::log_reports::report(shard, key)).collect()
         },
         GetLoads(_) => shard.partitions.all().iter().map(|log| (log.key, log.load.get())).collect(),
-        GetCheckpointOffsets(_) => shard.partitions.checkpoint_offsets(&shard.catalog()),
-        WriteCheckpoints(WriteCheckpoints(index)) => services.node().checkpoint_writer.write(index).await,
+        GetCheckpointOffsets(GetCheckpointOffsets(scope)) => {
+            shard.partitions.checkpoint_offsets(&shard.catalog(), scope)
+        },
+        WriteCheckpoints(WriteCheckpoints(index, scope)) => services.node().checkpoint_writer.write(index, scope).await,
         LowerCheckpoints(LowerCheckpoints(index, ends)) => services.node().checkpoint_writer.lower(index, ends).await,
         PeerCounters(_) => peer_counters(shard).await,
         RecordTimes(RecordTimes(records)) => next_record_times(shard, records).await,

@@ -16,7 +16,7 @@ use crate::services::node::NodeServices;
 use crate::shard::calls::{CloseLogs, CloseMetadataLog, StopServing};
 use crate::shard::errors::CloseError;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{self, Availability, CheckpointOffsets};
+use crate::storage::files::checkpoints::{Availability, CheckpointOffsets, CheckpointScope, CheckpointTexts};
 use crate::storage::files::log_directories::LogDirectory;
 use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::run_file::CLEAN_SHUTDOWN;
@@ -88,7 +88,8 @@ async fn close_directory<S: ShardSys>(
         unrecovered += usize::from(needs_recovery(sys, directory, log).await);
     }
     check_recovered(unrecovered)?;
-    shard.open_files.retry(sys, || checkpoints::write(sys, &directory.path, logs)).await?;
+    let texts = CheckpointTexts::new(logs, CheckpointScope::All);
+    shard.open_files.retry(sys, || texts.write(sys, &directory.path)).await?;
     let path = directory.path.join(CLEAN_SHUTDOWN);
     let reserve = Reserve::beside(sys, &path, Priority::Start);
     shard.open_files.retry(sys, || reserve.replace_file(&path, Bytes::from(clean.to_text()))).await

@@ -16,6 +16,7 @@ use super::roles::{Following, Leaders};
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::files::checkpoints::CheckpointScope;
 use crate::storage::{PartitionLog, State};
 
 impl<S: ShardSys> Following<S> {
@@ -40,7 +41,7 @@ async fn store<S: ShardSys>(shard: Rc<Shard<S>>, leaders: Weak<Leaders>, log: Rc
     let directory = shard.catalog().start.directories.index_of(&log);
     loop {
         // The periodic checkpoint warns of a failure that lasts.
-        let is_stored = shard.call(FIRST_SHARD, WriteCheckpoints(directory)).await.is_ok();
+        let is_stored = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::LogStarts)).await.is_ok();
         if !is_stored {
             shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
         }

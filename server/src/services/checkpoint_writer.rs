@@ -22,13 +22,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::Offset;
+use corelane_core::compact::CompactCollect;
 
-use crate::shard::calls::LowerCheckpoints;
+use crate::shard::calls::{GetCheckpointOffsets, LowerCheckpoints};
 use crate::shard::errors::CheckpointError;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
-use crate::task_sync::{GroupCommit, Mutex, MutexGuard, Signal};
+use crate::storage::files::checkpoints::{
+    self, CheckpointOffsets, CheckpointScope, CheckpointTexts, LogName, LowerEntries,
+};
+use crate::task_sync::{GroupCommit, Mutex, MutexGuard, Signal, all_of};
 
 /// The state of the checkpoint files, on shard 0.
 pub(crate) struct CheckpointWriter<S: ShardSys> {
@@ -46,6 +49,7 @@ struct DirectoryFiles {
     mutex: Mutex,
     /// Calls that arrive during a write share the next one.
     writes: GroupCommit,
+    log_start_writes: GroupCommit,
     /// The highest offset that any file may have for a partition; 0 if it is missing.
     highest: RefCell<BTreeMap<LogName, Offset>>,
 }
@@ -80,14 +84,16 @@ impl<S: ShardSys> CheckpointWriter<S> {
     }
 
     /// Checkpoints the logs of a directory. On success, the durable offsets are at least as new as this call.
-    pub(crate) async fn write(&self, directory: usize) -> Result<(), CheckpointError> {
+    pub(crate) async fn write(&self, directory: usize, scope: CheckpointScope) -> Result<(), CheckpointError> {
         while !self.are_logs_opened.get() {
             self.logs_opened.next().await;
         }
-        self.directories[directory].writes.share(|| self.gather_and_write(directory)).await
+        let files = &self.directories[directory];
+        let writes = if scope == CheckpointScope::All { &files.writes } else { &files.log_start_writes };
+        writes.share(|| self.gather_and_write(directory, scope)).await
     }
 
-    async fn gather_and_write(&self, directory: usize) -> Result<(), CheckpointError> {
+    async fn gather_and_write(&self, directory: usize, scope: CheckpointScope) -> Result<(), CheckpointError> {
         let files = &self.directories[directory];
         // Order: offsets that are gathered after the wait are not older than those that were written before.
         let _guard = files.mutex.lock().await;
@@ -95,14 +101,21 @@ impl<S: ShardSys> CheckpointWriter<S> {
             return Err(CheckpointError::Stopping);
         }
         let start = Arc::clone(&self.shard.catalog().start);
-        let logs = start.directories.logs_in(directory, &self.shard.checkpoint_offsets(self.shard.all_shards()).await);
-        let write = || checkpoints::write(&self.shard.sys, &start.directories.0[directory].path, &logs);
-        let written = self.shard.open_files.retry(&self.shard.sys, write).await;
-        // After a failure, some files may still have the old entries.
-        if written.is_ok() {
-            files.highest.take();
+        let root = start.directories.0[directory].path.clone();
+        let calls = self.shard.all_shards().map(|to| self.shard.call(to, GetCheckpointOffsets(scope)));
+        let of_shards = all_of(calls.collect()).await;
+        let build = move || {
+            let logs = start.directories.logs_in(directory, &Vec::from_iter(of_shards.into_iter().flatten()));
+            (CheckpointTexts::new(&logs, scope), logs.iter().map(CheckpointOffsets::highest).collect_map())
+        };
+        let (texts, highest) = self.shard.sys.spawn_blocking(build).await;
+        let written = self.shard.open_files.retry(&self.shard.sys, || texts.write(&self.shard.sys, &root)).await;
+        if written.is_ok() && scope == CheckpointScope::All {
+            files.highest.replace(highest);
+        } else {
+            // Some files still have the old entries.
+            self.note(directory, highest.into_iter());
         }
-        self.note(directory, logs.iter().map(CheckpointOffsets::highest));
         written.map_err(|error| CheckpointError::Io(Arc::new(error)))
     }
 

@@ -18,6 +18,7 @@ use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog, key_bytes_for};
+use crate::storage::files::checkpoints::CheckpointScope;
 
 /// Periodically deletes segments that exceed the retention limits or lie below the log start offset.
 pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
@@ -77,7 +78,7 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, c
         return true;
     }
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
-    if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory)).await {
+    if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::All)).await {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
         return false;
     }

@@ -17,7 +17,7 @@ use crate::replication::throttling::is_copy;
 use crate::shard::ShardSys;
 use crate::shard::errors::CloseError;
 use crate::shard::partitions::OpenFailure;
-use crate::storage::files::checkpoints::CheckpointOffsets;
+use crate::storage::files::checkpoints::{CheckpointOffsets, CheckpointScope};
 use crate::storage::recovery::unusable;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::subscription::state::Fetcher;
@@ -264,7 +264,7 @@ impl<S: ShardSys> Services<S> {
             let failure = journal.close().await.err();
             errors.extend(failure.map(|source| CloseError { partition: journal.name(), directory_index, source }));
         }
-        (self.shard.partitions.checkpoint_offsets(&catalog), errors)
+        (self.shard.partitions.checkpoint_offsets(&catalog, CheckpointScope::All), errors)
     }
 }
 

@@ -63,7 +63,7 @@ use crate::request::peer::{Origin, SubscriptionId};
 use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
 use crate::storage::cleanup::retention::DeleteRecordsItem;
-use crate::storage::files::checkpoints::{CheckpointOffsets, LogName};
+use crate::storage::files::checkpoints::{CheckpointOffsets, CheckpointScope, LogName};
 use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
 use crate::storage::transactions::producers::ActiveProducer;
@@ -281,10 +281,10 @@ calls! { <File>
     ReportLogs(Vec<PartitionKey>) -> Vec<controller::log_reports::LogReport>;
     /// Returns the recent load of the shard's logs.
     GetLoads -> Vec<(PartitionKey, u64)>;
-    /// Returns the checkpoint offsets of the shard's logs.
-    GetCheckpointOffsets -> Vec<CheckpointOffsets>;
+    /// Returns the checkpoint offsets of those of the shard's logs that these files list.
+    GetCheckpointOffsets(CheckpointScope) -> Vec<CheckpointOffsets>;
     /// Writes the checkpoint files of one data directory. Goes to shard 0.
-    WriteCheckpoints(usize) -> Result<(), CheckpointError>;
+    WriteCheckpoints(usize, CheckpointScope) -> Result<(), CheckpointError>;
     /// Lowers the checkpoints that lie beyond the ends of these logs of one data directory. Goes to shard 0.
     LowerCheckpoints(usize, Vec<(LogName, Offset)>) -> io::Result<()>;
     /// Returns the counters that the console of another broker charts.

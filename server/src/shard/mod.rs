@@ -234,7 +234,8 @@ impl<S: ShardSys> Shard<S> {
         &self,
         shards: impl Iterator<Item = ShardId>,
     ) -> Vec<checkpoints::CheckpointOffsets> {
-        all_of(shards.map(|to| self.call(to, GetCheckpointOffsets)).collect()).await.into_iter().flatten().collect()
+        let calls = shards.map(|to| self.call(to, GetCheckpointOffsets(checkpoints::CheckpointScope::All)));
+        all_of(calls.collect()).await.into_iter().flatten().collect()
     }
 
     /// The address of a broker's inter-broker listener.

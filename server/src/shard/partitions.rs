@@ -13,7 +13,7 @@ use super::ShardSys;
 use crate::catalog::{Catalog, StartFacts};
 use crate::storage::append::results::AppendResults;
 use crate::storage::append::{AppendError, AppendItem, AppendResult, Incoming};
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
+use crate::storage::files::checkpoints::{Availability, CheckpointOffsets, CheckpointScope};
 use crate::storage::housekeeping::DueLogs;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{InProgress, Signal, first_of};
@@ -188,7 +188,7 @@ impl<S: ShardSys> Partitions<S> {
 
     /// The checkpoint offsets of all logs. A log that could not be opened keeps the offsets that were read at the
     /// start, because entries that are not written again are lost.
-    pub(crate) fn checkpoint_offsets(&self, catalog: &Catalog) -> Vec<CheckpointOffsets> {
+    pub(crate) fn checkpoint_offsets(&self, catalog: &Catalog, scope: CheckpointScope) -> Vec<CheckpointOffsets> {
         let start = &catalog.start;
         let (logs, openings, unopened) = (self.logs.borrow(), self.openings.borrow(), self.unopened.borrow());
         let unopened = unopened.iter().filter(|(key, _)| !matches!(openings.get(key), Some(Some(_))));
@@ -205,7 +205,8 @@ impl<S: ShardSys> Partitions<S> {
             Some(CheckpointOffsets { directory, ..checkpoint_offsets })
         });
         let open = logs.values().chain(openings.values().flatten());
-        open.map(|log| checkpoint_offsets_of(start, log)).chain(unopened).collect()
+        let listed = open.filter(|log| scope == CheckpointScope::All || log.may_store_deleted_records());
+        listed.map(|log| checkpoint_offsets_of(start, log)).chain(unopened).collect()
     }
 
     /// Appends batches, and returns one result for each. The first poll puts them into the queues of their partitions.

@@ -178,6 +178,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     maintenance: Mutex,
     /// A task waits for that mutex to remove the segments below the log's start.
     is_removal_queued: Cell<bool>,
+    /// A loss of power could bring a removed segment back.
+    is_removal_unsynced: Cell<bool>,
     segment_lock: SegmentLock,
     cleaning: CleaningState,
 

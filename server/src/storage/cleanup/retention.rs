@@ -115,6 +115,12 @@ impl<S: Sys> PartitionLog<S> {
         Ok(self.machine.borrow().expired(&modified, self.sys.wall()))
     }
 
+    /// Whether the device may have records below the log's start. Only the checkpoint hides them after a crash.
+    pub(crate) fn may_store_deleted_records(&self) -> bool {
+        let machine = self.machine.borrow();
+        self.is_removal_unsynced.get() || machine.segments().first().is_some_and(|it| it.base < machine.log_start())
+    }
+
     /// All segments, if the log's start has passed the last record of the active one.
     pub(in crate::storage) fn wholly_deleted(&self) -> Option<Expired> {
         let machine = self.machine.borrow();
@@ -190,12 +196,14 @@ impl<S: Sys> PartitionLog<S> {
             let deleted = {
                 let _write_guard = self.segment_lock.write().await;
                 self.files.close(base);
+                self.is_removal_unsynced.set(true);
                 let deleted = self.rename_to_deleted(base, &SEGMENT_FILES).await?;
                 self.writer.transaction_indexes.remove(base);
                 self.machine.borrow_mut().forget(base);
                 deleted
             };
             self.writer.sync_directory().await?;
+            self.is_removal_unsynced.set(false);
             tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
             if was_full {
                 remove_all(&self.sys, deleted).await?;

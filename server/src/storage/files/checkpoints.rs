@@ -186,9 +186,11 @@ impl Checkpoints {
 
 async fn read<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<OffsetCheckpoint> {
     let Some(bytes) = sys.read_file(root.join(name)).await? else { return Ok(OffsetCheckpoint::default()) };
-    let parsed = std::str::from_utf8(&bytes).map_err(|error| error.to_string());
-    let parsed = parsed.and_then(|text| OffsetCheckpoint::parse(text).map_err(|error| error.to_string()));
-    Ok(parsed.unwrap_or_else(|error| {
+    let parsed = sys.spawn_blocking(move || {
+        let text = std::str::from_utf8(&bytes).map_err(|error| error.to_string())?;
+        OffsetCheckpoint::parse(text).map_err(|error| error.to_string())
+    });
+    Ok(parsed.await.unwrap_or_else(|error| {
         tracing::warn!(target: LOGGER, file = name, %error, "checkpoint is damaged and not used");
         OffsetCheckpoint::default()
     }))
@@ -198,31 +200,49 @@ async fn replace<S: Sys>(sys: &S, path: &Path, contents: Bytes) -> io::Result<()
     Reserve::beside(sys, path, Priority::Partition).replace_file(path, contents).await
 }
 
-/// Replaces all files.
-pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, checkpoint_offsets: &[CheckpointOffsets]) -> io::Result<()> {
-    let checkpoint = |offset: fn(&CheckpointOffsets) -> Offset| {
-        let offsets = checkpoint_offsets.iter().map(|checkpoint_offsets| {
-            ((checkpoint_offsets.topic.clone(), checkpoint_offsets.index), offset(checkpoint_offsets))
-        });
-        Bytes::from(OffsetCheckpoint { offsets: offsets.collect_map() }.to_text())
-    };
-    replace(sys, &root.join(RECOVERY_POINTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.recovery_point))
-        .await?;
-    replace(sys, &root.join(LOG_STARTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.log_start)).await?;
-    replace(sys, &root.join(HIGH_WATERMARKS), checkpoint(|checkpoint_offsets| checkpoint_offsets.high_watermark))
-        .await?;
-    let cleaned = checkpoint_offsets
-        .iter()
-        .filter_map(|checkpoint_offsets| {
-            Some(((checkpoint_offsets.topic.clone(), checkpoint_offsets.index), checkpoint_offsets.cleaned_to?))
-        })
-        .collect_map();
-    // An existing file is replaced even by an empty one: an old entry would count for the next topic of that name.
-    if cleaned.is_empty() && sys.read_file(root.join(CLEANED)).await?.is_none_or(|bytes| bytes.is_empty()) {
-        return Ok(());
+/// The files that one write replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckpointScope {
+    All,
+    /// Only that of the log starts. As with Kafka, it leaves out the logs that start with their first segment.
+    LogStarts,
+}
+
+/// The new contents of the files. Those of a large broker take many milliseconds to build.
+pub(crate) struct CheckpointTexts {
+    files: Vec<(&'static str, Bytes)>,
+    has_cleaned_logs: bool,
+}
+
+impl CheckpointTexts {
+    pub(crate) fn new(logs: &[CheckpointOffsets], scope: CheckpointScope) -> Self {
+        let text = |offset: fn(&CheckpointOffsets) -> Option<Offset>| {
+            let offsets = logs.iter().filter_map(|log| offset(log).map(|it| ((log.topic.clone(), log.index), it)));
+            Bytes::from(OffsetCheckpoint { offsets: offsets.collect_map() }.to_text())
+        };
+        let log_starts = (LOG_STARTS, text(|log| Some(log.log_start)));
+        let files = match scope {
+            CheckpointScope::LogStarts => vec![log_starts],
+            CheckpointScope::All => vec![
+                (RECOVERY_POINTS, text(|log| Some(log.recovery_point))),
+                log_starts,
+                (HIGH_WATERMARKS, text(|log| Some(log.high_watermark))),
+                (CLEANED, text(|log| log.cleaned_to)),
+            ],
+        };
+        Self { files, has_cleaned_logs: logs.iter().any(|log| log.cleaned_to.is_some()) }
     }
-    let text = OffsetCheckpoint { offsets: cleaned }.to_text();
-    replace(sys, &root.join(CLEANED), Bytes::from(text)).await
+
+    pub(crate) async fn write<S: Sys>(&self, sys: &S, root: &Path) -> io::Result<()> {
+        for (name, text) in &self.files {
+            // Even an empty file replaces an existing one: an old entry would count for the next topic of that name.
+            let is_optional = *name == CLEANED && !self.has_cleaned_logs;
+            if !is_optional || sys.read_file(root.join(name)).await?.is_some_and(|bytes| !bytes.is_empty()) {
+                replace(sys, &root.join(name), text.clone()).await?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Lowers the entries that lie beyond the ends of these logs, to the values that the logs assumed when they were
@@ -242,7 +262,8 @@ pub(crate) async fn lower<S: Sys>(sys: &S, root: &Path, ends: &[(LogName, Offset
             }
         }
         if has_changed {
-            replace(sys, &root.join(file), Bytes::from(checkpoint.to_text())).await?;
+            let text = sys.spawn_blocking(move || checkpoint.to_text()).await;
+            replace(sys, &root.join(file), Bytes::from(text)).await?;
         }
     }
     // An earlier try may have replaced a file, and failed before its name was on the device.

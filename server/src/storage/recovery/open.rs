@@ -197,6 +197,7 @@ pub(crate) fn open<'a, S: Sys>(
             is_housekeeping_due: Cell::new(true),
             maintenance: Mutex::default(),
             is_removal_queued: Cell::new(false),
+            is_removal_unsynced: Cell::new(false),
             segment_lock: SegmentLock::default(),
             cleaning: CleaningState::new(cleaned_to, sys.now()),
             tail: Tail::new(options.tail_cache),
