@@ -128,3 +128,22 @@ def test_compaction_copies_a_segment_only_if_it_changes(brokers, monkeypatch, la
     assert (moved_bytes(broker, "wchar") - before > 1_000_000) == (last_key == 29)
     kept = [batch.base_offset for batch in decode_all((broker.directory / f"t-0/{0:020}.log").read_bytes())]
     assert kept == [offset for offset, key in enumerate(keys) if key not in keys[offset + 1 :]]
+
+
+def test_many_cleanings_share_a_checkpoint(brokers, monkeypatch):
+    monkeypatch.setenv("RUST_LOG", LOG_PASSES)
+    broker = brokers.create("corelane-1", **RESTLESS).start()
+    create_topic(broker, "long-name" * 25, partitions=100)
+    create_topic(broker, "t", partitions=40, segment_ms=1000)
+    with Session(broker.address) as session:
+        for index in range(40):
+            for hour in (0, 0, 1):
+                batch = Batch([(b"k", b"x")], base_timestamp=BEGUN_MS + hour * HOUR_MS)
+                assert session.produce("t", batch, partition=index).error == 0
+    # Only synced segments are cleaned.
+    broker.stop()
+    checkpoint_bytes = sum(path.stat().st_size for path in broker.directory.glob("*-checkpoint"))
+    before = moved_bytes(broker.start(), "wchar")
+    compact(broker)
+    until("all are compacted", lambda: broker.log_path.read_text().count("log cleaned") >= 40)
+    assert moved_bytes(broker, "wchar") - before < 10 * checkpoint_bytes

@@ -3,6 +3,12 @@
 /// Bytes of a log that the cleaner reads at once, unless a batch is larger.
 pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
 
+/// Time between the starts of two rounds of compaction, unless `log.cleaner.backoff.ms` is shorter.
+pub const CLEANER_ROUND_MS_MIN: u64 = 1_000;
+
+/// Time after which a round begins no further pass, because other logs may be dirtier by then.
+pub const CLEANER_ROUND_MS_MAX: u64 = 15_000;
+
 /// Wait after a pass that found its log damaged. The next one reports the damage again, unless it was deleted.
 pub const CLEANER_DAMAGE_RETRY_MS: u64 = 3_600_000;
 

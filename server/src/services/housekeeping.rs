@@ -4,11 +4,12 @@
 //! log at a time. Neither blocks requests: opens, uncached reads, syncs and renames run off the shard, and a helper
 //! thread scans the records.
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use corelane_core::compact::CompactSort;
 use corelane_core::config::LogCleanupConfig;
-use corelane_core::limits::RESUME_INTERVAL_MS;
+use corelane_core::limits::{CLEANER_ROUND_MS_MAX, CLEANER_ROUND_MS_MIN, RESUME_INTERVAL_MS};
 
 use super::Services;
 use crate::logging::loggers;
@@ -53,35 +54,54 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
     log.expire_cut_files().await;
 }
 
-/// Compacts logs until the node stops, the dirtiest first.
+/// Compacts logs until the node stops.
 pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
     let shard = &services.shard;
     while !shard.stopping.get() {
         let config = shard.catalog().broker.log_cleanup();
-        if !(config.cleans && clean_dirtiest(&services, directory, &config).await) {
-            shard.sys.sleep_until(shard.sys.now().plus_ms(config.cleaner_backoff_ms.max(1))).await;
-        }
+        let backoff_ms = config.cleaner_backoff_ms.max(1);
+        let soonest = shard.sys.now().plus_ms(backoff_ms.min(CLEANER_ROUND_MS_MIN));
+        let has_cleaned = config.cleans && clean_round(&services, directory, &config).await;
+        shard.sys.sleep_until(if has_cleaned { soonest } else { shard.sys.now().plus_ms(backoff_ms) }).await;
     }
 }
 
-/// Returns whether a log was cleaned, or needs a larger permit. If so, the caller skips the backoff.
-async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, config: &LogCleanupConfig) -> bool {
+/// Cleans the logs that are due, the dirtiest first. They share the search and the checkpoint, which both visit all
+/// partitions. Returns whether a log was cleaned.
+async fn clean_round<S: ShardSys>(services: &Services<S>, directory: usize, config: &LogCleanupConfig) -> bool {
     let shard = &services.shard;
-    let Some((_, DirtyLog { cleanable, .. })) = dirtiest(shard, directory).await else { return false };
-    let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
-    let buffer_bytes = shard.settings.cleaner_bytes(&shard.catalog().broker);
-    let wanted_bytes = |cleanable| key_bytes_for(cleanable, config.key_load).min(buffer_bytes);
-    let permit = permits.take(&shard.sys, wanted_bytes(cleanable), buffer_bytes).await;
-    // The logs may have changed during the wait.
-    let Some((log, dirty)) = dirtiest(shard, directory).await else { return false };
-    if wanted_bytes(dirty.cleanable) > wanted_bytes(cleanable).max(permit.key_bytes) {
-        return true;
+    let dirty_logs = dirty_logs(shard, directory).await;
+    if dirty_logs.is_empty() {
+        return false;
     }
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
     if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::All)).await {
-        tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
+        tracing::warn!(target: loggers::LOG_CLEANUP, logs = dirty_logs.len(), %error, "log is not cleaned: its recovery point could not be written down");
         return false;
     }
+    let deadline = shard.sys.now().plus_ms(CLEANER_ROUND_MS_MAX);
+    let mut has_cleaned = false;
+    for (log, dirty) in dirty_logs {
+        has_cleaned |= clean_log(services, &log, dirty, config).await;
+        if shard.stopping.get() || shard.sys.now() >= deadline {
+            break;
+        }
+    }
+    has_cleaned
+}
+
+async fn clean_log<S: ShardSys>(
+    services: &Services<S>,
+    log: &Weak<PartitionLog<S>>,
+    dirty: DirtyLog,
+    config: &LogCleanupConfig,
+) -> bool {
+    let shard = &services.shard;
+    let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
+    let buffer_bytes = shard.settings.cleaner_bytes(&shard.catalog().broker);
+    let wanted_bytes = key_bytes_for(dirty.cleanable, config.key_load).min(buffer_bytes);
+    let permit = permits.take(&shard.sys, wanted_bytes, buffer_bytes).await;
+    let Some(log) = log.upgrade() else { return false };
     let limits = CleaningLimits {
         key_bytes: permit.key_bytes,
         key_load: config.key_load,
@@ -89,7 +109,7 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, c
         permits: Arc::clone(&permits),
         cleaned_by_others: cleaned_by_others(shard, &log).await,
     };
-    let cleaned = log.clean(dirty.cleanable.end, limits).await;
+    let cleaned = log.clean(limits).await;
     // Retention skips a log while it is being cleaned.
     retain_log(services, &log).await;
     match cleaned {
@@ -101,21 +121,20 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, directory: usize, c
     }
 }
 
-async fn dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, directory: usize) -> Option<(Rc<PartitionLog<S>>, DirtyLog)> {
-    let rank = |dirty: &DirtyLog| (dirty.is_overdue, dirty.cleanable.dirty_ratio);
-    let mut dirtiest: Option<(Rc<PartitionLog<S>>, DirtyLog)> = None;
+async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<(Weak<PartitionLog<S>>, DirtyLog)> {
+    let mut found = Vec::new();
     for log in logs_in(shard, directory) {
         match log.dirty().await {
-            Ok(Some(dirty)) if dirtiest.as_ref().is_none_or(|(_, most)| rank(&dirty) > rank(most)) => {
-                dirtiest = Some((log, dirty));
-            }
-            Ok(_) => {}
+            Ok(dirty) => found.extend(dirty.map(|dirty| (Rc::downgrade(&log), dirty))),
             Err(error) => {
                 tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log could not be looked at")
             }
         }
     }
-    dirtiest
+    found.compact_sort_by(|(_, a), (_, b)| {
+        b.is_overdue.cmp(&a.is_overdue).then(b.cleanable.dirty_ratio.total_cmp(&a.cleanable.dirty_ratio))
+    });
+    found
 }
 
 fn logs_in<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<Rc<PartitionLog<S>>> {

@@ -90,6 +90,8 @@ impl From<io::Error> for PassError {
 pub(in crate::storage) struct CleaningState {
     /// Everything below was compacted.
     cleaned_to: Cell<Option<Offset>>,
+    /// The next pass stays below. A truncation lowers it, because that lowers the checkpoint too.
+    planned_end: Cell<Offset>,
     pending_expiry: RefCell<PendingExpiry>,
     /// No pass begins before.
     retry_at: Cell<Monotonic>,
@@ -103,6 +105,7 @@ impl CleaningState {
     pub(in crate::storage) fn new(cleaned_to: Option<Offset>, now: Monotonic) -> Self {
         Self {
             cleaned_to: Cell::new(cleaned_to),
+            planned_end: Cell::new(Offset(0)),
             pending_expiry: RefCell::default(),
             retry_at: Cell::new(now),
             is_damaged: Cell::new(false),
@@ -123,6 +126,7 @@ impl CleaningState {
     /// Counts the records from `offset` on as not cleaned, because other records get these offsets after a truncation.
     pub(in crate::storage) fn lower_to(&self, offset: Offset) {
         self.cleaned_to.set(self.cleaned_to.get().map(|cleaned_to| cleaned_to.min(offset)));
+        self.planned_end.update(|end| end.min(offset));
         self.pending_expiry.take();
     }
 
@@ -241,6 +245,7 @@ impl<S: Sys> PartitionLog<S> {
         let (segments, log) = self.machine.borrow().compacted(self.cleaning.cleaned_to());
         let log = CompactedLog { limit: log.limit.min(self.writer.recovery_point()), ..log };
         let Some(cleanable) = rules.cleanable(&segments, &log, now) else { return Ok(None) };
+        self.cleaning.planned_end.set(cleanable.end);
         let oldest = match rules.lag_max_ms {
             i64::MAX => Timestamp::NONE,
             _ => self.first_timestamp_from(cleanable.from).await?,
@@ -263,24 +268,24 @@ impl<S: Sys> PartitionLog<S> {
         Ok(BatchHeader::parse_stored(&header).map_or(Timestamp::NONE, |header| header.max_timestamp()))
     }
 
-    /// Cleans the log below `end`. The caller has written a recovery point of at least that to the checkpoint. False if
+    /// Cleans the part that [`dirty`](Self::dirty) has found. The caller has written the checkpoints since. False if
     /// there was nothing to clean.
     ///
     /// # Errors
     /// The disk fails. The log is as before, or partly cleaned.
     #[inline(never)]
-    pub(crate) fn clean(self: &Rc<Self>, end: Offset, limits: CleaningLimits) -> LocalBoxFuture<'_, io::Result<bool>> {
+    pub(crate) fn clean(self: &Rc<Self>, limits: CleaningLimits) -> LocalBoxFuture<'_, io::Result<bool>> {
         Box::pin(async move {
             self.cleaning.is_running.set(true);
-            let cleaned = self.lock_and_clean(end, limits).await;
+            let cleaned = self.lock_and_clean(limits).await;
             self.cleaning.is_running.set(false);
             cleaned
         })
     }
 
-    async fn lock_and_clean(self: &Rc<Self>, end: Offset, limits: CleaningLimits) -> io::Result<bool> {
+    async fn lock_and_clean(self: &Rc<Self>, limits: CleaningLimits) -> io::Result<bool> {
         let _guard = self.maintenance.lock().await;
-        let Some(cleanable) = self.cleanable_below(end) else { return Ok(false) };
+        let Some(cleanable) = self.planned_part() else { return Ok(false) };
         match self.run_pass(cleanable, limits).await {
             Ok(()) => Ok(true),
             Err(PassError::Interrupted) => Ok(false),
@@ -297,11 +302,11 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    fn cleanable_below(&self, end: Offset) -> Option<Cleanable> {
+    fn planned_part(&self) -> Option<Cleanable> {
         let machine = self.machine.borrow();
-        let rules = machine.settings().compaction?;
+        let rules = machine.settings().compaction.filter(|_| self.state.get() == State::Serving)?;
         let (segments, log) = machine.compacted(self.cleaning.cleaned_to());
-        let log = CompactedLog { limit: log.limit.min(end), ..log };
+        let log = CompactedLog { limit: log.limit.min(self.cleaning.planned_end.get()), ..log };
         rules.cleanable(&segments, &log, self.sys.wall())
     }
 
