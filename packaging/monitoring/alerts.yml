@@ -79,7 +79,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} late in {{ $labels.topic }}"
+          summary: "{{ $labels.consumergroup }} is {{ $value | humanizeDuration }} late{{ with $labels.topic }} in {{ . }}{{ end }}"
 
       - alert: StreamsGroupIsNotReady
         expr: max by (strimzi_io_cluster, consumergroup) (corelane_consumergroup_state{state="NotReady"}) > 0

@@ -1,6 +1,7 @@
 """Many groups, long names and large pushes: /metrics leaves out only what it counts, and its pages stay small."""
 
 import gzip
+from collections import Counter
 
 import pytest
 
@@ -90,3 +91,26 @@ def test_pushes_with_many_or_long_labels_cost_little(watched):
     push(broker, "c", b"".join(attribute(1, f"a{number:x}") for number in range(35_000)), [b""] * 45_000)
     assert "corelane_client_telemetry_values_left_out 45000\n" in page_of(2)
     assert ask(port, "/healthz")[0] == 200
+
+
+def test_groups_beyond_the_limit_on_series_keep_their_sums(brokers):
+    web = web_broker(brokers)
+    port = int(web.admin.url.rpartition(":")[2])
+    names = [f"t{number}" for number in range(30)]
+    groups = [f"g{number:03}" for number in range(170)]
+    with Session(web.broker.address) as session:
+        for name in names:
+            create_topic(web.broker, name)
+            assert session.produce(name, small(b"a", b"b", b"c")).error == 0
+        topics = [{"name": name, "partitions": [{"index": 0, "offset": 1}]} for name in names]
+        for group in groups:
+            commit(session, group, names[0])
+            session.call("OffsetCommit", 8, group_id=group, topics=topics)
+    further = 'corelane_metrics_left_out{what="group_topics"}'
+    now = until("all offsets are counted", lambda: (it := scraped(port))[further] == 100 and it)
+    lags = Counter()
+    for series, value in now.items():
+        if series.startswith("kafka_consumergroup_lag_sum{"):
+            lags[series.split('"')[1]] += value
+    assert lags == dict.fromkeys(groups, 2 * len(names))
+    assert now['corelane_consumergroup_lag_seconds{consumergroup="g169"}'] > 0

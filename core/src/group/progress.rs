@@ -16,8 +16,8 @@ pub struct GroupProgress {
     /// Kafka's name of its state.
     pub state: &'static str,
     pub members: usize,
-    /// The committed offsets: topic, partition, and the offset of the next record to read.
-    pub committed: Vec<(KafkaString, PartitionIndex, Offset)>,
+    /// For each topic, its partitions with the offset of the next record to read.
+    pub committed: Vec<(KafkaString, Vec<(PartitionIndex, Offset)>)>,
     /// The partitions of a share group. The caller asks the share coordinators for their start offsets, and puts these
     /// into `committed`.
     pub share_partitions: Vec<StatePartition>,
@@ -34,8 +34,8 @@ impl GroupCoordinator {
         let range = (after.map_or(Unbounded, |after| Excluded(after.clone())), Unbounded);
         let (id, group) = self.groups.range::<KafkaString, _>(range).next()?;
         let (state, members) = (group.kind.state_name(), group.kind.member_count());
-        let committed = group.offsets.committed().flat_map(|(topic, partitions)| {
-            partitions.iter().map(|(index, stored)| (topic.clone(), *index, stored.committed.offset))
+        let committed = group.offsets.committed().map(|(topic, partitions)| {
+            (topic.clone(), partitions.iter().map(|(index, stored)| (*index, stored.committed.offset)).collect())
         });
         Some(GroupProgress {
             group: id.clone(),

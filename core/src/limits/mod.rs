@@ -571,6 +571,10 @@ pub const METRICS_GROUP_NAME_BYTES_MAX: usize = 512;
 /// Pairs of a consumer group and a partition that have series of their own, two each.
 pub const METRICS_GROUP_PARTITIONS_MAX: usize = 5_000;
 
+/// Bytes of each metric with the sums of groups over their further topics, and of one such series besides the name.
+pub const METRICS_GROUP_SUMS_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub const METRICS_GROUP_SUM_BYTES: usize = 64;
+
 /// Time that a task may hold a shard before it yields, in microseconds.
 pub const TASK_BUDGET_US: u64 = 300;
 

@@ -1,5 +1,6 @@
 //! The calls from the coordinator of a share group to the share coordinators.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::group::{GroupCoordinator, GroupProgress, StateChange, StateJob};
@@ -67,14 +68,16 @@ impl<S: ShardSys> Coordination<S> {
         let once = Retries::within(&self.shard.sys, 0);
         let summaries = self.share_state.summaries(&group.group, group.share_partitions.clone(), once).await;
         let catalog = self.shard.catalog();
+        let mut starts = BTreeMap::<&str, Vec<_>>::new();
         for (partition, summary) in group.share_partitions.iter().zip(summaries) {
             if let (Some(topic), Ok(summary)) = (catalog.image.topic_by_id(partition.topic), summary) {
                 if summary.start.0 >= 0 {
-                    group.committed.push((KafkaString::copied(&topic.name), partition.index, summary.start));
+                    starts.entry(&topic.name).or_default().push((partition.index, summary.start));
                 }
                 // The metrics count a partition without this entry as left out.
                 group.completed.insert(*partition, summary.delivery_complete_count.max(0));
             }
         }
+        group.committed.extend(starts.into_iter().map(|(topic, starts)| (KafkaString::copied(topic), starts)));
     }
 }

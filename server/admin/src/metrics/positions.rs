@@ -72,7 +72,8 @@ fn survey(shards: &[ShardReport]) -> Survey {
 
 fn offsets_of(group: &GroupProgress, topics: &BTreeMap<String, TopicLogs>) -> GroupOffsets {
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
-    for (name, index, offset) in group.committed.iter().filter(|(.., offset)| offset.0 >= 0) {
+    let committed = group.committed.iter().flat_map(|(name, offsets)| offsets.iter().map(move |it| (name, it)));
+    for (name, (index, offset)) in committed.filter(|(_, (_, offset))| offset.0 >= 0) {
         let share_lag = || {
             let topic = topics.get(name.as_str())?;
             let completed = group.completed.get(&StatePartition { topic: topic.id, index: *index }).copied();
