@@ -61,6 +61,7 @@ fn empty_partition() -> Partition {
         file_delete_delay_ms: 0,
         compaction: None,
         producer_expiration_ms: 86_400_000,
+        producers_max: 10_000,
         verifies_transactions: false,
     };
     let recovered = Recovered {

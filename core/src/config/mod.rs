@@ -8,6 +8,7 @@ mod access;
 mod authorizer;
 mod broker;
 mod broker_table;
+pub mod capacity;
 mod cluster;
 mod connections;
 mod controller;

@@ -168,7 +168,9 @@ impl TopicConfig {
     /// Whether every topic gets the same values under both broker configurations.
     #[must_use]
     pub fn has_same_defaults(one: &BrokerConfig, other: &BrokerConfig) -> bool {
-        let beside = |broker: &BrokerConfig| (broker.producer_id_expiration_ms, broker.verifies_transactions);
+        let beside = |broker: &BrokerConfig| {
+            (broker.producer_id_expiration_ms, broker.partition_producers_max(), broker.verifies_transactions)
+        };
         beside(one) == beside(other)
             && TOPIC.iter().all(|definition| inherited(one, definition.name) == inherited(other, definition.name))
     }

@@ -6,6 +6,7 @@
 use corelane_protocol::records::DelegationTokenRecord;
 
 use crate::config::BrokerConfig;
+use crate::config::capacity::METADATA_PERCENT;
 use crate::limits::{
     ACLS_BYTES_MAX, BROKER_SETTINGS_BYTES_MAX, CLIENT_METRICS_BYTES_MAX, GROUP_SETTINGS_BYTES_MAX,
     METADATA_CHANGE_RECORDS_MAX, OWNER_TOKENS_BYTES_MAX, QUOTAS_BYTES_MAX, SCRAM_CREDENTIALS_BYTES_MAX,
@@ -13,8 +14,6 @@ use crate::limits::{
 };
 use crate::metadata::{MetadataImage, MetadataKind, MetadataRecord, apply, is_internal_topic, token_bytes};
 use crate::protocol::{ApiError, ErrorCode};
-
-const PERCENT: &str = "corelane.metadata.limit.percent";
 
 /// Checks the records of an atomic change. `config` includes the dynamic settings.
 ///
@@ -26,10 +25,10 @@ pub fn check_totals(image: &MetadataImage, records: &[MetadataRecord], config: &
         return Ok(());
     }
     // The remedy works in a full cluster. There is one default, so this cannot add up.
-    if matches!(records, [MetadataRecord::Config(it)] if it.name == PERCENT && it.resource_name.is_empty()) {
+    if matches!(records, [MetadataRecord::Config(it)] if it.name == METADATA_PERCENT && it.resource_name.is_empty()) {
         return Ok(());
     }
-    let percent = config.value(PERCENT).and_then(|text| text.parse().ok()).unwrap_or(100);
+    let percent = config.metadata_limit_percent();
     let mut next = image.clone();
     for record in records {
         match record {
@@ -67,7 +66,8 @@ fn check((name, bytes_max): (&str, usize), bytes: usize, percent: usize) -> Resu
         return Ok(());
     }
     let message = format!(
-        "The {name} would take {bytes} bytes, and their limit is {bytes_max}. Delete some, or raise {PERCENT}."
+        "The {name} would take {bytes} bytes, and their limit is {bytes_max}. \
+         Delete some, or raise {METADATA_PERCENT}."
     );
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message))
 }
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_cluster_with_too_many_partitions_gets_only_internal_topics() {
-        let settings = parse_properties("f", &format!("{PERCENT}=1")).unwrap();
+        let settings = parse_properties("f", &format!("{METADATA_PERCENT}=1")).unwrap();
         let (config, _) = BrokerConfig::from_settings(&settings).unwrap();
         let partition = |index| MetadataRecord::partition(ID, PartitionIndex(index), Partition::default());
         let mut image = MetadataImage::default();

@@ -9,7 +9,7 @@ use super::offsets::is_of_another_topic;
 use super::versions::no_offset;
 use crate::base::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, Uuid};
 use crate::coordinator::{LogRecord, Now, RequestId, is_too_long};
-use crate::limits::{GROUP_APPENDS_MAX, GROUP_OFFSETS_MAX, GROUPS_MAX};
+use crate::limits::GROUP_APPENDS_MAX;
 use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use crate::protocol::messages::offset_fetch_response::{
@@ -176,7 +176,7 @@ impl GroupCoordinator {
                 let has_own_code = committer.version >= GROUP_NOT_FOUND_FROM && !committer.is_transactional;
                 Err(if has_own_code { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::ILLEGAL_GENERATION })
             }
-            None if self.groups.len() >= GROUPS_MAX => {
+            None if self.groups.len() >= self.settings.groups_max => {
                 self.limit_warning.raise();
                 Err(ErrorCode::POLICY_VIOLATION)
             }
@@ -212,7 +212,7 @@ impl GroupCoordinator {
         let bytes = self.bytes.saturating_add(gathering.growth).saturating_add(growth);
         let count = self.offset_count + gathering.changes.len();
         // A commit that adds no state, such as the next one for a known partition, is never refused for size.
-        if growth > 0 && (bytes > self.settings.state_bytes_max || count >= GROUP_OFFSETS_MAX) {
+        if growth > 0 && (bytes > self.settings.state_bytes_max || count >= self.settings.offsets_max) {
             self.limit_warning.raise();
             return ErrorCode::POLICY_VIOLATION;
         }

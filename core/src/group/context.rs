@@ -14,8 +14,8 @@ use super::settings::GroupSettings;
 use super::share::StateJob;
 use super::topic_history::TopicHistory;
 use crate::base::{PartitionIndex, ProducerEpoch, ProducerId};
+use crate::config::capacity::COORDINATOR_PERCENT;
 use crate::coordinator::{LogRecord, Now, RequestId};
-use crate::limits::{GROUP_STATE_BYTES_MAX, GROUPS_MAX};
 use crate::metadata::MetadataImage;
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
@@ -36,8 +36,8 @@ pub(super) struct GroupContext<'a> {
 
 pub(super) fn coordinator_full() -> ApiError {
     let message = format!(
-        "This coordinator has reached its limit of {GROUPS_MAX} groups or {GROUP_STATE_BYTES_MAX} bytes of state. \
-         Delete unused groups, or use another group id."
+        "This coordinator has reached its limit of groups or bytes of state. \
+         Delete unused groups, use another group id, or raise {COORDINATOR_PERCENT}."
     );
     ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
 }
@@ -88,7 +88,7 @@ impl Draft {
             // Each open transaction has an offset of its own.
             Some(it) if self.producer.is_some() => OFFSET_BYTES + it.metadata.len(),
             Some(it) if !it.metadata.is_empty() => offsets.growth(&change.topic, change.partition, &it.metadata),
-            // `GROUP_OFFSETS_MAX` bounds the others.
+            // `offsets_max` bounds the others.
             _ => 0,
         };
         self.changes.iter().map(growth).sum()

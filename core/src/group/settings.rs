@@ -7,7 +7,8 @@ use super::timing::TimingSettings;
 use crate::config::BrokerConfig;
 use crate::coordinator::compression::codec_of;
 use crate::limits::{
-    COORDINATOR_BATCH_BYTES_MAX, COORDINATOR_GROWTH_FACTOR, GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX,
+    COORDINATOR_BATCH_BYTES_MAX, COORDINATOR_GROWTH_FACTOR, GROUP_OFFSETS_MAX, GROUP_STATE_BYTES_MAX, GROUPS_MAX,
+    OFFSETS_BATCH_BYTES_MAX,
 };
 use crate::record::Codec;
 use crate::security::acl::AclRules;
@@ -36,6 +37,8 @@ pub struct GroupSettings {
     pub codec: Codec,
     /// The memory limit for this coordinator's groups and offsets. Requests that would exceed it are refused.
     pub state_bytes_max: usize,
+    pub groups_max: usize,
+    pub offsets_max: usize,
     pub consumer: ConsumerSettings,
     pub share: ShareGroupSettings,
     pub streams: StreamsSettings,
@@ -121,7 +124,9 @@ impl GroupSettings {
             batch_bytes_max: usize::try_from(batch_bytes_max).unwrap_or(usize::MAX).min(GROUP_STATE_BYTES_MAX),
             codec: codec_of(broker.value("offsets.topic.compression.codec")),
             authorizer: broker.authorizer.clone(),
-            ..Self::default()
+            state_bytes_max: broker.coordinator_limit(GROUP_STATE_BYTES_MAX),
+            groups_max: broker.coordinator_limit(GROUPS_MAX),
+            offsets_max: broker.coordinator_limit(GROUP_OFFSETS_MAX),
         }
     }
 
@@ -149,6 +154,8 @@ impl Default for GroupSettings {
             batch_bytes_max: OFFSETS_BATCH_BYTES_MAX,
             codec: Codec::None,
             state_bytes_max: GROUP_STATE_BYTES_MAX,
+            groups_max: GROUPS_MAX,
+            offsets_max: GROUP_OFFSETS_MAX,
             consumer: ConsumerSettings::default(),
             share: ShareGroupSettings::default(),
             streams: StreamsSettings::default(),

@@ -263,8 +263,11 @@ pub const PRODUCER_BATCHES_MAX: usize = 5;
 /// not list.
 pub const PRODUCER_SCAN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// Producers that one partition remembers; one more makes it forget the one that wrote least recently.
+/// Producers that one partition remembers by default; one more makes it forget the one that wrote least recently.
 pub const PARTITION_PRODUCERS_MAX: usize = 10_000;
+
+/// Time after its last write for which a producer may well retry it. librdkafka gives up after half of that.
+pub const PRODUCER_RETRY_MS: u64 = 600_000;
 
 /// Length of a topic name in bytes.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -591,10 +594,11 @@ pub const BUSY_PERMILLE: u64 = 500;
 pub const OVERLOADED_PERMILLE: u64 = 900;
 const _: () = assert!(BUSY_PERMILLE < OVERLOADED_PERMILLE && OVERLOADED_PERMILLE <= 1_000);
 
-/// Connections of one shard.
+/// Connections of one shard, by default.
 pub const CONNECTIONS_MAX: usize = 16 * 1024;
 
-/// Groups of one coordinator, which is one partition of `__consumer_offsets`.
+/// Groups of one coordinator, which is one partition of `__consumer_offsets`. `corelane.coordinator.limit.percent`
+/// scales this limit, and those on its offsets, its bytes and transactional ids.
 pub const GROUPS_MAX: usize = 64 * 1024;
 
 /// Members of one group, whatever `group.max.size` allows.

@@ -71,6 +71,8 @@ pub struct LogSettings {
     pub compaction: Option<CompactionRules>,
     /// A producer that was silent for this long is forgotten.
     pub producer_expiration_ms: i64,
+    /// `corelane.partition.max.producers`
+    pub producers_max: usize,
     /// A transaction begins here only once its coordinator has said that it may
     /// (`transaction.partition.verification.enable`).
     pub verifies_transactions: bool,
@@ -261,7 +263,7 @@ impl Partition {
     /// A follower may have truncated its log, or restarted it at a later offset, so each offset is clamped to the
     /// files.
     pub fn go_on_from(&mut self, before: &Self) {
-        self.settings = before.settings.clone();
+        self.set_settings(before.settings.clone());
         let first = self.log_start;
         self.log_start = before.log_start.clamp(first, self.log_end);
         self.stored_start = before.stored_start.at_most(self.log_start);
@@ -278,6 +280,7 @@ impl Partition {
     }
 
     pub fn set_settings(&mut self, settings: LogSettings) {
+        self.producers.set_limit(settings.producers_max);
         self.settings = settings;
     }
 

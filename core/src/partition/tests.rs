@@ -18,6 +18,7 @@ fn settings(flush_messages: i64) -> LogSettings {
         file_delete_delay_ms: 0,
         compaction: None,
         producer_expiration_ms: 86_400_000,
+        producers_max: 10_000,
         verifies_transactions: false,
     }
 }

@@ -22,10 +22,7 @@ use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
 use crate::coordinator::{
     Append, AppendId, Appends, LimitWarning, LogRecord, Now, RequestId, SizeWarning, append_error, is_too_long,
 };
-use crate::limits::{
-    COORDINATOR_GROWTH_FACTOR, TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS, TRANSACTION_STATE_BYTES_MAX,
-    TRANSACTIONAL_IDS_MAX,
-};
+use crate::limits::{COORDINATOR_GROWTH_FACTOR, TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS};
 use crate::protocol::messages::describe_transactions_response::{self, TopicData};
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
@@ -74,7 +71,7 @@ impl OnAppend {
 /// The coordinator of the transactional ids of one partition of `__transaction_state`.
 #[derive(Debug)]
 pub struct TransactionCoordinator {
-    settings: TransactionSettings,
+    pub(super) settings: TransactionSettings,
     /// The leader epoch of the partition, which markers carry as the coordinator epoch.
     epoch: i32,
     pub(super) entries: BTreeMap<KafkaString, Entry>,
@@ -473,7 +470,7 @@ impl TransactionCoordinator {
 
     fn is_full(&self, id: &KafkaString) -> bool {
         !self.entries.contains_key(id)
-            && (self.entries.len() >= TRANSACTIONAL_IDS_MAX || self.bytes >= TRANSACTION_STATE_BYTES_MAX)
+            && (self.entries.len() >= self.settings.ids_max || self.bytes >= self.settings.state_bytes_max)
     }
 
     /// Appends the next state of an id, which must have no change in flight.
@@ -489,7 +486,7 @@ impl TransactionCoordinator {
         }
         // Only added partitions grow an id, so a transaction can always end.
         let growth_bytes = self.settled(id).map_or(0, |(_, current)| next.bytes().saturating_sub(current.bytes()));
-        if growth_bytes > (COORDINATOR_GROWTH_FACTOR * TRANSACTION_STATE_BYTES_MAX).saturating_sub(self.bytes) {
+        if growth_bytes > (COORDINATOR_GROWTH_FACTOR * self.settings.state_bytes_max).saturating_sub(self.bytes) {
             self.limit_warning.raise();
             return Err(ErrorCode::POLICY_VIOLATION);
         }

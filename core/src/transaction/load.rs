@@ -5,7 +5,7 @@ use super::log_record::{DecodedRecord, TransactionRecordError, decode};
 use super::message::Effect;
 use super::settings::TransactionSettings;
 use crate::coordinator::{self, Now};
-use crate::limits::{TRANSACTION_LOAD_FACTOR, TRANSACTION_STATE_BYTES_MAX};
+use crate::limits::TRANSACTION_LOAD_FACTOR;
 use crate::record::Batch;
 
 /// Why a partition of `__transaction_state` cannot be loaded. It is not served at all then, because a skipped record
@@ -13,7 +13,8 @@ use crate::record::Batch;
 pub type TransactionLoadError = coordinator::LoadError<TransactionRecordError>;
 
 /// The remedy that the error suggests when the state is too large.
-const TOO_MUCH: &str = "let ids that nobody uses expire on the broker that wrote them (transactional.id.expiration.ms)";
+const TOO_MUCH: &str = "raise corelane.coordinator.limit.percent and restart this broker, or \
+                        let ids that nobody uses expire on the broker that wrote them (transactional.id.expiration.ms)";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionLoadReport {
@@ -59,7 +60,7 @@ impl TransactionLoader {
                 }
                 DecodedRecord::Unknown(_) => self.report.unknown_records += 1,
             }
-            if self.coordinator.state_bytes() / TRANSACTION_LOAD_FACTOR > TRANSACTION_STATE_BYTES_MAX {
+            if self.coordinator.state_bytes() / TRANSACTION_LOAD_FACTOR > self.coordinator.settings.state_bytes_max {
                 return Err(TransactionLoadError::TooMuch(offset, TOO_MUCH));
             }
             Ok(())

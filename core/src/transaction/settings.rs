@@ -2,7 +2,7 @@
 
 use super::message::TransactionVersion;
 use crate::config::BrokerConfig;
-use crate::limits::{TRANSACTION_BATCH_BYTES_MAX, TRANSACTION_STATE_BYTES_MAX};
+use crate::limits::{TRANSACTION_BATCH_BYTES_MAX, TRANSACTION_STATE_BYTES_MAX, TRANSACTIONAL_IDS_MAX};
 
 /// The settings of a transaction coordinator. The defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,9 @@ pub struct TransactionSettings {
     pub version: TransactionVersion,
     /// Bytes of one batch of `__transaction_state` (its `max.message.bytes`).
     pub batch_bytes_max: usize,
+    /// No new transactional id is taken at either of these limits.
+    pub state_bytes_max: usize,
+    pub ids_max: usize,
 }
 
 impl TransactionSettings {
@@ -38,6 +41,8 @@ impl TransactionSettings {
             two_phase: broker.value("transaction.two.phase.commit.enable").is_some_and(|value| value == "true"),
             version,
             batch_bytes_max: usize::try_from(batch_bytes_max).unwrap_or(usize::MAX).min(TRANSACTION_STATE_BYTES_MAX),
+            state_bytes_max: broker.coordinator_limit(TRANSACTION_STATE_BYTES_MAX),
+            ids_max: broker.coordinator_limit(TRANSACTIONAL_IDS_MAX),
         }
     }
 }
@@ -52,6 +57,8 @@ impl Default for TransactionSettings {
             two_phase: false,
             version: TransactionVersion::V2,
             batch_bytes_max: TRANSACTION_BATCH_BYTES_MAX,
+            state_bytes_max: TRANSACTION_STATE_BYTES_MAX,
+            ids_max: TRANSACTIONAL_IDS_MAX,
         }
     }
 }

@@ -338,6 +338,7 @@ pub(crate) fn log_settings(config: &TopicConfig, broker: &BrokerConfig) -> LogSe
         file_delete_delay_ms: config.file_delete_delay_ms,
         compaction: config.compaction_rules(),
         producer_expiration_ms: broker.producer_id_expiration_ms,
+        producers_max: broker.partition_producers_max(),
         verifies_transactions: broker.verifies_transactions,
     }
 }

@@ -63,7 +63,7 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
                 bytes = self.state_bytes(),
                 groups = self.group_count(),
                 "a partition of __consumer_offsets has reached its limit of group state, so commits may fail and \
-                 partitions may stay unassigned; delete unused groups"
+                 partitions may stay unassigned; delete unused groups, or raise corelane.coordinator.limit.percent"
             );
         }
         effects

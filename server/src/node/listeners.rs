@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
+use corelane_core::config::capacity::SHARD_CONNECTIONS;
 use corelane_core::limits::PORT_WAIT_MS_MAX;
 use corelane_core::limits::{CONNECTIONS_MAX, CONNECTIONS_MIN};
 use corelane_core::quota::Admission;
@@ -205,10 +206,13 @@ async fn accept<S: ShardSys>(
                 let to = to.unwrap_or_else(|| node.connection_counts.least_connected());
                 (to, node.connection_counts.accepted_for(to))
             }
-            None => (shard.sys.shard(), connections.count() < CONNECTIONS_MAX),
+            None => (
+                shard.sys.shard(),
+                connections.count() < shard.settings.config.shard_connections_max().max(CONNECTIONS_MAX),
+            ),
         };
         if !has_capacity {
-            tracing::warn!(%peer, "connection refused: shard {} has {CONNECTIONS_MAX}, and none has fewer that may take it", to.0);
+            tracing::warn!(%peer, "connection refused: shard {} is full, and none has fewer that may take it; raise {SHARD_CONNECTIONS}", to.0);
             quotas.connection_left(origin);
             continue;
         }

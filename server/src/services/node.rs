@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
-use corelane_core::limits::CONNECTIONS_MAX;
 
 use super::checkpoint_writer::CheckpointWriter;
 use crate::metrics::queries::Phase;
@@ -29,7 +28,10 @@ impl<S: ShardSys> NodeServices<S> {
             checkpoint_writer: CheckpointWriter::new(shard),
             key_renewal: KeyRenewal::new(security),
             connection_quotas: ConnectionQuotas::new(shard),
-            connection_counts: ConnectionsPerShard(RefCell::new(vec![0; shard.sys.shards().into()])),
+            connection_counts: ConnectionsPerShard {
+                counts: RefCell::new(vec![0; shard.sys.shards().into()]),
+                limit: shard.settings.config.shard_connections_max(),
+            },
             phase: Cell::default(),
         }
     }
@@ -42,38 +44,41 @@ impl<S: ShardSys> NodeServices<S> {
 }
 
 /// The number of connections that each shard serves.
-pub(crate) struct ConnectionsPerShard(RefCell<Vec<usize>>);
+pub(crate) struct ConnectionsPerShard {
+    counts: RefCell<Vec<usize>>,
+    limit: usize,
+}
 
 impl ConnectionsPerShard {
     /// The shard that has the fewest connections.
     pub(crate) fn least_connected(&self) -> ShardId {
-        let counts = self.0.borrow();
+        let counts = self.counts.borrow();
         let least = counts.iter().enumerate().min_by_key(|(_, count)| **count);
         let (shard, _) = least.expect("at least one shard");
         ShardId(u16::try_from(shard).expect("as many as shards"))
     }
 
     pub(crate) fn total(&self) -> usize {
-        self.0.borrow().iter().sum()
+        self.counts.borrow().iter().sum()
     }
 
     /// Counts a new connection for a shard. Returns false if the shard is at its limit.
     pub(crate) fn accepted_for(&self, shard: ShardId) -> bool {
-        let count = &mut self.0.borrow_mut()[usize::from(shard.0)];
-        let has_capacity = *count < CONNECTIONS_MAX;
+        let count = &mut self.counts.borrow_mut()[usize::from(shard.0)];
+        let has_capacity = *count < self.limit;
         *count += usize::from(has_capacity);
         has_capacity
     }
 
     /// Notes that a connection of a shard has ended.
     pub(crate) fn ended_on(&self, shard: ShardId) {
-        self.0.borrow_mut()[usize::from(shard.0)] -= 1;
+        self.counts.borrow_mut()[usize::from(shard.0)] -= 1;
     }
 
     /// Moves a connection's count from `from` to `to`, unless `to` is at its limit. Returns the shard that gets it.
     pub(crate) fn moved(&self, from: ShardId, to: ShardId) -> ShardId {
-        let mut counts = self.0.borrow_mut();
-        let to = if counts[usize::from(to.0)] < CONNECTIONS_MAX { to } else { from };
+        let mut counts = self.counts.borrow_mut();
+        let to = if counts[usize::from(to.0)] < self.limit { to } else { from };
         counts[usize::from(from.0)] -= 1;
         counts[usize::from(to.0)] += 1;
         to

@@ -173,6 +173,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     pub(crate) writer: Rc<LogWriter<S>>,
     due_logs: Rc<DueLogs>,
     is_housekeeping_due: Cell<bool>,
+    /// Limits a warning to one for each expiry of producers.
+    has_warned_of_producers: Cell<bool>,
 
     /// Held by the one task that removes or replaces segments, or reopens or closes the log.
     maintenance: Mutex,

@@ -5,7 +5,6 @@ use crate::coordinator::{Now, RequestId, is_too_long};
 use crate::group::context::{Draft, JoinParameters, OnAppend};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::message::{Answer, Request, RequestContext, detached_text};
-use crate::limits::GROUPS_MAX;
 use crate::protocol::messages::JoinGroupRequest;
 use crate::protocol::messages::describe_groups_response::DescribedGroup;
 use crate::protocol::{ErrorCode, KafkaString};
@@ -92,7 +91,7 @@ impl GroupCoordinator {
         let known_bytes = known.map_or(0, |member| member.bytes());
         let is_full =
             self.bytes.saturating_add(request_bytes) > self.settings.state_bytes_max.saturating_add(known_bytes);
-        let is_over = !self.groups.contains_key(&request.group_id) && self.groups.len() >= GROUPS_MAX;
+        let is_over = !self.groups.contains_key(&request.group_id) && self.groups.len() >= self.settings.groups_max;
         if is_full || is_over { Err(ErrorCode::GROUP_MAX_SIZE_REACHED) } else { Ok(()) }
     }
 

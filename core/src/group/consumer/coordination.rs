@@ -10,7 +10,6 @@ use crate::group::context::{GroupContext, Step, coordinator_full};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::kind::GroupKind;
 use crate::group::message::{Answer, Effect, RequestContext, detached_text};
-use crate::limits::GROUPS_MAX;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, consumer_group_describe_response};
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
@@ -94,7 +93,7 @@ impl GroupCoordinator {
             }
             _ if self.groups.contains_key(group_id) => not_found("is not a consumer group."),
             _ if !joins => not_found("not found."),
-            _ if self.groups.len() >= GROUPS_MAX => Err(coordinator_full()),
+            _ if self.groups.len() >= self.settings.groups_max => Err(coordinator_full()),
             _ => {
                 self.insert(ConsumerGroup::new(detached_text(group_id)));
                 Ok(())

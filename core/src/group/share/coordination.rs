@@ -7,7 +7,7 @@ use crate::group::context::{GroupContext, coordinator_full};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::kind::GroupKind;
 use crate::group::message::{Answer, Effect, RequestContext, beginning, detached_text};
-use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUPS_MAX};
+use crate::limits::CLIENT_NAME_BYTES_MAX;
 use crate::protocol::messages::share_group_describe_response::DescribedGroup;
 use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
@@ -116,7 +116,7 @@ impl GroupCoordinator {
     /// Checks that the coordinator may grow, and creates the group if its id is free. No other kind is converted.
     fn make_room_for_share(&mut self, group_id: &str) -> Result<(), ApiError> {
         let is_new = !self.groups.contains_key(group_id);
-        if self.bytes > self.settings.state_bytes_max || is_new && self.groups.len() >= GROUPS_MAX {
+        if self.bytes > self.settings.state_bytes_max || is_new && self.groups.len() >= self.settings.groups_max {
             return Err(coordinator_full());
         }
         if is_new {

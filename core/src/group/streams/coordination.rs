@@ -9,7 +9,6 @@ use crate::group::classic::{ClassicGroup, State};
 use crate::group::context::GroupContext;
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::message::{Answer, Request, RequestContext, detached_text};
-use crate::limits::GROUPS_MAX;
 use crate::protocol::messages::StreamsGroupHeartbeatRequest;
 use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
@@ -64,7 +63,7 @@ impl GroupCoordinator {
             let message = if is_member { format!("Streams group {id} not found.") } else { self.no_streams_group(id) };
             return Err(ApiError::new(ErrorCode::GROUP_ID_NOT_FOUND, message));
         };
-        if !has_room || is_new && self.groups.len() >= GROUPS_MAX {
+        if !has_room || is_new && self.groups.len() >= self.settings.groups_max {
             return Err(coordinator_full());
         }
         changed_metadata(None, origin, heartbeat)?;

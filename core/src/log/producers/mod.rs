@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::aborted::AbortedTransaction;
 use crate::base::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use crate::limits::{PARTITION_PRODUCERS_MAX, PRODUCER_BATCHES_MAX};
+use crate::limits::{PARTITION_PRODUCERS_MAX, PRODUCER_BATCHES_MAX, PRODUCER_RETRY_MS};
 use crate::protocol::ErrorCode;
 use crate::record::{BatchHeader, EndMarker};
 
@@ -214,7 +214,7 @@ impl ProducerEntry {
     }
 }
 
-/// The producers of one partition, at most [`PARTITION_PRODUCERS_MAX`]. Beyond that the one that wrote least
+/// The producers of one partition, up to a [limit](Self::set_limit). Beyond that the one that wrote least
 /// recently is forgotten, unless it has a transaction open.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerStates {
@@ -228,6 +228,10 @@ pub struct ProducerStates {
     /// Pending and completed verifications. Each is kept until its transaction begins here or a marker ends it. They
     /// are not persisted, and are repeated after a restart.
     verifications: BTreeMap<ProducerId, Verification>,
+    /// The producers that it may have beyond [`PARTITION_PRODUCERS_MAX`].
+    extra: usize,
+    /// The last write of the producer that the limit has evicted last.
+    forgotten: Option<Timestamp>,
 }
 
 /// Ties a coordinator's answer to the transaction that it was asked about. The marker that ends the transaction removes
@@ -263,6 +267,23 @@ impl ProducerStates {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Sets the limit, which is never below the default.
+    pub fn set_limit(&mut self, producers_max: usize) {
+        self.extra = producers_max.saturating_sub(PARTITION_PRODUCERS_MAX);
+        self.evict_beyond(self.limit());
+    }
+
+    #[must_use]
+    pub fn limit(&self) -> usize {
+        PARTITION_PRODUCERS_MAX + self.extra
+    }
+
+    /// Whether the limit has evicted a producer that may still retry its last batch.
+    #[must_use]
+    pub fn has_forgotten_recent(&self, now: Timestamp) -> bool {
+        self.forgotten.is_some_and(|written| now.0.abs_diff(written.0) < PRODUCER_RETRY_MS)
     }
 
     /// Producers remembered.
@@ -306,7 +327,7 @@ impl ProducerStates {
                 return ProducerVerdict::Reject(rejection);
             }
             // Forgotten, or all its data are deleted: Kafka then takes any sequence (KIP-360).
-            return if self.open.len() >= PARTITION_PRODUCERS_MAX {
+            return if self.open.len() >= self.limit() {
                 ProducerVerdict::Reject(ProducerRejection::TooManyProducers)
             } else {
                 ProducerVerdict::Append
@@ -418,13 +439,13 @@ impl ProducerStates {
             return None;
         }
         if known != Some(epoch) {
-            if self.verifications.len() >= PARTITION_PRODUCERS_MAX {
+            if self.verifications.len() >= self.limit() {
                 // Refused producers may never come again. Recent ones may still wait for their answers.
                 let newest = self.verifications.values().filter_map(|known| known.guard).max().unwrap_or_default();
-                let recent = VerificationGuard(newest.0.saturating_sub(PARTITION_PRODUCERS_MAX as u64 / 2));
+                let recent = VerificationGuard(newest.0.saturating_sub(self.limit() as u64 / 2));
                 self.verifications.retain(|_, known| known.is_verified || known.guard > Some(recent));
             }
-            if self.verifications.len() >= PARTITION_PRODUCERS_MAX {
+            if self.verifications.len() >= self.limit() {
                 return None;
             }
             self.verifications.insert(producer, fresh);
@@ -610,7 +631,7 @@ impl ProducerStates {
     fn update(&mut self, id: ProducerId, epoch: ProducerEpoch, change: impl FnOnce(&mut ProducerEntry)) {
         let lists_idle = self.lists_idle();
         let Some(entry) = self.entries.get_mut(&id) else {
-            self.evict_excess();
+            self.evict_beyond(self.limit() - 1);
             let mut entry = ProducerEntry::new(epoch);
             change(&mut entry);
             return self.insert(id, entry);
@@ -634,10 +655,10 @@ impl ProducerStates {
         self.entries.len() >= PARTITION_PRODUCERS_MAX / 2
     }
 
-    fn evict_excess(&mut self) {
-        while self.entries.len() >= PARTITION_PRODUCERS_MAX {
+    fn evict_beyond(&mut self, count: usize) {
+        while self.entries.len() > count {
             let Some((_, oldest)) = self.idle.first().copied() else { return };
-            self.remove(oldest);
+            self.forgotten = self.remove(oldest).map(|entry| entry.last_timestamp);
         }
     }
 

@@ -85,7 +85,6 @@ impl ProducerStates {
             if states.entries.contains_key(&id) {
                 return Err(SnapshotError::DuplicateProducer(id));
             }
-            states.evict_excess();
             states.insert(id, entry);
         }
         Ok(states)

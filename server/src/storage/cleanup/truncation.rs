@@ -303,6 +303,7 @@ mod tests {
             file_delete_delay_ms: 0,
             compaction: None,
             producer_expiration_ms: i64::MAX,
+            producers_max: 10_000,
             verifies_transactions: false,
         };
         let options = OpenOptions {

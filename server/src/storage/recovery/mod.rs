@@ -136,7 +136,8 @@ async fn recover_once<S: Sys>(
 ) -> io::Result<RecoveredLog<S>> {
     let mut listing = list(sys, directory).await?;
     let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
-    let (plan, producers) = plan(sys, directory, scope, &mut listing).await?;
+    let (plan, mut producers) = plan(sys, directory, scope, &mut listing).await?;
+    producers.set_limit(settings.producers_max);
     let mut recovery = Recovery {
         sys,
         directory,

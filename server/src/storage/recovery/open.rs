@@ -195,6 +195,7 @@ pub(crate) fn open<'a, S: Sys>(
             files,
             due_logs: options.due_logs,
             is_housekeeping_due: Cell::new(true),
+            has_warned_of_producers: Cell::new(false),
             maintenance: Mutex::default(),
             is_removal_queued: Cell::new(false),
             is_removal_unsynced: Cell::new(false),
