@@ -58,7 +58,7 @@ pub use topics::{
     CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete,
     ValidateConfigs, auto_create_topics, create_partitions, create_topics, delete_topics,
 };
-pub use totals::check_totals;
+pub use totals::{check_totals, metadata_percent};
 pub use unclean::explained_leader;
 
 #[cfg(test)]

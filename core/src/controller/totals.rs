@@ -7,6 +7,7 @@ use corelane_protocol::records::DelegationTokenRecord;
 
 use crate::config::BrokerConfig;
 use crate::config::capacity::METADATA_PERCENT;
+use crate::health;
 use crate::limits::{
     ACLS_BYTES_MAX, BROKER_SETTINGS_BYTES_MAX, CLIENT_METRICS_BYTES_MAX, GROUP_SETTINGS_BYTES_MAX,
     METADATA_CHANGE_RECORDS_MAX, OWNER_TOKENS_BYTES_MAX, QUOTAS_BYTES_MAX, SCRAM_CREDENTIALS_BYTES_MAX,
@@ -43,6 +44,16 @@ pub fn check_totals(image: &MetadataImage, records: &[MetadataRecord], config: &
     }
     let mut grown = MetadataKind::ALL.into_iter().filter(|kind| next.total_bytes(*kind) > image.total_bytes(*kind));
     grown.try_for_each(|kind| check(limit(kind), next.total_bytes(kind), percent))
+}
+
+/// The share of its total that the fullest kind takes.
+#[must_use]
+pub fn metadata_percent(image: &MetadataImage, config: &BrokerConfig) -> u64 {
+    let bytes_max = |kind| limit(kind).1.saturating_mul(config.metadata_limit_percent()) / 100;
+    MetadataKind::ALL
+        .into_iter()
+        .map(|kind| health::percent(image.total_bytes(kind), bytes_max(kind)))
+        .fold(0, u64::max)
 }
 
 /// The name of a kind in a refusal, and its bytes at 100 percent.

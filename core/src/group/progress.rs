@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::coordinator::GroupCoordinator;
 use crate::base::{Offset, PartitionIndex};
+use crate::health::percent;
 use crate::protocol::KafkaString;
 use crate::share::state::StatePartition;
 
@@ -26,6 +27,14 @@ pub struct GroupProgress {
 }
 
 impl GroupCoordinator {
+    /// The share that it takes of its nearest limit.
+    #[must_use]
+    pub fn used_percent(&self) -> u64 {
+        percent(self.bytes, self.settings.state_bytes_max)
+            .max(percent(self.groups.len(), self.settings.groups_max))
+            .max(percent(self.offset_count, self.settings.offsets_max))
+    }
+
     /// Returns the group that follows `after` in id order, or the first. There may be many, so callers take one at a
     /// time.
     #[must_use]

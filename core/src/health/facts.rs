@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Disk, NodeReport, Operations, Partitions, REPORT_KEY};
+use super::{ClockOffset, Disk, NodeReport, Operations, Partitions, REPORT_KEY};
 use crate::base::{NodeId, Offset, Timestamp};
 use crate::compact::CompactCollect;
 use crate::config::ConfigSource;
@@ -59,6 +59,7 @@ pub struct Broker {
     pub state: BrokerState,
     pub address: String,
     pub report: Option<NodeReport>,
+    pub clock: Option<ClockOffset>,
     pub disks: Vec<Disk>,
     /// It has answered [`request`], with or without a report.
     pub is_described: bool,

@@ -3,6 +3,7 @@
 //! Each node describes itself in a [`NodeReport`]. A reader collects the [`Facts`] that it can get, and [`findings()`]
 //! judges them. An unknown fact never causes a finding.
 
+mod clocks;
 mod facts;
 mod finding;
 mod json;
@@ -13,7 +14,9 @@ mod rules;
 mod start_report;
 #[cfg(test)]
 mod tests;
+mod usage;
 
+pub use clocks::ClockOffset;
 pub use facts::{Broker, BrokerState, Facts, HangingTransaction, Quorum, request};
 pub use finding::{Finding, Kind, Severity, size};
 pub use partitions::Partitions;
@@ -21,3 +24,4 @@ pub use queue_wait::QueueWait;
 pub use report::{Certificate, Disk, NodeReport, Operations, REPORT_KEY};
 pub use rules::findings;
 pub use start_report::StartReport;
+pub use usage::{Usage, percent};

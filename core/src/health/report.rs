@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::Usage;
 use super::json::{Json, json_struct};
 use crate::base::{NodeId, Timestamp};
 use crate::controller::maintenance::awaiting_restart;
@@ -31,6 +32,9 @@ json_struct! {
         operations: Operations,
         /// The brokers that ignore the order, back-off or delay of a share group.
         ignoring_queue_settings: Vec<NodeId>,
+        usage: Usage,
+        /// Its clock, from the Unix epoch.
+        clock_ms: Option<i64>,
     }
 }
 

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::finding::{counted, named, size};
-use super::{Broker, BrokerState, Certificate, Disk, Facts, Finding, Kind, Operations, Quorum, Severity, partitions};
+use super::{
+    Broker, BrokerState, Certificate, Disk, Facts, Finding, Kind, Operations, Quorum, Severity, clocks, partitions,
+};
 use crate::base::{NodeId, Timestamp};
 use crate::compact::CompactSort;
 use crate::limits::{CERTIFICATE_WARNING_DAYS, DISK_WARNING_PERCENT};
@@ -23,7 +25,11 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
         for certificate in node.report.iter().flat_map(|report| &report.certificates) {
             add_certificate(id, certificate, facts.now, &mut found);
         }
+        if let Some(report) = &node.report {
+            report.usage.add_findings(id, &mut found);
+        }
     }
+    clocks::add_findings(&nodes, &mut found);
     let unlisted = facts.partitions.lacked().into_iter().filter(|id| !facts.brokers.contains_key(id));
     found.extend(unlisted.map(|id| of_down_broker(facts, id)));
     let brokers = nodes.values().filter(|node| !node.is_unregistered).count();

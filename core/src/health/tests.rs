@@ -19,7 +19,23 @@ fn sound_report(node_id: NodeId) -> NodeReport {
         version: "1.0 (abc)".to_owned(),
         disks: vec![Disk { path: "/d\"\n".to_owned(), total_bytes, usable_bytes, ..Disk::default() }],
         certificates: vec![Certificate { name: "SSL".to_owned(), expires_seconds: 14 * DAY, ..Certificate::default() }],
+        usage: Usage {
+            groups_percent: 79,
+            descriptors: 799,
+            descriptors_max: Some(1_000),
+            producer_bytes: GIB - 1,
+            producer_warning_bytes: Some(GIB),
+            ..Usage::default()
+        },
         ..NodeReport::default()
+    }
+}
+
+/// Each request takes a second.
+fn set_clocks(facts: &mut Facts, seconds: &[i64]) {
+    for (broker, seconds) in facts.brokers.values_mut().zip(seconds) {
+        broker.report.as_mut().unwrap().clock_ms = Some(seconds * 1_000);
+        broker.compare_clock(Timestamp(0), Timestamp(1_000));
     }
 }
 
@@ -73,6 +89,16 @@ fn each_fault_gives_one_finding() {
         (|it| first(it).is_throttled = true, "left on broker 1"),
         (|it| first(it).report = None, "different versions"),
         (|it| own(it).ignoring_queue_settings.push(NodeId(2)), "ignored by broker 2"),
+        (|it| own(it).usage.groups_percent = 80, "80 % of the limit on the groups"),
+        (|it| own(it).usage.transactions_percent = 80, "transactional ids"),
+        (|it| own(it).usage.producers_percent = 80, "producers of a partition"),
+        (|it| own(it).usage.connections_percent = 80, "connections of a shard"),
+        (|it| own(it).usage.metadata_percent = 80, "ACLs"),
+        (|it| own(it).usage.descriptors += 1, "open files"),
+        (|it| own(it).usage.producer_bytes += 1, "about 1.0 GiB"),
+        (|it| set_clocks(it, &[0, 0, 31]), "broker 3 is 30 s ahead"),
+        (|it| set_clocks(it, &[0, 99, 99]), "broker 1 is 98 s behind"),
+        (|it| set_clocks(it, &[-99, 0]), "broker 1 is 98 s behind"),
         (|it| own(it).version.push('x'), "different versions"),
         (|it| own(it).certificates[0].expires_seconds -= 1, "expires within 14 days"),
         (|it| own(it).certificates[0].expires_seconds = -1, "has expired"),
@@ -99,6 +125,15 @@ fn unknown_facts_and_running_moves_give_none() {
     for is_moving in [None, Some(true)] {
         let mut facts = Facts { is_moving, quorum: Quorum::Unknown, ..sound() };
         *first(&mut facts) = Broker { is_throttled: true, disks: vec![Disk::default()], ..Broker::default() };
+        assert_eq!(findings(&facts), []);
+    }
+}
+
+#[test]
+fn a_slow_answer_and_a_wrong_clock_of_the_reader_give_none() {
+    for seconds in [&[0, 0, 30][..], &[DAY, DAY], &[DAY]] {
+        let mut facts = sound();
+        set_clocks(&mut facts, seconds);
         assert_eq!(findings(&facts), []);
     }
 }

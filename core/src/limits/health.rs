@@ -14,3 +14,13 @@ pub const CERTIFICATE_WARNING_DAYS: i64 = 14;
 
 /// Topics or brokers that the text of one finding names.
 pub const FINDING_NAMES_MAX: usize = 5;
+
+/// A limit is a finding once this share of it is taken.
+pub const LIMIT_WARNING_PERCENT: u64 = 80;
+
+/// The memory of one producer in one partition, and the total of a node that is a finding even without a memory limit.
+pub const PRODUCER_ENTRY_BYTES: usize = 300;
+pub const PRODUCERS_WARNING_BYTES: usize = 1024 * 1024 * 1024;
+
+/// A broker's clock is a finding once it differs by this much from the others.
+pub const CLOCK_WARNING_MS: i64 = 30_000;

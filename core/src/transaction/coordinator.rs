@@ -22,6 +22,7 @@ use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
 use crate::coordinator::{
     Append, AppendId, Appends, LimitWarning, LogRecord, Now, RequestId, SizeWarning, append_error, is_too_long,
 };
+use crate::health::percent;
 use crate::limits::{COORDINATOR_GROWTH_FACTOR, TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS};
 use crate::protocol::messages::describe_transactions_response::{self, TopicData};
 use crate::protocol::wire::EncodeError;
@@ -466,6 +467,12 @@ impl TransactionCoordinator {
             .filter(|(_, current)| is_listed(current))
             .map(|(id, current)| current.state.listed(id, current.producer))
             .collect()
+    }
+
+    /// The share that it takes of its nearest limit.
+    #[must_use]
+    pub fn used_percent(&self) -> u64 {
+        percent(self.bytes, self.settings.state_bytes_max).max(percent(self.entries.len(), self.settings.ids_max))
     }
 
     fn is_full(&self, id: &KafkaString) -> bool {

@@ -130,6 +130,10 @@ const VERSION_WITH_ADDING: i16 = 5;
 const VERSION_WITH_ABORTABLE: i16 = 4;
 
 impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
+    pub(crate) fn used_percent(&self) -> u64 {
+        if let Stage::Serving(machine) = &*self.stage.borrow() { machine.used_percent() } else { 0 }
+    }
+
     /// As [`call`](Self::call), but first verifies a transactional commit or matches a heartbeat's patterns. The
     /// verification happens outside the machine, which answers commits in log order and would make others wait for it.
     pub(crate) async fn prepare_and_call(self: &Rc<Self>, context: &RequestContext, request: Request) -> Answer {

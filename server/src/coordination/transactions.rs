@@ -17,7 +17,7 @@ use corelane_core::transaction::{
 };
 
 use super::producer_ids::ProducerIds;
-use super::{Coordination, Coordinator, Machine, Step};
+use super::{Coordination, Coordinator, Machine, Stage, Step};
 use crate::catalog::Topic;
 use crate::inter_node::peer_queue::Replicas;
 use crate::shard::ShardSys;
@@ -125,6 +125,10 @@ impl<S: ShardSys> Machine<S> for Transactions<S> {
 }
 
 impl<S: ShardSys> Coordinator<S, Transactions<S>> {
+    pub(crate) fn used_percent(&self) -> u64 {
+        if let Stage::Serving(machine) = &*self.stage.borrow() { machine.coordinator.used_percent() } else { 0 }
+    }
+
     /// Sends markers to the owners of the partitions, and reports each result to the machine.
     async fn mark(self: Rc<Self>, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };

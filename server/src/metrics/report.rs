@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Timestamp, TopicId};
 use corelane_core::group::GroupProgress;
-use corelane_core::health::{NodeReport, Quorum};
+use corelane_core::health::{NodeReport, Quorum, Usage};
 use corelane_core::quorum::RoleName;
 use hdrhistogram::Histogram;
 
@@ -57,6 +57,7 @@ pub struct ShardReport {
     pub controller: Option<ControllerReport>,
     /// The node's report, without its rates. Only shard 0 has it.
     pub node: Option<NodeReport>,
+    pub usage: Usage,
     /// Only the control thread of a controller knows it.
     pub quorum: Quorum,
     pub at: Timestamp,

@@ -165,6 +165,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         directories,
         controller: controller_report(services),
         node: (shard.sys.shard() == FIRST_SHARD).then(|| node_report::without_rates(shard, &spaces)),
+        usage: node_report::usage(services, connections.count()),
         quorum: quorum_health(services),
         at: shard.sys.wall(),
     })

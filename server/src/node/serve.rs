@@ -9,6 +9,7 @@ use super::log_stats::log_stats;
 use super::metrics_queries::{next_record_times, peer_counters};
 use crate::cluster;
 use crate::connection::table::Connections;
+use crate::services::node_report;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
@@ -145,6 +146,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
         PeerCounters(_) => peer_counters(shard).await,
         RecordTimes(RecordTimes(records)) => next_record_times(shard, records).await,
         RecentRates(_) => shard.counters.rates(&shard.sys),
+        MeasureUsage(_) => Box::new(node_report::usage(services, connections.count())),
         FetchingFollowers(_) => connections.services.leading.fetching_followers(),
         LogStats(_) => log_stats(&connections),
         StopServing(_) => {

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use corelane_core::config::queues;
-use corelane_core::health::{Certificate, Disk, NodeReport, Operations};
+use corelane_core::controller::metadata_percent;
+use corelane_core::health::{Certificate, Disk, NodeReport, Operations, Usage, percent};
+use corelane_core::limits::{PRODUCER_ENTRY_BYTES, PRODUCERS_WARNING_BYTES};
 
+use super::Services;
 use crate::settings::program_version;
-use crate::shard::calls::RecentRates;
+use crate::shard::calls::{MeasureUsage, RecentRates};
 use crate::shard::{Shard, ShardSys};
 use crate::sys::DiskSpace;
 use crate::task_sync::all_of;
@@ -20,12 +23,15 @@ pub(crate) async fn collect<S: ShardSys>(shard: &Shard<S>) -> NodeReport {
     let start = Arc::clone(&shard.catalog().start);
     let spaces = all_of(start.directories.0.iter().map(|directory| directory.space(&shard.sys)).collect()).await;
     let rates = all_of(shard.all_shards().map(|to| shard.call(to, RecentRates)).collect()).await;
+    let usages = all_of(shard.all_shards().map(|to| shard.call(to, MeasureUsage)).collect()).await;
     let (work_ns, busiest_shard) = rates.iter().map(|it| it.work_ns).zip(0..).max().unwrap_or_default();
     NodeReport {
         bytes_in_per_second: rates.iter().map(|it| it.bytes_in).sum(),
         bytes_out_per_second: rates.iter().map(|it| it.bytes_out).sum(),
         busiest_shard,
         busiest_shard_percent: (work_ns / PERCENT_NS).min(100),
+        usage: usages.iter().fold(Usage::default(), |sum, it| sum.with(it)),
+        clock_ms: Some(shard.sys.wall().0),
         ..without_rates(shard, &spaces)
     }
 }
@@ -56,5 +62,25 @@ pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<Disk
         operations: Operations::of(&catalog.image),
         ignoring_queue_settings: queues::ignored(&catalog.image, catalog.broker.node_id).unwrap_or_default().0,
         ..NodeReport::default()
+    }
+}
+
+/// The usage of one shard, which serves that many connections.
+pub(crate) fn usage<S: ShardSys>(services: &Services<S>, connections: usize) -> Usage {
+    let Services { shard, coordination, .. } = services;
+    let catalog = shard.catalog();
+    let machine = shard.settings.machine;
+    let producers = Vec::from_iter(shard.partitions.all().iter().map(|log| log.machine.borrow().producers().len()));
+    let most_producers = producers.iter().copied().fold(0, usize::max);
+    Usage {
+        groups_percent: coordination.groups.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
+        transactions_percent: coordination.transactions.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
+        producers_percent: percent(most_producers, catalog.broker.partition_producers_max()),
+        connections_percent: percent(connections, catalog.broker.shard_connections_max()),
+        metadata_percent: metadata_percent(&catalog.image, &catalog.broker),
+        descriptors: (producers.len() + connections) as u64,
+        descriptors_max: machine.descriptors.map(|limit| limit as u64),
+        producer_bytes: (producers.iter().sum::<usize>() * PRODUCER_ENTRY_BYTES) as u64,
+        producer_warning_bytes: Some(machine.buffer_bytes(PRODUCERS_WARNING_BYTES) as u64),
     }
 }

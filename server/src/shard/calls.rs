@@ -25,7 +25,7 @@ use corelane_core::controller::{
 };
 use corelane_core::failover::Suspicion;
 use corelane_core::group::{self, RequestContext};
-use corelane_core::health::QueueWait;
+use corelane_core::health::{QueueWait, Usage};
 use corelane_core::id_map::IdMap;
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
@@ -293,6 +293,8 @@ calls! { <File>
     RecordTimes(Vec<(PartitionKey, Offset)>) -> Vec<Option<Timestamp>>;
     /// Returns the shard's traffic and load in the last seconds.
     RecentRates -> Rates;
+    /// Returns how close the shard is to its limits.
+    MeasureUsage -> Box<Usage>;
     /// Returns the brokers that have fetched a partition that the shard leads.
     FetchingFollowers -> BTreeSet<NodeId>;
     /// Logs the shard's statistics.

@@ -1,18 +1,19 @@
 //! The findings of the health report, as far as this node can see them without asking another.
 
-use corelane_core::health::{Facts, Kind, findings};
+use corelane_core::health::{Facts, Kind, Usage, findings};
 
 use super::names as n;
 use super::page::Page;
 use super::scrape::Reports;
 
 pub(super) fn write(page: &mut Page, reports: &Reports) {
-    let Some(own) = reports.shards.first().and_then(|shard| shard.node.clone()) else { return };
+    let Some(mut own) = reports.shards.first().and_then(|shard| shard.node.clone()) else { return };
+    own.usage = reports.shards.iter().fold(Usage::default(), |sum, shard| sum.with(&shard.usage));
     let control = &reports.control;
     let found = findings(&Facts::of_node(&control.catalog.image, own, control.quorum.clone(), control.at));
     let mut samples = page.metric(&n::HEALTH_FINDINGS);
-    // Prometheus sees the first two itself, in `up` and in `corelane_info`. The third needs all coordinators.
-    let unseen = [Kind::BrokerSilent, Kind::MixedVersions, Kind::TransactionsHanging];
+    // Prometheus sees the first two itself, in `up` and in `corelane_info`. The others need all brokers.
+    let unseen = [Kind::BrokerSilent, Kind::MixedVersions, Kind::TransactionsHanging, Kind::ClockSkew];
     for kind in Kind::ALL.iter().filter(|kind| !unseen.contains(kind)) {
         let count = found.iter().filter(|finding| finding.kind == *kind).count();
         samples.add(&[("kind", &kind.name()), ("severity", &kind.severity().name())], count);

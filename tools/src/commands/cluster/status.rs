@@ -178,8 +178,10 @@ fn ask_broker(admin: &mut Admin, id: NodeId, broker: &mut health::Broker) {
         broker.state = BrokerState::Silent;
         return;
     }
+    let sent = wall_clock();
     if let Ok(response) = admin.call(Destination::Node(id), health::request(id)) {
         broker.take_settings(&response);
+        broker.compare_clock(sent, wall_clock());
     }
     if broker.disks.is_empty() {
         match admin.call(Destination::Node(id), DescribeLogDirsRequest { topics: Some(Vec::new()) }) {

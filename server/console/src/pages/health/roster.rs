@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelane_client::{Destination, RequestError};
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, Timestamp};
 use corelane_core::compact::CompactCollect;
 use corelane_core::health;
 use corelane_core::protocol::ErrorCode;
@@ -146,6 +146,8 @@ impl Roster {
             if may_read { ask(client, Destination::Node(id), health::request(id)).await.ok() } else { None }
         };
         let probe = |id| join(timeout(wait, State::probe(client, id)), timeout(wait, report(id)));
+        let now = || Timestamp(jiff::Timestamp::now().as_millisecond());
+        let sent = now();
         for ((state, report), id) in join_all(ids.clone().into_iter().map(probe)).await.into_iter().zip(ids) {
             let Some(broker) = self.brokers.get_mut(&id) else { continue };
             if let Ok(state) = state {
@@ -153,6 +155,7 @@ impl Roster {
             }
             if let Ok(Some(report)) = report {
                 broker.facts.take_settings(&report);
+                broker.facts.compare_clock(sent, now());
             }
         }
     }
