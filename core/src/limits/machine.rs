@@ -1,6 +1,6 @@
 //! The bounds that follow the limits of the process.
 
-use super::{CACHED_FILES_MAX, CACHED_FILES_MIN, CACHED_FILES_OF_A_SHARD_MIN};
+use super::{CACHED_FILES, CACHED_FILES_MAX, CACHED_FILES_OF_A_SHARD_MIN};
 
 /// The limits of the process. `None` is no known limit.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,7 +21,7 @@ impl MachineLimits {
     /// Segment files that one shard keeps open for their next use. Responses may hold as many again.
     #[must_use]
     pub fn cached_files(self, shards: u16) -> usize {
-        let of_node = (self.descriptors.unwrap_or(0) / 8).clamp(CACHED_FILES_MIN, CACHED_FILES_MAX);
+        let of_node = self.descriptors.map_or(CACHED_FILES, |limit| CACHED_FILES_MAX.min(limit / 8));
         (of_node / usize::from(shards.max(1))).max(CACHED_FILES_OF_A_SHARD_MIN)
     }
 

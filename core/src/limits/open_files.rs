@@ -9,8 +9,8 @@ pub const ENDED_LOGS_OF_A_SHARD_MIN: usize = 64;
 /// Segments that a shard rolls at the same time, and as many syncs and searches that open files.
 pub const FILES_AT_ONCE_MAX: usize = 32;
 
-/// Segment files that stay open for their next use, over all shards, if the limit on open files is low.
-pub const CACHED_FILES_MIN: usize = 256;
+/// Segment files that stay open for their next use, over all shards, if the limit on open files is not known.
+pub const CACHED_FILES: usize = 256;
 
 /// The same if that limit is high.
 pub const CACHED_FILES_MAX: usize = 16 * 1024;
