@@ -2,10 +2,12 @@
 
     python3 tests/simulation/plant.py [--work FOLDER] [--edits-only] [GROUP] [NUMBER...]
 
-The groups are `replication`, `quorum`, `decisions`, `failover`, `groups`, `bad-days`, `tail-cache` and `journal`.
+The groups are `replication`, `quorum`, `decisions`, `failover`, `groups`, `bad-days`, `tail-cache`, `journal` and
+`size`.
+
 Numbers without a group are those of the first; without either, all mistakes are made. The working tree is copied and
 compiled once, with every mistake behind a switch that an environment variable sets. Each mistake names the checks that
-look for it. Those of `decisions` need Kafka and the Python environment that `tests/run --wide` installs.
+look for it. Those of `decisions` and `size` need the tools that `tests/run --wide` installs.
 
 Each check is also run without a mistake, and has to pass then. Ends with status 1 if it does not, or if a mistake is
 not found. Takes some minutes to compile, and seconds for each mistake.
@@ -15,7 +17,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from planting import bad_days, decisions, failover, groups, journal, quorum, replication, tail_cache
+from planting import bad_days, decisions, failover, groups, journal, quorum, replication, size, tail_cache
 from planting.checks import Checks
 from planting.mistake import Mistake
 from planting.tree import REPOSITORY, PlantedTree, planted_files
@@ -29,6 +31,7 @@ GROUPS = {
     "bad-days": bad_days.MISTAKES,
     "tail-cache": tail_cache.MISTAKES,
     "journal": journal.MISTAKES,
+    "size": size.MISTAKES,
 }
 # By the value of the switch that makes them.
 MISTAKES = {f"{group} {number}": mistake for group, table in GROUPS.items() for number, mistake in table.items()}

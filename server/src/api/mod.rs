@@ -309,7 +309,9 @@ fn reject<S: ShardSys>(services: Rc<Services<S>>, request: Request, error: ApiEr
 /// # Errors
 /// The request is malformed or is not served, so the connection must be closed.
 pub(crate) fn parse<S: ShardSys>(frame: Bytes, peer: &Rc<Peer>, shard: &Shard<S>) -> Result<Request, HeaderError> {
-    Request::parse(frame, peer, &shard.response_budget, |key| served_versions(shard, key))
+    Request::parse(frame, peer, &shard.response_budget, shard.settings.request_bytes_free, |key| {
+        served_versions(shard, key)
+    })
 }
 
 /// Whether the version of an ApiVersions request is served. Other APIs do not get past [`parse`] in other versions.

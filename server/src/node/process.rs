@@ -10,7 +10,7 @@ use corelane_core::base::ShardId;
 use corelane_core::compact::CompactSort;
 use corelane_core::config::{BrokerConfig, IoEngine, Listener};
 use corelane_core::limits::{
-    ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN,
+    ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX, SERVED_BYTES_FREE, SHARD_ANSWER_MEMORY_BYTES_MIN,
 };
 
 use super::Ready;
@@ -76,6 +76,7 @@ pub fn open_settings(config: BrokerConfig, shards: usize, log: Logging) -> Resul
         token_keys: TokenKeys::open(&config, |path| std::fs::read(path), download)
             .map_err(|error| StartError(error.to_string()))?,
         request_memory_bytes_max: request_memory_bytes_max(&config, machine)?,
+        request_bytes_free: SERVED_BYTES_FREE,
         answer_memory_bytes_max: machine
             .buffer_bytes(ANSWER_MEMORY_BYTES_MAX.max(shards * SHARD_ANSWER_MEMORY_BYTES_MIN)),
         machine,

@@ -18,7 +18,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, SERVED_BYTES_FREE, SERVED_PART_BYTES};
+use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, SERVED_PART_BYTES};
 use corelane_core::protocol::Request as RequestMessage;
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, KafkaString, Reader, Writer};
@@ -91,6 +91,7 @@ impl Request {
         frame: Bytes,
         peer: &Rc<Peer>,
         budget: &ResponseBudget,
+        free_bytes: usize,
         served_versions: impl Fn(ApiKey) -> Option<RangeInclusive<i16>>,
     ) -> Result<Self, HeaderError> {
         let origin = peer.origin;
@@ -122,7 +123,7 @@ impl Request {
             meter: None,
             is_forwarded: false,
             frame_bytes: body.whole().len(),
-            body: body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES).into(),
+            body: body.with_memory(free_bytes, SERVED_PART_BYTES).into(),
             budget: budget.clone(),
             account: OnceCell::new(),
             turn: None,

@@ -45,6 +45,8 @@ pub struct Settings {
     pub token_keys: TokenKeys,
     /// The memory limit for large requests, over all shards (`queued.max.request.bytes`).
     pub request_memory_bytes_max: usize,
+    /// The memory that a decoded request may take without counting as large.
+    pub request_bytes_free: usize,
     /// The memory limit for fetch responses, over all shards. Each response may use a little beyond it.
     pub answer_memory_bytes_max: usize,
     pub machine: MachineLimits,

@@ -10,7 +10,7 @@ use std::task::Poll;
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{ShardId, Uuid};
 use corelane_core::config::{BrokerConfig, LogLevel, LogLevels, Setting};
-use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX};
+use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX, SERVED_BYTES_FREE};
 use corelane_core::log::MetaProperties;
 use corelane_core::protocol::messages::RequestHeader;
 use corelane_core::protocol::wire::{KafkaString, Writer};
@@ -133,6 +133,7 @@ fn settings(configured: &[(&str, &str)]) -> Settings {
         access: ClusterAccess::default(),
         token_keys: TokenKeys::default(),
         request_memory_bytes_max: REQUEST_MEMORY_BYTES_MAX,
+        request_bytes_free: SERVED_BYTES_FREE,
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
         machine: MachineLimits::default(),
         log: Arc::new(Logging::new(LogLevels::new(LogLevel::Warn, []), |_| {})),

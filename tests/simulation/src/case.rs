@@ -12,13 +12,14 @@ use std::sync::{Arc, Mutex};
 
 use corelane_core::base::{ShardId, Uuid};
 use corelane_core::config::{BrokerConfig, LogLevel, LogLevels, Setting};
-use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX};
+use corelane_core::limits::MachineLimits;
 use corelane_server::TokenKeys;
 use corelane_server::logging::Logging;
 use corelane_server::settings::{ClusterAccess, Settings};
 use corelane_server::sys::Sys as _;
 use corelane_server::tls::TlsListeners;
 
+use crate::bounds::Bounds;
 use crate::broker;
 use crate::disk::journals::JournalUse;
 use crate::disk::{Crash, Faults, Planted};
@@ -65,6 +66,7 @@ pub struct Case {
     pub planted: Planted,
     /// Virtual time after which the run counts as stuck.
     pub limit_ms: u64,
+    pub bounds: Bounds,
 }
 
 /// The result of one case.
@@ -278,6 +280,7 @@ impl Broker {
         machine.make_directory("/data");
         machine.set_faults(case.faults);
         machine.plant(case.planted);
+        machine.0.bounds.set(case.bounds);
         let mut promises = Promises::default();
         if case.faults.failing_sync.is_some() || case.faults.sync_errors_per_mille > 0 {
             promises.syncs_fail();
@@ -371,6 +374,7 @@ pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]
     let no_floor = Setting::built_in(corelane_core::config::FLOOR_SETTING, "0");
     let all: Vec<Setting> = std::iter::once(no_floor).chain(further).chain(listeners).collect();
     let (config, _notices) = BrokerConfig::from_settings(&all).expect("is a configuration");
+    let bounds = machine.0.bounds.get();
     Settings {
         config,
         data_directory: PathBuf::from("/data/corelane"),
@@ -379,9 +383,10 @@ pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]
         tls: TlsListeners::default(),
         access: ClusterAccess::default(),
         token_keys: TokenKeys::default(),
-        request_memory_bytes_max: REQUEST_MEMORY_BYTES_MAX,
-        answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
-        machine: MachineLimits::default(),
+        request_memory_bytes_max: bounds.request_bytes,
+        request_bytes_free: bounds.request_bytes_free,
+        answer_memory_bytes_max: bounds.response_bytes,
+        machine: MachineLimits { memory_bytes: None, descriptors: bounds.descriptors },
         log: Arc::new(Logging::new(LogLevels::new(LogLevel::Warn, []), |_| {})),
         boot_id: Uuid::from_random(u128::from(machine.boot())).to_string(),
     }

@@ -9,6 +9,7 @@
 //! several controllers.
 
 mod administrator;
+pub mod bounds;
 pub mod broker;
 pub mod case;
 pub mod changes;

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::{ShardId, Timestamp};
 use corelane_server::shard::calls;
 
+use crate::bounds::Bounds;
 use crate::disk::journals::JournalUse;
 use crate::disk::names::Inode;
 use crate::disk::{AfterTruncation, Crash, Disk, Faults, FileFault, Planted};
@@ -61,6 +63,8 @@ impl Simulation {
             random: RefCell::new(Random::new(self.seed, name)),
             processes: RefCell::default(),
             boots: Cell::new(0),
+            bounds: Cell::new(Bounds::REAL),
+            refused_opens: Cell::new(0),
             mail_count: Cell::new(0),
             cache_audits: Cell::new(0),
             stalls_mail: Cell::new(false),
@@ -113,6 +117,10 @@ pub(crate) struct MachineInner {
     pub(crate) random: RefCell<Random>,
     processes: RefCell<Vec<Process>>,
     boots: Cell<u64>,
+    /// Those of the processes that start from now on.
+    pub(crate) bounds: Cell<Bounds>,
+    /// Opens that failed for lack of a descriptor.
+    pub(crate) refused_opens: Cell<usize>,
     /// Messages that its shards have posted.
     pub(crate) mail_count: Cell<usize>,
     pub(crate) cache_audits: Cell<usize>,
@@ -142,6 +150,8 @@ pub struct Process(pub(crate) Rc<ProcessInner>);
 pub(crate) struct ProcessInner {
     pub(crate) machine: Machine,
     pub(crate) mailboxes: RefCell<Mailboxes<Mail>>,
+    /// Each open file holds a clone.
+    pub(crate) descriptors: Arc<()>,
     /// Disk operations that are under way, which outlive the shard that asked for them.
     pub(crate) operations: Group,
     /// The number of data shards.
@@ -178,7 +188,8 @@ impl Machine {
         self.0.network.restore_power(self.address());
         let process = Process(Rc::new(ProcessInner {
             machine: self.clone(),
-            mailboxes: RefCell::new(Mailboxes::new(shards)),
+            mailboxes: RefCell::new(Mailboxes::new(shards).at_most(self.0.bounds.get().ring_messages)),
+            descriptors: Arc::default(),
             operations: executor.group(),
             shards,
             groups: (0..threads).map(|_| executor.group_on(&self.0.name)).collect(),

@@ -1,4 +1,4 @@
-//! The rings between the shards of one process, with the real bound.
+//! The rings between the shards of one process.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
@@ -37,6 +37,10 @@ impl<M> Mailboxes<M> {
             rings: (0..shards * shards).map(|_| ring()).collect(),
             readers: (0..shards).map(|_| None).collect(),
         }
+    }
+
+    pub(crate) fn at_most(self, messages: Option<usize>) -> Self {
+        Self { capacity: messages.unwrap_or(self.capacity), ..self }
     }
 
     fn ring(&mut self, from: ShardId, to: ShardId) -> &mut Ring<M> {

@@ -1,5 +1,6 @@
 //! The test cases: short ones that are crashed at every point, and longer ones drawn from a seed.
 
+use crate::bounds::Bounds;
 use crate::case::{Case, CrashAt};
 use crate::disk::{Crash, Faults, Planted};
 use crate::promises::Durability;
@@ -100,6 +101,7 @@ pub fn short_life(seed: u64) -> Case {
         faults: Faults::default(),
         planted: Planted::Nothing,
         limit_ms: SHORT_LIMIT_MS,
+        bounds: Bounds::REAL,
     }
 }
 
@@ -184,6 +186,7 @@ pub fn long_transactional_life(seed: u64) -> Case {
     let mut random = Random::new(seed, "plan of transactions");
     let mut case = transactional_life(seed);
     case.shards = draw_shards(&mut random);
+    case.bounds = Bounds::of_seed(seed);
     case.plan.transactions_are_new = random.chance(500);
     case.plan.transactions = i64::try_from(random.between(3, 20)).expect("is small");
     if random.chance(300) {
@@ -212,6 +215,7 @@ pub fn long_life_of_members(seed: u64) -> Case {
     let mut random = Random::new(seed, "plan of members");
     let mut case = life_of_members(seed);
     case.shards = draw_shards(&mut random);
+    case.bounds = Bounds::of_seed(seed);
     case.plan.members = random.index(5) + 1;
     if random.chance(500) {
         case.settings.push(("group.consumer.assignment.interval.ms", "0"));
@@ -231,6 +235,7 @@ pub fn long_life(seed: u64) -> Case {
     let mut case = short_life(seed);
     case.limit_ms = LONG_LIMIT_MS;
     case.shards = draw_shards(&mut random);
+    case.bounds = Bounds::of_seed(seed);
     let plan = &mut case.plan;
     let segment_ms = LONG_SEGMENTS_MS[random.index(LONG_SEGMENTS_MS.len())];
     plan.topics =

@@ -24,6 +24,8 @@ use crate::network::{End, Listener, Network};
 /// Wall-clock time of virtual time 0, in milliseconds since 1970.
 const WALL_START_MS: i64 = 1_750_000_000_000;
 
+const EMFILE: i32 = 24;
+
 /// The capacity that the simulated file system reports.
 const DISK_BYTES: u64 = 1 << 40;
 
@@ -61,6 +63,13 @@ pub struct SimulatedFile {
     by_blocks: bool,
     /// Keeps it locked.
     _lock: Option<Arc<()>>,
+    descriptor: Arc<Descriptor>,
+}
+
+/// Counts among the open files of its process until it is dropped.
+#[derive(Debug)]
+struct Descriptor {
+    _of_process: Arc<()>,
 }
 
 impl SimulatedSys {
@@ -183,8 +192,16 @@ impl SimulatedSys {
     }
 
     async fn opened(self, operation: Operation, writable: bool) -> io::Result<SimulatedFile> {
+        let descriptors = &self.process.0.descriptors;
+        if self.machine().bounds.get().descriptors.is_some_and(|limit| Arc::strong_count(descriptors) > limit) {
+            self.machine().refused_opens.update(|count| count + 1);
+            return Err(io::Error::from_raw_os_error(EMFILE));
+        }
+        let descriptor = Arc::new(Descriptor { _of_process: Arc::clone(descriptors) });
         match self.change(operation, Some(HELPER_NS)).await? {
-            Outcome::Opened(inode, lock) => Ok(SimulatedFile { inode, writable, by_blocks: false, _lock: lock }),
+            Outcome::Opened(inode, lock) => {
+                Ok(SimulatedFile { inode, writable, by_blocks: false, _lock: lock, descriptor })
+            }
             Outcome::Done => unreachable!("an open yields a file"),
         }
     }
@@ -411,6 +428,10 @@ impl Sys for SimulatedSys {
 
     fn lock(&self, path: PathBuf) -> impl Future<Output = io::Result<SimulatedFile>> + 'static {
         self.clone().opened(Operation::Lock(path), true)
+    }
+
+    fn is_shared(file: &SimulatedFile) -> bool {
+        Arc::strong_count(&file.descriptor) > 1
     }
 
     fn len(&self, file: &SimulatedFile) -> io::Result<u64> {

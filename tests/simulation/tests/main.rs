@@ -25,6 +25,7 @@ mod links;
 mod members;
 mod metadata_snapshots;
 mod ordered;
+mod overload;
 mod provoked;
 mod quorum;
 mod quorum_judge;

@@ -62,12 +62,12 @@ fn open<S: ShardSys>(services: &Services<S>, request: &Request, body: EnvelopeRe
     let address = client_address(&body.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
     let peer = Rc::new(Peer::new(Origin { peer: address, ..request.origin }, Arc::new(principal), None));
     let versions = |key| served_versions(&services.shard, key).filter(|_| is_forwardable(key));
-    let inner = Request::parse(body.request_data, &peer, &services.shard.response_budget, versions).map_err(
-        |error| match error {
+    let free_bytes = services.shard.settings.request_bytes_free;
+    let inner = Request::parse(body.request_data, &peer, &services.shard.response_budget, free_bytes, versions)
+        .map_err(|error| match error {
             HeaderError::UnsupportedApi(_) => ErrorCode::INVALID_REQUEST,
             _ => ErrorCode::UNSUPPORTED_VERSION,
-        },
-    )?;
+        })?;
     // The broker then keeps the request for the next active controller. Its client would not retry.
     if services.shard.stopping.get() || services.control().active_controller().is_none() {
         return Err(ErrorCode::NOT_CONTROLLER);

@@ -31,6 +31,7 @@ pub mod incidents;
 pub(crate) mod logs;
 mod losses;
 mod nodes;
+mod overload;
 mod producers;
 mod script;
 mod starts;
@@ -47,6 +48,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::metadata::MetadataImage;
 
+use crate::bounds::Bounds;
 use crate::controller::{Conduct, Controller, DEFAULT_TIMERS, NO_FAST_FAILOVER};
 use crate::executor::{Executor, Stuck};
 use crate::machine::{Machine, Simulation};
@@ -99,6 +101,7 @@ pub struct ClusterCase {
     pub has_second_directory: bool,
     /// Shards of each broker.
     pub shards: u16,
+    pub bounds: Bounds,
     /// Topics, which need two replicas in sync.
     pub topics: Vec<TopicPlan>,
     /// Whether a client deletes the oldest records of these topics now and then.
@@ -164,6 +167,7 @@ impl ClusterCase {
             has_dynamic_voters: false,
             has_second_directory: false,
             shards: 1,
+            bounds: Bounds::REAL,
             // The toy syncs nothing.
             topics: if software == Software::Corelane { vec![plain, strict] } else { vec![plain] },
             deletes_records: false,
@@ -183,6 +187,7 @@ impl ClusterCase {
         case.controller_settings = [&[][..], &RESTLESS_METADATA, &REBALANCING][random.index(3)].to_vec();
         case.settings.push(engine_of(seed));
         case.shards = crate::plans::draw_shards(&mut random);
+        case.bounds = Bounds::of_seed(seed);
         for _ in 0..random.between(3, 10) {
             // Many faults come together, others find a cluster that has recovered.
             let wait_ms = if random.chance(500) { random.below(3000) } else { random.between(10_000, 60_000) };
@@ -240,6 +245,7 @@ impl ClusterCase {
         case.controller_settings = [&[][..], &RESTLESS_METADATA, &REBALANCING][random.index(3)].to_vec();
         case.settings.push(engine_of(seed));
         case.shards = crate::plans::draw_shards(&mut random);
+        case.bounds = Bounds::of_seed(seed);
         case.has_transactions = random.chance(300);
         case.faults = (0..10).flat_map(|_| faults::draw_false_evidence(&mut random, case.brokers)).collect();
         case.with_timers_of_seed()
@@ -347,6 +353,7 @@ impl Cluster {
         let separate = (!case.is_combined).then(|| Controller::start(simulation, CLUSTER_ID, settings));
         let machine = |id| (id, simulation.machine(&format!("broker {id}")));
         let machines: BTreeMap<NodeId, Machine> = (0..case.brokers).map(node_id).map(machine).collect();
+        machines.values().for_each(|machine| machine.0.bounds.set(case.bounds));
         let voters = machines.clone().into_iter().take(REPLICAS).collect();
         let controller = separate.unwrap_or_else(|| Controller::combined(simulation, CLUSTER_ID, settings, voters));
         let losses = Losses::new(machines.clone(), case.software == Software::Corelane);
