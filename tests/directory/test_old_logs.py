@@ -147,3 +147,27 @@ def test_many_cleanings_share_a_checkpoint(brokers, monkeypatch):
     compact(broker)
     until("all are compacted", lambda: broker.log_path.read_text().count("log cleaned") >= 40)
     assert moved_bytes(broker, "wchar") - before < 10 * checkpoint_bytes
+
+
+def test_a_loss_of_power_costs_the_end_of_a_segment(brokers):
+    """The indexes of the active segment are not synced, so any part of them can be lost."""
+
+    def read_by_start(suffix, change):
+        broker.kill()
+        path = broker.directory / f"t-0/{0:020}{suffix}"
+        path.write_bytes(change(path.read_bytes()))
+        (broker.directory / ".corelane_run").unlink()
+        read = moved_bytes(broker.start(), "rchar")
+        assert [path.read_bytes() == content for path, content in indexes.items()] == [True] * 2
+        return read
+
+    broker = brokers.create("corelane-1").start()
+    create_topic(broker, "t")
+    write_all(broker, (small(bytes(10_000), base_timestamp=BEGUN_MS + number) for number in range(1_000)))
+    broker.stop()
+    broker.start()
+    indexes = {path: path.read_bytes() for path in broker.directory.glob("t-0/*index")}
+    assert read_by_start(".index", bytes) < 1_000_000
+    for suffix in (".index", ".timeindex"):
+        assert read_by_start(suffix, lambda content: content[:-1000]) < 3_000_000
+        read_by_start(suffix, lambda content: content[:512] + bytes(512) + content[1024:])
