@@ -21,6 +21,9 @@ PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
 PASSWORDS = {name: f"{name} secret" for name in ("nodes", "alice", "admin")}
 SESSION_MS = 4_000
+# Kafka's default. It gives a heartbeat up after one interval, also during authentication, and then connects again. On a
+# busy machine, the short interval of other tests would keep its broker fenced.
+HEARTBEAT_MS = 2_000
 TOPIC, GROUP, CLUSTER, TRANSACTION = 2, 3, 4, 5
 READ, WRITE, CREATE, DESCRIBE, CLUSTER_ACTION = 3, 4, 5, 8, 9
 # The least with which they can do their work.
@@ -111,9 +114,7 @@ class SecureCluster(Cluster):
         controller = super().make_controller(directory, has_static_voters)
         self.secure_controller_address, controller.port = controller.address, free_port()
         controller.settings |= self.security.of_all | {"controller.listener.names": "CONTROLLER,ASKED"}
-        # Kafka gives a heartbeat up after one interval, also during a login, and then connects again. On a busy
-        # machine, that can take longer than the short session of other tests.
-        controller.settings["broker.session.timeout.ms"] = 9_000
+        controller.settings["broker.session.timeout.ms"] = 6 * HEARTBEAT_MS
         for name in ("listeners", "advertised.listeners"):
             controller.settings[name] = f"{controller.settings[name]},ASKED://{controller.address}"
         for name, password in PASSWORDS.items():
@@ -121,7 +122,7 @@ class SecureCluster(Cluster):
         return controller
 
     def settings_of(self, number: int) -> dict[str, object]:
-        return self.security.of_brokers
+        return self.security.of_brokers | {"broker.heartbeat.interval.ms": HEARTBEAT_MS}
 
     def _place(self, number: int, kind: str) -> None:
         super()._place(number, kind)
