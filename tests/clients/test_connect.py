@@ -204,6 +204,7 @@ def test_kills_with_a_source_that_writes_exactly_once(brokers, broker_kind, work
         print(f"\n{broker_kind}: {cycles} kills, {len(expected)} lines once each")
 
 
+@pytest.mark.full_only
 def test_mirror_maker_between_kafka_and_us_both_ways(brokers, broker_kind, programs, clients, tmp_path):
     ours = brokers.create(broker_kind, **SETTINGS).start()
     theirs = brokers.create("kafka", **SETTINGS).start()

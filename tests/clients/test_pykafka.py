@@ -23,6 +23,7 @@ def old_broker(request, module_brokers):
     return broker
 
 
+@pytest.mark.full_only
 def test_commit_and_resume(old_broker, clients, topic):
     Stage(old_broker, clients, "pykafka", topic).play(commit_and_resume)
 

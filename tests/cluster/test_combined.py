@@ -27,6 +27,7 @@ def combined_with(tmp_path, cluster_toolbox):
         cluster.end()
 
 
+@pytest.mark.full_only
 def test_it_serves_brokers_of_both_kinds(combined_with):
     cluster = combined_with("kafka", "corelane").start()
     replicas = [CONTROLLER_ID, 1, 2]

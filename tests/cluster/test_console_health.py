@@ -35,6 +35,7 @@ def pair(request, tmp_path, cluster_toolbox):
     return Cluster(tmp_path, [request.param] * 2, cluster_toolbox, controller=request.param)
 
 
+@pytest.mark.full_only
 def test_a_reassignment_and_a_killed_broker(pair):
     with console_of(pair, bootstrap=2) as tab:
         pair.create_topic("sole", [2])

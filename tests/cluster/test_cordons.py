@@ -18,6 +18,7 @@ def cordon(through, value):
 
 
 @pytest.mark.parametrize("kind", ["corelane", pytest.param("kafka", marks=pytest.mark.full_only)])
+@pytest.mark.full_only
 def test_a_cordoned_broker_gets_no_new_partitions(cluster, kind):
     def create_on_all():
         topic = {"name": "everywhere", "num_partitions": 1, "replication_factor": NEW}

@@ -45,6 +45,7 @@ def assert_stays_out_of_sync(cluster, index):
 @pytest.mark.alone
 @pytest.mark.parametrize("place", [ClusterBroker.live_on, ClusterBroker.live_also_on])
 @pytest.mark.default_cases(place=[ClusterBroker.live_also_on])
+@pytest.mark.full_only
 def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
     disk = small_disk(DISK_BYTES)
     add_broker(cluster, place, disk)

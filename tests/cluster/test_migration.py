@@ -30,6 +30,7 @@ def await_sync(cluster):
 # Under load, sessions of brokers that live end too.
 @pytest.mark.alone
 @pytest.mark.default_cases(kafka_cluster=["plain"])
+@pytest.mark.full_only
 def test_a_cluster_moves_to_corelane_and_back(kafka_cluster, work_on, full):
     cluster = kafka_cluster
     work = work_on(cluster, RECORDS_PER_SECOND)

@@ -97,6 +97,7 @@ def test_a_controller_is_unregistered(newest):
     newest.start_broker(1)
 
 
+@pytest.mark.full_only
 def test_its_broker_works_under_our_controller(cluster_toolbox, tmp_path, monkeypatch):
     monkeypatch.setitem(KINDS, "newest", NewestBroker)
     cluster = Cluster(tmp_path, ["newest", "corelane"], cluster_toolbox, controller="corelane")

@@ -26,6 +26,7 @@ def test_the_driver_file_sets_the_replicas(cluster, perf):
     observer.await_clean()
 
 
+@pytest.mark.full_only
 def test_a_killed_broker_costs_latency_and_no_record(cluster, perf):
     """It leads a partition and coordinates the group, and stays dead during the check and the clean-up."""
     observer = Observer(cluster.address, perf.prefix)

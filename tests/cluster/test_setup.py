@@ -45,6 +45,7 @@ def names(directory: Path) -> set[str]:
     return {path.name for path in directory.iterdir()} - {".lock"}
 
 
+@pytest.mark.full_only
 def test_three_members_and_a_lost_disk(machines):
     first, second, third = (Installed(machines) for _ in range(3))
     assert f"corelane start --config '{first.file}'" in first.setup("--cluster", first.host)

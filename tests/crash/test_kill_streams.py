@@ -243,6 +243,7 @@ def application(tmp_path, protocol):
 
 @pytest.mark.default_cases(protocol=["classic"])
 @pytest.mark.parametrize("protocol", CLIENTS)
+@pytest.mark.full_only
 def test_kills_with_streams(brokers, broker_kind, protocol, application, full, capsys):
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)

@@ -64,6 +64,7 @@ def test_the_samples_have_every_field_of_the_console():
 
 
 @pytest.mark.parametrize("route", registry_routes())
+@pytest.mark.default_cases(route=["POST /subjects/{s}", *list(registry_routes())[::4]])
 def test_the_registry(site, route, full):
     documents = registry_samples(route)
     # All routes read a schema in the same way.
@@ -71,6 +72,7 @@ def test_the_registry(site, route, full):
 
 
 @pytest.mark.parametrize("route", CONSOLE_ROUTES)
+@pytest.mark.default_cases(route=list(CONSOLE_ROUTES)[::4])
 def test_the_console(site, route, full):
     check(site, "console", route, console_samples(route), full)
 

@@ -45,6 +45,7 @@ def await_clean(perf, *brokers):
         Observer(broker.address, perf.prefix).await_clean()
 
 
+@pytest.mark.full_only
 def test_two_addresses_take_turns_and_share_a_report(first, second, perf, tmp_path):
     a, b, title = "<script>a</script>", "b&<img src=x>", "</title><iframe>"
     clusters = ["-b", first.address, "--beside", second.address, f"--names={a},{b}"]
