@@ -171,3 +171,25 @@ def test_a_loss_of_power_costs_the_end_of_a_segment(brokers):
     for suffix in (".index", ".timeindex"):
         assert read_by_start(suffix, lambda content: content[:-1000]) < 3_000_000
         read_by_start(suffix, lambda content: content[:512] + bytes(512) + content[1024:])
+    epochs = broker.directory / "t-0/leader-epoch-checkpoint"
+    epochs.write_text("damaged")
+    read_by_start(".index", bytes)
+    assert epochs.read_text().splitlines()[2] == "0 0"
+
+
+def test_the_producers_of_deleted_segments_outlast_a_loss_of_power(brokers):
+    broker = brokers.create("corelane-1").start()
+    create_topic(broker, "t", segment_ms=1000, flush_messages=1)
+    retried = small(b"x", producer_id=1, producer_epoch=0, base_sequence=0, base_timestamp=BEGUN_MS + 99 * HOUR_MS)
+    write_all(broker, [retried, small(b"next")])
+    with Session(broker.address) as session:
+
+        def is_removed():
+            session.call("DeleteRecords", 2, topics=[{"name": "t", "partitions": [{"index": 0, "offset": 1}]}])
+            return offsets_of(broker, ".log") == [1]
+
+        until("the segment is removed", is_removed)
+    broker.kill()
+    (broker.directory / ".corelane_run").unlink()
+    with Session(broker.start().address) as session:
+        assert session.produce("t", retried).base_offset == 0

@@ -93,16 +93,17 @@ impl LogPlan {
         producer_snapshots: &[Offset],
     ) -> Self {
         // Snapshots are synced before the recovery point passes them; a later one may be whole while the log below it
-        // is not.
+        // is not. Deletions can be ahead of the checkpoint, but no log lies below the first segment.
+        let first_base = segments.first().map_or(Offset(i64::MIN), |first| first.base_offset);
         let sure_up_to = match previous {
             PreviousRun::Stopped | PreviousRun::SameBoot => Offset(i64::MAX),
-            PreviousRun::OtherBoot => recovery_point,
+            PreviousRun::OtherBoot => recovery_point.max(first_base),
         };
         // A segment without indexes may have lost its `.txnindex` too, and only a replay finds the aborts again.
         let unindexed = segments.iter().find(|segment| !segment.has_indexes);
         let sure_up_to = unindexed.map_or(sure_up_to, |segment| segment.base_offset.min(sure_up_to));
         // A snapshot below the first segment may know an open transaction whose marker is deleted.
-        let usable = segments.first().map_or(Offset(i64::MIN), |first| first.base_offset)..=sure_up_to;
+        let usable = first_base..=sure_up_to;
         let producer_snapshot = producer_snapshots.iter().rev().find(|offset| usable.contains(offset)).copied();
         let replay_from = producer_snapshot.unwrap_or(Offset(i64::MIN));
         let plans = segments.iter().enumerate().map(|(at, segment)| {

@@ -95,8 +95,10 @@ fn a_segment_without_indexes_is_walked_from_its_start() {
 
 #[test]
 fn a_snapshot_below_the_first_segment_is_not_used() {
-    let plan = LogPlan::new(PreviousRun::OtherBoot, Offset(60), &segments(&[100]), &[Offset(50), Offset(100)]);
-    assert_eq!(plan.producer_snapshot, None);
+    for (newer, chosen) in [(101, None), (100, Some(Offset(100)))] {
+        let plan = LogPlan::new(PreviousRun::OtherBoot, Offset(60), &segments(&[100]), &[Offset(50), Offset(newer)]);
+        assert_eq!(plan.producer_snapshot, chosen);
+    }
 }
 
 /// A segment of random batches; also the batches.
