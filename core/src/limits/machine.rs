@@ -26,9 +26,10 @@ impl MachineLimits {
     }
 
     /// Whether a descriptor is among the last sixteenth, which is kept for logs and the quorum. Linux always hands out
-    /// the lowest free one.
+    /// the lowest free one. A listener only for other brokers may use half of them.
     #[must_use]
-    pub fn is_reserved(self, descriptor: usize) -> bool {
-        self.descriptors.is_some_and(|limit| descriptor >= limit - limit / 16)
+    pub fn is_reserved(self, descriptor: usize, is_for_brokers: bool) -> bool {
+        let divisor = if is_for_brokers { 32 } else { 16 };
+        self.descriptors.is_some_and(|limit| descriptor >= limit - limit / divisor)
     }
 }

@@ -29,3 +29,6 @@ pub const QUEUED_CLOSES_MAX: usize = 8;
 
 /// Connections that a node takes even from the reserved descriptors, so that an operator can still delete a topic.
 pub const CONNECTIONS_MIN: usize = 32;
+
+/// Connections that a shard takes beyond its limit, from a listener only for other brokers.
+pub const BROKER_CONNECTIONS_RESERVE: usize = 1024;

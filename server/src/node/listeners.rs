@@ -160,6 +160,7 @@ async fn accept<S: ShardSys>(
 ) {
     let (shard, services) = (&connections.shard, &connections.services);
     let quotas = services.connection_quotas().expect("only threads with listeners accept");
+    let is_for_brokers = shard.settings.config.connection_limits.spared == Some(index);
     let mut warn_at = shard.sys.now();
     loop {
         let (socket, peer) = match shard.sys.accept(&listener).await {
@@ -172,7 +173,7 @@ async fn accept<S: ShardSys>(
                 continue;
             }
         };
-        if S::descriptor(&socket).is_some_and(|number| shard.settings.machine.is_reserved(number))
+        if S::descriptor(&socket).is_some_and(|number| shard.settings.machine.is_reserved(number, is_for_brokers))
             && let Some(count) = services.node.as_ref().map(|node| node.connection_counts.total())
             && count >= CONNECTIONS_MIN
         {
@@ -204,7 +205,7 @@ async fn accept<S: ShardSys>(
         let (to, has_capacity) = match &services.node {
             Some(node) => {
                 let to = to.unwrap_or_else(|| node.connection_counts.least_connected());
-                (to, node.connection_counts.accepted_for(to))
+                (to, node.connection_counts.accepted_for(to, is_for_brokers))
             }
             None => (
                 shard.sys.shard(),

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
+use corelane_core::limits::BROKER_CONNECTIONS_RESERVE;
 
 use super::checkpoint_writer::CheckpointWriter;
 use crate::metrics::queries::Phase;
@@ -63,9 +64,9 @@ impl ConnectionsPerShard {
     }
 
     /// Counts a new connection for a shard. Returns false if the shard is at its limit.
-    pub(crate) fn accepted_for(&self, shard: ShardId) -> bool {
+    pub(crate) fn accepted_for(&self, shard: ShardId, is_for_brokers: bool) -> bool {
         let count = &mut self.counts.borrow_mut()[usize::from(shard.0)];
-        let has_capacity = *count < self.limit;
+        let has_capacity = *count < self.limit + if is_for_brokers { BROKER_CONNECTIONS_RESERVE } else { 0 };
         *count += usize::from(has_capacity);
         has_capacity
     }
