@@ -11,6 +11,7 @@ from harness.cluster import Cluster
 from harness.links import NoLinks
 from harness.patient_cluster import HOUR_MS
 from harness.session import Session
+from harness.topics import opened
 from harness.waiting import until
 
 POOL_BYTES = 4 << 20
@@ -53,7 +54,10 @@ def test_a_slow_follower_does_not_hold_up_other_topics(pair):
 @pytest.mark.full_only
 def test_followers_fetch_while_producers_hold_all_memory(pair):
     """Each shard of the follower fetches its own half of the partitions."""
-    pair.create_topic("wide", *[[1, 2]] * 2 * PARTITIONS)
+    # `create_topic` would describe the whole topic again for each partition.
+    assignments = [{"index": index, "broker_ids": [1, 2]} for index in range(2 * PARTITIONS)]
+    assert pair.change("CreateTopics", 7, topics=[{"name": "wide", "assignments": assignments}]).topics[0].error == 0
+    until("the leader has opened all logs", lambda: opened(pair.brokers[1], "wide"))
     partitions = [{"index": index, "records": small(b"x").encode()} for index in range(2 * PARTITIONS)]
 
     def errors(_=None):
