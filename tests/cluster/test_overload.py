@@ -25,7 +25,7 @@ class SmallPool(Cluster):
     def settings_of(self, _number):
         sizes = dict.fromkeys(["queued.max.request.bytes", "socket.request.max.bytes"], POOL_BYTES)
         times = dict.fromkeys(["replica.lag.time.max.ms", "broker.session.timeout.ms"], HOUR_MS)
-        return sizes | times | {"replica.fetch.wait.max.ms": 25_000}
+        return sizes | times | {"replica.fetch.wait.max.ms": 25_000, "corelane.shard.max.connections": 64}
 
 
 @pytest.fixture
@@ -77,3 +77,15 @@ def test_a_follower_shows_a_record_before_its_own_long_poll_ends(pair):
         assert not follower.fetch("t", 0, max_wait_ms=1_000, min_bytes=1).records
         assert leader.produce("t", small(b"x")).error == 0
         assert follower.fetch("t", 0, max_wait_ms=15_000, min_bytes=1).records
+
+
+def test_a_follower_connects_while_clients_hold_all_connections(pair):
+    with ExitStack() as stack:
+        producer = stack.enter_context(Session(pair.brokers[1].address))
+        with pytest.raises((EOFError, ConnectionError)):
+            for _ in range(200):
+                stack.enter_context(Session(pair.brokers[1].address)).call("Metadata", 1, topics=[])
+        topic = {"name": "t", "assignments": [{"index": 0, "broker_ids": [1, 2]}]}
+        stack.enter_context(Session(pair.controller.address)).call("CreateTopics", 7, topics=[topic])
+        until("the leader has a record", lambda: producer.produce("t", small(b"x"), acks=1).error == 0)
+        until("the follower has it too", lambda: pair.log(2, "t"))
