@@ -64,6 +64,8 @@ struct Follower {
     log_start: Option<Offset>,
     broker_epoch: Option<BrokerEpoch>,
     last_fetch: Option<LastFetch>,
+    /// An earlier fetch, up to whose log end it has not come yet. Only a member of the ISR has one.
+    milestone: Option<LastFetch>,
     /// When it last had everything that the leader had.
     caught_up: Option<Monotonic>,
     has_room: bool,
@@ -151,6 +153,7 @@ impl LeaderReplicas {
         this.set_replicas(&partition.replicas);
         for follower in &mut this.followers {
             follower.last_fetch = None;
+            follower.milestone = None;
             follower.caught_up = partition.isr.contains(&follower.id).then_some(now);
         }
         assert!(this.high_watermark <= this.epoch_start, "an epoch begins at or above the high watermark");
@@ -246,10 +249,14 @@ impl LeaderReplicas {
             Some(now)
         } else {
             // Under constant writes, no fetch is ever at the log end. Reaching the end as of the last fetch counts.
-            follower.last_fetch.filter(|last| fetch.offset >= last.leader_end).map(|last| last.at)
+            // Under overload, the backlog is always larger than one response, although it may be just a second old.
+            let is_reached = |earlier: &LastFetch| fetch.offset >= earlier.leader_end;
+            follower.last_fetch.filter(is_reached).or(follower.milestone.filter(is_reached)).map(|earlier| earlier.at)
         };
         follower.caught_up = follower.caught_up.max(caught_up);
         follower.last_fetch = Some(LastFetch { at: now, leader_end: log_end });
+        let unreached = follower.milestone.filter(|_| caught_up.is_none());
+        follower.milestone = unreached.or(follower.last_fetch).filter(|_| self.isr.contains(&follower.id));
         follower.log_end = Some(fetch.offset);
         follower.log_start = Some(fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
@@ -463,6 +470,7 @@ impl Follower {
             log_start: None,
             broker_epoch: None,
             last_fetch: None,
+            milestone: None,
             caught_up: None,
             has_room: true,
             is_removed: false,

@@ -141,6 +141,22 @@ fn only_a_live_broker_joins_with_the_log_of_its_present_life() {
 }
 
 #[test]
+fn a_steady_backlog_counts_by_its_age() {
+    for (behind_seconds, leaves) in [(2, false), (15, false), (16, true)] {
+        let view = view(&[ME, B, C]);
+        let mut replicas = lead(&view);
+        let has_left = (0..100_u32).any(|second| {
+            let at = NOW.plus_ms(u64::from(second) * 1_000);
+            let end = 200 + i64::from(second);
+            replicas.fetched(fetch(B, end), Offset(end), &view.image, at).unwrap();
+            replicas.fetched(fetch(C, end - behind_seconds), Offset(end), &view.image, at).unwrap();
+            replicas.shrink(Offset(end), &RULES, at).is_some()
+        });
+        assert_eq!(has_left, leaves, "{behind_seconds} s behind");
+    }
+}
+
+#[test]
 fn a_replica_leaves_when_it_has_lagged_for_too_long() {
     let view = view(&[ME, B, C]);
     let mut replicas = lead(&view);
@@ -149,11 +165,11 @@ fn a_replica_leaves_when_it_has_lagged_for_too_long() {
         let (at, end) = (NOW.plus_ms(second * 1_000), 200 + 10 * i64::try_from(second).unwrap());
         assert_eq!(replicas.shrink(Offset(end), &RULES, at).is_some(), second == 31);
         replicas.fetched(fetch(B, end - 10), Offset(end), &view.image, at).unwrap();
-        replicas.fetched(fetch(C, end - 11), Offset(end), &view.image, at).unwrap();
+        replicas.fetched(fetch(C, 199), Offset(end), &view.image, at).unwrap();
     }
     let at = NOW.plus_ms(31_000);
     replicas.advance_high_watermark(Offset(510), &RULES, &view.image, at);
-    assert_eq!(replicas.high_watermark(), Offset(499), "C counts until the controller has agreed");
+    assert_eq!(replicas.high_watermark(), Offset(199), "C counts until the controller has agreed");
 }
 
 #[test]
