@@ -14,6 +14,10 @@ pub const RESERVE_MEMORY_DIVISOR: usize = 16;
 /// drive a leader ahead of its followers.
 pub const PIPELINE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// The same while its requests take longer than [`SLOW_PIPELINE_MS`]. More would only grow the followers' backlog.
+pub const SLOW_PIPELINE_BYTES_MAX: usize = 256 * 1024;
+pub const SLOW_PIPELINE_MS: u64 = 1_000;
+
 /// Memory beyond its frame that a request may use without charging that budget. It suffices for a fetch of a thousand
 /// partitions.
 pub const SERVED_BYTES_FREE: usize = 1024 * 1024;

@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::Monotonic;
-use corelane_core::limits::{PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX};
+use corelane_core::limits::{PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX, SLOW_PIPELINE_BYTES_MAX, SLOW_PIPELINE_MS};
 use corelane_core::protocol::ApiKey;
 
 use super::liveness::Liveness;
@@ -60,6 +60,10 @@ pub(crate) struct ResponseQueue<S: ShardSys> {
     requests: RefCell<VecDeque<QueuedRequest<S::File>>>,
     /// The size of their frames.
     request_bytes: Cell<usize>,
+    /// Its bound. Only a new request changes it, so one that has got its memory never loses its place.
+    request_bytes_max: Cell<usize>,
+    /// The time that the last answered request has taken.
+    latency_ns: Cell<u64>,
     /// A task is sending.
     is_sending: Cell<bool>,
     /// A task will send at the end of this iteration of the event loop.
@@ -82,6 +86,8 @@ impl<S: ShardSys> ResponseQueue<S> {
             first_number: Cell::new(0),
             requests: RefCell::default(),
             request_bytes: Cell::new(0),
+            request_bytes_max: Cell::new(PIPELINE_BYTES_MAX),
+            latency_ns: Cell::new(0),
             is_sending: Cell::new(false),
             will_send: Cell::new(false),
             is_closed: Cell::new(false),
@@ -94,6 +100,9 @@ impl<S: ShardSys> ResponseQueue<S> {
     pub(crate) fn push(&self, key: ApiKey, bytes: usize, received_at: Monotonic) -> RequestNumber {
         self.request_bytes.update(|sum| sum + bytes);
         let mut requests = self.requests.borrow_mut();
+        let waited_ns = requests.front().map_or(0, |oldest| received_at.since_ns(oldest.received_at));
+        let is_slow = waited_ns.max(self.latency_ns.get()) > SLOW_PIPELINE_MS * 1_000_000;
+        self.request_bytes_max.set(if is_slow { SLOW_PIPELINE_BYTES_MAX } else { PIPELINE_BYTES_MAX });
         requests.push_back(QueuedRequest { key, bytes, received_at, served_at: received_at, response: None });
         RequestNumber(self.first_number.get() + requests.len() as u64 - 1)
     }
@@ -127,7 +136,7 @@ impl<S: ShardSys> ResponseQueue<S> {
     /// Whether another request may be read now.
     pub(crate) fn has_capacity(&self) -> bool {
         self.is_closed.get()
-            || (self.unanswered() < PIPELINE_REQUESTS_MAX && self.request_bytes.get() < PIPELINE_BYTES_MAX)
+            || (self.unanswered() < PIPELINE_REQUESTS_MAX && self.request_bytes.get() < self.request_bytes_max.get())
     }
 
     /// Whether there is anything to send.
@@ -208,6 +217,7 @@ impl<S: ShardSys> ResponseQueue<S> {
         requests.front()?.response.as_ref()?;
         let request = requests.pop_front()?;
         self.request_bytes.update(|sum| sum - request.bytes);
+        self.latency_ns.set(request.served_at.since_ns(request.received_at));
         self.first_number.set(self.first_number.get() + 1);
         Some(request)
     }
