@@ -41,6 +41,9 @@ pub const QUICK_BYTES_PER_MS_MIN: u64 = QUICK_PROOF_BYTES as u64 / QUICK_PROOF_M
 /// Interval at which a shard with waiting requests checks whether other shards have freed memory.
 pub const MEMORY_CHECK_INTERVAL_MS: u64 = 10;
 
+/// The long poll of a fetch that had to wait for memory. Others wait behind it.
+pub const CROWDED_FETCH_WAIT_MS_MAX: i32 = 10;
+
 /// A larger request gets no memory until [`QUICK_PROOF_BYTES`] of it have arrived.
 pub const ANNOUNCED_BYTES_MAX: usize = 1024 * 1024;
 

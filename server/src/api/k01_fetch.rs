@@ -6,7 +6,7 @@
 
 use corelane_core::base::{BrokerEpoch, NodeId};
 use corelane_core::fetch_session::SessionFetch;
-use corelane_core::limits::{FETCH_SESSION_ERRORS_MAX, NOTICE_FETCH_MIN_BYTES_MAX};
+use corelane_core::limits::{CROWDED_FETCH_WAIT_MS_MAX, FETCH_SESSION_ERRORS_MAX, NOTICE_FETCH_MIN_BYTES_MAX};
 use corelane_core::protocol::messages::{FetchRequest, FetchResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
@@ -47,6 +47,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     };
     let has_long_name = k01_session::has_long_name(&body);
     body.topics = Vec::new();
+    if request.peer.has_awaited_memory.take() {
+        body.max_wait_ms = body.max_wait_ms.min(CROWDED_FETCH_WAIT_MS_MAX);
+    }
 
     let prompts = !is_of_follower
         && services.failover.is_prompt_due(&request.peer)

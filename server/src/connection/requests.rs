@@ -214,6 +214,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 &mut copied_bytes,
             ),
             Step::Wait { bytes } => {
+                peer.has_awaited_memory.set(true);
                 let budget = connections.budget_to_await(api_of(&self.buffer), || peer.is_follower.get());
                 let Some(memory) = wait_for_memory(shard, budget, responses, bytes).await else {
                     return false;
@@ -410,6 +411,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             None => {
                 self.write_deferred();
                 responses.flush().await;
+                self.peer.has_awaited_memory.set(true);
                 // Its replica id is not decoded yet.
                 let may_follow = || connections.services.security.access(&postponed.request).may_follow();
                 let budget = connections.budget_to_await(Some(api), may_follow);

@@ -44,6 +44,8 @@ pub(crate) struct Peer {
     pub(crate) share_sessions: RefCell<Sessions>,
     /// It has fetched as a follower, and had the right to.
     pub(crate) is_follower: Cell<bool>,
+    /// A request has found the pool full since the last fetch began.
+    pub(crate) has_awaited_memory: Cell<bool>,
     /// The fetch session that it used last; 0 is none.
     pub(crate) fetch_session: Cell<i32>,
     /// The subscription that its last fetch has left.
@@ -68,6 +70,7 @@ impl Peer {
             affinity: ShardAffinity::default(),
             share_sessions: RefCell::default(),
             is_follower: Cell::new(false),
+            has_awaited_memory: Cell::new(false),
             fetch_session: Cell::new(0),
             subscription: Cell::new(None),
             muted_until: Cell::new(None),
