@@ -18,3 +18,6 @@ pub const PEER_LOAD_RETRY_MS: u64 = 300_000;
 
 /// Partitions of a shard for which a scrape looks up the age of a group's first unread record.
 pub const LAGGING_PARTITIONS_MAX: usize = 1_000;
+
+/// Time after which it looks up no further one. A slow disk must not fail the scrape.
+pub const RECORD_TIMES_MS_MAX: u64 = 3_000;

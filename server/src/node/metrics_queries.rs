@@ -7,7 +7,7 @@ use std::sync::mpsc::Receiver;
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::health::Quorum;
-use corelane_core::limits::{METRICS_POLL_MS, TASK_BUDGET_US};
+use corelane_core::limits::{METRICS_POLL_MS, RECORD_TIMES_MS_MAX, TASK_BUDGET_US};
 use corelane_core::protocol::ApiKey;
 use corelane_core::record::header::{HEADER_BYTES, MAGIC};
 use corelane_core::record::{BatchHeader, TimestampType};
@@ -38,8 +38,10 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
                 MetricsQuery::RecordTimes(records, reply) => shard.sys.spawn("record times", async move {
                     let mut times = Vec::with_capacity(records.len());
                     let mut pauses = Pauses { sys: &this.shard.sys, since: this.shard.sys.now() };
+                    let deadline = this.shard.sys.now().plus_ms(RECORD_TIMES_MS_MAX);
                     for (partition, offset) in records {
-                        times.push(record_time(&this.shard, partition, offset).await);
+                        let is_late = this.shard.sys.recent() > deadline;
+                        times.push(if is_late { None } else { record_time(&this.shard, partition, offset).await });
                         pauses.pause_if_due().await;
                     }
                     reply(times);
