@@ -7,11 +7,10 @@ use corelane_protocol::records::DelegationTokenRecord;
 
 use crate::config::BrokerConfig;
 use crate::config::capacity::METADATA_PERCENT;
-use crate::health;
 use crate::limits::{
     ACLS_BYTES_MAX, BROKER_SETTINGS_BYTES_MAX, CLIENT_METRICS_BYTES_MAX, GROUP_SETTINGS_BYTES_MAX,
     METADATA_CHANGE_RECORDS_MAX, OWNER_TOKENS_BYTES_MAX, QUOTAS_BYTES_MAX, SCRAM_CREDENTIALS_BYTES_MAX,
-    TOKEN_BYTES_MAX, TOKENS_BYTES_MAX, TOPIC_SETTINGS_BYTES_MAX, TOPICS_BYTES_MAX,
+    TOKEN_BYTES_MAX, TOKENS_BYTES_MAX, TOPIC_SETTINGS_BYTES_MAX, TOPICS_BYTES_MAX, percent,
 };
 use crate::metadata::{MetadataImage, MetadataKind, MetadataRecord, apply, is_internal_topic, token_bytes};
 use crate::protocol::{ApiError, ErrorCode};
@@ -50,10 +49,7 @@ pub fn check_totals(image: &MetadataImage, records: &[MetadataRecord], config: &
 #[must_use]
 pub fn metadata_percent(image: &MetadataImage, config: &BrokerConfig) -> u64 {
     let bytes_max = |kind| limit(kind).1.saturating_mul(config.metadata_limit_percent()) / 100;
-    MetadataKind::ALL
-        .into_iter()
-        .map(|kind| health::percent(image.total_bytes(kind), bytes_max(kind)))
-        .fold(0, u64::max)
+    MetadataKind::ALL.into_iter().map(|kind| percent(image.total_bytes(kind), bytes_max(kind))).fold(0, u64::max)
 }
 
 /// The name of a kind in a refusal, and its bytes at 100 percent.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::coordinator::GroupCoordinator;
 use crate::base::{Offset, PartitionIndex};
-use crate::health::percent;
+use crate::limits::percent;
 use crate::protocol::KafkaString;
 use crate::share::state::StatePartition;
 

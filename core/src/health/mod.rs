@@ -24,4 +24,4 @@ pub use queue_wait::QueueWait;
 pub use report::{Certificate, Disk, NodeReport, Operations, REPORT_KEY};
 pub use rules::findings;
 pub use start_report::StartReport;
-pub use usage::{Usage, percent};
+pub use usage::Usage;

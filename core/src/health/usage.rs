@@ -23,12 +23,6 @@ json_struct! {
     }
 }
 
-/// The share of a limit, rounded down.
-#[must_use]
-pub fn percent(used: usize, limit: usize) -> u64 {
-    (used.saturating_mul(100) / limit.max(1)) as u64
-}
-
 impl Usage {
     /// Adds that of another shard.
     #[must_use]

@@ -24,3 +24,9 @@ pub const PRODUCERS_WARNING_BYTES: usize = 1024 * 1024 * 1024;
 
 /// A broker's clock is a finding once it differs by this much from the others.
 pub const CLOCK_WARNING_MS: i64 = 30_000;
+
+/// The share of a limit, rounded down.
+#[must_use]
+pub fn percent(used: usize, limit: usize) -> u64 {
+    (used.saturating_mul(100) / limit.max(1)) as u64
+}

@@ -22,8 +22,7 @@ use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
 use crate::coordinator::{
     Append, AppendId, Appends, LimitWarning, LogRecord, Now, RequestId, SizeWarning, append_error, is_too_long,
 };
-use crate::health::percent;
-use crate::limits::{COORDINATOR_GROWTH_FACTOR, TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS};
+use crate::limits::{COORDINATOR_GROWTH_FACTOR, TRANSACTION_APPENDS_MAX, TRANSACTION_RETRY_MS, percent};
 use crate::protocol::messages::describe_transactions_response::{self, TopicData};
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use corelane_core::config::queues;
 use corelane_core::controller::metadata_percent;
-use corelane_core::health::{Certificate, Disk, NodeReport, Operations, Usage, percent};
-use corelane_core::limits::{PRODUCER_ENTRY_BYTES, PRODUCERS_WARNING_BYTES};
+use corelane_core::health::{Certificate, Disk, NodeReport, Operations, Usage};
+use corelane_core::limits::{PRODUCER_ENTRY_BYTES, PRODUCERS_WARNING_BYTES, percent};
 
 use super::Services;
 use crate::settings::program_version;
