@@ -27,8 +27,8 @@ class FormedCluster(Cluster):
     def line(self, *arguments: object) -> list[str]:
         return [str(Corelane.binary), *map(str, arguments), "-b", self.address]
 
-    def run(self, *arguments: object) -> str:
-        done = subprocess.run(self.line(*arguments), capture_output=True, text=True, timeout=300, check=False)
+    def run(self, *arguments: object, seconds: float = 300) -> str:
+        done = subprocess.run(self.line(*arguments), capture_output=True, text=True, timeout=seconds, check=False)
         assert done.returncode == 0, done
         return done.stdout
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from harness.broker import Broker, Corelane, free_port
 from harness.voters import describe_quorum
-from harness.waiting import NotYet, until
+from harness.waiting import CHANGE_SECONDS_MAX, NotYet, until
 
 # The controller listener and the listener for other brokers follow the port for clients.
 INTERNAL_PORTS = 2
@@ -22,6 +22,8 @@ class Machine(Broker):
         super().__init__(directory, settings)
         self.host, self.port = host, free_port(INTERNAL_PORTS)
         self.binary = Corelane.binary
+        self.cores = ["--cores", "1"]
+        self.ready_seconds_max = CHANGE_SECONDS_MAX
         self.join_file = self.directory / "join.key"
         # The arguments of the next start only.
         self.flags: list[str] = []
@@ -44,7 +46,7 @@ class Machine(Broker):
         listeners = {"listeners": f"PLAINTEXT://{self.address}"} if is_single else {}
         settings = {"log.dirs": self.directory, **listeners, **self.settings}
         overrides = [f"--override={name}={value}" for name, value in settings.items()]
-        return [str(self.binary), "start", "--cores", "1", *self.flags, *overrides]
+        return [str(self.binary), "start", *self.cores, *self.flags, *overrides]
 
     def founding_flags(self) -> list[str]:
         return ["--cluster", self.host, "--port", str(self.port)]
@@ -77,7 +79,7 @@ class Machine(Broker):
                 raise NotYet(self.output_tail())
             return True
 
-        until(f"the node on {self.host} is ready", is_ready)
+        until(f"the node on {self.host} is ready", is_ready, self.ready_seconds_max)
 
     def output(self) -> str:
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
@@ -98,6 +100,8 @@ class Machine(Broker):
 class Machines(contextlib.AbstractContextManager["Machines"]):
     """The machines of one test. Their processes are killed at its end."""
 
+    machine_type = Machine
+
     def __init__(self, directory: Path):
         self.directory = directory
         self.all: list[Machine] = []
@@ -112,7 +116,7 @@ class Machines(contextlib.AbstractContextManager["Machines"]):
 
     def add(self, settings: dict[str, object] | None = None) -> Machine:
         host = f"127.0.0.{len(self.all) + 2}"
-        self.all.append(Machine(self.directory / host, host, settings))
+        self.all.append(self.machine_type(self.directory / host, host, settings))
         return self.all[-1]
 
     def form(self, count: int = VOTERS, settings: dict[str, object] | None = None) -> list[Machine]:
