@@ -25,9 +25,9 @@ OTHER_FILES_MAX = 40
 CORELANE = pytest.mark.parametrize("kind", ["corelane-1", "corelane-2"])
 
 
-def limited(brokers, kind: str):
+def limited(brokers, kind: str, files_max: int = FILES_MAX):
     broker = brokers.create(kind)
-    broker.before = ["prlimit", f"--nofile={FILES_MAX}"]
+    broker.before = ["prlimit", f"--nofile={files_max}"]
     return broker.start()
 
 
@@ -125,7 +125,8 @@ def test_a_clean_stop_needs_few_descriptors(brokers, kind):
 @CORELANE
 def test_logs_give_up_files_for_connections(brokers, kind):
     """The first shard accepts connections, and needs the files of the other shard too."""
-    broker = limited(brokers, kind)
+    # An eighth of the limit stays open for readers.
+    broker = limited(brokers, kind, 2048)
     needed = open_files(broker) + PARTITIONS
     create_topic(broker, "t", partitions=PARTITIONS, segment_ms=1000)
     now_ms = int(time.time() * 1000)
