@@ -1,5 +1,6 @@
 """Do starts, reads and compaction cost by their job, and not by the length of the log?"""
 
+import itertools
 import re
 import shutil
 import time
@@ -98,6 +99,29 @@ def test_a_clean_start_knows_the_last_five_batches_without_reading_the_log(membe
     with Session(member.await_leader("t", 1).address) as session:
         assert [session.produce("t", batch, acks=1).base_offset for batch in batches[-5:]] == list(range(995, 1_000))
     assert moved_bytes(member.brokers[1], "rchar") < 1_000_000
+
+
+def test_a_crash_costs_only_the_parts_of_a_log_with_batches_that_may_be_retried(brokers):
+    def of(producer, count, size):
+        return [
+            small(bytes(size), producer_id=producer, producer_epoch=0, base_sequence=number, base_timestamp=next(times))
+            for number in range(count)
+        ]
+
+    times = itertools.count(BEGUN_MS + 99 * HOUR_MS)
+    # One that has left long ago, a busy one, one whose batches span two steps of the search, and a new one.
+    producers = [of(1, 10, 4_000), of(2, 2_500, 8_000), of(3, 6, 400_000), of(4, 2, 10)]
+    broker = brokers.create("corelane-1").start()
+    create_topic(broker, "t")
+    write_all(broker, itertools.chain(*producers))
+    broker.stop()
+    broker.start().kill()
+    (broker.directory / ".corelane_run").unlink()
+    assert moved_bytes(broker.start(), "rchar") < 6_000_000
+    with Session(broker.address) as session:
+        for batches, end in zip(producers, itertools.accumulate(map(len, producers)), strict=True):
+            offsets = [session.produce("t", batch).base_offset for batch in batches[-5:]]
+            assert offsets == list(range(end - len(offsets), end))
 
 
 def compact(broker):

@@ -263,6 +263,9 @@ pub const PRODUCER_BATCHES_MAX: usize = 5;
 /// not list.
 pub const PRODUCER_SCAN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
+/// That scan goes backwards in steps of this size, and skips those in which no producer can lack a batch.
+pub const PRODUCER_SCAN_STEP_BYTES: u64 = 1024 * 1024;
+
 /// Producers that one partition remembers by default; one more makes it forget the one that wrote least recently.
 pub const PARTITION_PRODUCERS_MAX: usize = 10_000;
 

@@ -6,8 +6,9 @@
 use std::io;
 use std::path::Path;
 
+use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
-use corelane_core::limits::{TASK_BUDGET_US, WALK_BYTES};
+use corelane_core::limits::{PRODUCER_SCAN_STEP_BYTES, TASK_BUDGET_US, WALK_BYTES};
 use corelane_core::log::ProducerStates;
 use corelane_core::log::index::OffsetIndex;
 use corelane_core::log::names::SegmentFileKind;
@@ -36,8 +37,8 @@ pub(in crate::storage) async fn restore_batches_of_stop<S: Sys>(
     }
 }
 
-/// Adds the batches that the snapshot does not list, as far as they are in the last part of the log. Skips the rest of
-/// a damaged segment: a repeated batch of it is then refused as out of order, as Kafka always does.
+/// Adds the batches that the snapshot does not list, as far as they are in the last part of the log. Skips a damaged
+/// part of a segment: a repeated batch of it is then refused as out of order, as Kafka always does.
 ///
 /// # Errors
 /// The disk cannot be read.
@@ -56,20 +57,44 @@ pub(in crate::storage) async fn restore_batches<S: Sys>(
     Ok(())
 }
 
+/// Goes backwards in steps, because most producers have their last batches close together.
 async fn run<S: Sys>(sys: &S, directory: &Path, scan: ProducerScan, producers: &mut ProducerStates) -> io::Result<()> {
     let open = |kind| sys.open(path_of(directory, scan.segment, kind), OpenMode::Read);
     let log = open(SegmentFileKind::Log).await?;
-    let mut position = FilePosition(0);
-    if scan.from > position {
+    let mut entries = Bytes::new();
+    if scan.end.0 > PRODUCER_SCAN_STEP_BYTES {
         let index = open(SegmentFileKind::OffsetIndex).await?;
         let len = usize::try_from(sys.len(&index)?).map_err(io::Error::other)?;
-        let entries = sys.read_at(&index, FilePosition(0), len).await?;
-        let entries = OffsetIndex::new(scan.segment, &entries).ascending_prefix(scan.end);
-        position = entries.at_or_before(scan.from).map_or(position, |entry| entry.position);
+        entries = sys.read_at(&index, FilePosition(0), len).await?;
     }
+    let index = OffsetIndex::new(scan.segment, &entries).ascending_prefix(scan.end);
+    let mut end = scan.end;
+    while end > scan.from {
+        let entry = index.at_or_before(FilePosition(end.0.saturating_sub(PRODUCER_SCAN_STEP_BYTES)));
+        let from = entry.map_or(FilePosition(0), |entry| entry.position);
+        if producers.lacks_batches_from(entry.map_or(scan.segment, |entry| entry.offset)) {
+            walk(sys, directory, &log, ProducerScan { from, end, ..scan }, producers).await?;
+        }
+        end = from;
+        if end > scan.from {
+            sys.yield_now().await;
+        }
+    }
+    Ok(())
+}
+
+/// `scan` must begin at a batch.
+async fn walk<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    log: &S::File,
+    scan: ProducerScan,
+    producers: &mut ProducerStates,
+) -> io::Result<()> {
+    let mut position = scan.from;
     let mut yielded_at = sys.now();
     while position < scan.end {
-        let chunk = sys.read_at(&log, position, WALK_BYTES).await?;
+        let chunk = sys.read_at(log, position, WALK_BYTES).await?;
         let mut walk = HeaderWalk::new(&chunk, position);
         while let Some(found) = walk.next_header() {
             let Ok((batch, header)) = found else {
