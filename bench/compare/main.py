@@ -22,6 +22,8 @@ COMMANDS = {
     "publish": "writes the results of `workloads` into the README and docs/benchmarks",
     "start": "the time of a start, and of a recovery after kill -9",
     "cold": "latency beside a reader of old records",
+    "catch-up": "the CPU for a reader that is behind in many partitions",
+    "overload": "throughput when producers offer three times the capacity",
     "idle": "the CPU for partitions without clients",
     "scrapes": "the cost of scraping the metrics",
     "groups": "rebalances of many consumer groups",
