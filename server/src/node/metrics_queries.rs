@@ -1,5 +1,7 @@
 //! Answers the admin plane's queries on a shard, or on the control thread.
 
+use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -22,11 +24,13 @@ use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadItem};
+use crate::task_sync::{Either, Mutex, first_of};
 
 /// Answers queries until the node has stopped.
 pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>, queries: Receiver<MetricsQuery>) {
     let shard = &connections.shard;
     let (offset_peers, query_peers) = (Rc::default(), Rc::default());
+    let lookup = Rc::default();
     loop {
         while let Ok(query) = queries.try_recv() {
             let this = Rc::clone(&connections);
@@ -35,17 +39,9 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
                 // These get their own tasks, because they may wait for a disk and health checks must not.
                 MetricsQuery::Report(reply) => shard.sys.spawn("report", async move { reply(report(&this).await) }),
                 MetricsQuery::Load(reply) => shard.sys.spawn("load", async move { reply(load(&this.shard).await) }),
-                MetricsQuery::RecordTimes(records, reply) => shard.sys.spawn("record times", async move {
-                    let mut times = Vec::with_capacity(records.len());
-                    let mut pauses = Pauses { sys: &this.shard.sys, since: this.shard.sys.now() };
-                    let deadline = this.shard.sys.now().plus_ms(RECORD_TIMES_MS_MAX);
-                    for (partition, offset) in records {
-                        let is_late = this.shard.sys.recent() > deadline;
-                        times.push(if is_late { None } else { record_time(&this.shard, partition, offset).await });
-                        pauses.pause_if_due().await;
-                    }
-                    reply(times);
-                }),
+                MetricsQuery::RecordTimes(records, reply) => {
+                    shard.sys.spawn("record times", record_times(Rc::clone(shard), Rc::clone(&lookup), records, reply));
+                }
                 MetricsQuery::PeerOffsets(requests, reply) => {
                     shard.sys.spawn("peers", ask_peers(Rc::clone(shard), Rc::clone(&offset_peers), requests, reply));
                 }
@@ -55,6 +51,34 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
             }
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(METRICS_POLL_MS)).await;
+    }
+}
+
+/// Replies at the deadline with the times found so far. `lookup` lets a hanging disk hold only one lookup, however many
+/// scrapes follow.
+async fn record_times<S: ShardSys>(
+    shard: Rc<Shard<S>>,
+    lookup: Rc<Mutex>,
+    records: Vec<(PartitionKey, Offset)>,
+    reply: impl FnOnce(Vec<Option<Timestamp>>),
+) {
+    let sys = &shard.sys;
+    let deadline = sys.now().plus_ms(RECORD_TIMES_MS_MAX);
+    let Either::First(_guard) = first_of(lookup.lock(), sys.sleep_until(deadline)).await else {
+        return reply(vec![None; records.len()]);
+    };
+    let times = vec![Cell::new(None); records.len()];
+    let mut looking = pin!(async {
+        let mut pauses = Pauses { sys, since: sys.now() };
+        for ((partition, offset), time) in records.into_iter().zip(&times).take_while(|_| sys.recent() < deadline) {
+            time.set(record_time(&shard, partition, offset).await);
+            pauses.pause_if_due().await;
+        }
+    });
+    let ended = first_of(looking.as_mut(), sys.sleep_until(deadline)).await;
+    reply(times.iter().map(Cell::get).collect());
+    if let Either::Second(()) = ended {
+        looking.await;
     }
 }
 
