@@ -56,7 +56,14 @@ def test_producers_of_a_partition(brokers):
         assert write([1]) == 1
 
 
-def test_offsets_of_a_coordinator(brokers):
+@pytest.mark.parametrize("outgrows_loading", [False, True])
+@pytest.mark.default_cases(outgrows_loading=[False])
+def test_offsets_of_a_coordinator(brokers, outgrows_loading):
+    def set_limit(percent):
+        setting = f"corelane.coordinator.limit.percent={percent}"
+        done = corelane("configs", "alter", "--broker-defaults", "--add-config", setting, "-b", broker.address)
+        assert done.returncode == 0, done
+
     def commit(group):
         return session.call("OffsetCommit", 8, group_id=f"g{group}", topics=topics).topics[0].partitions[-1]
 
@@ -72,6 +79,16 @@ def test_offsets_of_a_coordinator(brokers):
         assert [commit(group).error for group in range(140, 170)][-1] == POLICY_VIOLATION
         follow_remedy(broker, 200)
         assert commit(170).error == 0
+        if not outgrows_loading:
+            return
+        set_limit(600)
+        assert {commit(group).error for group in range(140, 700)} == {0}
+    set_limit(100)
+    broker.stop()
+    with Session(broker.start().address) as session:
+        until("the load fails", lambda: "could not be loaded" in broker.output_tail())
+        follow_remedy(broker, 600)
+        assert until_ready(lambda: commit(700)).error == 0
 
 
 def test_connections_of_a_shard(brokers):

@@ -32,7 +32,7 @@ use crate::record::{Batch, EndMarker};
 pub type LoadError = coordinator::LoadError<LogRecordError>;
 
 /// The remedy that the error suggests when the state is too large.
-const TOO_MUCH: &str = "raise corelane.coordinator.limit.percent and restart this broker, or \
+const TOO_MUCH: &str = "raise corelane.coordinator.limit.percent, or \
                         delete groups or offsets that nobody uses with the broker that wrote them";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::record::Batch;
 pub type TransactionLoadError = coordinator::LoadError<TransactionRecordError>;
 
 /// The remedy that the error suggests when the state is too large.
-const TOO_MUCH: &str = "raise corelane.coordinator.limit.percent and restart this broker, or \
+const TOO_MUCH: &str = "raise corelane.coordinator.limit.percent, or \
                         let ids that nobody uses expire on the broker that wrote them (transactional.id.expiration.ms)";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use corelane_core::protocol::messages::ConsumerGroupHeartbeatRequest;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{Batch, Codec};
 
-use super::{Coordination, Coordinator, Machine, Stage, Step};
+use super::{Coordination, Coordinator, Machine, Stage, Step, load_error};
 use crate::catalog::Topic;
 use crate::shard::ShardSys;
 use crate::task_sync::{Either, Slot, first_of};
@@ -42,7 +42,7 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
     }
 
     fn load(loader: &mut GroupLoader, batch: &Batch) -> io::Result<()> {
-        loader.batch(batch).map_err(io::Error::other)
+        loader.batch(batch).map_err(load_error)
     }
 
     fn finish(loader: GroupLoader, now: Now) -> (Self, LoadReport, Vec<Effect>) {
@@ -131,7 +131,7 @@ const VERSION_WITH_ABORTABLE: i16 = 4;
 
 impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
     pub(crate) fn used_percent(&self) -> u64 {
-        if let Stage::Serving(machine) = &*self.stage.borrow() { machine.used_percent() } else { 0 }
+        self.percent_by(GroupCoordinator::used_percent)
     }
 
     /// As [`call`](Self::call), but first verifies a transactional commit or matches a heartbeat's patterns. The
@@ -201,7 +201,7 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
     ) -> Option<PatternSearch> {
         match &*self.stage.borrow() {
             Stage::Serving(machine) => Some(machine.pattern_search(self.now(), context, heartbeat)),
-            Stage::Loading | Stage::Failed | Stage::Resigned => None,
+            Stage::Loading | Stage::Failed | Stage::TooLarge | Stage::Resigned => None,
         }
     }
 
@@ -227,7 +227,7 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
     pub(crate) fn progress_after(&self, before: Option<&GroupProgress>) -> Option<GroupProgress> {
         match &*self.stage.borrow() {
             Stage::Serving(machine) => machine.progress_after(before.map(|before| &before.group)),
-            Stage::Loading | Stage::Failed | Stage::Resigned => None,
+            Stage::Loading | Stage::Failed | Stage::TooLarge | Stage::Resigned => None,
         }
     }
 

@@ -35,12 +35,12 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
-use corelane_core::coordinator::{Append, AppendId, Now, RequestId, compression};
+use corelane_core::coordinator::{Append, AppendId, LoadError, Now, RequestId, compression};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::group::GroupCoordinator;
 use corelane_core::limits::{
-    COORDINATOR_CHECK_INTERVAL_MS, COORDINATOR_LOAD_BYTES, COORDINATOR_TIMEOUT_MS, RELOCATION_CHECK_INTERVAL_MS,
-    TASK_BUDGET_US,
+    COORDINATOR_CHECK_INTERVAL_MS, COORDINATOR_LOAD_BYTES, COORDINATOR_TIMEOUT_MS, HOUSEKEEPING_INTERVAL_MS,
+    RELOCATION_CHECK_INTERVAL_MS, TASK_BUDGET_US,
 };
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
@@ -186,8 +186,16 @@ enum Stage<M> {
     Serving(Box<M>),
     /// Its log cannot be read.
     Failed,
+    /// Its state is far beyond the limit. It loads again when the limit rises.
+    TooLarge,
     /// The partition is gone, or the broker stops.
     Resigned,
+}
+
+/// The kind `QuotaExceeded` means that a higher limit would help.
+fn load_error<E: std::error::Error + Send + Sync + 'static>(error: LoadError<E>) -> io::Error {
+    let is_too_large = matches!(error, LoadError::TooMuch(..));
+    io::Error::new(if is_too_large { io::ErrorKind::QuotaExceeded } else { io::ErrorKind::Other }, error)
 }
 
 /// The coordinator of one partition.
@@ -223,7 +231,34 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         this
     }
 
-    async fn run(self: Rc<Self>, settings: M::Settings) {
+    async fn run(self: Rc<Self>, mut settings: M::Settings) {
+        let is_too_large = || matches!(*self.stage.borrow(), Stage::TooLarge);
+        loop {
+            let limit = self.limit_percent();
+            self.load_and_serve(settings).await;
+            while is_too_large() && self.limit_percent() <= limit {
+                self.sys.sleep_until(self.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
+            }
+            let Some(raised) = self.current_settings().filter(|_| is_too_large()) else { return };
+            settings = raised;
+            *self.stage.borrow_mut() = Stage::Loading;
+        }
+    }
+
+    fn limit_percent(&self) -> Option<usize> {
+        Some(self.coordination.upgrade()?.shard.catalog().broker.coordinator_limit(100))
+    }
+
+    /// The part of its limits that it uses. One that is too large to load counts as full.
+    fn percent_by(&self, used: impl FnOnce(&M) -> u64) -> u64 {
+        match &*self.stage.borrow() {
+            Stage::Serving(machine) => used(machine),
+            Stage::TooLarge => 100,
+            Stage::Loading | Stage::Failed | Stage::Resigned => 0,
+        }
+    }
+
+    async fn load_and_serve(self: &Rc<Self>, settings: M::Settings) {
         while let Some(pause_ms) = self.pause_before_load_ms() {
             self.sys.sleep_until(self.sys.now().plus_ms(pause_ms)).await;
             if !matches!(*self.stage.borrow(), Stage::Loading) {
@@ -247,11 +282,12 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             }
             Err(error) => {
                 tracing::error!(%partition, %error, "{} could not be loaded; they are not served", M::KIND);
-                *self.stage.borrow_mut() = Stage::Failed;
+                let is_too_large = error.kind() == io::ErrorKind::QuotaExceeded;
+                *self.stage.borrow_mut() = if is_too_large { Stage::TooLarge } else { Stage::Failed };
                 return;
             }
         }
-        self.keep_time().await;
+        Rc::clone(self).keep_time().await;
     }
 
     /// The time until the next check, if the log cannot be loaded yet.
@@ -340,7 +376,9 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             let machine = match &mut *stage {
                 Stage::Serving(machine) if self.log.state() != State::Closed => machine,
                 Stage::Loading => return M::refuse(context, &request, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
-                Stage::Failed => return M::refuse(context, &request, ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                Stage::Failed | Stage::TooLarge => {
+                    return M::refuse(context, &request, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                }
                 Stage::Serving(_) | Stage::Resigned => {
                     return M::refuse(context, &request, ErrorCode::NOT_COORDINATOR);
                 }
@@ -400,7 +438,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     fn advance(self: &Rc<Self>, step: impl FnOnce(&mut M, Now) -> Vec<M::Effect>) {
         let effects = match &mut *self.stage.borrow_mut() {
             Stage::Serving(machine) => step(machine, self.now()),
-            Stage::Loading | Stage::Failed | Stage::Resigned => return,
+            Stage::Loading | Stage::Failed | Stage::TooLarge | Stage::Resigned => return,
         };
         self.perform(effects);
     }
@@ -465,7 +503,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     fn deadline(&self) -> Option<Monotonic> {
         match &*self.stage.borrow() {
             Stage::Serving(machine) => machine.next_deadline(),
-            Stage::Loading | Stage::Failed | Stage::Resigned => None,
+            Stage::Loading | Stage::Failed | Stage::TooLarge | Stage::Resigned => None,
         }
     }
 

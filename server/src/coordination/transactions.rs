@@ -17,7 +17,7 @@ use corelane_core::transaction::{
 };
 
 use super::producer_ids::ProducerIds;
-use super::{Coordination, Coordinator, Machine, Stage, Step};
+use super::{Coordination, Coordinator, Machine, Step, load_error};
 use crate::catalog::Topic;
 use crate::inter_node::peer_queue::Replicas;
 use crate::shard::ShardSys;
@@ -55,7 +55,7 @@ impl<S: ShardSys> Machine<S> for Transactions<S> {
     }
 
     fn load((loader, _): &mut Self::Loader, batch: &Batch) -> io::Result<()> {
-        loader.batch(batch).map_err(io::Error::other)
+        loader.batch(batch).map_err(load_error)
     }
 
     fn finish((loader, ids): Self::Loader, now: Now) -> (Self, TransactionLoadReport, Vec<Effect>) {
@@ -126,7 +126,7 @@ impl<S: ShardSys> Machine<S> for Transactions<S> {
 
 impl<S: ShardSys> Coordinator<S, Transactions<S>> {
     pub(crate) fn used_percent(&self) -> u64 {
-        if let Stage::Serving(machine) = &*self.stage.borrow() { machine.coordinator.used_percent() } else { 0 }
+        self.percent_by(|machine| machine.coordinator.used_percent())
     }
 
     /// Sends markers to the owners of the partitions, and reports each result to the machine.
