@@ -79,10 +79,7 @@ pub(super) fn syncs(times: SyncTimes) -> Finding {
     Finding { measured: Some(times), ..finding }
 }
 
-/// Checks whether a shard can read from the page cache without a helper thread.
-///
-/// In four pairs of runs at 1,000 records/s, the median end-to-end latency was 0.2 ms with the data on ext4, and 0.3 to
-/// 1.2 ms on an overlay of the same ext4.
+/// Checks whether a shard can read from the page cache with one system call.
 pub(super) fn reads(can_read_without_waiting: bool, mount: Option<&Mount>) -> Finding {
     if can_read_without_waiting {
         return Finding::fine("from the page cache without a helper thread");
@@ -94,8 +91,9 @@ pub(super) fn reads(can_read_without_waiting: bool, mount: Option<&Mount>) -> Fi
         _ => "set `log.dirs` to a directory on ext4 or xfs",
     };
     Finding::costs(
-        "only by a helper thread",
-        "The file system cannot say whether a read would wait for a device, so each read passes through another thread.",
+        "after a look into the page cache",
+        "The file system cannot say whether a read would wait for a device, so each read takes further system calls. \
+         Data that Linux does not show as cached is read by a helper thread.",
         fix,
     )
 }
