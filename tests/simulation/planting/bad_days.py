@@ -69,7 +69,7 @@ MISTAKES = {
     "10": Mistake(
         "a share partition forgets to move its start, which its assertions see",
         [Edit("core/src/share/partition/window.rs", "if moves_start {", "if moves_start && !PLANTED {")],
-        [Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")],
+        [Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes", seeds=20)],
     ),
     "11": Mistake(
         "a log that hangs after a failed write is not noticed",

@@ -7,10 +7,10 @@ ORDER = "core/src/share/partition/order.rs"
 RELEASING = "core/src/share/partition/releasing.rs"
 JOBS = "core/src/group/share/jobs.rs"
 RECONCILIATION = "core/src/group/streams/reconciliation.rs"
-SHARE = Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes")
+SHARE = Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes", seeds=20)
 SHARE_CLUSTER = Check(Suite.SIMULATION, "groups::share_groups_in_a_cluster")
 ORDERED = Check(Suite.SIMULATION, "ordered::keys_stay_in_order", seeds=16)
-STREAMS = Check(Suite.SIMULATION, "groups::streams_groups_with_drawn_crashes")
+STREAMS = Check(Suite.SIMULATION, "groups::streams_groups_with_drawn_crashes", seeds=20)
 STREAMS_CLUSTER = Check(Suite.SIMULATION, "groups::streams_groups_in_a_cluster")
 MODEL = Check(Suite.CORE, "group::tests::share::model")
 

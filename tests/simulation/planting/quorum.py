@@ -14,7 +14,7 @@ def simulated(test: str) -> Check:
     return Check(Suite.SIMULATION, f"quorum::{test}")
 
 
-SEEDS = simulated("voters_with_faults_drawn_from_seeds")
+SEEDS = Check(Suite.SIMULATION, "quorum::voters_with_faults_drawn_from_seeds", seeds=100)
 MINORITY = simulated("images_and_snapshots_lack_the_records_of_a_minority")
 EMPTIED_VOTE = simulated("an_emptied_disk_does_not_vote")
 

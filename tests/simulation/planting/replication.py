@@ -12,7 +12,7 @@ HISTORIES = Check(Suite.CORE, "replication::tests::cluster::")
 
 def provoked(test: str) -> list[Check]:
     """The histories, and whole brokers among the faults that provoke the mistake."""
-    return [HISTORIES, Check(Suite.SIMULATION, f"provoked::{test}")]
+    return [HISTORIES, Check(Suite.SIMULATION, f"provoked::{test}", seeds=2)]
 
 
 MISTAKES = {

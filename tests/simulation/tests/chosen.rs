@@ -65,7 +65,7 @@ pub(crate) fn seeds(by_default: u64) -> Range<u64> {
     number("CORELANE_SIMULATION_SEED").map_or(base_seed()..base_seed() + count, |seed| seed..seed + 1)
 }
 
-fn is_exhaustive() -> bool {
+pub(crate) fn is_exhaustive() -> bool {
     number("CORELANE_SIMULATION_SEEDS").is_some()
 }
 

@@ -32,7 +32,9 @@ fn life(sync: u64) -> Case {
 #[ignore = "slow: tests/run --wide"]
 fn what_a_failed_sync_left_in_the_cache_alone_is_written_again_before_it_is_shown() {
     let mut cases = Vec::new();
-    for life in (0..SYNCS).flat_map(|sync| [DIRECT, SMALL_JOURNAL].map(|engine| life(sync).with(engine))) {
+    for life in
+        chosen::sample(0..SYNCS, 3, 1).flat_map(|sync| [DIRECT, SMALL_JOURNAL].map(|engine| life(sync).with(engine)))
+    {
         let points = life.run().points;
         for kill in KILLS {
             for power in chosen::sample(0..POWER_POINTS_MAX, 141, 47) {

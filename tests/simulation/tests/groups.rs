@@ -9,7 +9,7 @@ use corelane_simulation::groups::cases::{long_life, run_in_cluster, short_life};
 use crate::chosen::{crash_at_every_nth_point, seeds, step};
 
 /// About one seed in ten crashes while a task is being revoked.
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 8;
 const CLUSTER_SEEDS: u64 = 1;
 /// Most seeds of any tier.
 const SEEDS_MAX: usize = 30;

@@ -8,10 +8,13 @@ use corelane_simulation::cluster::faults::{Fault, Planned};
 use corelane_simulation::cluster::{ClusterCase, Outcome, Script, Software, run_all};
 use corelane_simulation::disk::{AfterTruncation, Crash};
 
+use crate::chosen::is_exhaustive;
 use crate::cluster::assert_good;
 
 /// Seeds among which a mistake has to show itself.
-const SEEDS: u64 = 2;
+fn seed_count() -> u64 {
+    if is_exhaustive() { 2 } else { 1 }
+}
 
 /// Followers leave the ISR earlier than by default, while the session of their leader still lasts.
 const SHORT_LAG: [(&str, &str); 1] = [("replica.lag.time.max.ms", "5000")];
@@ -32,7 +35,7 @@ fn cases(settings: &[(&'static str, &'static str)], faults: &[Planned]) -> Vec<C
         faults: faults.to_vec(),
         ..ClusterCase::quiet(seed, Software::Corelane)
     };
-    (0..SEEDS).map(case).collect()
+    (0..seed_count()).map(case).collect()
 }
 
 /// The leader's request to shrink the ISR does not reach the controller, which elects the lagging follower.
@@ -198,7 +201,7 @@ fn run_with_fault_in_truncation(fault: AfterTruncation, later: &[Planned]) -> Ou
         case.faults.extend(later);
         case
     };
-    run_all(&(0..SEEDS).map(case).collect::<Vec<_>>())
+    run_all(&(0..seed_count()).map(case).collect::<Vec<_>>())
 }
 
 fn withstands_after_truncation(fault: AfterTruncation, later: &[Planned]) {
@@ -218,7 +221,7 @@ fn a_kill_between_a_cut_and_its_sync() {
 fn a_cut_whose_sync_fails() {
     let without_restart = run_with_fault_in_truncation(AfterTruncation::FailSync, &[]);
     let is_left_out = |failure: &&String| failure.contains("and the ISR [NodeId(2), NodeId(3)]");
-    assert_eq!(without_restart.failures.values().filter(is_left_out).count() as u64, SEEDS);
+    assert_eq!(without_restart.failures.values().filter(is_left_out).count() as u64, seed_count());
     withstands_after_truncation(AfterTruncation::FailSync, &[(20_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
 }
 

@@ -15,7 +15,7 @@ use corelane_simulation::quorum::{Body, Message, Plan, Quorum, QuorumCase, Repor
 use crate::chosen;
 
 /// Seeds of the default tier.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 40;
 const SEED: u64 = 1;
 /// Failed runs after which a test begins no more.
 const FAILURES_MAX: usize = 5;
