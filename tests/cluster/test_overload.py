@@ -1,6 +1,7 @@
 """Do followers and other topics go on while producers hold memory, or a long poll lasts?"""
 
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -15,6 +16,7 @@ from harness.topics import opened
 from harness.waiting import until
 
 POOL_BYTES = 4 << 20
+SLOW_PIPELINE_SECONDS = 1
 # A fetch of so many needs memory of a pool.
 PARTITIONS = 1_500
 
@@ -49,6 +51,30 @@ def test_a_slow_follower_does_not_hold_up_other_topics(pair):
             stack.enter_context(Session(pair.brokers[1].address)).send_produce("replicated", large)
             until("it is written", lambda count=count: len(pair.log(1, "replicated")) == count * len(large), 20)
         assert stack.enter_context(Session(pair.brokers[1].address)).produce("other", large, acks=1).error == 0
+
+
+def test_a_connection_with_slow_responses_gets_no_further_ahead(pair):
+    def stored():
+        return len(pair.log(1, "t")) / len(large)
+
+    pair.create_topic("t", [1, 2])
+    large = small(bytes(300_000)).encode()
+    pair.brokers[2].process.send_signal(signal.SIGSTOP)
+    with ExitStack() as stack:
+        producer, consumer = (stack.enter_context(Session(pair.brokers[1].address, 60)) for _ in range(2))
+        threads = stack.enter_context(ThreadPoolExecutor())
+        stack.callback(pair.brokers[2].process.send_signal, signal.SIGCONT)
+        sent = [producer.send_produce("t", large)]
+        until("it is written", lambda: stored() == 1)
+        slow_from = time.monotonic() + SLOW_PIPELINE_SECONDS
+        until("its response counts as slow", lambda: time.monotonic() > slow_from)
+        later = threads.submit(lambda: [producer.send_produce("t", large) for _ in range(3)])
+        until("one more is written", lambda: stored() >= 2)
+        assert not consumer.fetch("t", 0, max_wait_ms=500, min_bytes=1).records
+        assert stored() == 2
+        pair.brokers[2].process.send_signal(signal.SIGCONT)
+        answers = [producer.receive("Produce", 9, number) for number in sent + later.result()]
+        assert [answer.topics[0].partitions[0].base_offset for answer in answers] == list(range(4))
 
 
 @pytest.mark.full_only
