@@ -88,7 +88,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             if !may_wait || subscription.table.borrow().is_enough(bytes_min) || self.has_news_for_rack() {
                 return;
             }
-            if subscription.table.borrow().has_stale_rows() || self.has_news_here() {
+            if subscription.table.borrow_mut().mark_stale_rows() || self.has_news_here() {
                 // A log that changes all the time must not keep the shard from its other tasks.
                 fetches.shard.sys.yield_now().await;
             } else {

@@ -342,9 +342,16 @@ impl<File> Table<File> {
         }
     }
 
-    /// Whether a log has changed and its owner has to be asked for the result.
-    pub(crate) fn has_stale_rows(&self) -> bool {
-        self.touched_rows().any(|row| row.is_stale)
+    /// Whether an owner has to be asked before the request may wait. Either a log has changed, or its plan was put off,
+    /// so that its bytes have not counted yet.
+    pub(crate) fn mark_stale_rows(&mut self) -> bool {
+        let mut any = false;
+        for number in &self.touched {
+            let row = &mut self.rows[*number as usize];
+            row.is_stale |= row.found.as_ref().is_some_and(|found| found.result.is_unplanned);
+            any |= row.is_stale && !row.is_free;
+        }
+        any
     }
 
     /// Whether a high watermark has risen since the last response.
@@ -377,6 +384,9 @@ impl<File> Table<File> {
             taken.push(make(Taken { key: row.key.clone(), wanted: row.wanted, partition, result }));
             match found.lasts_at {
                 Some(offset) if !row.is_stale => (found.offset, row.is_touched) = (offset, has_records),
+                // The records wait for their turn, and the owner reports any change. A follower asks again all the
+                // same, because each fetch counts for its place in the ISR and for its throttle.
+                None if found.result.is_unplanned && !row.is_stale && !self.is_of_follower => {}
                 _ => row.found = None,
             }
         }

@@ -126,8 +126,7 @@ pub(crate) fn is_enough<'a, File: 'a>(
         }
         // A fetch reads one segment of a partition. A reader that is catching up must not wait for bytes that this one
         // lacks.
-        let is_behind = result.goes_on || result.is_unplanned;
-        if is_behind || result.preferred.is_some() || result.diverging.is_some() || !result.error.is_none() {
+        if result.goes_on || result.preferred.is_some() || result.diverging.is_some() || !result.error.is_none() {
             return true;
         }
         bytes += result.range.as_ref().map_or(0, |range| range.bytes);
