@@ -3,6 +3,7 @@
 import errno
 import os
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
@@ -24,6 +25,8 @@ SMALL = LARGE // 10
 GROWTH_MAX = 15
 CONSUMERS = 10
 NEW_VALUE = b"new"
+# Scrapes within this time share one copy of the reports, so the later one would read nothing.
+SHARED_SCRAPE_SECONDS = 0.5
 
 
 def reads(nodes):
@@ -127,6 +130,8 @@ def scrape(cluster):
         return sum(map(int, counts)) >= len(cluster.groups)
 
     until("the coordinators have loaded all groups", has_all_groups, STEP_SECONDS_MAX)
+    expiry = time.monotonic() + SHARED_SCRAPE_SECONDS
+    until("the last scrape has expired", lambda: time.monotonic() > expiry)
     counts = cost(cluster.machines.all, has_all_groups)
     text = "".join(pages.values())
     with_lag = re.findall(r'^kafka_consumergroup_lag_sum\{consumergroup="([^"]+)"', text, re.MULTILINE)
