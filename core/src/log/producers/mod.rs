@@ -593,7 +593,8 @@ impl ProducerStates {
     #[must_use]
     pub fn lacks_batches_from(&self, from: Offset) -> bool {
         self.entries.values().any(|entry| {
-            // A producer's epoch begins with sequence 0.
+            // A producer's epoch begins with sequence 0. If the sequence has just wrapped instead, an older retry is
+            // refused as out of order, as in Kafka.
             let first = entry.batches.first().filter(|first| first.base_sequence() != Sequence(0));
             entry.batches.len() < PRODUCER_BATCHES_MAX && first.is_some_and(|first| first.base_offset() > from)
         })
