@@ -26,10 +26,10 @@ def test_the_producer_may_retry(patient_cluster):
         sent = waiting.send("Produce", PRODUCE_ADDING, **producer.produce_request(TOPIC))
         until("the coordinator is asked", lambda: cluster.log(4, "__transaction_state", 2) != before)
 
-        obstacle = leader.directory / f"{TOPIC}-0" / f"{1:020}.log"
-        obstacle.mkdir()
+        # This fails the roll, and the reopening removes it. A lasting failure would take the whole directory offline.
+        obstacle = leader.directory / f"{TOPIC}-0" / f"{1:020}.snapshot"
+        obstacle.symlink_to("missing/file")
         assert other.produce(TOPIC, small(LARGE)).error == KAFKA_STORAGE_ERROR
-        obstacle.rmdir()
         until_equal(lambda: other.produce(TOPIC, small(b"again")).error, 0)
 
         cluster.resume(3)
