@@ -25,7 +25,13 @@ use super::time_slices::{give_way, let_shards_go_first};
 use super::{panics, thread_limit};
 use crate::sys::Class;
 
-type Job = Box<dyn FnOnce() + Send>;
+type Work = Box<dyn FnOnce() + Send>;
+
+struct Job {
+    work: Work,
+    /// The thread yields afterwards, also if it has no more to do. That lets the shard preempt its next job.
+    gives_way: bool,
+}
 
 /// Which threads may run a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,9 +84,8 @@ impl Queue {
         Some(called)
     }
 
-    fn has_only_background_computations(&self) -> bool {
-        self.jobs[Lane::Compute as usize].has(Class::Background)
-            && !self.jobs.iter().any(|jobs| jobs.has(Class::Light) || jobs.has(Class::Heavy))
+    fn has_light_jobs(&self) -> bool {
+        self.jobs.iter().any(|jobs| jobs.has(Class::Light))
     }
 }
 
@@ -203,7 +208,8 @@ impl Workers {
         self.shared.resume_background(lock(&self.shared.queue));
     }
 
-    fn push(&self, lane: Lane, class: Class, job: Job) {
+    fn push(&self, lane: Lane, class: Class, work: Work) {
+        let job = Job { work, gives_way: lane == Lane::Compute && class != Class::Light };
         let mut queue = lock(&self.shared.queue);
         queue.jobs[lane as usize].push(class, job);
         if let Some(called) = queue.call(lane) {
@@ -248,18 +254,18 @@ impl Shared {
     fn run(self: &Arc<Self>, lane: Lane) {
         let_shards_go_first();
         let mut has_permit = false;
-        while let Some(job) = self.next(lane, &mut has_permit) {
+        while let Some(Job { work, gives_way }) = self.next(lane, &mut has_permit) {
             if lane == Lane::Device {
                 self.keep_one_spare();
             }
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(job)) {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(work)) {
                 panics::abort("a helper thread", &*panic);
             }
             if lane != Lane::Compute {
                 // There may be many of these threads, and they rarely run a codec.
                 corelane_core::record::codec::release_thread_state();
             }
-            if lock(&self.queue).has_only_background_computations() {
+            if gives_way && !lock(&self.queue).has_light_jobs() {
                 give_way();
             }
         }
