@@ -26,7 +26,7 @@ type Decoded = Result<Box<dyn Any + Send>, ServeError>;
 type Written = Result<Writer, ServeError>;
 type Encode = Box<dyn FnOnce(Written) -> Written + Send>;
 
-/// The helpers of the control thread are kept for its decisions.
+/// Whether messages may be coded and freed on a helper. The control thread does that itself.
 pub(crate) fn may_use_helpers(sys: &impl Sys) -> bool {
     sys.shard() != sys.control()
 }

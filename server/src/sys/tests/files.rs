@@ -215,7 +215,11 @@ fn a_lock_keeps_other_processes_out_and_respects_javas() {
         assert_eq!(lock_from_another_process(&path, false), "refused");
         // Closing another descriptor of the file does not lose it, as it would with a record lock.
         drop(sys.open(path.clone(), OpenMode::Read).await.unwrap());
-        sys.spawn_blocking(|| ()).await;
+        let end = sys.now().plus_ms(PATIENCE_MS);
+        while descriptors_of(&path) > 1 {
+            assert!(sys.now() < end, "a helper closes the file");
+            sys.spawn_blocking(|| ()).await;
+        }
         assert_eq!(sys.lock(path.clone()).await.err().map(|error| error.kind()), Some(ErrorKind::WouldBlock));
         assert_eq!(lock_from_another_process(&path, false), "refused");
         drop(held);
@@ -232,6 +236,12 @@ fn a_lock_keeps_other_processes_out_and_respects_javas() {
         assert!(other.wait().unwrap().success());
         sys.lock(path).await.unwrap();
     });
+}
+
+fn descriptors_of(path: &Path) -> usize {
+    let path = path.canonicalize().unwrap();
+    let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+    descriptors.filter(|each| each.path().read_link().is_ok_and(|target| target == path)).count()
 }
 
 fn lock_from_another_process(path: &Path, keep: bool) -> String {
