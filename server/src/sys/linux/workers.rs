@@ -25,13 +25,7 @@ use super::time_slices::{give_way, let_shards_go_first};
 use super::{panics, thread_limit};
 use crate::sys::Class;
 
-type Work = Box<dyn FnOnce() + Send>;
-
-struct Job {
-    work: Work,
-    /// The thread yields afterwards, also if it has no more to do. That lets the shard preempt its next job.
-    gives_way: bool,
-}
+type Job = Box<dyn FnOnce() + Send>;
 
 /// Which threads may run a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -208,8 +202,7 @@ impl Workers {
         self.shared.resume_background(lock(&self.shared.queue));
     }
 
-    fn push(&self, lane: Lane, class: Class, work: Work) {
-        let job = Job { work, gives_way: lane == Lane::Compute && class != Class::Light };
+    fn push(&self, lane: Lane, class: Class, job: Job) {
         let mut queue = lock(&self.shared.queue);
         queue.jobs[lane as usize].push(class, job);
         if let Some(called) = queue.call(lane) {
@@ -254,18 +247,19 @@ impl Shared {
     fn run(self: &Arc<Self>, lane: Lane) {
         let_shards_go_first();
         let mut has_permit = false;
-        while let Some(Job { work, gives_way }) = self.next(lane, &mut has_permit) {
+        while let Some((job, source)) = self.next(lane, &mut has_permit) {
             if lane == Lane::Device {
                 self.keep_one_spare();
             }
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(work)) {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(job)) {
                 panics::abort("a helper thread", &*panic);
             }
             if lane != Lane::Compute {
                 // There may be many of these threads, and they rarely run a codec.
                 corelane_core::record::codec::release_thread_state();
             }
-            if gives_way && !lock(&self.queue).has_light_jobs() {
+            // Even before a sleep, a yield lets the shard preempt the next job.
+            if source == Lane::Compute && !lock(&self.queue).has_light_jobs() {
                 give_way();
             }
         }
@@ -281,7 +275,7 @@ impl Shared {
     }
 
     /// Waits for the next job for a thread of `lane`. Returns `None` once the queue is closed and empty.
-    fn next(&self, lane: Lane, has_permit: &mut bool) -> Option<Job> {
+    fn next(&self, lane: Lane, has_permit: &mut bool) -> Option<(Job, Lane)> {
         let own = lane as usize;
         let mut queue = lock(&self.queue);
         queue.permits += usize::from(std::mem::take(has_permit));
@@ -297,7 +291,7 @@ impl Shared {
                     *has_permit = lane == Lane::Device && source != Lane::Journal;
                     queue.permits -= usize::from(*has_permit);
                     self.resume_background(queue);
-                    return Some(job);
+                    return Some((job, source));
                 }
             }
             if queue.closed {
