@@ -15,7 +15,8 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{
-    EXACT_RECEIVE_BYTES_MIN, LIGHT_BYTES_MAX, MEMORY_CHECK_INTERVAL_MS, SHARED_WAKE_UP_REQUEST_BYTES_MAX,
+    EXACT_RECEIVE_BYTES_MIN, LIGHT_BYTES_MAX, MEMORY_CHECK_INTERVAL_MS, PEER_TIMEOUT_MS,
+    SHARED_WAKE_UP_REQUEST_BYTES_MAX,
 };
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::wire::{Frame, next_frame};
@@ -246,8 +247,10 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             ),
             Step::Wait { bytes } => {
                 peer.has_awaited_memory.set(true);
-                let budget = connections.budget_to_await(api_of(&self.buffer), || peer.is_follower.get());
-                let Some(memory) = wait_for_memory(shard, budget, responses, bytes).await else {
+                let api = api_of(&self.buffer);
+                let budget = connections.budget_to_await(api, || peer.is_follower.get());
+                let memory = wait_for_memory(shard, budget, responses, bytes).await;
+                let Some(memory) = memory.filter(|_| !self.has_stale_markers(api)) else {
                     return false;
                 };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
@@ -510,11 +513,18 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 // Its replica id is not decoded yet.
                 let may_follow = || connections.services.security.access(&postponed.request).may_follow();
                 let budget = connections.budget_to_await(Some(api), may_follow);
-                wait_for_memory(shard, budget, responses, bytes).await.ok_or(Response::Close)?
+                let more = wait_for_memory(shard, budget, responses, bytes).await;
+                more.filter(|_| !self.has_stale_markers(Some(api))).ok_or(Response::Close)?
             }
         };
         memory.push(more);
         Ok(postponed.granted())
+    }
+
+    /// Whether a coordinator may have repeated a request that waited for memory. Before transaction version 2, its
+    /// markers could then end later transactions. The coordinator sends them again if the connection closes.
+    fn has_stale_markers(&self, api: Option<ApiKey>) -> bool {
+        api == Some(ApiKey::WriteTxnMarkers) && self.received_at.plus_ms(PEER_TIMEOUT_MS / 2) < self.shard.sys.now()
     }
 
     /// Serves a request again, once its response may exceed the pool.
