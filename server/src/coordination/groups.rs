@@ -117,6 +117,16 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
         matches!(request, Request::JoinGroup(_) | Request::SyncGroup(_))
     }
 
+    fn renews_session(request: &Request) -> bool {
+        match request {
+            Request::Heartbeat(_) => true,
+            Request::ConsumerGroupHeartbeat(heartbeat) => heartbeat.member_epoch > 0,
+            Request::ShareGroupHeartbeat(heartbeat) => heartbeat.member_epoch > 0,
+            Request::StreamsGroupHeartbeat(heartbeat) => heartbeat.member_epoch > 0,
+            _ => false,
+        }
+    }
+
     fn may_delay(answer: &Answer) -> bool {
         matches!(answer, Answer::JoinGroup(_) | Answer::SyncGroup(_))
     }

@@ -191,6 +191,11 @@ pub(crate) trait Machine<S: ShardSys>: Sized + Send + 'static {
     /// Whether the answer to a request waits for other clients, and not for an append alone.
     fn waits_for_clients(request: &Self::Request) -> bool;
 
+    /// Whether a request renews a session. It is served even after a timeout, or the backlog would expire live members.
+    fn renews_session(_: &Self::Request) -> bool {
+        false
+    }
+
     /// Whether later answers may overtake this one.
     fn may_delay(_: &Self::Answer) -> bool {
         false
@@ -456,7 +461,8 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             let context = context.clone();
             let account = account.cloned();
             // A client repeats a request that has timed out, so serving both would let the backlog grow.
-            let deadline = unanswered.is_some().then(|| self.sys.now().plus_ms(COORDINATOR_TIMEOUT_MS));
+            let expires = unanswered.is_some() && !M::renews_session(&request);
+            let deadline = expires.then(|| self.sys.now().plus_ms(COORDINATOR_TIMEOUT_MS));
             self.in_order(move |this| {
                 if account.is_none_or(|it| it.is_open()) && deadline.is_none_or(|it| this.sys.now() < it) {
                     this.begin(&context, request, answer);
@@ -649,6 +655,8 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     async fn keep_time(self: Rc<Self>) {
         while let Some(deadline) = self.deadline() {
             if deadline <= self.sys.now() {
+                // Sessions that the event starts count from its time, so that is taken after a long wait.
+                self.caught_up().await;
                 let now = self.now();
                 // The event keeps this time in the backlog, because punctual heartbeats may queue behind it.
                 self.advance_by_cost(
