@@ -1,5 +1,6 @@
-"""Requests that arrive while another one waits for a helper thread or for turns."""
+"""Requests that arrive while another one waits for a helper thread, for turns or for memory."""
 
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from select import select
 
@@ -18,6 +19,7 @@ from harness.waiting import CHANGE_SECONDS_MAX, until
 
 TOPIC = "topic"
 SESSION_SECONDS = 4
+STALE_MARKER_SECONDS = 5
 BACKLOG_EVENTS_MAX = 16_384
 REQUESTED_AT_ONCE_MAX = 256
 # A shard decodes a commit of so many offsets itself, and lends the coordinator for it.
@@ -45,8 +47,8 @@ class Client(Connection):
     def is_answered_within(self, seconds):
         return bool(select([self.socket], [], [], seconds)[0])
 
-    def mark(self, index, unknown_topics=0):
-        topics = [{"name": f"unknown-{number}", "partition_indexes": []} for number in range(unknown_topics)]
+    def mark(self, index, unknown_topics=0, name_bytes=8):
+        topics = [{"name": f"{number:0{name_bytes}}", "partition_indexes": []} for number in range(unknown_topics)]
         topics.append({"name": TOPIC, "partition_indexes": [index]})
         return self.begin("WriteTxnMarkers", 1, markers=[{"producer_id": 7, "topics": topics}])
 
@@ -63,12 +65,23 @@ class Client(Connection):
         self.call("FindCoordinator", 1, key="group")
         until("the coordinator serves", lambda: not self.commit(0)())
 
+    def members(self, group):
+        return self.call("DescribeGroups", 0, groups=[group]).groups[0].members
+
+    def begin_join(self, group, seconds, metadata=b""):
+        protocol = {"protocol_type": "test", "protocols": [{"name": "test", "metadata": metadata}]}
+        timeouts = {"session_timeout_ms": seconds * 1_000, "rebalance_timeout_ms": 60_000}
+        sent = self.send("JoinGroup", 3, group_id=group, **protocol, **timeouts)
+
+        def member():
+            joined = self.receive("JoinGroup", 3, sent)
+            return {"group_id": group, "member_id": joined.member_id, "generation_id": joined.generation_id}
+
+        return member
+
     def join(self, group, seconds):
         """Returns the fields of a heartbeat."""
-        protocol = {"protocol_type": "test", "protocols": [{"name": "test", "metadata": b""}]}
-        timeouts = {"session_timeout_ms": seconds * 1_000, "rebalance_timeout_ms": 60_000}
-        joined = self.call("JoinGroup", 3, group_id=group, **protocol, **timeouts)
-        member = {"group_id": group, "member_id": joined.member_id, "generation_id": joined.generation_id}
+        member = self.begin_join(group, seconds)()
         assert not self.begin("SyncGroup", 2, **member)()
         return member
 
@@ -86,11 +99,33 @@ def connect():
 
 
 @pytest.fixture
-def broker(brokers, connect):
-    broker = brokers.create("corelane-1", **ONE_COORDINATOR).start()
-    create_topic(broker, TOPIC, WIDE, **{"max.message.bytes": 4 << 20})
-    connect(broker.address).await_coordinator()
-    return broker
+def start_broker(brokers, connect):
+    def start(settings):
+        broker = brokers.create("corelane-1", **ONE_COORDINATOR | settings).start()
+        create_topic(broker, TOPIC, WIDE, **{"max.message.bytes": 4 << 20})
+        connect(broker.address).await_coordinator()
+        return broker
+
+    return start
+
+
+@pytest.fixture
+def broker(start_broker):
+    return start_broker({})
+
+
+@pytest.fixture
+def cluster_broker(tmp_path, toolbox, connect):
+    """Requests to a coordinator time out only in a cluster."""
+    options = {"links": NoLinks, "controller": "corelane", "settings": ONE_COORDINATOR}
+    with Cluster(tmp_path, ["corelane"], toolbox, **options) as cluster:
+        broker = cluster.brokers[1]
+        broker.prepare(shards=1)
+        assignments = [{"index": index, "broker_ids": [1]} for index in range(WIDE)]
+        cluster.start().change("CreateTopics", 7, topics=[{"name": TOPIC, "assignments": assignments}])
+        cluster.await_leader(TOPIC, 1, index=WIDE - 1)
+        connect(broker.address).await_coordinator()
+        yield broker
 
 
 @pytest.mark.parametrize("shard", [0, 1])
@@ -110,6 +145,30 @@ def test_repeated_markers_are_not_answered_before_the_original_is_posted(brokers
     markers = 3 if first == second else 1
     assert producer.produce(small(b"next").encode(), first)().base_offset == markers
     assert not original()
+
+
+@pytest.mark.parametrize("is_stale", [False, True], ids=["brief", "stale"])
+def test_markers_that_wait_for_memory_are_written_unless_stale(start_broker, connect, is_stale):
+    broker = start_broker({"queued.max.request.bytes": 1 << 20, "socket.request.max.bytes": 1 << 20})
+    client, holder, marker = (connect(broker.address) for _ in range(3))
+    # Only one request at a time may exceed three quarters of the pool. This join does until the first member leaves.
+    first = client.join("full", 60)
+    holder.begin_join("full", 60, metadata=bytes(960_000))
+    until("the join waits", lambda: len(client.members("full")) == 2)
+
+    def mark():
+        return marker.mark(0, unknown_topics=32, name_bytes=30_000)()
+
+    # The send may block, because the broker does not read meanwhile.
+    with ThreadPoolExecutor() as threads:
+        marked = threads.submit(mark)
+        assert not wait([marked], STALE_MARKER_SECONDS + 2 if is_stale else 0.5).done
+        assert not client.begin("LeaveGroup", 1, group_id="full", member_id=first["member_id"])()
+    if is_stale:
+        assert isinstance(marked.exception(), EOFError | ConnectionError)
+    else:
+        assert not marked.result()
+    assert client.produce(small(b"next").encode())().base_offset == (0 if is_stale else 1)
 
 
 def test_a_member_does_not_expire_while_its_heartbeat_is_in_the_backlog(broker, connect):
@@ -145,22 +204,41 @@ def test_a_full_backlog_refuses_requests_until_it_has_room(broker, connect):
     assert not client.commit(3)()
 
 
-def test_a_request_that_times_out_in_the_backlog_has_no_effect(tmp_path, toolbox, connect):
-    options = {"links": NoLinks, "controller": "corelane", "settings": ONE_COORDINATOR}
-    with Cluster(tmp_path, ["corelane"], toolbox, **options) as cluster:
-        broker = cluster.brokers[1]
-        broker.prepare(shards=1)
-        assignments = [{"index": index, "broker_ids": [1]} for index in range(WIDE)]
-        cluster.start().change("CreateTopics", 7, topics=[{"name": TOPIC, "assignments": assignments}])
-        cluster.await_leader(TOPIC, 1, index=WIDE - 1)
-        wide, client = (connect(broker.address) for _ in range(2))
-        client.await_coordinator()
-        with stopped_helpers(broker):
-            wide.commit(1, WIDE)
-            client.catch_up()
-            assert client.commit(2)() == {COORDINATOR_NOT_AVAILABLE}
-        (topic,) = client.call("OffsetFetch", 7, group_id="group", topics=None, require_stable=True).topics
-        assert {partition.committed_offset for partition in topic.partitions} == {1}
+def test_a_request_that_times_out_in_the_backlog_has_no_effect(cluster_broker, connect):
+    wide, client = (connect(cluster_broker.address) for _ in range(2))
+    with stopped_helpers(cluster_broker):
+        wide.commit(1, WIDE)
+        client.catch_up()
+        assert client.commit(2)() == {COORDINATOR_NOT_AVAILABLE}
+    (topic,) = client.call("OffsetFetch", 7, group_id="group", topics=None, require_stable=True).topics
+    assert {partition.committed_offset for partition in topic.partitions} == {1}
+
+
+def test_a_heartbeat_that_times_out_in_the_backlog_renews_its_session(cluster_broker, connect):
+    wide, client = (connect(cluster_broker.address) for _ in range(2))
+    member = client.join("alive", SESSION_SECONDS)
+    client.join("silent", SESSION_SECONDS)
+    with stopped_helpers(cluster_broker):
+        wide.commit(1, WIDE)
+        client.catch_up()
+        assert client.begin("Heartbeat", 2, **member)() == {COORDINATOR_NOT_AVAILABLE}
+    until("the silent member has expired", lambda: not client.members("silent"))
+    assert not client.begin("Heartbeat", 2, **member)()
+
+
+def test_a_join_that_is_due_during_a_loan_gets_a_whole_session(start_broker, connect):
+    delay_seconds = 3
+    broker = start_broker({"group.initial.rebalance.delay.ms": delay_seconds * 1_000})
+    wide, client = (connect(broker.address) for _ in range(2))
+    joined = client.begin_join("new", SESSION_SECONDS)
+    until("the join waits", lambda: wide.members("new"))
+    with stopped_helpers(broker):
+        committed = wide.commit(1, WIDE)
+        assert not client.is_answered_within(delay_seconds + SESSION_SECONDS + 0.5)
+    assert not committed()
+    member = joined()
+    client.catch_up()
+    assert not client.begin("SyncGroup", 2, **member)()
 
 
 def test_a_write_does_not_wait_for_a_paused_fetch(broker, connect):
