@@ -524,7 +524,14 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     /// Whether a coordinator may have repeated a request that waited for memory. Before transaction version 2, its
     /// markers could then end later transactions. The coordinator sends them again if the connection closes.
     fn has_stale_markers(&self, api: Option<ApiKey>) -> bool {
-        api == Some(ApiKey::WriteTxnMarkers) && self.received_at.plus_ms(PEER_TIMEOUT_MS / 2) < self.shard.sys.now()
+        let deadline = self.received_at.plus_ms(PEER_TIMEOUT_MS / 2);
+        let is_stale = api == Some(ApiKey::WriteTxnMarkers) && deadline < self.shard.sys.now();
+        if is_stale {
+            tracing::info!(
+                "closing a connection whose WriteTxnMarkers waited too long for memory; see queued.max.request.bytes"
+            );
+        }
+        is_stale
     }
 
     /// Serves a request again, once its response may exceed the pool.
