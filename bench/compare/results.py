@@ -134,6 +134,14 @@ class Results:
         return [f"- `{row}`, {note} ({count} of {self.method['rounds']} rounds)."
                 for row, each in self.notes.items() for note, count in sorted(Counter(each).items())]
 
+    def grouped_doubts(self) -> list[str]:
+        """A line for each subject and note, with the rounds concerned in each row."""
+        places: dict[str, list[str]] = {}
+        for row, notes in self.notes.items():
+            for note, count in Counter(notes).items():
+                places.setdefault(note, []).append(f"`{row}` {count}")
+        return [f"- {note} (rounds: {', '.join(rows)})." for note, rows in sorted(places.items())]
+
     def table(self, figures: Sequence[str] | None = None) -> str:
         """Medians with their ranges, and the ratio of each subject to every later one."""
         pairs = list(itertools.combinations(self.subjects, 2))

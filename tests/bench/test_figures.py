@@ -104,5 +104,5 @@ def beside_neighbours():
 def test_the_summary_of_neighbours_names_a_missed_pace():
     assert neighbours.summary(beside_neighbours()).splitlines()[-4:] == [
         "| `burst` | 2 | 8 | 0.25 |", "| `scrape` | 1 |  |  |", "",
-        "- `burst`, kafka: the neighbour reached only 60 % of its pace.",
+        "- kafka: the neighbour reached only a part of its pace (`burst` 60 %).",
     ]

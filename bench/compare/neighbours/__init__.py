@@ -6,7 +6,7 @@ The subject `apart` shows what the machine allows: the stream has its own Corela
 import argparse
 import itertools
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -50,21 +50,25 @@ def main(argv: list[str]) -> int:
     return int(results.finish(options.results, markdown([HOLDS_HEAD, *rows]) if rows else "", summary(results)))
 
 
-def summary(results: Results) -> str:
-    """A line for each case, with the stream's p99. The ratios are those of the first subject."""
-    first, *others = results.subjects
+def summary(results: Results, against: Sequence[str] = ()) -> str:
+    """A line for each case, with the stream's p99. The ratios are the first subject's to `against`, or to all."""
+    first, *rest = results.subjects
+    others = against or rest
     lines = [["neighbour", *(f"{each}, ms" for each in results.subjects), *(f"{first} / {each}" for each in others)]]
-    notes = [note for note in results.doubts() if REPEATED not in note]
+    notes = [note for note in results.grouped_doubts() if REPEATED not in note]
     for case, figures in results.rounds.items():
         p99s = figures[stream.P99]
         medians = {each: results.median(case, stream.P99, each) for each in p99s}
         ratios = [number(medians[first] / medians[each]) if {first, each} <= set(p99s) else "" for each in others]
         lines.append([f"`{case}`", *(spread(p99s.get(each, [])) for each in results.subjects), *ratios])
-        notes += [f"- `{case}`, {each}: the neighbour reached only {pace:.0f} % of its pace."
-                  for each in figures.get(PACE, {}) if (pace := results.median(case, PACE, each)) < PACE_PERCENT_MIN]
+    for each in results.subjects:
+        missed = [f"`{case}` {pace:.0f} %" for case, figures in results.rounds.items()
+                  if each in figures.get(PACE, {}) and (pace := results.median(case, PACE, each)) < PACE_PERCENT_MIN]
+        if missed:
+            notes.append(f"- {each}: the neighbour reached only a part of its pace ({', '.join(missed)}).")
     notes += [f"- **Failed:** {failure}" for failure in results.failures]
     method = "The stream's p99 in {rounds} rounds of {seconds:g} s. Replicas: {replicas}.".format(**results.method)
-    head = f"{results.origin()}\n{method} Shards: {results.subjects[first]['shards']}."
+    head = f"{results.origin()}\n{method} Shards of {first}: {results.subjects[first]['shards']}."
     return str(paragraphs(head, markdown(lines), "\n".join(notes)))
 
 
