@@ -14,7 +14,6 @@ from harness.paths import REPOSITORY, WORK
 HERE = Path(__file__).resolve().parent
 # The environment has this variable while the data is on a slowed device.
 SYNC_MS = "CORELANE_BENCH_SYNC_MS"
-SLOWED = "syncs slowed to"
 
 
 def machine() -> str:
@@ -22,9 +21,9 @@ def machine() -> str:
     model = re.search(r"model name\s*: (.*)", description)
     memory_gb = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 1e9
     processor = model[1] if model else platform.machine()
-    system = f"Linux {platform.release()}" + (f", {SLOWED} {os.environ[SYNC_MS]} ms" if SYNC_MS in os.environ else "")
+    slowed = f", syncs slowed to {os.environ[SYNC_MS]} ms" if SYNC_MS in os.environ else ""
     cores = "virtual cores" if " hypervisor" in description else "hardware threads"
-    return f"{os.cpu_count()} {cores} of {processor}, {memory_gb:.0f} GB, {system}"
+    return f"{os.cpu_count()} {cores} of {processor}, {memory_gb:.0f} GB, Linux {platform.release()}{slowed}"
 
 
 def commit() -> str:

@@ -21,7 +21,7 @@ COMMANDS = {
     "cost": "the CPU for identical requests",
     "neighbours": "the latency of a small stream beside other work",
     "soak": "30 minutes of `keys`, while segments roll and retention deletes",
-    "publish": "writes the results of `workloads` into the README and docs/benchmarks",
+    "publish": "writes the results of `table` and `neighbours` into the README and docs/benchmarks",
     "start": "the time of a start, and of a recovery after kill -9",
     "cold": "latency beside a reader of old records",
     "catch-up": "the CPU for a reader that is behind in many partitions",

@@ -1,100 +1,149 @@
-"""Writes the results of a whole run of `workloads` into the README and docs/benchmarks."""
+"""Writes a run of `table` and a run of `neighbours` into the README and docs/benchmarks."""
 
 import argparse
-import math
+import json
 import re
+from collections.abc import Iterator
+from dataclasses import asdict, replace
 from pathlib import Path
 
-import cost
-import machine
-from results import Results, markdown, number, paragraphs, spread
-from workloads import CAPACITY, COST_ROWS, CPU, CURVE, MEMORY, METHOD, NOT_HELD, P50, P99, ROWS, WORKLOAD_ROWS, ratios
+import brokers
+import neighbours
+from results import ROUNDS, Results, markdown, number, paragraphs, spread
+from table import kills, rows, verdict
 
 from harness.paths import REPOSITORY
 
 FOLDER = "docs/benchmarks"
-SUBJECTS = {"corelane": ("Corelane", "#2c6fb0"), "kafka": ("Apache Kafka", "#b0552c")}
-# The title of each row in the README, with its row of the results, its figure of CPU and its figure of latency.
-HEADLINES = {
-    "a record, default settings": ("keys,java", CPU, P99),
-    "a record, fsync before each acknowledgement": ("durable,java", CPU, P99),
-    "a batch of 16 KiB, 8 in a request": (f"{cost.PREFIX}16KiB", cost.CPU, cost.STEP),
-    "a batch of 1 MB": (f"{cost.PREFIX}1MB", cost.CPU, cost.STEP),
+SUBJECTS = {"corelane": "Corelane", "kafka": "Kafka"}
+# The shards of each subject of `neighbours`.
+SHARDS = {"corelane": 1, "four-shards": 4, "kafka": 1, "apart": 1}
+NEIGHBOUR_SECONDS_MIN = 1
+# The prose around the tables describes these.
+METHOD = {
+    "java_options": list(brokers.JAVA_TUNING),
+    "kafka_settings": brokers.KAFKA_TUNING,
+    "failover_settings": kills.SETTINGS,
 }
-# The workload of the fixed rates in CURVE.
-CURVE_CAPACITY = "keys,capacity"
+TITLES = {
+    "alone": "a stream alone: {rate:,} records/s",
+    "beside": "a stream beside the next load: {rate:,} records/s",
+    "small": "small batches: {rate:,} records/s, {batch} in a batch",
+    "large": "large batches: {rate:,} records/s, {batch} in a batch",
+    "fsync": "fsync before each acknowledgement: {rate:,} records/s",
+    "transaction": "transactions of {transaction_records} records: {rate:,} records/s",
+    rows.FAILOVER: "`kill -9` of one of three nodes: {rate:,} records/s",
+}
 
 
-def objections(results: Results) -> list[str]:
-    found = [*results.failures, *(f"{row} is not measured" for row in ROWS if not results.has(row))]
-    found += [f"{name} is not {value}" for name, value in METHOD.items() if results.method.get(name) != value]
-    if list(results.subjects) != list(SUBJECTS):
-        found.append("the subjects are not corelane and kafka")
-    if machine.SLOWED in results.machine:
-        found.append("the device was slowed")
-    if not re.fullmatch("[0-9a-f]+", results.commit):
-        found.append(f"{results.commit} is no commit; --commit names that of the binary")
-    return found
+def objections(table: Results, beside: Results) -> Iterator[str]:
+    if "rows" not in table.method or "calm_ms" not in beside.method:
+        yield "name the folder of `table` first, and that of `neighbours` second"
+        return
+    yield from table_objections(table)
+    yield from neighbours_objections(beside)
+    programs = {each["program"] for run in (table, beside) for name, each in run.subjects.items() if name != "kafka"}
+    if len(programs) > 1:
+        yield "the runs measured different binaries"
+    if table.machine != beside.machine:
+        yield f"the runs had different machines: {table.machine}; {beside.machine}"
+    if table.commit != beside.commit or not re.fullmatch("[0-9a-f]+", table.commit):
+        yield f"{table.commit} and {beside.commit} are not one commit; --commit names that of the binary"
 
 
-def disproofs(results: Results) -> list[str]:
-    """The fixed rates above a subject's capacity at which it met the objective in every round."""
-    limit_ms = float(results.method["slo"].removeprefix("p99<").removesuffix("ms"))
-    return [
-        f"`{CURVE_CAPACITY}` is left out: {subject} held `{row}`, which is above the capacity that the search found."
-        for subject in SUBJECTS
-        for rate, row in CURVE.items()
-        if rate > results.median(CURVE_CAPACITY, CAPACITY, subject)
-        and max(results.rounds[row][P99][subject]) < limit_ms
-        and f"{subject}: {NOT_HELD}" not in results.notes[row]
-    ]
+def has_subjects(results: Results, shards: dict[str, int]) -> bool:
+    """Corelane must be first: the verdict and the ratios refer to the first subject."""
+    found = {name: (each["program"] == "kafka", each["shards"], each["settings"])
+             for name, each in results.subjects.items()}
+    wanted: dict[str, object] = {name: (name == "kafka", count, {}) for name, count in shards.items()}
+    return found == wanted and next(iter(results.subjects)) == "corelane"
 
 
-def headlines(results: Results) -> str:
-    """Only rows in which both brokers do equal work."""
-    rows = [["equal work", "CPU, µs: Corelane", "Kafka", "latency, ms: Corelane", "Kafka"]]
-    for title, (row, *figures) in HEADLINES.items():
-        rows.append([title, *(number(results.median(row, figure, each)) for figure in figures for each in SUBJECTS)])
-    return str(markdown(rows))
+def table_objections(table: Results) -> Iterator[str]:
+    if not has_subjects(table, dict.fromkeys(SUBJECTS, 1)):
+        yield "the subjects of `table` are not `corelane` and `kafka`, without settings"
+        return
+    yield from (f"{name} is not {value}" for name, value in METHOD.items() if table.method[name] != value)
+    for name, row in rows.ROWS.items():
+        yield from verdict.objections(table, name)
+        if table.has(name) and table.method["rows"][name] | {"rate": row.rate} != asdict(row):
+            yield f"`{name}` differs from table/rows.py in more than its rate"
 
 
-def costs(results: Results) -> str:
-    figures = (cost.CPU, cost.STEP)
-    rows = [["shape", *(cell for figure in figures for cell in (f"{figure}: Corelane", "Kafka", "ratio"))]]
-    for row in COST_ROWS:
-        rows.append([f"`{row}`"])
-        for figure in figures:
-            ours, kafkas = (results.median(row, figure, each) for each in SUBJECTS)
-            rows[-1] += [*(spread(results.rounds[row][figure][each]) for each in SUBJECTS), number(ours / kafkas)]
-    doubts = "\n".join(results.only(COST_ROWS).doubts())
-    return str(paragraphs(results.origin(), markdown(rows), cost.ratios(results), doubts)).replace(cost.PREFIX, "")
+def neighbours_objections(beside: Results) -> Iterator[str]:
+    if not has_subjects(beside, SHARDS):
+        yield "the subjects of `neighbours` are not `corelane`, `four-shards=corelane,shards=4` and `kafka`"
+    elif not complete_cases(beside):
+        yield "no case of `neighbours` is complete"
+    method = beside.method
+    if method["rounds"] < ROUNDS or method["seconds"] < NEIGHBOUR_SECONDS_MIN or method["replicas"] != 1:
+        yield f"`neighbours` needs one replica, and at least {ROUNDS} rounds of {NEIGHBOUR_SECONDS_MIN} s"
 
 
-def chart(results: Results) -> str:
-    """Latency on a logarithmic scale, against the rate."""
-    powers = {each: [math.log10(results.median(row, P99, each)) for row in CURVE.values()] for each in SUBJECTS}
-    lowest = math.floor(min(map(min, powers.values())))
-    highest = math.floor(max(map(max, powers.values()))) + 1
-    columns = [70 + 530 * rate // max(CURVE) for rate in CURVE]
+def complete_cases(beside: Results) -> list[str]:
+    def is_complete(name: str) -> bool:
+        p99s = beside.rounds.get(name, {}).get(neighbours.stream.P99, {})
+        subjects = [each for each in SHARDS if each != "kafka" or not neighbours.CASES[name].needs_metrics]
+        return all(len(p99s.get(each, [])) == beside.method["rounds"] for each in subjects)
 
-    def y(power: float) -> int:
-        return round(328 - (power - lowest) / (highest - lowest) * 268)
+    return list(filter(is_complete, neighbours.CASES))
 
-    parts = [
-        '<svg xmlns="http://www.w3.org/2000/svg" width="640" height="360" font-family="sans-serif" font-size="12">',
-        '<rect width="640" height="360" fill="#ffffff"/>',
-        '<text x="10" y="20" font-size="15">Records with keys on one core: p99 from producer to consumer</text>',
-    ]
-    for power in range(lowest, highest + 1):
-        parts.append(f'<path d="M70 {y(power)}H620" stroke="#dddddd"/>')
-        parts.append(f'<text x="64" y="{y(power) + 4}" text-anchor="end">{number(10**power)} ms</text>')
-    for x, rate in zip(columns, CURVE, strict=True):
-        parts.append(f'<text x="{x}" y="350" text-anchor="middle">{rate:,}/s</text>')
-    for index, (subject, (name, colour)) in enumerate(SUBJECTS.items()):
-        points = " ".join(f"{x},{y(power)}" for x, power in zip(columns, powers[subject], strict=True))
-        parts.append(f'<polyline points="{points}" fill="none" stroke="{colour}" stroke-width="2"/>')
-        parts.append(f'<text x="{10 + 80 * index}" y="42" fill="{colour}">{name}</text>')
-    return "\n".join([*parts, "</svg>\n"])
+
+def origin(table: Results) -> str:
+    return "Medians of {rounds} rounds of {seconds} s. ".format(**table.method) + str(table.origin())
+
+
+def headlines(table: Results) -> str:
+    def medians(row: str, figure: str) -> list[str]:
+        return [number(table.median(row, figure, each)) for each in SUBJECTS if figure in table.rounds[row]]
+
+    lines = [["equal work", "latency, ms: Corelane", "Kafka", "CPU for a record, µs: Corelane", "Kafka"]]
+    for row, title in TITLES.items():
+        batch = " and ".join(dict.fromkeys(medians(row, rows.BATCH)))
+        latency = medians(row, rows.WAIT if row == rows.FAILOVER else rows.P99)
+        lines.append([title.format(batch=batch, **table.method["rows"][row]), *latency, *medians(row, rows.CPU)])
+    return str(paragraphs(markdown(lines), origin(table)))
+
+
+def ranges(table: Results) -> str:
+    ranged = (rows.P50, rows.P99, rows.CPU, rows.BATCH, rows.MEMORY)
+    lines = [["load", "broker", *ranged]]
+    for row in (each for each in TITLES if each != rows.FAILOVER):
+        labels = (f"`{row}`, {table.method['rows'][row]['rate']:,}/s", "")
+        for label, (subject, name) in zip(labels, SUBJECTS.items(), strict=True):
+            cells = (short_spread(table.rounds[row].get(figure, {}).get(subject, [])) for figure in ranged)
+            lines.append([label, name, *cells])
+    waits = table.rounds[rows.FAILOVER][rows.WAIT]
+    failover = " and ".join(f"{spread(waits[subject])} ms on {name}" for subject, name in SUBJECTS.items())
+    return str(paragraphs(
+        f"{origin(table)}\nJava is {table.method['java']}. [table.json](table.json) has every round.",
+        markdown(lines),
+        f"In `failover`, the longest wait for an acknowledgement is {failover}.",
+        "\n".join(table.grouped_doubts()),
+    ))
+
+
+def short_spread(values: list[float]) -> str:
+    return str(spread(values if len(set(map(number, values))) > 1 else values[:1]))
+
+
+def neighbours_summary(beside: Results) -> str:
+    """Names the missing cases, so that no unfavourable one is left out silently."""
+    cases = complete_cases(beside)
+    missing = ", ".join(f"`{name}`" for name in neighbours.CASES if name not in cases)
+    return str(paragraphs(
+        neighbours.summary(replace(beside.only(cases), failures=[]), against=("kafka", "apart")),
+        missing and f"**Failed or not measured:** {missing}.",
+        "[neighbours.json](neighbours.json) has every round.",
+    ))
+
+
+def compact_json(value: object, levels: int = 2) -> str:
+    """Only the outer levels get a line for each entry."""
+    if not (levels and value and isinstance(value, dict)):
+        return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    entries = (f"{json.dumps(key)}:{compact_json(each, levels - 1)}" for key, each in value.items())
+    return "{\n" + ",\n".join(entries) + "\n}"
 
 
 def filled(page: Path, **parts: str) -> str:
@@ -108,29 +157,35 @@ def filled(page: Path, **parts: str) -> str:
     return text
 
 
-def publish(results: Results, repository: Path) -> None:
-    if found := objections(results):
+def publish(table: Results, beside: Results, repository: Path) -> None:
+    if found := list(objections(table, beside)):
         raise SystemExit("\n".join(["these results cannot be published:", *found]))
     folder = repository / FOLDER
-    refusals = disproofs(results)
-    rows = [row for row in WORKLOAD_ROWS if row != CURVE_CAPACITY or not refusals]
-    table = paragraphs(results.only(rows).table((CAPACITY, CPU, MEMORY, P50, P99)), *refusals, ratios(results))
+    page = folder / "README.md"
     texts = {
-        repository / "README.md": filled(repository / "README.md", headlines=headlines(results)),
-        folder / "README.md": filled(folder / "README.md", figures=table, cost=costs(results)),
-        folder / "latency.svg": chart(results),
+        repository / "README.md": filled(repository / "README.md", headlines=headlines(table)),
+        page: filled(page, figures=ranges(table), neighbours=neighbours_summary(beside)),
+        folder / "table.json": compact_json(asdict(table)) + "\n",
+        folder / "neighbours.json": compact_json(asdict(beside)) + "\n",
     }
     for path, text in texts.items():
         path.write_text(text)
-    results.save(folder)
+
+
+def results_in(folder: str) -> Results:
+    try:
+        return Results.read(Path(folder))
+    except (OSError, TypeError, ValueError) as error:
+        raise argparse.ArgumentTypeError(f"{folder} has no readable results: {error}") from None
 
 
 def main(argv: list[str]) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", type=Path, help="the results of the run")
-    parser.add_argument("--commit", help="of the measured binary (default: that of the checkout during the run)")
+    parser.add_argument("table", type=results_in, metavar="TABLE_FOLDER", help="the results of `table`")
+    parser.add_argument("beside", type=results_in, metavar="NEIGHBOURS_FOLDER", help="the results of `neighbours`")
+    parser.add_argument("--commit", metavar="HASH", help="of the binary (default: the checkout's during the runs)")
     options = parser.parse_args(argv)
-    results = Results.read(options.folder)
-    results.commit = options.commit or results.commit
-    publish(results, REPOSITORY)
-    print("Check that the text around the tables describes this run.")
+    for results in (options.table, options.beside):
+        results.commit = options.commit or results.commit
+    publish(options.table, options.beside, REPOSITORY)
+    print("Check that the text around the tables describes these runs.")

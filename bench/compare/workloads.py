@@ -32,12 +32,12 @@ from results import Figures, Results, new_parser, turns
 
 CLIENTS = ("java", "librdkafka")
 SEARCHED = ("keys", "bulk", "keys,tls", "keys,replicas", "durable")
-CURVE = {2_000: "keys,rate=2000", 5_000: "keys,rate=5000", 10_000: "keys", 20_000: "keys,rate=20000"}
 # The workloads' eight clients can fill the load's core, which then adds to their latency.
 JAVA_ROWS = tuple(f"{row},java{clients}" for clients in (",producers=1,consumers=1", "") for row in ("keys", "durable"))
 WORKLOAD_ROWS = (
     # The first row warms Kafka, which a high rate does sooner.
-    *reversed(CURVE.values()), *JAVA_ROWS, *(f"{row},capacity" for row in SEARCHED),
+    "keys,rate=20000", "keys", "keys,rate=5000", "keys,rate=2000",
+    *JAVA_ROWS, *(f"{row},capacity" for row in SEARCHED),
 )
 COST_ROWS = tuple(cost.PREFIX + shape for shape in (
     "keys", "keys-strict", "keys-5-readers", "keys-separate", "keys-zstd", "keys-tls", "16KiB", "1MB",

@@ -3,7 +3,6 @@
 import argparse
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from xml.etree import ElementTree
 
 import pytest
 
@@ -15,10 +14,8 @@ with pytest.MonkeyPatch.context() as patch:
     patch.syspath_prepend(REPOSITORY / "bench" / "compare")
     import brokers
     import capacity
-    import cost
     import loads
     import neighbours
-    import publish
     import schedule
     import soak
     import watch
@@ -174,37 +171,6 @@ def test_a_failed_row_gets_one_more_try_and_a_finished_row_none(tmp_path):
     assert "`once`: measured anew" in results.table()
     schedule.run(jobs, options, results)
     assert results.has("twice") and len(results.repeats) == 2
-
-
-def test_only_a_whole_run_is_published(tmp_path):
-    folder = tmp_path / publish.FOLDER
-    folder.mkdir(parents=True)
-    part = "<!-- generated: {} -->\n<!-- end -->\n".format
-    (tmp_path / "README.md").write_text(part("headlines"))
-    (folder / "README.md").write_text(part("figures") + part("cost"))
-    results = Results("today", "abc123", "a machine", dict(workloads.METHOD), {"corelane": {}, "kafka": {}})
-    with pytest.raises(SystemExit, match="keys is not measured"):
-        publish.publish(results, tmp_path)
-    names = (workloads.CPU, workloads.P50, workloads.P99, cost.CPU, cost.CORE, cost.STEP)
-    for row in workloads.ROWS:
-        for value in (1, 2, 2, 2, 9):
-            ours = {workloads.CAPACITY: 12_345} | dict.fromkeys(names, value)
-            kafkas = {workloads.CAPACITY: 5_000} | dict.fromkeys(names, 4 * value)
-            results.add(row, "corelane", ours, [capacity.LOWER_BOUND])
-            results.add(row, "kafka", {workloads.CAPACITY: 0} if row == "durable,capacity" else kafkas)
-    publish.publish(results, tmp_path)
-    assert "| a record, default settings | 2 | 8 | 2 | 8 |" in (tmp_path / "README.md").read_text()
-    assert "kafka held `keys`, which is above the capacity" in (folder / "README.md").read_text()
-    assert "**keys,capacity**" not in (folder / "README.md").read_text()
-    for label in (workloads.P99, "`keys-strict`"):
-        assert f"| {label} | 2 (1 to 9) | 8 (4 to 36) | 0.25 |" in (folder / "README.md").read_text()
-    assert len(ElementTree.parse(folder / "latency.svg").findall("{*}polyline")) == 2
-    assert Results.read(folder) == results
-    results.rounds["keys"][workloads.P99]["kafka"][0] = 100
-    results.notes["keys,rate=20000"] += [f"{each}: {workloads.NOT_HELD}" for each in results.subjects]
-    assert not publish.disproofs(results)
-    results.method |= workloads.QUICK
-    assert "rounds is not 5" in publish.objections(results)
 
 
 def test_a_late_record_of_the_stream_stands_for_all_that_were_due():
