@@ -27,12 +27,12 @@ METHOD = {
 }
 TITLES = {
     "alone": "a stream alone: {rate:,} records/s",
-    "beside": "a stream beside the next load: {rate:,} records/s",
+    "beside": "a stream beside the small batches: {rate:,} records/s",
     "small": "small batches: {rate:,} records/s, {batch} in a batch",
     "large": "large batches: {rate:,} records/s, {batch} in a batch",
     "fsync": "fsync before each acknowledgement: {rate:,} records/s",
     "transaction": "transactions of {transaction_records} records: {rate:,} records/s",
-    rows.FAILOVER: "`kill -9` of one of three nodes: {rate:,} records/s",
+    rows.FAILOVER: "`kill -9` of one of three nodes, longest wait: {rate:,} records/s",
 }
 
 
@@ -97,7 +97,7 @@ def headlines(table: Results) -> str:
     def medians(row: str, figure: str) -> list[str]:
         return [number(table.median(row, figure, each)) for each in SUBJECTS if figure in table.rounds[row]]
 
-    lines = [["equal work", "latency, ms: Corelane", "Kafka", "CPU for a record, µs: Corelane", "Kafka"]]
+    lines = [["equal work", "p99, ms: Corelane", "Kafka", "CPU for a record, µs: Corelane", "Kafka"]]
     for row, title in TITLES.items():
         batch = " and ".join(dict.fromkeys(medians(row, rows.BATCH)))
         latency = medians(row, rows.WAIT if row == rows.FAILOVER else rows.P99)

@@ -140,7 +140,7 @@ class Results:
         for row, notes in self.notes.items():
             for note, count in Counter(notes).items():
                 places.setdefault(note, []).append(f"`{row}` {count}")
-        return [f"- {note} (rounds: {', '.join(rows)})." for note, rows in sorted(places.items())]
+        return [f"- {note} (number of rounds: {', '.join(rows)})." for note, rows in sorted(places.items())]
 
     def table(self, figures: Sequence[str] | None = None) -> str:
         """Medians with their ranges, and the ratio of each subject to every later one."""

@@ -86,7 +86,7 @@ def test_the_pages_have_the_figures_and_rates_of_the_run(table, run):
     readme, page = run("--commit", "def456")
     assert "321 records/s | 4 | 16 | 6 | 24 |" in readme and "| 200 | 800 |  |  |" in readme
     assert "| `fsync`, 321/s | Corelane | 2 (1 to 9) | 4 (2 to 18) | 6 (3 to 27) | 1.1 | 50 |" in page
-    assert "- kafka: a doubt (rounds: `large` 1)." in page
+    assert "- kafka: a doubt (number of rounds: `large` 1)." in page
     assert page.count("at commit def456") == 2
     assert run("--commit", "def456") == [readme, page]
 
@@ -103,12 +103,12 @@ def test_disturbed_and_unfinished_neighbours_are_named(beside, run):
     beside.rounds["zstd"][neighbours.stream.P99]["kafka"].pop()
     _, page = run()
     assert "| `burst` | 2 (2 to 2) | 3 (3 to 3) | 8 (8 to 8) | 1 (1 to 1) | 0.25 | 2 |" in page
-    assert f"{neighbours.DISTURBED} (rounds: `burst` 2, `wide` 1)." in page
+    assert f"{neighbours.DISTURBED} (number of rounds: `burst` 2, `wide` 1)." in page
     assert "not measured:** `zstd`." in page and "| `zstd` |" not in page
 
 
 @pytest.mark.parametrize(("spoil", "objection"), FLAWS)
-def test_a_flawed_run_changes_no_page(table, beside, run, tmp_path, spoil, objection):
+def test_only_a_whole_run_is_published(table, beside, run, tmp_path, spoil, objection):
     spoil(table, beside)
     with pytest.raises(SystemExit, match=objection):
         run()
