@@ -109,7 +109,7 @@ def pytest_itemcollected(item):
     if item.nodeid.startswith(("cluster/", "controller/")):
         item.add_marker("cluster")
     builds_release = any(map(needs_build, item.fixturenames))
-    if builds_release or "only_full" in item.fixturenames:
+    if builds_release or "only_full" in item.fixturenames or item.nodeid.startswith("containers/"):
         item.add_marker("full_only")
     # Two shards do all that one does, and more.
     if item.nodeid.startswith("protocol/"):

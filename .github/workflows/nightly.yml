@@ -29,8 +29,8 @@ jobs:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
     container:
       image: rust:1-bookworm
-      # The tests need io_uring, namespaces and mounts.
-      options: --privileged --init
+      # The tests need io_uring, namespaces and mounts. The part `containers` makes control groups beside its own.
+      options: --privileged --init --cgroupns=host
     steps:
       - uses: actions/checkout@v5
         with:
