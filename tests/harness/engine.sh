@@ -10,8 +10,9 @@ echo 'nameserver 127.0.0.1' >resolv.conf
 mount --bind resolv.conf /etc/resolv.conf
 # The engines keep state in these folders, whatever their options say.
 for folder in /run /opt /var/lib /dev/shm; do mount -t tmpfs tmpfs "$folder"; done
-# They sync their own files often. Only volumes need the disk.
-mkdir -p volumes /var/lib/docker/volumes
+# They sync their own files often. Only volumes need the disk. Docker would hide it unless its root is a mount.
+mount --mkdir -t tmpfs tmpfs /var/lib/docker
+mkdir volumes /var/lib/docker/volumes
 mount --bind volumes /var/lib/docker/volumes
 echo "{\"deprecated-key-path\": \"$PWD/key.json\"}" >daemon.json
 # Docker 20.10 still allows io_uring. Later releases answer EPERM, as this profile does.
