@@ -38,6 +38,12 @@ jobs:
           # Some tests build the last release from its commit.
           fetch-depth: 0
       - run: .ci/prepare
+      # Kubernetes and Helm come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.part == 'containers'
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: tests/run --full ${{ matrix.part }}
       - uses: actions/upload-artifact@v5
         if: always()
