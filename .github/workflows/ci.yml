@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - run: .ci/prepare
       - run: .ci/run
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: results

@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - run: .ci/prepare
       - run: .ci/release
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v6
         with:
           name: release
           path: target/package
