@@ -50,12 +50,31 @@ def test_flags_scale_the_files_down(perf):
     ({"useRandomizedPayloads": None, "payloadFile": "workload.yaml"}, {}, "but messageSize is 100"),
     ({}, {"colour": "red"}, "driver.yaml:3: unknown field colour"),
     ({}, {"driverClass": "example.PulsarBenchmarkDriver"}, "is not Kafka's driver"),
+    ({}, {"driverClass": "example.redpanda.tx.RedpandaBenchmarkDriver"}, "or Redpanda's plain one"),
     ({}, {"producerConfig": {"linger.ms": "soon"}}, "linger.ms"),
 ])
 def test_a_mistake_is_refused_by_name(perf, workload, driver, message):
     run = perf.start(perf.workload(**workload), "--driver", perf.driver(**driver), "--dry-run").finish(1)
     assert message in run.errors
     assert run.output == ""
+
+
+def test_a_driver_file_has_the_benchmarks_default_linger(perf):
+    driver = ["--driver", perf.driver()]
+    for arguments, linger in [([], "5"), (driver, "0"), ([*driver, "--producer-property=linger.ms=3"], "3")]:
+        assert plan(perf, perf.workload(), *arguments)["producer_config"]["linger.ms"] == linger
+
+
+@pytest.mark.parametrize(("workload", "driver", "notice", "commit_ms"), [
+    ({"sampleRateMillis": 1000}, {}, "sampleRateMillis has no effect", "0"),
+    ({"logIntervalMillis": 1000}, {}, "logIntervalMillis has no effect", "0"),
+    ({}, {"driverClass": "example.redpanda.RedpandaBenchmarkDriver"}, "runs as Kafka's driver", "5000"),
+    ({}, {"consumerConfig": {"enable.auto.commit": "true", "auto.commit.interval.ms": 0}}, "after every fetch", "0"),
+])
+def test_files_of_forks_are_taken_with_a_notice(perf, workload, driver, notice, commit_ms):
+    run = perf.start(perf.workload(**workload), "--driver", perf.driver(**driver), "--dry-run", "--json")
+    assert run.results()[0]["consumer_config"]["auto.commit.interval.ms"] == commit_ms
+    assert notice in run.errors
 
 
 def test_nothing_is_ignored_silently(perf):

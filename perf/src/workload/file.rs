@@ -29,6 +29,11 @@ const WORKLOAD_FIELDS: &[&str] = &[
     "testDurationMinutes",
     "warmupDurationMinutes",
 ];
+/// Fields of Redpanda's and AutoMQ's forks that only pace their output.
+const OUTPUT_FIELDS: [&str; 2] = ["sampleRateMillis", "logIntervalMillis"];
+/// Classes of the same name in the packages `tx` and `swarm` make another load.
+const REDPANDA_DRIVER: &str = ".redpanda.RedpandaBenchmarkDriver";
+const REDPANDA_COMMIT_INTERVAL_MS: u64 = 5_000;
 const DRIVER_FIELDS: &[&str] = &[
     "name",
     "driverClass",
@@ -53,6 +58,11 @@ pub fn workload(path: &str, text: &str, notices: &mut Vec<String>) -> Result<Wor
     let mut fields = Fields::parse(path, text)?;
     if fields.values.contains_key("driverClass") {
         return Err(FileError(format!("{path} is a driver file; name it with --driver, after a workload")));
+    }
+    for name in OUTPUT_FIELDS {
+        if let Some((line, Some(_))) = fields.values.remove(name) {
+            notices.push(fields.at(line, &format!("{name} has no effect here: the timeline has every second")).0);
+        }
     }
     fields.refuse_unknown(WORKLOAD_FIELDS)?;
     let payload = match fields.take("useRandomizedPayloads", "true or false", boolean)? {
@@ -93,8 +103,21 @@ pub fn workload(path: &str, text: &str, notices: &mut Vec<String>) -> Result<Wor
 /// The text is malformed or for another system, or a field is unknown or wrong.
 pub fn driver(path: &str, text: &str, notices: &mut Vec<String>) -> Result<DriverSettings, FileError> {
     let mut fields = Fields::parse(path, text)?;
-    let for_kafka = |class: &str| class.ends_with(".KafkaBenchmarkDriver").then_some(());
-    fields.take("driverClass", "Kafka's driver; use a file of the folder driver-kafka", for_kafka)?;
+    let of_redpanda = |class: &str| {
+        if class.ends_with(REDPANDA_DRIVER) {
+            Some(true)
+        } else {
+            class.ends_with(".KafkaBenchmarkDriver").then_some(false)
+        }
+    };
+    let expected = "Kafka's driver or Redpanda's plain one; use a file of the folder driver-kafka";
+    let is_redpanda = fields.take("driverClass", expected, of_redpanda)? == Some(true);
+    if is_redpanda {
+        notices.push(format!(
+            "{path}: RedpandaBenchmarkDriver runs as Kafka's driver, but commits every \
+             {REDPANDA_COMMIT_INTERVAL_MS} ms by default"
+        ));
+    }
     fields.refuse_unknown(DRIVER_FIELDS)?;
     let replicas = |text: &str| text.parse().ok().filter(|count| *count > 0);
     let settings = DriverSettings {
@@ -104,6 +127,7 @@ pub fn driver(path: &str, text: &str, notices: &mut Vec<String>) -> Result<Drive
         common: fields.properties("commonConfig")?,
         producer: fields.properties("producerConfig")?,
         consumer: fields.properties("consumerConfig")?,
+        commit_interval_ms: if is_redpanda { REDPANDA_COMMIT_INTERVAL_MS } else { 0 },
     };
     fields.finish("here: a run removes its own topics, and no others", notices);
     Ok(settings)

@@ -58,6 +58,8 @@ pub struct DriverSettings {
     pub common: Vec<Setting>,
     pub producer: Vec<Setting>,
     pub consumer: Vec<Setting>,
+    /// The interval of the commits that the driver itself makes; 0 is after every fetch.
+    pub commit_interval_ms: u64,
 }
 
 pub const BUILT_IN: [&str; 6] = ["keys", "bulk", "fan-out", "many-producers", "durable", "backlog"];

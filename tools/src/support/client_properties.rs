@@ -311,7 +311,7 @@ impl Properties {
         self.number("heartbeat.interval.ms", 1, &mut options.heartbeat_interval_ms)?;
         let interval_ms_max = u64::from(options.session_timeout_ms / HEARTBEATS_IN_SESSION).max(1);
         options.heartbeat_interval_ms = options.heartbeat_interval_ms.min(interval_ms_max);
-        self.number("auto.commit.interval.ms", 1, &mut options.commit_interval_ms)?;
+        self.number("auto.commit.interval.ms", 0, &mut options.commit_interval_ms)?;
         Ok(())
     }
 

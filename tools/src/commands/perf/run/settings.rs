@@ -82,13 +82,22 @@ impl SettingArguments {
             return Err(Failure::new(format!("{location}: {name} must be the same for all clients"))
                 .remedy("Put it into commonConfig, a profile or the file of --command-config."));
         }
-        let mut clients = client_options(&producer, &consumer, &common)?;
-        // The benchmark's consumer commits after every poll, unless its driver file asks for automatic commits.
+        // The benchmark uses version 3 of Kafka's client, whose default is 0.
+        let default_linger_ms = if self.driver.is_some() { 0 } else { ProducerOptions::default().linger_ms };
+        let mut clients = client_options(&producer, &consumer, &common, default_linger_ms)?;
+        // The benchmark's consumer commits by itself, unless its driver file asks for automatic commits.
         if !clients.member.commits || (self.driver.is_some() && consumer.get(AUTO_COMMIT).is_none()) {
-            clients.member = MemberOptions { commits: true, commit_interval_ms: 0, ..clients.member };
+            clients.member =
+                MemberOptions { commits: true, commit_interval_ms: driver.commit_interval_ms, ..clients.member };
             if self.driver.is_none() || consumer.get("auto.commit.interval.ms").is_some() {
-                note(format!("Without {AUTO_COMMIT}=true, consumers commit after every fetch, and at no interval."));
+                let when = match driver.commit_interval_ms {
+                    0 => "after every fetch, and at no interval",
+                    _ => "at the driver's own interval",
+                };
+                note(format!("Without {AUTO_COMMIT}=true, consumers commit {when}."));
             }
+        } else if clients.member.commit_interval_ms == 0 {
+            note("With auto.commit.interval.ms=0, consumers commit after every fetch.");
         }
         let share_bytes = BUFFERED_BYTES_MAX / workload.producer_count();
         if clients.producer.buffer_bytes_max > share_bytes {
@@ -118,9 +127,10 @@ fn client_options(
     producer: &ClientSettings,
     consumer: &ClientSettings,
     common: &[Setting],
+    default_linger_ms: u64,
 ) -> Result<ClientOptions, Failure> {
     let mut options = ClientOptions {
-        producer: ProducerOptions { may_reorder: true, ..ProducerOptions::default() },
+        producer: ProducerOptions { may_reorder: true, linger_ms: default_linger_ms, ..ProducerOptions::default() },
         consumer: ConsumerOptions { reset: Some(StartOffset::Earliest), ..ConsumerOptions::default() },
         member: MemberOptions::new("", BTreeSet::new()),
     };
