@@ -103,7 +103,7 @@ def loop_device(image: Path, sector_bytes: int) -> str:
 
 
 class SmallDisk:
-    """A tmpfs, an ext4 or an XFS of a given size, in a mount namespace of its own, which lives as long as this object.
+    """A tmpfs, ext4, XFS or btrfs of a given size, in a mount namespace of its own, which lives as long as this object.
 
     `inside` goes before a command that is to see it; `outside` is how this process gets at the same files.
     """

@@ -8,6 +8,7 @@ import pytest
 
 from harness.batch import small
 from harness.broker import free_port
+from harness.errors import KAFKA_STORAGE_ERROR
 from harness.machine import SmallDisk
 from harness.monitoring import scraped
 from harness.session import Session
@@ -87,6 +88,54 @@ def test_the_preallocation_of_xfs_counts_as_free(start_on, batch):
     with Session(broker.start().address) as session:
         assert sum(session.end_offset("plain", index) for index in range(PARTITIONS)) == stored + errors.count(0)
     assert "No space left" not in broker.log_path.read_text()
+
+
+def sync(disk):
+    subprocess.run([*disk.inside, "sync", "--file-system", disk.mount_point], check=True)
+
+
+def test_the_dirty_pages_of_btrfs_count_as_used(start_on):
+    broker, disk = start_on(160 * MIB, "btrfs", **{FLOOR: 4 * MIB})
+    # No partition gets enough to start its writeback.
+    partitions = 80
+    create_topic(broker, "plain", partitions)
+    batch = small(VALUE[:200_000]).encode()
+    sync(disk)
+    disk.leave(16 * MIB)
+    sync(disk)
+    with Session(broker.address) as session:
+        before = described(session).usable_bytes
+        assert not any(session.produce("plain", batch, partition=index).error for index in range(40))
+        assert described(session).usable_bytes < before - 7 * MIB
+        for index in range(40, 70):
+            session.produce("plain", batch, partition=index)
+        until("the floor is reached", lambda: "producers are refused" in broker.log_path.read_text())
+        assert session.produce("plain", batch, partition=partitions - 1).error == KAFKA_STORAGE_ERROR
+    assert "No space left" not in broker.log_path.read_text()
+
+
+def test_a_topic_can_be_deleted_on_a_full_btrfs_after_restarts(start_on, batch):
+    broker, disk = start_on(160 * MIB, "btrfs")
+    create_topic(broker, "plain", PARTITIONS)
+    with Session(broker.address) as session:
+        assert not any(session.produce("plain", batch, partition=index).error for index in range(PARTITIONS))
+
+    def fill():
+        for _ in range(2):
+            disk.fill()
+            sync(disk)
+
+    for end in (broker.stop, broker.kill, broker.stop):
+        fill()
+        end()
+        fill()
+        with Session(broker.start().address) as session:
+            assert all(VALUE in session.fetch("plain", 0, partition=index).records for index in range(PARTITIONS))
+    fill()
+    subprocess.run([broker.binary, "topics", "delete", "plain", "-b", broker.address], check=True)
+    until("its files are gone", lambda: not list(disk.outside(broker.directory).glob("plain-*")))
+    sync(disk)
+    assert disk.room() > 2 * MIB
 
 
 def check_strict_topic(broker, batch):

@@ -92,6 +92,10 @@ impl<S: Sys> LogWriter<S> {
         } else {
             self.leave_direct_io(false).await.map_err(DirectWriteError::Before)?;
         }
+        if self.reserved_space.includes(position) {
+            Box::pin(self.write_reserved(position, batches)).await.map_err(DirectWriteError::Before)?;
+            return Ok(false);
+        }
         let log = self.files.active_log();
         let borrowed = batches.iter().flat_map(StampedBatch::slices);
         if !self.sys.try_write_at(&log, position, borrowed).map_err(DirectWriteError::Before)? {

@@ -6,6 +6,8 @@
 //! | --- | --- | --- | --- | --- |
 //! | space is reserved | the end of it | – | blocks behind the end of the file, which keeps its length | nobody |
 //! | a batch is written there | as with any append | the batch | any part of it | nobody before the sync |
+//! | btrfs has no block for a copy of the last one | the batch, not written yet | any part of it | earlier batches, and any part of it | nobody |
+//! | the reserve file shrinks, and the same write is repeated | as with any append | the batch | the same | nobody before the sync |
 //! | the segment ends, or the log is closed or reopened | nothing is reserved | – | the blocks are released | nobody |
 //!
 //! After a crash the blocks may stay reserved. A start looks at the length of the file, which does not count them.
@@ -14,6 +16,7 @@ use std::cell::Cell;
 use std::io;
 
 use corelane_core::base::FilePosition;
+use corelane_core::record::StampedBatch;
 
 use super::LogWriter;
 use crate::storage::State;
@@ -27,6 +30,10 @@ const SPACE_STEP_BYTES: u64 = 4096;
 pub(in crate::storage) struct ReservedSpace(Cell<FilePosition>);
 
 impl ReservedSpace {
+    pub(super) fn includes(&self, position: FilePosition) -> bool {
+        position < self.0.get()
+    }
+
     /// Notes that the file is truncated, which releases the space. Returns how many bytes of it lay behind `log_end`.
     pub(in crate::storage) fn release(&self, log_end: u64) -> u64 {
         self.0.replace(FilePosition(0)).0.saturating_sub(log_end)
@@ -52,6 +59,14 @@ impl<S: Sys> LogWriter<S> {
             self.reserved_space.0.set(wanted);
         }
         Ok(())
+    }
+
+    /// Writes batches into reserved space. With copy-on-write that still needs a free block, because the last one of the
+    /// log changes.
+    pub(super) async fn write_reserved(&self, position: FilePosition, batches: &[StampedBatch]) -> io::Result<()> {
+        let log = self.files.active_log();
+        let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect();
+        self.files.reserve().write(|| self.sys.write_at(&log, position, slices())).await
     }
 
     /// Releases the space of the active segment, because it ends. Returns how much that was.

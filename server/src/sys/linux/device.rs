@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
-use rustix::fs::{FallocateFlags, fallocate, fstat};
+use rustix::fs::{FallocateFlags, fallocate, fstat, fstatfs};
 use rustix::io::Errno;
 
 use super::file::{File, WeakFile};
-use super::{check, preallocation};
+use super::{btrfs, check, preallocation};
 
 static SYNCS_ARE_SKIPPED: AtomicBool = AtomicBool::new(false);
 
@@ -28,6 +28,12 @@ pub(crate) fn truncate_now(file: &File, len: u64) -> io::Result<()> {
 }
 
 pub(crate) fn reserve_now(file: &File, position: FilePosition, len: u64) -> io::Result<()> {
+    if fstatfs(file.as_std()).is_ok_and(|found| btrfs::is_btrfs(&found)) {
+        return match btrfs::allocate(file.as_std(), position.0, len) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+            result => Ok(result?),
+        };
+    }
     let allocate = || fallocate(file.as_std(), FallocateFlags::KEEP_SIZE, position.0, len);
     match allocate() {
         Err(Errno::NOSPC) => {

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use super::btrfs;
 use super::preallocation::reclaimable_bytes;
 use crate::sys::{DirectoryEntry, DiskSpace};
 
@@ -57,14 +58,16 @@ pub(crate) fn disk_space_now(path: &Path) -> io::Result<DiskSpace> {
     Ok(DiskSpace { usable_bytes: usable_bytes.max(space.usable_bytes), ..space })
 }
 
-/// The figures that `df` shows.
+/// The figures that `df` shows once all written bytes are on the device.
 fn reported_space(path: &Path) -> io::Result<DiskSpace> {
+    // Order: bytes that reach the device meanwhile count twice, rather than not at all.
+    let pending_bytes = btrfs::pending_bytes(path).unwrap_or(0);
     let answer = rustix::fs::statvfs(path)?;
     if answer.f_blocks == 0 {
         return Ok(DiskSpace::UNKNOWN);
     }
     Ok(DiskSpace {
         total_bytes: answer.f_frsize.saturating_mul(answer.f_blocks),
-        usable_bytes: answer.f_frsize.saturating_mul(answer.f_bavail),
+        usable_bytes: answer.f_frsize.saturating_mul(answer.f_bavail).saturating_sub(pending_bytes),
     })
 }

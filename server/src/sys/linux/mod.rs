@@ -3,6 +3,7 @@
 //! Nothing here depends on io_uring or on an executor. An operation that has to wait uses its shard through `Host`.
 
 pub(super) mod address;
+mod btrfs;
 pub(crate) mod cgroup;
 pub(super) mod clock;
 pub(super) mod cores;
@@ -39,6 +40,7 @@ pub use clock::is_synchronized as clock_is_synchronized;
 pub use cores::allowed_cores;
 pub use device::skip_syncs;
 pub use file::File;
+pub use page_cache::has_cachestat;
 pub(crate) use preflight::descriptors_max;
 pub(super) use preflight::raise;
 pub use preflight::{Problem, raise_open_files};

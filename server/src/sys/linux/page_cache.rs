@@ -4,8 +4,14 @@ use std::os::fd::AsRawFd;
 
 use super::File;
 
+/// Whether cachestat(2) sees the first page of a file that was just written.
+#[must_use]
+pub fn has_cachestat(file: &std::fs::File) -> bool {
+    by_cachestat(file, 0, 1) == Some(true)
+}
+
 /// Whether the page cache holds the whole range. `None` if the kernel lacks cachestat(2).
-pub(super) fn by_cachestat(file: &File, position: u64, len: usize) -> Option<bool> {
+pub(super) fn by_cachestat(file: &impl AsRawFd, position: u64, len: usize) -> Option<bool> {
     /// Since Linux 6.5; the same number on every architecture.
     const SYS_CACHESTAT: libc::c_long = 451;
     let page_bytes = rustix::param::page_size() as u64;

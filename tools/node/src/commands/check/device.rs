@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use corelane_core::compact::CompactSort;
+use corelane_server::sys::linux::has_cachestat;
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::finding::{Finding, SyncTimes};
@@ -27,7 +28,8 @@ const WORST_US_MIN: u64 = 100_000;
 pub(super) struct Measured {
     pub(super) syncs: SyncTimes,
     /// Whether the file system supports `RWF_NOWAIT`: a read returns at once if the page cache lacks the data.
-    pub(super) can_read_without_waiting: bool,
+    can_read_without_waiting: bool,
+    has_cachestat: bool,
 }
 
 /// Appends small blocks to a temporary file, like a log, and syncs after each.
@@ -47,6 +49,7 @@ pub(super) fn measure(directory: &Path) -> io::Result<Measured> {
     Ok(Measured {
         syncs: SyncTimes { syncs, median_us: time_us(syncs / 2), worst_us: time_us(syncs - 1) },
         can_read_without_waiting: can_read_without_waiting(&file)?,
+        has_cachestat: has_cachestat(&file),
     })
 }
 
@@ -80,9 +83,11 @@ pub(super) fn syncs(times: SyncTimes) -> Finding {
 }
 
 /// Checks whether a shard can read from the page cache with one system call.
-pub(super) fn reads(can_read_without_waiting: bool, mount: Option<&Mount>) -> Finding {
-    if can_read_without_waiting {
-        return Finding::fine("from the page cache without a helper thread");
+pub(super) fn reads(measured: Measured, mount: Option<&Mount>) -> Finding {
+    if measured.can_read_without_waiting {
+        let cost =
+            if measured.has_cachestat { "" } else { "; without cachestat (Linux 6.5), large ones take more CPU" };
+        return Finding::fine(format!("from the page cache without a helper thread{cost}"));
     }
     let fix = match mount.map(|mount| mount.kind.as_str()) {
         Some("overlay") => {

@@ -47,8 +47,16 @@ pub(super) fn file_system(machine: &Machine, mount: &Mount) -> Outcome {
         return Ok(Finding::costs(
             found,
             "It needs five times as many device writes as ext4 to make a record durable, for which topics with \
-             flush.messages=1 wait.",
+             flush.messages=1 wait. It also needs free space to overwrite a block, so a full disk is harder to recover.",
             "set `log.dirs` to a directory on ext4 or xfs",
+        ));
+    }
+    if kind == "zfs" && !mount.has_option("sync") {
+        return Ok(Finding::note(
+            found,
+            "It cannot reserve space, so a node on a full disk may fail to start or to delete topics. Its cache is \
+             not the page cache, so consumers that catch up may cost more CPU.",
+            "keep free space in the pool, or set `log.dirs` to a directory on ext4 or xfs",
         ));
     }
     if mount.has_option("sync") {
@@ -111,6 +119,7 @@ mod tests {
             ("ext4 /dev/vdb rw,discard", Verdict::Fine),
             ("xfs /dev/vdb rw,attr2,inode64", Verdict::Fine),
             ("btrfs /dev/vdb rw,space_cache=v2,subvol=/", Verdict::Costs),
+            ("zfs pool/data rw,xattr,noacl", Verdict::Note),
             ("overlay overlay rw,lowerdir=/a,upperdir=/b", Verdict::Fine),
             ("nfs4 server:/data rw,vers=4.2", Verdict::Costs),
             ("fuse.sshfs host: rw", Verdict::Costs),

@@ -214,7 +214,7 @@ fn check_directory(machine: &Machine, directory: &Directory, is_measured: bool) 
         Err("not measured".to_owned())
     };
     let reads = match &measured {
-        Ok(measured) => Ok(device::reads(measured.can_read_without_waiting, mount.as_ref().ok())),
+        Ok(measured) => Ok(device::reads(*measured, mount.as_ref().ok())),
         Err(reason) => Err(Unknown(reason.clone())),
     };
     let rows = [
