@@ -24,7 +24,7 @@ const HANDOVER: &str = "a broker always hands its partitions over before it stop
 const PURGATORY: &str = "there is no purgatory for waiting requests";
 const NO_RETRY: &str = "a partition waits at the transaction coordinator and does not retry";
 const METRICS: &str = "there are no JMX metrics";
-const NO_DIRECTORY_MOVES: &str = "replicas do not move between data directories yet";
+const ONE_MOVE: &str = "a broker moves one replica at a time between its data directories";
 const QUOTA_CALLBACK: &str = "Kafka's own rules decide whose quota holds";
 const CLEANER_PIECES: &str = "logs are compacted in pieces of a fixed size";
 const CHECKPOINTS: &str = "checkpoints are written every 60 s";
@@ -49,16 +49,8 @@ pub static BROKER: &[Definition] = &[
     int("add.partitions.to.txn.retry.backoff.ms").default("20").at_least(1).idle(NO_RETRY),
     list("advertised.listeners").acts(),
     class("alter.config.policy.class.name").of_controllers(DefaultOnly),
-    int("alter.log.dirs.replication.quota.window.num")
-        .default("11")
-        .at_least(1)
-        .idle(SINGLE_NODE)
-        .idle_in_cluster(NO_DIRECTORY_MOVES),
-    int("alter.log.dirs.replication.quota.window.size.seconds")
-        .default("1")
-        .at_least(1)
-        .idle(SINGLE_NODE)
-        .idle_in_cluster(NO_DIRECTORY_MOVES),
+    int("alter.log.dirs.replication.quota.window.num").default("11").at_least(1).idle(FIXED),
+    int("alter.log.dirs.replication.quota.window.size.seconds").default("1").at_least(1).idle(FIXED),
     string("authorizer.class.name").default("").acts(),
     boolean("auto.create.topics.enable").default("true").acts(),
     boolean("auto.leader.rebalance.enable").default("true").idle(SINGLE_NODE).of_controllers(Acts),
@@ -335,7 +327,7 @@ pub static BROKER: &[Definition] = &[
     int("num.network.threads").default("3").at_least(1).cluster_wide().idle(THREADS),
     int("num.partitions").default("1").at_least(1).acts(),
     int("num.recovery.threads.per.data.dir").default("2").at_least(1).cluster_wide().idle(THREADS),
-    int("num.replica.alter.log.dirs.threads").idle(THREADS),
+    int("num.replica.alter.log.dirs.threads").idle(ONE_MOVE),
     int("num.replica.fetchers").default("1").at_least(1).cluster_wide().idle(THREADS),
     int("offset.metadata.max.bytes").default("4096").acts(),
     int("offsets.commit.timeout.ms").default("5000").at_least(1).idle(COMMITS).idle_in_cluster(FIXED),
@@ -558,9 +550,5 @@ pub(super) static OPERATION: Definition = string(crate::metadata::operations::PR
 pub(super) static THROTTLES: &[Definition] = &[
     long("follower.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("leader.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
-    long("replica.alter.log.dirs.io.max.bytes.per.second")
-        .at_least(0)
-        .cluster_wide()
-        .idle(SINGLE_NODE)
-        .idle_in_cluster(NO_DIRECTORY_MOVES),
+    long("replica.alter.log.dirs.io.max.bytes.per.second").at_least(0).cluster_wide().acts(),
 ];

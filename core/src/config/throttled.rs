@@ -36,6 +36,8 @@ pub struct ReplicationRates {
     pub leader: Option<u64>,
     /// From leaders (`follower.replication.throttled.rate`).
     pub follower: Option<u64>,
+    /// For moves between the data directories of this broker.
+    pub log_dirs: Option<u64>,
     /// Into new replicas, during a balance or a removal.
     pub moves: Option<u64>,
 }
@@ -88,6 +90,7 @@ impl ReplicationRates {
         Self {
             leader: rate("leader.replication.throttled.rate"),
             follower: rate("follower.replication.throttled.rate"),
+            log_dirs: rate("replica.alter.log.dirs.io.max.bytes.per.second"),
             moves: Operations(of_all).rate(),
         }
     }

@@ -15,3 +15,21 @@ pub const DIRECTORY_EVEN_PERCENT: u64 = 10;
 
 /// Replicas that are not on a broker yet, and whose directory AlterReplicaLogDirs has named.
 pub const PREFERRED_DIRECTORIES_MAX: usize = 100_000;
+
+/// Bytes that a move between data directories reads and writes at once. A node copies one log at a time.
+pub const LOG_MOVE_PIECE_BYTES: u64 = 256 * 1024;
+
+/// Bytes of a move's copy that may be unsynced. The fsyncs of other logs on that disk may have to wait for them.
+pub const LOG_MOVE_UNSYNCED_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// Files of a move's copy that stay open until they are synced together.
+pub const LOG_MOVE_UNSYNCED_FILES_MAX: usize = 8;
+
+/// A move holds the appends of its log once fewer bytes than this are left to copy.
+pub const LOG_MOVE_REST_BYTES: u64 = 1024 * 1024;
+
+/// The same for a log that grows so fast that the rest no longer shrinks.
+pub const LOG_MOVE_REST_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// Time for which appends wait for the copy of that rest. The move is given up after it.
+pub const LOG_MOVE_HOLD_MS_MAX: u64 = 5_000;

@@ -1,6 +1,5 @@
-//! AlterReplicaLogDirs: names the data directory of a replica that is still to come. Moves are not implemented, so a
-//! replica that is here accepts only its current directory. The response has no field for a message, so reasons are
-//! logged.
+//! AlterReplicaLogDirs: moves a replica to another data directory, or names the directory of one that is still to come.
+//! The current directory cancels a move. The response has no field for a message, so reasons are logged.
 
 use std::path::Path;
 
@@ -20,7 +19,7 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
 use crate::storage::files::checkpoints::Availability;
-use crate::task_sync::collect_paced;
+use crate::storage::moves::table::MoveError;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterReplicaLogDirsRequest = request.decode()?;
@@ -30,17 +29,35 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let directories = &catalog.start.directories;
     let logs = if allowed.is_ok() { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
     let positions = logs.iter().enumerate().map(|(at, log)| ((log.topic.as_str(), log.index.0), at)).collect_map();
-    let outcome = |topic: &str, index: PartitionIndex, target: usize| {
+    let mut refusal = None;
+    let mut outcome = async |topic: &str, index: PartitionIndex, target: usize| {
         let name = (topic.to_owned(), index);
         let key = catalog.topic_by_name(topic).map(|known| PartitionKey { topic: known.image.id, index });
-        let is_held = key.is_some_and(|key| catalog.holds(key));
-        if let Some(log) = positions.get(&(topic, index.0)).filter(|_| is_held).map(|at| &logs[*at]) {
+        let held = key.filter(|key| catalog.holds(*key)).zip(positions.get(&(topic, index.0)));
+        let pending = key.and_then(|key| catalog.start.log_moves.pending(key));
+        // The source of a move is often cordoned.
+        let cancels = pending.is_some_and(|(_, it)| it.source == target);
+        if directories.0[target].is_broken() && !cancels {
+            ErrorCode::KAFKA_STORAGE_ERROR
+        } else if directories.0[target].is_cordoned() && !cancels {
+            ErrorCode::INVALID_REPLICA_ASSIGNMENT
+        } else if let Some((key, position)) = held {
             // An earlier request may have come while the log was being opened.
             catalog.start.log_locations.take_preferred(&name);
-            match log.availability {
-                Availability::Open if log.directory == target => ErrorCode::NONE,
-                Availability::Open => ErrorCode::INVALID_REQUEST,
-                _ => ErrorCode::KAFKA_STORAGE_ERROR,
+            if logs[*position].availability != Availability::Open {
+                return ErrorCode::KAFKA_STORAGE_ERROR;
+            }
+            if pending.is_none() && catalog.start.log_locations.get(key).directory == Some(target) {
+                return ErrorCode::NONE;
+            }
+            match shard.move_log(key, target, None).await {
+                Ok(()) => ErrorCode::NONE,
+                Err(MoveError::NotHere) => ErrorCode::REPLICA_NOT_AVAILABLE,
+                Err(MoveError::Cordoned) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+                Err(error @ (MoveError::Offline | MoveError::NoRoom)) => {
+                    refusal = Some((format!("{topic}-{index}"), target, error));
+                    ErrorCode::KAFKA_STORAGE_ERROR
+                }
             }
         } else if !catalog.start.log_locations.prefer(name, directories.0[target].id) {
             ErrorCode::POLICY_VIOLATION
@@ -56,21 +73,18 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let wanted = Path::new(&*directory.path);
         let target = directories.of_partitions().find(|(_, known)| known.path == wanted);
         for topic in &directory.topics {
-            let result = |index: &i32| {
+            let mut partitions = Vec::with_capacity(topic.partitions.len());
+            for index in &topic.partitions {
+                shard.sys.pace_small_step().await;
                 let error = match target {
                     _ if allowed.is_err() => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
                     _ if topic.name.len() > TOPIC_NAME_BYTES_MAX => ErrorCode::INVALID_TOPIC_EXCEPTION,
                     None => ErrorCode::LOG_DIR_NOT_FOUND,
-                    Some((_, known)) if known.is_broken() => ErrorCode::KAFKA_STORAGE_ERROR,
-                    Some((_, known)) if known.is_cordoned() => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
-                    Some((target, _)) => outcome(&topic.name, PartitionIndex(*index), target),
+                    Some((target, _)) => outcome(&topic.name, PartitionIndex(*index), target).await,
                 };
-                AlterReplicaLogDirPartitionResult { partition_index: *index, error_code: error }
-            };
-            results.push(AlterReplicaLogDirTopicResult {
-                topic_name: topic.name.clone(),
-                partitions: collect_paced(&shard.sys, topic.partitions.iter().map(result)).await,
-            });
+                partitions.push(AlterReplicaLogDirPartitionResult { partition_index: *index, error_code: error });
+            }
+            results.push(AlterReplicaLogDirTopicResult { topic_name: topic.name.clone(), partitions });
         }
     }
     let has = |code: ErrorCode| results.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code == code);
@@ -80,11 +94,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
              them arrive, or restart this broker, which forgets them"
         );
     }
-    if has(ErrorCode::INVALID_REQUEST) {
-        tracing::warn!(
-            "a move between data directories was refused, because this version has none; cordon the directory \
-             (cordoned.log.dirs), and move the replica to another broker and back"
-        );
+    if let Some((partition, target, error)) = refusal {
+        let to = directories.0[target].path.display();
+        tracing::warn!(%partition, %to, %error, "a move between data directories was refused");
     }
     request.respond_wide(&services.shard.sys, AlterReplicaLogDirsResponse { results, ..Default::default() }).await
 }

@@ -1,7 +1,8 @@
 //! DescribeLogDirs: lists the sizes of the logs in each data directory, and the space on its file system.
+//!
+//! The target of a move lists its copy as a future replica, also while the move waits for its turn.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use corelane_core::base::PartitionIndex;
 use corelane_core::limits::{RESUME_FREE_BYTES, TOPIC_NAME_BYTES_MAX};
@@ -16,11 +17,12 @@ use super::HandlerResult;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
 use crate::storage::files::log_directories::LogDirectory;
 use crate::task_sync::{all_of, collect_paced};
 
-/// The bytes of each log, by its topic.
-type Sizes = BTreeMap<String, BTreeMap<PartitionIndex, u64>>;
+/// The bytes of each log, by its topic. A copy also has its lag.
+type Sizes = BTreeMap<String, BTreeMap<PartitionIndex, (u64, Option<i64>)>>;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeLogDirsRequest = request.decode_wide(&services.shard.sys).await?;
@@ -36,14 +38,27 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             wanted.insert((&*topic.topic, *index));
         }
     }
-    let start = Arc::clone(&shard.catalog().start);
+    let catalog = shard.catalog();
+    let start = &catalog.start;
+    // Order: a move that ends meanwhile must not look like one that was given up.
+    let moves = start.log_moves.list();
     let mut topics = vec![Sizes::new(); start.directories.0.len()];
     for log in shard.checkpoint_offsets(shard.view(request.origin).shards()).await {
         shard.sys.pace_small_step().await;
-        if (body.topics.is_none() || wanted.contains(&(log.topic.as_str(), log.index.0)))
-            && let Some(topics) = topics.get_mut(log.directory)
+        if body.topics.is_some() && !wanted.contains(&(log.topic.as_str(), log.index.0)) {
+            continue;
+        }
+        if !moves.is_empty()
+            && let Some(topic) = catalog.image.topic_id(&log.topic)
+            && let Ok(at) = moves.binary_search_by_key(&PartitionKey { topic, index: log.index }, |(key, _)| *key)
+            && let (_, moving) = moves[at]
+            && moving.source == log.directory
         {
-            topics.entry(log.topic).or_default().insert(log.index, log.bytes);
+            let copy = (moving.copied_bytes, Some(moving.offset_lag()));
+            topics[moving.target].entry(log.topic.clone()).or_default().insert(log.index, copy);
+        }
+        if let Some(topics) = topics.get_mut(log.directory) {
+            topics.entry(log.topic).or_default().insert(log.index, (log.bytes, None));
         }
     }
     let directories = start.directories.0.iter().zip(topics).filter(|(directory, _)| directory.has_partitions);
@@ -60,12 +75,12 @@ async fn describe<S: ShardSys>(shard: &Shard<S>, directory: &LogDirectory, sizes
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let mut topics = Vec::new();
     for (name, logs) in sizes.into_iter().filter(|_| space.is_some()) {
-        let partitions = logs.into_iter().map(|(partition_index, size)| DescribeLogDirsPartition {
+        let partitions = logs.into_iter().map(|(partition_index, (size, lag))| DescribeLogDirsPartition {
             partition_index,
             partition_size: bytes(size),
             // A leader does not lag behind itself.
-            offset_lag: 0,
-            is_future_key: false,
+            offset_lag: lag.unwrap_or(0),
+            is_future_key: lag.is_some(),
         });
         let partitions = collect_paced(&shard.sys, partitions).await;
         topics.push(DescribeLogDirsTopic { name: name.into(), partitions });

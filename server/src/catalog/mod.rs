@@ -30,6 +30,7 @@ use crate::storage::PartitionKey;
 use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::storage::files::log_locations::LogLocations;
+use crate::storage::moves::table::LogMoves;
 use crate::storage::transactions::marker_requests::MarkerRequests;
 
 /// A topic with its effective settings.
@@ -66,6 +67,7 @@ pub(crate) type ApiRanges = BTreeMap<i16, RangeInclusive<i16>>;
 pub struct StartFacts {
     pub(crate) directories: LogDirectories,
     pub(crate) log_locations: Arc<LogLocations>,
+    pub(crate) log_moves: Arc<LogMoves>,
     pub(crate) recorded_loads: RecordedLoads,
     pub(crate) cluster_id: String,
     /// A secret for hashes of keys that clients choose.
@@ -88,7 +90,7 @@ pub struct StartFacts {
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
     /// The last catalog that was sent to the shards. Each adopts it only after it has opened its own new logs.
     pub(crate) newest_catalog: Arc<Mutex<Weak<Catalog>>>,
-    /// Counts the times that logs were opened after the publication that brought them, or were found lost.
+    /// Counts the times that logs were opened after the publication that brought them, were found lost, or moved.
     pub(crate) late_openings: Arc<AtomicUsize>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
     pub(crate) names_in_deletion: Arc<SharedSet<String>>,

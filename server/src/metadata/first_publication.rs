@@ -18,6 +18,7 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::files::directory::remove_topics;
 use crate::storage::files::run_file::CLEAN_SHUTDOWN;
+use crate::sys::Sys;
 
 const LOGGER: &str = "corelane_server::node::first_publication";
 
@@ -61,7 +62,7 @@ pub(super) async fn put_leftover_aside<S: ShardSys>(sys: &S, root: &Path, name: 
     }
 }
 
-async fn put_aside<S: ShardSys>(
+pub(super) async fn put_aside<S: Sys>(
     sys: &S,
     root: &Path,
     name: &str,

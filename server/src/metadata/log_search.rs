@@ -34,7 +34,8 @@ pub(super) async fn locate_logs<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog
     for topic in catalog.topics() {
         for (index, partition) in topic.image.partitions() {
             let key = PartitionKey { topic: topic.image.id, index };
-            if !catalog.holds(key) {
+            // An interrupted move may have refused the log.
+            if !catalog.holds(key) || catalog.start.log_locations.get(key).refusal.is_some() {
                 continue;
             }
             let (directory, refusal) = match &search {

@@ -5,6 +5,7 @@
 
 pub(crate) mod first_publication;
 pub(crate) mod internal_topics;
+mod interrupted_moves;
 pub(crate) mod log_options;
 mod log_search;
 pub(crate) mod publication;

@@ -6,7 +6,7 @@ use corelane_core::base::Offset;
 use corelane_core::config::{BrokerConfig, InvalidBrokerConfig, validate_broker_config};
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 
-use super::{first_publication, log_search, warn_of_ignored_settings};
+use super::{first_publication, interrupted_moves, log_search, warn_of_ignored_settings};
 use crate::catalog::{Catalog, broker_resource};
 use crate::shard::calls::{DeleteLogs, Publish};
 use crate::shard::{Shard, ShardSys};
@@ -26,6 +26,7 @@ pub(crate) async fn next_catalog<S: ShardSys>(
     // A node that is no broker may have the partitions of an earlier role, which a later one needs again.
     if is_start && shard.settings.config.is_broker {
         first_publication::prepare_directories(shard, &catalog, &delta.removed).await;
+        Box::pin(interrupted_moves::settle(&shard.sys, &catalog, &delta.removed)).await;
         log_search::locate_logs(shard, &catalog).await;
     }
     if delta.configs.contains(&broker_resource(shard.settings.config.node_id.to_string())) {

@@ -20,6 +20,7 @@ use crate::storage::files::directory::remove_tree;
 use crate::storage::files::log_directories::{LogDirectories, LogDirectory};
 use crate::storage::files::run_file::{CLEAN_SHUTDOWN, RunFile};
 use crate::storage::journal::replay::replay_all;
+use crate::storage::moves::folders::MoveFolder;
 use crate::sys::DirectoryEntry;
 
 const LOCK: &str = ".lock";
@@ -36,6 +37,7 @@ pub(super) struct AcquiredDirectory<S: ShardSys> {
     pub(super) run: RunFile,
     /// The run file does not name this boot yet.
     pub(super) recovers_from_power_loss: bool,
+    move_folders: Vec<MoveFolder>,
     /// Held while the node runs.
     #[allow(dead_code)]
     lock: S::File,
@@ -50,6 +52,7 @@ impl<S: ShardSys> AcquiredDirectory<S> {
             checkpoints: std::mem::take(&mut self.checkpoints),
             has_partitions: settings.log_directories.contains(&self.path),
             uses_journal: settings.config.append_engine.uses_journal(self.run.journals_by_default),
+            move_folders: std::mem::take(&mut self.move_folders),
             shared: Arc::default(),
         }
     }
@@ -111,6 +114,7 @@ fn offline_directory(path: &Path, error: &StartError) -> LogDirectory {
         checkpoints: Checkpoints::default(),
         has_partitions: true,
         uses_journal: false,
+        move_folders: Vec::new(),
         shared: Arc::default(),
     };
     directory.take_offline(error);
@@ -223,7 +227,17 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
     let cleanly_stopped =
         clean.filter(|_| others_before <= run.other_directories).map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
-    Ok(AcquiredDirectory { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
+    let move_folders = names.iter().filter_map(|entry| MoveFolder::parse(root, &entry.name)).collect();
+    Ok(AcquiredDirectory {
+        path,
+        meta,
+        checkpoints,
+        cleanly_stopped,
+        run,
+        recovers_from_power_loss,
+        move_folders,
+        lock,
+    })
 }
 
 /// A directory may have been copied or restored a moment ago. Its record of a clean stop and its checkpoints then say

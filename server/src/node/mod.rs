@@ -50,7 +50,7 @@ use crate::connection::table::Connections;
 use crate::coordination::relocation;
 use crate::error_hints::failed;
 use crate::metrics::queries::{MetricsInbox, Phase};
-use crate::services::{Services, housekeeping};
+use crate::services::{Services, housekeeping, log_moves};
 use crate::settings::Settings;
 use crate::shard::calls::{AwaitFailure, Join, Leave, LogStats, Mail, TakeStartFacts};
 use crate::shard::partitions::OpenFailure;
@@ -172,6 +172,7 @@ async fn lead<S: ShardSys>(
         hash_key: shard.sys.random(),
         directories,
         log_locations: Arc::default(),
+        log_moves: Arc::default(),
         recorded_loads: load_file::read(shard).await,
         cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
@@ -233,6 +234,7 @@ async fn lead<S: ShardSys>(
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard)));
     let listening = listening.chain(controller_listeners).collect();
     disk_space::reserve_and_watch(shard).await;
+    log_moves::resume(shard).await;
     start_tasks(connections, listeners);
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);

@@ -9,16 +9,16 @@ use super::log_stats::log_stats;
 use super::metrics_queries::{next_record_times, peer_counters};
 use crate::cluster;
 use crate::connection::table::Connections;
-use crate::services::node_report;
+use crate::services::{log_moves, node_report};
 use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
     CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, GetCheckpointOffsets, Group, Join, List,
     ListGroups, ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Plan, Producers, Publish,
-    Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, Segments, ServingCall, ShareState, ShareWaits,
+    Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, RunMove, Segments, ServingCall, ShareState, ShareWaits,
     TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
 };
-use crate::storage::cleanup::retention::delete_records;
+use crate::storage::cleanup::retention::{await_directory, delete_records};
 use crate::storage::read;
 use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
 use crate::storage::transactions::producers::producers;
@@ -57,6 +57,7 @@ pub(super) fn serve<S: ShardSys>(
             | Call::AlterScramCredentials(_) | Call::AlterClientQuotas(_) | Call::ChangeToken(_) | Call::Decide(_)
             | Call::DescribeQuorum(_) | Call::AllocateProducerIds(_) | Call::Forward(_) | Call::AlterPartition(_)
             | Call::Join(_) | Call::AwaitFailure(_) | Call::Leave(_) | Call::CloseMetadataLog(_) | Call::CheckNodes(_)
+            | Call::MoveLog(_) | Call::RunMove(_)
         ) => serve_control(connections, from, other),
         |services, shard|
         Append(append) => services.append(append).await,
@@ -80,7 +81,11 @@ pub(super) fn serve<S: ShardSys>(
         DeleteRecords(DeleteRecords(items)) => {
             let deleted = items.into_iter().map(|item| {
                 let start = delete_records(shard.partitions.in_role(item.partition), item.before);
-                async move { services.leading.deleted_by_followers(item.partition, start?, item.deadline).await }
+                async move {
+                    let start = start?;
+                    await_directory(shard.partitions.get(item.partition), item.deadline).await?;
+                    services.leading.deleted_by_followers(item.partition, start, item.deadline).await
+                }
             });
             all_of(collect_paced(&shard.sys, deleted).await).await
         },
@@ -156,7 +161,7 @@ pub(super) fn serve<S: ShardSys>(
     }
 }
 
-/// Serves a call that only the control thread gets.
+/// Serves a call that only the control thread gets, or whose code is as cold.
 pub(super) fn serve_control<S: ShardSys>(
     connections: Rc<Connections<S>>,
     from: ShardId,
@@ -194,6 +199,8 @@ pub(super) fn serve_control<S: ShardSys>(
             let control = services.control();
             control.quorum.close().await.map(|offsets| (offsets, control.cluster.broker_epoch()))
         },
+        MoveLog(call) => log_moves::request(shard, call).await,
+        RunMove(RunMove(id)) => log_moves::run(shard, id).await,
         CheckNodes(CheckNodes(nodes, deadline)) => services.control().failover.check_nodes(&nodes, deadline).await,
     }
 }

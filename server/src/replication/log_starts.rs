@@ -40,8 +40,8 @@ pub(super) fn store_if_due<S: ShardSys>(shard: &Rc<Shard<S>>, leaders: &Weak<Lea
 }
 
 async fn store<S: ShardSys>(shard: Rc<Shard<S>>, leaders: Weak<Leaders>, log: Rc<PartitionLog<S>>) {
-    let directory = shard.catalog().start.directories.index_of(&log);
-    loop {
+    while log.directory_settled().await {
+        let directory = shard.catalog().start.directories.index_of(&log);
         // The periodic checkpoint warns of a failure that lasts.
         let is_stored = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::LogStarts)).await.is_ok();
         if !is_stored {

@@ -85,7 +85,7 @@ async fn clean_round<S: ShardSys>(services: &Services<S>, directory: usize, conf
     let deadline = shard.sys.now().plus_ms(CLEANER_ROUND_MS_MAX);
     let mut has_cleaned = false;
     for (log, dirty) in dirty_logs {
-        has_cleaned |= clean_log(services, &log, dirty, config).await;
+        has_cleaned |= clean_log(services, directory, &log, dirty, config).await;
         if shard.stopping.get() || shard.sys.now() >= deadline {
             break;
         }
@@ -95,6 +95,7 @@ async fn clean_round<S: ShardSys>(services: &Services<S>, directory: usize, conf
 
 async fn clean_log<S: ShardSys>(
     services: &Services<S>,
+    directory: usize,
     log: &Weak<PartitionLog<S>>,
     dirty: DirtyLog,
     config: &LogCleanupConfig,
@@ -112,6 +113,9 @@ async fn clean_log<S: ShardSys>(
         permits: Arc::clone(&permits),
         cleaned_by_others: cleaned_by_others(shard, &log).await,
     };
+    if !is_in(shard, directory, &log) {
+        return false;
+    }
     let cleaned = log.clean(limits).await;
     // Retention skips a log while it is being cleaned.
     retain_log(services, &log).await;
@@ -128,6 +132,9 @@ async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<(Wea
     let mut found = Vec::new();
     for log in logs_in(shard, directory).await {
         shard.sys.pace().await;
+        if !is_in(shard, directory, &log) {
+            continue;
+        }
         match log.dirty().await {
             Ok(dirty) => found.extend(dirty.map(|dirty| (Rc::downgrade(&log), dirty))),
             Err(error) => {
@@ -149,6 +156,11 @@ pub(crate) async fn expire_producers<S: ShardSys>(shard: Rc<Shard<S>>) {
             log.expire_producers().await;
         }
     }
+}
+
+/// A log may move during a round. The round's checkpoint then lacks its recovery point.
+fn is_in<S: ShardSys>(shard: &Shard<S>, directory: usize, log: &PartitionLog<S>) -> bool {
+    shard.catalog().start.directories.index_of(log) == directory
 }
 
 async fn logs_in<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<Rc<PartitionLog<S>>> {

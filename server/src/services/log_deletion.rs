@@ -97,6 +97,7 @@ impl<S: ShardSys> Services<S> {
         }
         start.refused_logs.remove(&key);
         start.log_locations.remove(key);
+        start.log_moves.cancel(key);
         let (name, files) = match log? {
             Ok(log) => {
                 self.give_up_roles(&log);

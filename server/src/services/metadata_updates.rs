@@ -273,6 +273,7 @@ impl<S: ShardSys> Services<S> {
     }
 
     pub(crate) async fn close_logs(&self) -> (Vec<CheckpointOffsets>, Vec<CloseError>) {
+        self.shard.partitions.moves.all_ended().await;
         let _guard = loop {
             // Order: a log that is opened late needs the mutex, also if it was deleted meanwhile.
             self.shard.partitions.openings_ended().await;

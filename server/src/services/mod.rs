@@ -9,6 +9,7 @@ pub(crate) mod checkpoint_writer;
 pub(crate) mod control;
 pub(crate) mod housekeeping;
 mod log_deletion;
+pub(crate) mod log_moves;
 mod log_opening;
 mod lost_logs;
 mod metadata_updates;

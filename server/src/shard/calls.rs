@@ -64,6 +64,7 @@ use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
 use crate::storage::cleanup::retention::DeleteRecordsItem;
 use crate::storage::files::checkpoints::{CheckpointOffsets, CheckpointScope, LogName};
+use crate::storage::moves::table::{MoveError, MoveId};
 use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
 use crate::storage::transactions::marker_requests::Unposted;
@@ -290,6 +291,10 @@ calls! { <File>
     WriteCheckpoints(usize, CheckpointScope) -> Result<(), CheckpointError>;
     /// Lowers the checkpoints that lie beyond the ends of these logs of one data directory. Goes to shard 0.
     LowerCheckpoints(usize, Vec<(LogName, Offset)>) -> io::Result<()>;
+    /// Queues or cancels the move of a log to a data directory, with the rate of a balance.
+    MoveLog(PartitionKey, usize, Option<u64>) -> Result<(), MoveError>;
+    /// Carries out a queued move.
+    RunMove(MoveId) -> ();
     /// Returns the counters that the console of another broker charts.
     PeerCounters -> Box<ShardCounters>;
     /// Returns the timestamp of the first record at or after each offset; `None` for a partition that is not here.

@@ -23,7 +23,7 @@ use corelane_core::base::{NodeId, PartitionIndex, ShardId};
 use corelane_core::metadata::MetadataImage;
 use corelane_core::typed_request::TypedRequest;
 
-use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, Mail, Reply};
+use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, Mail, MoveLog, Reply};
 use self::errors::Changed;
 use self::listener_view::ListenerView;
 use self::partitions::Partitions;
@@ -40,6 +40,7 @@ use crate::storage::files::checkpoints;
 use crate::storage::files::log_directories::DirectoryUse;
 use crate::storage::files::open_files::OpenFiles;
 use crate::storage::journal::Journal;
+use crate::storage::moves::table::MoveError;
 use crate::storage::read::tail_cache::TailCache;
 use crate::sys::Sys;
 use crate::task_sync::{GroupCommit, all_of};
@@ -236,6 +237,12 @@ impl<S: ShardSys> Shard<S> {
     ) -> Vec<checkpoints::CheckpointOffsets> {
         let calls = shards.map(|to| self.call(to, GetCheckpointOffsets(checkpoints::CheckpointScope::All)));
         all_of(calls.collect()).await.into_iter().flatten().collect()
+    }
+
+    /// Queues the move of a log to the data directory with that index. Its current directory cancels a move. `rate`
+    /// is that of a balance, in bytes per second.
+    pub(crate) async fn move_log(&self, key: PartitionKey, target: usize, rate: Option<u64>) -> Result<(), MoveError> {
+        self.call(self.owner_of(key), MoveLog(key, target, rate)).await
     }
 
     /// The address of a broker's inter-broker listener.

@@ -71,6 +71,8 @@ pub(crate) struct Partitions<S: ShardSys> {
     pub(crate) due_roles: RefCell<Option<DueRoles<S>>>,
     /// Deleted logs whose directories are not renamed yet.
     pub(crate) deletions: InProgress<PartitionKey>,
+    /// Logs that have a folder in a second data directory.
+    pub(crate) moves: InProgress<PartitionKey>,
     /// Partitions whose logs are being opened, and are still wanted. The value is the log once it is open.
     openings: RefCell<BTreeMap<PartitionKey, Option<Rc<PartitionLog<S>>>>>,
     opening_ended: Signal,
@@ -88,6 +90,7 @@ impl<S: ShardSys> Default for Partitions<S> {
             role_changes: InProgress::default(),
             due_roles: RefCell::default(),
             deletions: InProgress::default(),
+            moves: InProgress::default(),
             openings: RefCell::default(),
             opening_ended: Signal::default(),
             newest_image: RefCell::default(),

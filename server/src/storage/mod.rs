@@ -59,6 +59,9 @@
 //! | | `segment_swap` | replaces segments with their cleaned copy |
 //! | | `truncation` | removes the records that a follower has and its leader lacks |
 //! | | `cut_records` | keeps those of them that may have been acknowledged |
+//! | [`moves`] | `table` | queues the moves of logs between data directories |
+//! | | `copy`, `switch` | copy the files of a log, and make the copy the log |
+//! | | `folders` | names and removes the folders of a move |
 //! | [`files`] | `segments` | names, opens and removes segment files |
 //! | | `log_files`, `open_files` | hold the open files of a log, and bound those of a shard |
 //! | | `segment_lock` | keeps readers out while files are replaced |
@@ -77,6 +80,7 @@ pub(crate) mod cleanup;
 pub(crate) mod files;
 pub(crate) mod housekeeping;
 pub(crate) mod journal;
+pub(crate) mod moves;
 pub(crate) mod read;
 pub(crate) mod recovery;
 pub(crate) mod report;
@@ -106,6 +110,7 @@ use self::files::checkpoints::{Availability, CheckpointOffsets, LowerEntries};
 use self::files::log_files::LogFiles;
 use self::files::segment_lock::SegmentLock;
 use self::housekeeping::DueLogs;
+use self::moves::MoveState;
 use self::read::tail::Tail;
 use self::read::watches::Watches;
 use self::transactions::markers_in_progress::MarkersInProgress;
@@ -158,7 +163,7 @@ pub(crate) struct PartitionLog<S: Sys> {
 
     queue: AppendQueue,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
-    credit: Rc<Credit>,
+    credit: RefCell<Rc<Credit>>,
     verification: PendingVerifications,
     pending: PendingAppends,
     pub(crate) markers: MarkersInProgress,
@@ -167,7 +172,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     truncation: Cell<TruncationState>,
     truncations_in_progress: TruncationsInProgress,
     cut_records: CutRecords,
-    lower_entries: LowerEntries,
+    lower_entries: RefCell<LowerEntries>,
 
     files: Rc<LogFiles<S>>,
     pub(crate) writer: Rc<LogWriter<S>>,
@@ -184,6 +189,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     is_removal_unsynced: Cell<bool>,
     segment_lock: SegmentLock,
     cleaning: CleaningState,
+    moving: MoveState,
 
     tail: Tail,
     watches: Watches,
@@ -254,6 +260,7 @@ impl<S: Sys> PartitionLog<S> {
             topic: self.topic.clone(),
             index: self.key.index,
             directory: 0,
+            next_directory: self.moving.next_directory.get(),
             recovery_point: self.writer.recovery_point(),
             log_start: machine.log_start(),
             high_watermark: machine.high_watermark(),
@@ -266,7 +273,8 @@ impl<S: Sys> PartitionLog<S> {
     /// Lowers the entries of the checkpoint files that lie beyond the log's end. Nothing may be appended meanwhile.
     async fn lower_checkpoints(&self) -> io::Result<()> {
         let end = self.machine.borrow().log_end();
-        (self.lower_entries)((self.topic.clone(), self.key.index), end).await
+        let lower_entries = Rc::clone(&self.lower_entries.borrow());
+        lower_entries((self.topic.clone(), self.key.index), end).await
     }
 
     /// Refuses further appends, waits for those in progress, and makes everything durable.
@@ -294,7 +302,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Follows [`close`](Self::close) in a cluster, where producers repeat batches after a clean stop.
     pub(crate) async fn store_recent_batches(&self) {
         // On a full disk, the checkpoints need the space.
-        if !self.credit.floor().is_reached()
+        if !self.credit.borrow().floor().is_reached()
             && let Err(error) = self.writer.store_recent_batches().await
         {
             tracing::warn!(partition = %self.name, %error, "the last batches of producers could not be stored; the next start will take longer");

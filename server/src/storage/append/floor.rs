@@ -99,7 +99,7 @@ impl Credit {
 
     /// Counts a batch. Returns false if it does not fit above the floor.
     #[inline]
-    pub(super) fn spend(&self, bytes: u64) -> bool {
+    pub(in crate::storage) fn spend(&self, bytes: u64) -> bool {
         if self.floor.is_reached() {
             return false;
         }
@@ -141,7 +141,7 @@ impl<S: Sys> PartitionLog<S> {
              topics or records, lower their retention, enlarge the disk, or lower {FLOOR_SETTING}",
             self.name,
             self.node,
-            self.credit.floor.resume_bytes()
+            self.credit.borrow().floor.resume_bytes()
         );
         Some(AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message))
     }

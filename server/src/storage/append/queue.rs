@@ -56,6 +56,8 @@ pub(in crate::storage) struct AppendQueue {
     consumer: Cell<Consumer>,
     /// Raised when the task has ended.
     ended: Signal,
+    /// Another task waits to take the place of this one.
+    has_successor: Cell<bool>,
     is_roll_requested: Cell<bool>,
     /// Number of requested rolls that were attempted.
     roll_attempts: Cell<u64>,
@@ -120,8 +122,20 @@ impl AppendQueue {
         is_idle
     }
 
-    /// Ends the task if there is nothing left to do.
-    pub(in crate::storage) fn end_if_empty(&self) -> bool {
+    /// Makes the caller the queue's task, at the latest after the next write. Only one task at a time may call this.
+    pub(in crate::storage) async fn take_over(&self) {
+        self.has_successor.set(!self.start_if_idle());
+        while self.has_successor.get() {
+            self.ended.next().await;
+        }
+    }
+
+    /// Ends the task if there is nothing left to do, or if another one takes over.
+    pub(in crate::storage) fn end_if_done(&self) -> bool {
+        if self.has_successor.take() {
+            self.ended.raise();
+            return true;
+        }
         let is_empty = self.batches.borrow().is_empty() && !self.is_roll_requested.get();
         if is_empty {
             // The next batch then takes the same memory, which may still be in the processor's cache.

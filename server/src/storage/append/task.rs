@@ -91,7 +91,7 @@ impl<S: Sys> PartitionLog<S> {
             if is_roll_requested {
                 self.queue.note_roll_attempt();
             }
-            if self.queue.end_if_empty() {
+            if self.queue.end_if_done() {
                 return;
             }
             self.sys.pace().await;
@@ -136,7 +136,7 @@ impl<S: Sys> PartitionLog<S> {
                 queued.refuse(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, BEHIND_REFUSAL));
                 return true;
             }
-            if !self.credit.spend(queued.batch.bytes() as u64)
+            if !self.credit.borrow().spend(queued.batch.bytes() as u64)
                 && let Some(error) = self.floor_refusal(&machine, &queued.batch)
             {
                 queued.refuse(error);

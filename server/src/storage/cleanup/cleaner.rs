@@ -73,7 +73,7 @@ pub(crate) struct DirtyLog {
 
 /// The reason why a pass ended early.
 pub(in crate::storage) enum PassError {
-    /// The log no longer serves, is no longer compacted, or must be truncated. A later pass starts over.
+    /// The log no longer serves, is no longer compacted, or must be truncated or moved. A later pass starts over.
     Interrupted,
     /// The log is damaged, and every pass would fail.
     Damaged(CleaningError),
@@ -235,6 +235,7 @@ impl<S: Sys> PartitionLog<S> {
         let Some(rules) = self.machine.borrow().settings().compaction else { return Ok(None) };
         if self.state.get() != State::Serving
             || self.maintenance.is_locked()
+            || self.moving.is_copied.get()
             || !self.cleaning.may_begin(self.sys.now())
         {
             return Ok(None);
@@ -361,7 +362,7 @@ impl<S: Sys> PartitionLog<S> {
     fn check_interrupted(&self) -> Result<(), PassError> {
         let is_compacted = self.machine.borrow().settings().compaction.is_some();
         let may_go_on = is_compacted && self.state.get() == State::Serving && !self.is_being_truncated();
-        if may_go_on { Ok(()) } else { Err(PassError::Interrupted) }
+        if may_go_on && !self.moving.is_copied.get() { Ok(()) } else { Err(PassError::Interrupted) }
     }
 
     /// The first pass: finds the last offset of each key.
@@ -523,7 +524,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn create_cleaned(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
-        let path = staged_path_of(&self.files.directory, base, kind, FileStage::Cleaned);
+        let path = staged_path_of(self.files.directory(), base, kind, FileStage::Cleaned);
         let file = self.files.open(path, OpenMode::Create).await?;
         self.sys.truncate(&file, 0).await?;
         Ok(file)

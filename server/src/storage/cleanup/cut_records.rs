@@ -60,7 +60,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(super) async fn keep_cut_records(&self, offset: Offset) -> io::Result<()> {
         let from = offset.max(self.machine.borrow().log_start());
         let end = self.machine.borrow().log_end();
-        let path = self.files.directory.join(CutFile { cut_at: self.sys.wall(), from }.name());
+        let path = self.files.directory().join(CutFile { cut_at: self.sys.wall(), from }.name());
         match self.write_cut_file(&path, from).await {
             Ok(kept_end) => {
                 self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
@@ -144,7 +144,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn room_for_cuts(&self) -> io::Result<Option<u64>> {
-        let space = self.sys.disk_space(self.files.directory.clone()).await?;
+        let space = self.sys.disk_space(self.files.directory().clone()).await?;
         Ok(room_bytes(space.total_bytes, space.usable_bytes))
     }
 
@@ -162,11 +162,11 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Returns whether there were any files.
     async fn remove_expired_cut_files(&self) -> io::Result<bool> {
-        let entries = self.sys.list(self.files.directory.clone()).await?;
+        let entries = self.sys.list(self.files.directory().clone()).await?;
         let files: Vec<CutFile> = entries.iter().filter_map(|entry| CutFile::parse(&entry.name)).collect();
         for file in &files {
             if file.is_expired(&files, self.sys.wall()) || self.room_for_cuts().await?.is_none() {
-                remove_all(&self.sys, [self.files.directory.join(file.name())]).await?;
+                remove_all(&self.sys, [self.files.directory().join(file.name())]).await?;
                 tracing::info!(partition = %self.name, file = file.name(), "truncated records removed");
             }
         }

@@ -32,7 +32,7 @@ use crate::storage::files::segments::{SEGMENT_FILES, path_of, remove_all, staged
 use crate::storage::read::{LogOrError, readable};
 use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::{Class, Sys};
-use crate::task_sync::LocalBoxFuture;
+use crate::task_sync::{Either, LocalBoxFuture, first_of};
 
 const LOGGER: &str = "corelane_server::storage::retention";
 
@@ -58,6 +58,19 @@ pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>)
     log.notify_readers();
     log.remove_deleted_records();
     Ok(start)
+}
+
+/// Must precede that checkpoint, because the log may be about to move to another data directory.
+pub(crate) async fn await_directory<S: Sys>(
+    log: Option<Rc<PartitionLog<S>>>,
+    deadline: Monotonic,
+) -> Result<(), ErrorCode> {
+    let Some(log) = log.filter(|log| log.moving.next_directory.get().is_some()) else { return Ok(()) };
+    match first_of(log.directory_settled(), log.sys.sleep_until(deadline)).await {
+        Either::First(true) => Ok(()),
+        Either::First(false) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        Either::Second(()) => Err(ErrorCode::REQUEST_TIMED_OUT),
+    }
 }
 
 impl<S: Sys> PartitionLog<S> {
@@ -223,8 +236,8 @@ impl<S: Sys> PartitionLog<S> {
     ) -> io::Result<Vec<PathBuf>> {
         let mut renamed = Vec::new();
         for kind in kinds.iter().copied() {
-            let deleted = staged_path_of(&self.files.directory, base, kind, FileStage::Deleted);
-            let rename = || self.sys.rename(path_of(&self.files.directory, base, kind), deleted.clone());
+            let deleted = staged_path_of(self.files.directory(), base, kind, FileStage::Deleted);
+            let rename = || self.sys.rename(path_of(self.files.directory(), base, kind), deleted.clone());
             match self.reserve().write(rename).await {
                 Ok(()) => renamed.push(deleted),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -242,8 +255,8 @@ impl<S: Sys> PartitionLog<S> {
             return remove_all(&self.sys, deleted).await;
         }
         let (sys, name) = (self.sys.clone(), self.name.clone());
-        let directory = self.files.directory.clone();
-        let floor = Arc::clone(self.credit.floor());
+        let directory = self.files.directory().clone();
+        let floor = Arc::clone(self.credit.borrow().floor());
         self.sys.spawn_as(Class::Background, "remove segment", async move {
             let due = sys.now().plus_ms(delay_ms);
             while sys.now() < due && !floor.is_reached() && !sys.disk_is_full(directory.clone()).await {
@@ -258,11 +271,11 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Whether producers wait for free space.
     async fn disk_needs_room(&self) -> bool {
-        self.credit.floor().is_reached() || self.disk_is_full().await
+        self.credit.borrow().floor().is_reached() || self.disk_is_full().await
     }
 
     /// Whether the disk has less space than a log needs to accept appends.
     pub(crate) async fn disk_is_full(&self) -> bool {
-        self.sys.disk_is_full(self.files.directory.clone()).await
+        self.sys.disk_is_full(self.files.directory().clone()).await
     }
 }

@@ -72,7 +72,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Marks a cleaned segment as complete by renaming its files to `.swap`.
     async fn mark_complete(&self, base: Offset, kinds: &[SegmentFileKind]) -> io::Result<()> {
-        let staged = |kind, stage| staged_path_of(&self.files.directory, base, kind, stage);
+        let staged = |kind, stage| staged_path_of(self.files.directory(), base, kind, stage);
         for kind in kinds.iter().copied() {
             self.sys.rename(staged(kind, FileStage::Cleaned), staged(kind, FileStage::Swap)).await?;
         }
@@ -100,8 +100,8 @@ impl<S: Sys> PartitionLog<S> {
         let missing: Vec<SegmentFileKind> = SEGMENT_FILES.into_iter().filter(|kind| !kinds.contains(kind)).collect();
         deleted.extend(self.rename_to_deleted(base, &missing).await?);
         for kind in kinds.iter().copied() {
-            let swap = staged_path_of(&self.files.directory, base, kind, FileStage::Swap);
-            self.sys.rename(swap, path_of(&self.files.directory, base, kind)).await?;
+            let swap = staged_path_of(self.files.directory(), base, kind, FileStage::Swap);
+            self.sys.rename(swap, path_of(self.files.directory(), base, kind)).await?;
         }
         for old in bases.iter().copied() {
             self.files.close(old);
@@ -117,7 +117,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(in crate::storage) async fn remove_copy(&self, base: Offset, stage: FileStage) -> Result<(), PassError> {
         // Order: the `.log` goes last. Files without one would be taken for the rest of an interrupted swap.
         let files =
-            SEGMENT_FILES.into_iter().rev().map(|kind| staged_path_of(&self.files.directory, base, kind, stage));
+            SEGMENT_FILES.into_iter().rev().map(|kind| staged_path_of(self.files.directory(), base, kind, stage));
         let Err(error) = segments::remove_all(&self.sys, files).await else { return Ok(()) };
         self.fence("the removal of a copy", &error);
         Err(PassError::Interrupted)

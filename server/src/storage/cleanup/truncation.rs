@@ -120,12 +120,12 @@ impl<S: Sys> PartitionLog<S> {
             let replace_segments = async {
                 let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
                 for base in bases.into_iter().rev() {
-                    remove_segment(&self.sys, &self.files.directory, base).await?;
+                    remove_segment(&self.sys, self.files.directory(), base).await?;
                 }
                 self.remove_snapshots_beyond(Offset(-1)).await?;
                 self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
                 self.writer.truncate_leader_epochs(Offset(0)).await?;
-                self.files.retry_opening(|| open_active(&self.sys, &self.files.directory, offset)).await.map(drop)
+                self.files.retry_opening(|| open_active(&self.sys, self.files.directory(), offset)).await.map(drop)
             };
             self.exclusively(async || self.run_truncation(replace_segments).await).await
         })
@@ -229,11 +229,11 @@ impl<S: Sys> PartitionLog<S> {
         let segments: Vec<Segment> = self.machine.borrow().segments().to_vec();
         let index = segments.iter().rposition(|segment| segment.base <= offset).unwrap_or(0);
         for later in segments.iter().skip(index + 1).rev() {
-            remove_segment(&self.sys, &self.files.directory, later.base).await?;
+            remove_segment(&self.sys, self.files.directory(), later.base).await?;
         }
         self.remove_snapshots_beyond(offset).await?;
         let Some(segment) = segments.get(index) else { return Ok(()) };
-        let path = |kind| path_of(&self.files.directory, segment.base, kind);
+        let path = |kind| path_of(self.files.directory(), segment.base, kind);
         let log = self.files.open(path(SegmentFileKind::Log), OpenMode::Write).await?;
         let extent =
             Extent { segment: segment.base, visible_bytes: segment.bytes, active: index + 1 == segments.len() };
@@ -247,7 +247,7 @@ impl<S: Sys> PartitionLog<S> {
         self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
         // Without its indexes, the recovery would read the segment from its start.
         for kind in INDEXES {
-            let renamed = staged_path_of(&self.files.directory, segment.base, kind, FileStage::Deleted);
+            let renamed = staged_path_of(self.files.directory(), segment.base, kind, FileStage::Deleted);
             match self.sys.rename(renamed, path(kind)).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -258,12 +258,12 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Removes the producer snapshots that know of records from `offset` on.
     async fn remove_snapshots_beyond(&self, offset: Offset) -> io::Result<()> {
-        for entry in self.files.retry_opening(|| self.sys.list(self.files.directory.clone())).await? {
+        for entry in self.files.retry_opening(|| self.sys.list(self.files.directory().clone())).await? {
             if let Some(SegmentFile { base_offset, kind: SegmentFileKind::ProducerSnapshot, .. }) =
                 SegmentFile::parse(&entry.name)
                 && base_offset > offset
             {
-                self.sys.remove_file(self.files.directory.join(entry.name)).await?;
+                self.sys.remove_file(self.files.directory().join(entry.name)).await?;
             }
         }
         Ok(())

@@ -50,6 +50,8 @@ pub struct CheckpointOffsets {
     pub index: PartitionIndex,
     /// Index of its data directory among those of the node.
     pub directory: usize,
+    /// The data directory that it is about to move to, whose files list it too.
+    pub next_directory: Option<usize>,
     /// Everything below is on the device.
     pub recovery_point: Offset,
     /// First offset of the log.
@@ -153,6 +155,7 @@ impl Checkpoints {
             topic: topic.to_owned(),
             index,
             directory: 0,
+            next_directory: None,
             recovery_point: self.recovery_point(topic, index),
             log_start: self.log_start(topic, index),
             high_watermark: self.high_watermark(topic, index),

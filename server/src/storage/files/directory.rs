@@ -20,7 +20,7 @@ use crate::task_sync::GroupCommit;
 
 const LOGGER: &str = "corelane_server::storage::directory";
 
-pub(in crate::storage) const PARTITION_METADATA: &str = "partition.metadata";
+pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
 /// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name
 /// is renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened
@@ -77,7 +77,7 @@ async fn is_of_other_topic<S: Sys>(sys: &S, directory: &Path, key: PartitionKey)
 }
 
 /// Makes the name of a renamed directory unique.
-fn unique<S: Sys>(sys: &S) -> String {
+pub(in crate::storage) fn unique<S: Sys>(sys: &S) -> String {
     format!("{:016x}{:016x}", sys.random(), sys.random())
 }
 
@@ -157,7 +157,7 @@ impl<S: Sys> PartitionLog<S> {
         self.writer.unsynced.close_logs();
         self.pending.refuse_all(&AppendError::new(for_appends, "the topic was deleted, or its replica has moved"));
         self.acknowledge();
-        let root = self.files.directory.parent().map(Path::to_owned).unwrap_or_default();
+        let root = self.files.directory().parent().map(Path::to_owned).unwrap_or_default();
         let deleted = rename_as_deleted(&self.sys, &root, &self.topic, self.key.index).await?;
         self.files.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
         Ok(deleted)

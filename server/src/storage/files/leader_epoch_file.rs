@@ -88,7 +88,7 @@ impl<S: Sys> LogWriter<S> {
     }
 
     async fn replace_leader_epochs(&self, epochs: &LeaderEpochs) -> io::Result<()> {
-        let replace = || self.leader_epoch_file.replace(&self.sys, &self.files.directory, epochs.clone());
+        let replace = || self.leader_epoch_file.replace(&self.sys, self.files.directory(), epochs.clone());
         self.files.reserve().write(|| self.files.retry_opening(replace)).await
     }
 

@@ -1,7 +1,7 @@
 //! The data directories of a node: which of them work, and which gets a new log.
 //!
-//! Most nodes have one; there may be one for each disk. Nothing moves between them. A directory is *failing* while it
-//! takes no records. It is *offline* if the start could not use it, and is then not touched until the next start.
+//! Most nodes have one; there may be one for each disk. A directory is *failing* while it takes no records.
+//! It is *offline* if the start could not use it, and is then not touched until the next start.
 
 use std::cell::{Cell, OnceCell};
 use std::path::PathBuf;
@@ -21,6 +21,7 @@ use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionLog;
 use crate::storage::append::floor::{Credit, Floor};
+use crate::storage::moves::folders::MoveFolder;
 use crate::sys::{DiskSpace, OpenMode, Sys};
 use crate::task_sync::{Either, GroupCommit, all_of, first_of};
 
@@ -35,6 +36,8 @@ pub(crate) struct LogDirectory {
     pub(crate) has_partitions: bool,
     /// Strict topics use journals here.
     pub(crate) uses_journal: bool,
+    /// The folders that interrupted moves had left.
+    pub(crate) move_folders: Vec<MoveFolder>,
     pub(crate) shared: Arc<DirectoryState>,
 }
 
@@ -220,7 +223,7 @@ impl LogDirectories {
     pub(crate) fn index_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
         match self.0.as_slice() {
             [] | [_] => 0,
-            all => all.iter().position(|known| log.files.directory.parent() == Some(&known.path)).unwrap_or(0),
+            all => all.iter().position(|known| log.files.directory().parent() == Some(&known.path)).unwrap_or(0),
         }
     }
 
@@ -278,7 +281,7 @@ impl LogDirectories {
     pub(crate) fn logs_in(&self, index: usize, logs: &[CheckpointOffsets]) -> Vec<CheckpointOffsets> {
         let LogDirectory { checkpoints, shared, .. } = &self.0[index];
         let select = |log: &CheckpointOffsets| match log.availability {
-            _ if log.directory == index => Some(log.clone()),
+            _ if log.directory == index || log.next_directory == Some(index) => Some(log.clone()),
             Availability::Refused if shared.duplicates.contains(&(log.topic.clone(), log.index)) => {
                 let found = checkpoints.checkpoint_offsets(&log.topic, log.index, log.availability);
                 Some(CheckpointOffsets { directory: index, ..found })

@@ -1,6 +1,6 @@
 //! The files that a log holds open, and how it opens others when descriptors are short.
 
-use std::cell::RefCell;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -46,7 +46,10 @@ impl<S: Sys> SegmentFiles<S> {
 /// Open files of a log's segments, by base offset. The last segment is the active one, whose `.log` is always open.
 pub(in crate::storage) struct LogFiles<S: Sys> {
     sys: S,
-    pub(in crate::storage) directory: PathBuf,
+    opened_in: PathBuf,
+    /// After a move: the log's folder in each data directory. No path is ever replaced, so tasks can borrow them.
+    folders: OnceCell<Vec<PathBuf>>,
+    folder_index: Cell<usize>,
     pub(in crate::storage) open_files: Rc<OpenFiles<S>>,
     priority: Priority,
     segments: RefCell<BTreeMap<Offset, SegmentFiles<S>>>,
@@ -67,12 +70,25 @@ impl<S: Sys> LogFiles<S> {
         let segments = RefCell::new([(active, SegmentFiles::of_log(log.clone()))].collect_map());
         Rc::new(Self {
             sys: sys.clone(),
-            directory,
+            opened_in: directory,
+            folders: OnceCell::new(),
+            folder_index: Cell::new(0),
             open_files,
             priority,
             segments,
             active: RefCell::new((active, log)),
         })
+    }
+
+    /// The log's folder.
+    pub(in crate::storage) fn directory(&self) -> &PathBuf {
+        self.folders.get().map_or(&self.opened_in, |folders| &folders[self.folder_index.get()])
+    }
+
+    /// Opens files in one of `folders` from now on. Those are the same at each call.
+    pub(in crate::storage) fn move_to(&self, folders: Vec<PathBuf>, index: usize) {
+        self.folders.get_or_init(|| folders);
+        self.folder_index.set(index);
     }
 
     /// Closes everything and goes on with another file of the active segment.
@@ -138,7 +154,7 @@ impl<S: Sys> LogFiles<S> {
 
     /// The space for small writes on a full disk.
     pub(in crate::storage) fn reserve(&self) -> Reserve<'_, S> {
-        Reserve::beside(&self.sys, &self.directory, self.priority)
+        Reserve::beside(&self.sys, self.directory(), self.priority)
     }
 
     /// Opens a file that the caller holds itself.
@@ -167,7 +183,7 @@ impl<S: Sys> LogFiles<S> {
         if let Some(file) = self.get(base, kind) {
             return Ok(file);
         }
-        let file = Box::pin(self.open_files.open(&self.sys, path_of(&self.directory, base, kind), mode)).await?;
+        let file = Box::pin(self.open_files.open(&self.sys, path_of(self.directory(), base, kind), mode)).await?;
         if let Some(opened_meanwhile) = self.get(base, kind) {
             return Ok(opened_meanwhile);
         }

@@ -32,7 +32,7 @@ const LARGE_WRITE_SCORE: u8 = 4;
 const DIRECT_IO_SCORE: u8 = 16;
 
 pub(in crate::storage) struct Journaling<S: Sys> {
-    journal: Option<Rc<Journal<S>>>,
+    journal: RefCell<Option<Rc<Journal<S>>>>,
     token: Cell<Option<Token>>,
     /// All tokens that may have a file.
     token_files: RefCell<Vec<Token>>,
@@ -49,7 +49,7 @@ pub(in crate::storage) struct Journaling<S: Sys> {
 impl<S: Sys> Journaling<S> {
     pub(in crate::storage) fn new(journal: Option<Rc<Journal<S>>>) -> Self {
         Self {
-            journal,
+            journal: RefCell::new(journal),
             token: Cell::new(None),
             token_files: RefCell::default(),
             segment: Cell::new(None),
@@ -69,6 +69,12 @@ impl<S: Sys> Journaling<S> {
     pub(in crate::storage) fn release(&self) {
         self.end_token();
         self.end.set(Offset(0));
+    }
+
+    /// False once the log has moved to another data directory. Its entries in that file are obsolete then.
+    pub(super) fn writes_to(&self, file: &JournalFile<S>) -> bool {
+        let current = self.journal.borrow().as_ref().and_then(|journal| journal.file.borrow().clone());
+        current.is_some_and(|current| std::ptr::eq(Rc::as_ptr(&current), file))
     }
 
     fn end_token(&self) {
@@ -130,7 +136,7 @@ impl<S: Sys> PendingEntry<S> {
 impl<S: Sys> LogWriter<S> {
     /// Whether the next write goes into the page cache, and then to [`persist`](Self::persist).
     pub(in crate::storage) fn chooses_journal(&self, bytes: usize) -> bool {
-        if self.journaling.journal.is_none() || !self.machine.borrow().settings().is_strict() {
+        if self.journaling.journal.borrow().is_none() || !self.machine.borrow().settings().is_strict() {
             return false;
         }
         self.journaling.note_size(bytes);
@@ -145,11 +151,13 @@ impl<S: Sys> LogWriter<S> {
     #[inline(never)]
     pub(in crate::storage) fn create_token(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
-            let Some(journal) = self.journaling.journal.as_ref().filter(|journal| journal.is_open()) else { return };
+            let Some(journal) = self.journaling.journal.borrow().clone().filter(|journal| journal.is_open()) else {
+                return;
+            };
             journal.holders.begin_creation(self);
             let token = Token::new(self.sys.shard(), self.sys.random());
             // Without a token the log syncs itself, and that reports a fault of the disk.
-            if self.sys.open(self.files.directory.join(token.file().name()), OpenMode::Create).await.is_ok() {
+            if self.sys.open(self.files.directory().join(token.file().name()), OpenMode::Create).await.is_ok() {
                 self.unsynced.add_name();
                 self.journaling.token_files.borrow_mut().push(token);
                 self.journaling.token.set(Some(token));
@@ -182,7 +190,7 @@ impl<S: Sys> LogWriter<S> {
             && self.state.get() == State::Serving
             && journaling.segment.get() == Some(target.segment())
             && write.after <= journaling.end.get().max(machine.durable());
-        let file = journaling.journal.as_ref().filter(|_| is_eligible)?.file.borrow().clone()?;
+        let file = journaling.journal.borrow().as_ref().filter(|_| is_eligible)?.file.borrow().clone()?;
         Some((file, journaling.token.get()?, target))
     }
 
@@ -190,7 +198,7 @@ impl<S: Sys> LogWriter<S> {
     fn sync_instead(self: &Rc<Self>, bytes: usize) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             let journaling = &self.journaling;
-            journaling.journal.iter().filter(|_| bytes < JOURNAL_LARGE_WRITE_BYTES).for_each(Journal::prepare);
+            journaling.journal.borrow().iter().filter(|_| bytes < JOURNAL_LARGE_WRITE_BYTES).for_each(Journal::prepare);
             let (end, segment) = (self.machine.borrow().written(), self.machine.borrow().active().base);
             if self.machine.borrow().durable() < end {
                 self.unsynced.note_record(self.sys.recent());
@@ -205,7 +213,7 @@ impl<S: Sys> LogWriter<S> {
     /// Ends a token whose file another program has removed. Otherwise no later entry could be replayed.
     pub(super) async fn check_token(&self) {
         let Some(token) = self.journaling.token.get() else { return };
-        let path = self.files.directory.join(token.file().name());
+        let path = self.files.directory().join(token.file().name());
         if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
             tracing::warn!(target: LOGGER, path = %path.display(),
                 "another program has removed this file; leave such files alone, because the journal needs them");
@@ -242,8 +250,17 @@ impl<S: Sys> LogWriter<S> {
         self.remove_tokens(&tokens).await
     }
 
+    /// Goes on with the journal of another data directory. All entries must have been revoked.
+    pub(in crate::storage) fn change_journal(&self, journal: Option<Rc<Journal<S>>>) {
+        if let Some(before) = self.journaling.journal.replace(journal) {
+            before.holders.forget(&self.name);
+        }
+        // Otherwise the new journal would free the log's entries without a sync of their segment.
+        self.journaling.is_listed.set(false);
+    }
+
     async fn remove_tokens(&self, tokens: &[Token]) -> io::Result<()> {
-        self.files.retry_opening(|| remove_tokens(&self.sys, &self.files.directory, tokens)).await?;
+        self.files.retry_opening(|| remove_tokens(&self.sys, self.files.directory(), tokens)).await?;
         self.journaling.token_files.borrow_mut().retain(|token| !tokens.contains(token));
         Ok(())
     }

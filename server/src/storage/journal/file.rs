@@ -107,7 +107,8 @@ impl<S: Sys> JournalFile<S> {
         if let Err(error) = self.write_frames(&mut in_flight).await {
             self.fail(error);
         }
-        in_flight.into_iter().chain(self.pending.take()).for_each(PendingEntry::abandon);
+        let unwritten = in_flight.into_iter().chain(self.pending.take());
+        unwritten.filter(|entry| entry.log.journaling.writes_to(&self)).for_each(PendingEntry::abandon);
         self.has_writer.set(false);
         self.frame_opened.raise();
     }
@@ -178,11 +179,11 @@ impl<S: Sys> JournalFile<S> {
         let are_synced = Cell::new(true);
         let sync = async |log: Weak<LogWriter<S>>| {
             self.sys.pace_small_step().await;
-            let Some(log) = log.upgrade() else { return };
+            let Some(log) = log.upgrade().filter(|log| log.journaling.writes_to(self)) else { return };
             log.check_token().await;
             // Order: the sync covers the entries up to now, and a later one lists the log again.
             log.journaling.is_listed.set(false);
-            if !log.sync_entries().await {
+            if !log.sync_entries().await && log.journaling.writes_to(self) {
                 are_synced.set(false);
                 self.list(&log);
             }

@@ -44,6 +44,10 @@ impl<S: Sys> TokenHolders<S> {
         self.creation_ended.raise();
     }
 
+    pub(super) fn forget(&self, name: &str) {
+        self.logs.borrow_mut().remove(name);
+    }
+
     pub(super) fn forget_deleted(&self) {
         self.logs.borrow_mut().retain(|_, log| log.strong_count() > 0);
     }

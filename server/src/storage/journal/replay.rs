@@ -91,7 +91,7 @@ async fn replay_segment<S: Sys>(sys: &S, root: &Path, journal: &Bytes, entries: 
     let folder = root.join(folder);
     if is_missing(sys, folder.join(PARTITION_METADATA)).await {
         tracing::warn!(target: LOGGER, folder = %folder.display(),
-            "the journal has records of a log that is gone; if it was moved and not deleted, it may lack them");
+            "the journal has records of a log that is gone; if it was moved by hand, it may lack them");
     }
     let opened = async {
         sys.open(folder.join(token.file().name()), OpenMode::Read).await?;

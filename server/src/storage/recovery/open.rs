@@ -37,6 +37,7 @@ use crate::storage::files::segments::{path_of, sync_file};
 use crate::storage::housekeeping::DueLogs;
 use crate::storage::journal::Journal;
 use crate::storage::journal::entries::remove_tokens;
+use crate::storage::moves::MoveState;
 use crate::storage::read::tail::Tail;
 use crate::storage::read::tail_cache::TailCache;
 use crate::storage::read::watches::Watches;
@@ -182,7 +183,7 @@ pub(crate) fn open<'a, S: Sys>(
             is_refused: Cell::new(false),
             queue: AppendQueue::default(),
             write_batcher: options.write_batcher,
-            credit: options.credit,
+            credit: RefCell::new(options.credit),
             markers: MarkersInProgress::default(),
             verification: PendingVerifications::new(options.verify_with_coordinator),
             pending: PendingAppends::default(),
@@ -191,7 +192,7 @@ pub(crate) fn open<'a, S: Sys>(
             truncation: Cell::new(TruncationState::Done),
             truncations_in_progress: TruncationsInProgress::default(),
             cut_records: CutRecords::new(checkpoints.previous, &machine),
-            lower_entries: options.lower_entries,
+            lower_entries: RefCell::new(options.lower_entries),
             files,
             due_logs: options.due_logs,
             is_housekeeping_due: Cell::new(true),
@@ -201,6 +202,7 @@ pub(crate) fn open<'a, S: Sys>(
             is_removal_unsynced: Cell::new(false),
             segment_lock: SegmentLock::default(),
             cleaning: CleaningState::new(cleaned_to, sys.now()),
+            moving: MoveState::default(),
             tail: Tail::new(options.tail_cache),
             watches: Watches::default(),
             has_min_isr: Cell::new(true),
@@ -252,7 +254,7 @@ impl<S: Sys> PartitionLog<S> {
             // Everything written is in the page cache or on the device, as after a kill on the same boot.
             let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
             let read_files =
-                || self.files.retry_opening(|| recover(&self.sys, &self.files.directory, &settings, scope));
+                || self.files.retry_opening(|| recover(&self.sys, self.files.directory(), &settings, scope));
             let log = match self.reserve().write(read_files).await {
                 Err(error) if is_unusable_log(&error) => {
                     self.refuse(&error);
@@ -281,6 +283,7 @@ impl<S: Sys> PartitionLog<S> {
             self.writer.transaction_indexes.reset(transaction_indexes);
             self.writer.note_reloaded(unsynced);
             self.write_failure.note_reopened();
+            self.moving.is_copy_outdated.set(true);
             self.progressed();
             Ok(())
         })

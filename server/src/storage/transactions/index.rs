@@ -141,7 +141,7 @@ impl<S: Sys> LogWriter<S> {
         let segment = self.machine.borrow().active().base;
         if self
             .files
-            .retry_opening(|| self.transaction_indexes.append(&self.sys, &self.files.directory, segment, &aborted))
+            .retry_opening(|| self.transaction_indexes.append(&self.sys, self.files.directory(), segment, &aborted))
             .await?
         {
             self.unsynced.add_name();
@@ -171,7 +171,7 @@ impl<S: Sys> PartitionLog<S> {
         count_max: usize,
     ) -> io::Result<Option<Vec<AbortedTransaction>>> {
         let find =
-            || self.writer.transaction_indexes.find(&self.sys, &self.files.directory, segment, from, end, count_max);
+            || self.writer.transaction_indexes.find(&self.sys, self.files.directory(), segment, from, end, count_max);
         self.files.retry_opening(find).await
     }
 }

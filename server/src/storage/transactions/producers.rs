@@ -100,7 +100,7 @@ impl<S: Sys> LogWriter<S> {
         if self.has_unwritten_epoch_below(end) {
             self.write_leader_epochs().await?;
         }
-        let path = path_of(&self.files.directory, end, SegmentFileKind::ProducerSnapshot);
+        let path = path_of(self.files.directory(), end, SegmentFileKind::ProducerSnapshot);
         let file = self.files.reserve().write(|| self.files.open(path.clone(), OpenMode::Create)).await?;
         self.sys.truncate(&file, 0).await?;
         self.files.reserve().write(|| self.sys.write_at(&file, FilePosition(0), vec![contents.clone()])).await?;
@@ -120,7 +120,7 @@ impl<S: Sys> LogWriter<S> {
             }
             machine.producers().to_recent_batches(machine.log_end(), machine.epochs())
         };
-        let file = self.files.open(self.files.directory.join(RECENT_BATCHES_FILE), OpenMode::Create).await?;
+        let file = self.files.open(self.files.directory().join(RECENT_BATCHES_FILE), OpenMode::Create).await?;
         self.sys.truncate(&file, contents.len() as u64).await?;
         self.sys.write_at(&file, FilePosition(0), vec![contents]).await
     }
@@ -133,7 +133,7 @@ impl<S: Sys> LogWriter<S> {
 
     async fn remove_snapshots(&self, next: &dyn Fn() -> Option<Offset>) -> io::Result<()> {
         while let Some(offset) = next() {
-            let path = path_of(&self.files.directory, offset, SegmentFileKind::ProducerSnapshot);
+            let path = path_of(self.files.directory(), offset, SegmentFileKind::ProducerSnapshot);
             remove_all(&self.sys, [path]).await.inspect_err(|_| self.producer_snapshots.add(offset))?;
         }
         Ok(())

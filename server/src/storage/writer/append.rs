@@ -141,11 +141,20 @@ impl<S: Sys> LogWriter<S> {
     async fn sync_with_snapshot(self: &Rc<Self>) {
         let this = Rc::clone(self);
         let (end, snapshot) = self.take_producer_snapshot().await;
+        self.background_snapshots.update(|count| count + 1);
         self.sys.spawn_as(Class::Background, "snapshot", async move {
             if let Err(error) = this.store_producer_snapshot(end, snapshot).await {
                 tracing::warn!(target: LOGGER, partition = %this.name, %error, "producer snapshot could not be written");
             }
+this.background_snapshots.update(|count| count - 1);
             this.request_sync();
         });
+    }
+
+    /// The caller holds the append queue, so no other begins.
+    pub(in crate::storage) async fn background_snapshots_ended(&self) {
+        while self.background_snapshots.get() > 0 {
+            self.sys.sleep_until(self.sys.now().plus_ms(1)).await;
+        }
     }
 }

@@ -195,7 +195,7 @@ impl<S: Sys> LogWriter<S> {
             }
             // XFS takes back the preallocation of busy files only for a buffered write.
             DirectWriteError::Before(error) if lacks_space(error) => {
-                if self.sys.disk_is_full(self.files.directory.clone()).await {
+                if self.sys.disk_is_full(self.files.directory().clone()).await {
                     return Err(failure);
                 }
             }
@@ -214,7 +214,7 @@ impl<S: Sys> LogWriter<S> {
     /// system has no direct I/O.
     async fn open_direct(&self, end: FilePosition) -> io::Result<Option<Rc<DirectFile<S>>>> {
         let base = self.machine.borrow().active().base;
-        let path = path_of(&self.files.directory, base, SegmentFileKind::Log);
+        let path = path_of(self.files.directory(), base, SegmentFileKind::Log);
         let file = match self.files.open(path, OpenMode::Blocks).await {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 self.give_up_direct_io(&error);

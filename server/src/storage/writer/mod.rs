@@ -81,6 +81,8 @@ pub(crate) struct LogWriter<S: Sys> {
     pub(super) producer_snapshots: ProducerSnapshots,
     pub(super) direct_io: DirectIo<S>,
     reserved_space: ReservedSpace,
+    /// The number of tasks that write a producer snapshot beside the appends.
+    background_snapshots: Cell<u32>,
 
     pub(super) writeback: Writeback,
     pub(super) unsynced: Unsynced<S>,
@@ -105,6 +107,7 @@ impl<S: Sys> LogWriter<S> {
             producer_snapshots: parts.producer_snapshots,
             direct_io: DirectIo::new(parts.may_use_direct_io),
             reserved_space: ReservedSpace::default(),
+            background_snapshots: Cell::new(0),
             writeback: Writeback::new(end),
             unsynced: Unsynced::new(parts.unsynced, durable),
             sync_task: SyncTask::default(),

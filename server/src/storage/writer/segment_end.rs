@@ -103,7 +103,7 @@ impl<S: Sys> LogWriter<S> {
             // then.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 tracing::warn!(target: LOGGER, partition = %self.name, %error, "producer snapshot could not be written; a recovery will take longer");
-                remove_all(&self.sys, [path_of(&self.files.directory, base, SegmentFileKind::ProducerSnapshot)]).await
+                remove_all(&self.sys, [path_of(self.files.directory(), base, SegmentFileKind::ProducerSnapshot)]).await
             }
             written => written,
         }
@@ -112,7 +112,7 @@ impl<S: Sys> LogWriter<S> {
     /// Creates the files of the segment at `base` and returns its open `.log`.
     async fn create_segment(&self, base: Offset) -> io::Result<S::File> {
         let open = |kind| {
-            let path = path_of(&self.files.directory, base, kind);
+            let path = path_of(self.files.directory(), base, kind);
             self.files.open(path, OpenMode::Create)
         };
         let log = open(SegmentFileKind::Log).await?;

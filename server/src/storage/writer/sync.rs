@@ -144,7 +144,7 @@ impl<S: Sys> LogWriter<S> {
         }
         // Order: recovery trusts indexes and snapshots below the recovery point, so they are synced before it moves.
         self.sync_files().await?;
-        self.retry_sync(|| self.unsynced.sync_names(&self.sys, &self.files.directory)).await?;
+        self.retry_sync(|| self.unsynced.sync_names(&self.sys, self.files.directory())).await?;
         // The recovery point waits for the leader epochs that are not written down.
         if let Err(error) = self.write_leader_epochs().await {
             tracing::warn!(target: LOGGER, partition = %self.name, %error, "leader epochs could not be written down; tried again at the next fsync");
@@ -184,11 +184,11 @@ impl<S: Sys> LogWriter<S> {
 
     /// Makes the names in the log's directory durable.
     pub(in crate::storage) async fn sync_directory(&self) -> io::Result<()> {
-        self.retry_sync(|| self.sys.sync_directory(self.files.directory.clone())).await
+        self.retry_sync(|| self.sys.sync_directory(self.files.directory().clone())).await
     }
 
     /// Makes the indexes and snapshots durable that were written since their last sync.
     pub(in crate::storage) async fn sync_files(&self) -> io::Result<()> {
-        self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.files.open_files, &self.files.directory)).await
+        self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.files.open_files, self.files.directory())).await
     }
 }

@@ -1,0 +1,163 @@
+//! Finishes or undoes the moves between data directories that a crash has interrupted, before any log is opened.
+//!
+//! `docs/internals/disk-moves.md` has the table of cases.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use corelane_core::base::TopicId;
+use corelane_core::log::partition_metadata::PartitionMetadata;
+
+use super::first_publication::put_aside;
+use crate::catalog::{Catalog, Topic};
+use crate::storage::PartitionKey;
+use crate::storage::files::directory::{PARTITION_METADATA, has_log};
+use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::files::log_locations::Location;
+use crate::storage::moves::folders::{MoveFolder, rename};
+use crate::sys::Sys;
+
+/// The folders that the moves of one log have left, with the indexes of their data directories.
+struct Leftovers<'a> {
+    key: PartitionKey,
+    topic: &'a Topic,
+    folders: Vec<(usize, &'a MoveFolder)>,
+}
+
+/// Leaves each log with only its live folder, or gives it a location that refuses it.
+pub(super) async fn settle<S: Sys>(sys: &S, catalog: &Catalog, removed: &BTreeSet<TopicId>) {
+    let mut logs: Vec<Leftovers<'_>> = Vec::new();
+    for (index, directory) in catalog.start.directories.online() {
+        for folder in &directory.move_folders {
+            let Some((key, topic)) = identify(sys, catalog, removed, folder).await else { continue };
+            match logs.iter_mut().find(|log| log.key == key) {
+                Some(log) => log.folders.push((index, folder)),
+                None => logs.push(Leftovers { key, topic, folders: vec![(index, folder)] }),
+            }
+        }
+    }
+    for log in logs {
+        match log.find_live(sys, catalog).await {
+            Ok(live) => log.delete(sys, catalog, live).await,
+            Err(error) => log.refuse(catalog, &error),
+        }
+    }
+}
+
+/// Returns the replica that a folder belongs to. If this broker has none, the folder is deleted or put aside.
+async fn identify<'a, S: Sys>(
+    sys: &S,
+    catalog: &'a Catalog,
+    removed: &BTreeSet<TopicId>,
+    folder: &MoveFolder,
+) -> Option<(PartitionKey, &'a Topic)> {
+    let read = sys.read_file(folder.path().join(PARTITION_METADATA)).await;
+    // Our copies get this file before any record.
+    let is_empty = folder.is_copy() && folder.is_ours() && matches!(read, Ok(None));
+    let id = topic_id(read.ok().flatten());
+    // The folder's name may have only the beginning of the topic's.
+    let topic = id.map_or_else(|| catalog.topic_by_name(&folder.name.topic), |id| catalog.topic_by_id(id));
+    let found = topic.map(|topic| (PartitionKey { topic: topic.image.id, index: folder.name.partition }, &**topic));
+    let cleared = match found {
+        Some((key, _)) if catalog.holds(key) && !is_empty => return found,
+        _ if is_empty || id.is_some_and(|id| removed.contains(&id)) => folder.delete(sys).await,
+        _ => {
+            let why = "this broker no longer has the replica of an interrupted move";
+            put_aside(sys, &folder.root, &folder.name.name(), folder.name.clone(), why).await
+        }
+    };
+    warn_if_left(folder, cleared);
+    None
+}
+
+fn topic_id(metadata: Option<Bytes>) -> Option<TopicId> {
+    PartitionMetadata::parse(&String::from_utf8_lossy(&metadata?)).ok().map(|it| it.topic_id)
+}
+
+fn warn_if_left(folder: &MoveFolder, cleared: io::Result<()>) {
+    if let Err(error) = cleared {
+        tracing::warn!(folder = %folder.path().display(), %error, "this folder of a move could not be removed");
+    }
+}
+
+impl Leftovers<'_> {
+    fn retired(&self) -> impl Iterator<Item = &MoveFolder> {
+        self.folders.iter().map(|(_, folder)| *folder).filter(|folder| !folder.is_copy())
+    }
+
+    /// Returns the folder that has all records. A copy becomes that one if its move was committed.
+    async fn find_live<S: Sys>(&self, sys: &S, catalog: &Catalog) -> io::Result<PathBuf> {
+        let name = self.topic.partition_name(self.key.index);
+        let mut found = Vec::new();
+        let mut without_segments = None;
+        for (_, directory) in catalog.start.directories.online() {
+            // Order: after a kill, a loss of power could still undo the renames that this decision rests on.
+            sys.sync_directory(directory.path.clone()).await?;
+            let folder = directory.path.join(&name);
+            if has_log(sys, &folder, self.key).await? {
+                found.push(folder);
+            } else if topic_id(sys.read_file(folder.join(PARTITION_METADATA)).await?) == Some(self.key.topic) {
+                without_segments = Some(folder);
+            }
+        }
+        // A crash can take the only segment of a source that is new, or is being truncated.
+        let are_all_online = !catalog.start.directories.0.iter().any(LogDirectory::is_offline);
+        if found.is_empty() && are_all_online && self.retired().next().is_none() {
+            found.extend(without_segments);
+        }
+        let is_committed = |copy: &&MoveFolder| copy.is_copy() && self.retired().any(|it| it.id() == copy.id());
+        let live = match (found.pop(), self.folders.iter().map(|(_, folder)| *folder).find(is_committed)) {
+            (Some(live), _) => live,
+            (None, Some(copy)) => {
+                let live = copy.root.join(&name);
+                rename(sys, &copy.path(), &live).await?;
+                sys.sync_directory(copy.root.clone()).await?;
+                live
+            }
+            (None, None) => return Err(io::Error::other("the other folder of the move is missing")),
+        };
+        if let Some(other) = found.pop() {
+            return Err(io::Error::other(format!("there are logs in {} and {}", other.display(), live.display())));
+        }
+        for retired in self.retired() {
+            if sys.read_file(retired.mark_in(&live)).await?.is_none() {
+                return Err(io::Error::other(format!("{} did not come from that move", live.display())));
+            }
+        }
+        Ok(live)
+    }
+
+    async fn delete<S: Sys>(&self, sys: &S, catalog: &Catalog, live: PathBuf) {
+        tracing::info!(folder = %live.display(), "a move between data directories was interrupted; this is the log");
+        for (index, folder) in &self.folders {
+            if folder.is_copy() {
+                catalog.start.log_moves.note_interrupted(self.key, *index);
+                warn_if_left(folder, folder.delete(sys).await);
+            } else {
+                warn_if_left(folder, folder.delete_with_mark(sys, &live).await);
+            }
+        }
+    }
+
+    fn refuse(&self, catalog: &Catalog, error: &io::Error) {
+        let folders = Vec::from_iter(self.folders.iter().map(|(_, folder)| folder.path().display().to_string()));
+        let refusal = format!(
+            "an interrupted move between data directories has left {}, which may lack records, and {error}. Bring back \
+             any missing disk, and start the broker again. Otherwise stop it, and move such folders out of the data \
+             directories; if no other replica has the records, keep the best one under the name {}",
+            folders.join(" and "),
+            self.topic.partition_name(self.key.index)
+        );
+        let first = self.folders[0].0;
+        // The directory that has the log in the end needs its offsets.
+        for (index, directory) in catalog.start.directories.online() {
+            if index != first && directory.checkpoints.has(&self.topic.image.name, self.key.index) {
+                directory.shared.duplicates.add((self.topic.image.name.to_string(), self.key.index));
+            }
+        }
+        let location = Location { directory: Some(first), is_of_start: true, refusal: Some(refusal) };
+        catalog.start.log_locations.set(self.key, location);
+    }
+}

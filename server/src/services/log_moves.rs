@@ -1,0 +1,303 @@
+//! Queues and runs the [moves](crate::storage::moves) of a shard's logs between data directories.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use corelane_core::base::Monotonic;
+use corelane_core::limits::{
+    HOUSEKEEPING_INTERVAL_MS, LOG_MOVE_REST_BYTES, LOG_MOVE_REST_BYTES_MAX, MOVE_MARGIN_BYTES,
+};
+
+use super::checkpoint_writer::lower_entries;
+use crate::catalog::StartFacts;
+use crate::error_hints::WithRemedy;
+use crate::shard::calls::{MoveLog, RunMove, WriteCheckpoints};
+use crate::shard::topology::FIRST_SHARD;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::files::checkpoints::CheckpointScope;
+use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::files::log_locations::Location;
+use crate::storage::moves::copy::LogCopy;
+use crate::storage::moves::folders::MoveFolder;
+use crate::storage::moves::switch::{SwitchError, Target};
+use crate::storage::moves::table::{LogMove, MoveError, MoveId};
+use crate::storage::{PartitionLog, State};
+use crate::sys::Class;
+
+/// Serves [`Shard::move_log`] on the log's owner.
+pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) -> Result<(), MoveError> {
+    let MoveLog(key, target, rate) = call;
+    let start = Arc::clone(&shard.catalog().start);
+    let directory = start.directories.0.get(target).filter(|it| it.has_partitions).ok_or(MoveError::Offline)?;
+    let space = directory.space(&shard.sys).await;
+    let log = shard.partitions.get(key).filter(|_| !shard.stopping.get()).ok_or(MoveError::NotHere)?;
+    let pending = start.log_moves.pending(key);
+    if start.directories.index_of(&log) == target {
+        if let Some((id, _)) = pending {
+            start.log_moves.end(id);
+            tracing::info!(partition = %log.name, "move to another data directory cancelled");
+        }
+        return Ok(());
+    }
+    if let Some((id, _)) = pending.filter(|(_, it)| it.target == target) {
+        start.log_moves.update(id, &|it| it.rate = rate);
+        return Ok(());
+    }
+    check_ends(&log, directory)?;
+    let needed_bytes = size_of_log(&log).0 + start.log_moves.incoming_bytes(target) + MOVE_MARGIN_BYTES;
+    if space.ok_or(MoveError::Offline)?.usable_bytes.saturating_sub(directory.floor_bytes()) < needed_bytes {
+        return Err(MoveError::NoRoom);
+    }
+    enqueue(shard, &log, target, rate);
+    Ok(())
+}
+
+/// Begins the copies again that a crash has interrupted.
+pub(crate) async fn resume<S: ShardSys>(shard: &Shard<S>) {
+    let catalog = shard.catalog();
+    for (key, target) in catalog.start.log_moves.take_interrupted() {
+        if let Err(error) = shard.move_log(key, target, None).await
+            && let Some(topic) = catalog.topic_by_id(key.topic)
+        {
+            warn_of_failure(&topic.partition_name(key.index), &catalog.start.directories.0[target], &error);
+        }
+    }
+}
+
+fn warn_of_failure(partition: &str, target: &LogDirectory, error: &dyn std::fmt::Display) {
+    tracing::warn!(%partition, to = %target.path.display(), %error,
+        "move to another data directory given up; the log stays where it is");
+}
+
+fn check_ends<S: ShardSys>(log: &PartitionLog<S>, target: &LogDirectory) -> Result<(), MoveError> {
+    match log.state() {
+        State::Closed => Err(MoveError::NotHere),
+        State::Fenced => Err(MoveError::Offline),
+        _ if target.is_cordoned() => Err(MoveError::Cordoned),
+        _ if target.pauses_copies() => Err(MoveError::NoRoom),
+        _ if target.is_failing() => Err(MoveError::Offline),
+        _ => Ok(()),
+    }
+}
+
+/// The bytes and the offsets of a log.
+fn size_of_log<S: ShardSys>(log: &PartitionLog<S>) -> (u64, u64) {
+    let machine = log.machine.borrow();
+    (machine.segments().iter().map(|it| it.bytes).sum(), (machine.log_end() - machine.log_start()).unsigned_abs())
+}
+
+fn enqueue<S: ShardSys>(shard: &Rc<Shard<S>>, log: &PartitionLog<S>, target: usize, rate: Option<u64>) {
+    let start = Arc::clone(&shard.catalog().start);
+    let (bytes, offsets) = size_of_log(log);
+    let source = start.directories.index_of(log);
+    let owner = shard.sys.shard();
+    let new = LogMove { owner, source, target, rate, bytes, copied_bytes: 0, offsets, is_switched: false };
+    if start.log_moves.add(log.key, new) {
+        let caller = Rc::clone(shard);
+        shard.sys.spawn_as(Class::Background, "log moves", async move {
+            while let Some((id, owner)) = start.log_moves.next() {
+                caller.sys.pace().await;
+                caller.call(owner, RunMove(id)).await;
+            }
+        });
+    }
+}
+
+/// Returns once the log is in its target, or the move has ended without that.
+pub(crate) async fn run<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
+    // The last move of this log may still have its source.
+    shard.partitions.moves.ended(&id.key).await;
+    let start = Arc::clone(&shard.catalog().start);
+    let wanted = start.log_moves.pending(id.key).filter(|(current, _)| *current == id);
+    let Some((log, (_, LogMove { source, target, bytes, .. }))) = shard.partitions.get(id.key).zip(wanted) else {
+        return start.log_moves.end(id);
+    };
+    shard.partitions.moves.begin(id.key);
+    let running = Move { shard: Rc::clone(shard), start, log, id, source, target };
+    tracing::info!(partition = %running.log.name, from = %running.source().path.display(),
+        to = %running.target().path.display(), bytes, "moving a log to another data directory");
+    match running.copy_until_switched().await {
+        Some(retired) => shard.sys.spawn_as(Class::Background, "moved log", running.delete_source(retired)),
+        None => running.end(),
+    }
+}
+
+struct Move<S: ShardSys> {
+    shard: Rc<Shard<S>>,
+    start: Arc<StartFacts>,
+    log: Rc<PartitionLog<S>>,
+    id: MoveId,
+    source: usize,
+    target: usize,
+}
+
+impl<S: ShardSys> Move<S> {
+    fn source(&self) -> &LogDirectory {
+        &self.start.directories.0[self.source]
+    }
+
+    fn target(&self) -> &LogDirectory {
+        &self.start.directories.0[self.target]
+    }
+
+    fn entry(&self) -> Option<LogMove> {
+        self.start.log_moves.update(self.id, &|_| {})
+    }
+
+    fn end(&self) {
+        self.start.log_moves.end(self.id);
+        self.shard.partitions.moves.end(self.id.key);
+    }
+
+    /// Fails if the move must not go on.
+    fn check(&self) -> io::Result<LogMove> {
+        if self.shard.stopping.get() {
+            return Err(io::Error::other("the broker stops; ask for the move again after its start"));
+        }
+        check_ends(&self.log, self.target()).map_err(io::Error::other)?;
+        self.entry().ok_or_else(|| io::ErrorKind::Interrupted.into())
+    }
+
+    /// Returns the retired source.
+    async fn copy_until_switched(&self) -> Option<MoveFolder> {
+        let sys = &self.shard.sys;
+        let error = loop {
+            if let Err(error) = self.check() {
+                break error;
+            }
+            if let Err(error) = sys.run_as(Class::Light, self.log.begin_move()).await {
+                self.log.end_move();
+                break error;
+            }
+            let credit = self.shard.directories[self.target].credit(self.target(), sys.shards());
+            let mut copy = LogCopy::new(&self.log, &self.target().path, credit);
+            let outcome = self.copy_and_switch(&mut copy).await;
+            self.log.end_move();
+            let error = match outcome {
+                Ok(()) => return Some(copy.folder.retired_in(&self.source().path)),
+                Err(SwitchError::InDoubt) => return None,
+                Err(SwitchError::Abandoned(error)) => error,
+            };
+            warn_if_left(&copy.folder, copy.folder.delete(sys).await);
+            if !self.log.is_copy_outdated() {
+                break error;
+            }
+            tracing::info!(partition = %self.log.name, "the log was truncated or reopened, so its move begins again");
+        };
+        if self.entry().is_some() {
+            warn_of_failure(&self.log.name, self.target(), &WithRemedy(&error));
+        }
+        None
+    }
+
+    async fn copy_and_switch(&self, copy: &mut LogCopy<S>) -> Result<(), SwitchError> {
+        copy.create_folder().await?;
+        self.catch_up(copy).await?;
+        self.log.announce_directory(self.target);
+        let checkpoints = WriteCheckpoints(self.target, CheckpointScope::All);
+        self.shard.call(FIRST_SHARD, checkpoints).await.map_err(io::Error::other)?;
+        // Appends need not wait for the copy of the records that came meanwhile.
+        copy.begin_pass().await?;
+        while copy.step().await?.is_some() {}
+        let target = Target {
+            index: self.target,
+            folders: self.start.directories.0.iter().map(|it| it.path.join(&self.log.name)).collect(),
+            journal: self.target().uses_journal.then(|| Rc::clone(&self.shard.journals[self.target])),
+            lower_entries: lower_entries(&self.shard, self.target),
+        };
+        let check = || self.check().map(drop);
+        self.shard.sys.run_as(Class::Light, copy.switch(target, &check, &|| self.note_switched())).await
+    }
+
+    /// Makes passes until little is left to copy, and little of the source is unsynced.
+    async fn catch_up(&self, copy: &mut LogCopy<S>) -> io::Result<()> {
+        let mut paid_until = self.shard.sys.now();
+        copy.begin_pass().await?;
+        loop {
+            let pass_bytes = copy.due_bytes();
+            while let Some(piece_bytes) = copy.step().await? {
+                let (bytes, offsets) = size_of_log(&self.log);
+                let copied_bytes = copy.copied_bytes();
+                self.start.log_moves.update(self.id, &|it| *it = LogMove { bytes, copied_bytes, offsets, ..*it });
+                paid_until = self.throttle(paid_until, piece_bytes).await?;
+            }
+            let written = self.log.machine.borrow().written();
+            self.log.writer.sync_below(written).await;
+            copy.begin_pass().await?;
+            let rest_bytes = copy.due_bytes();
+            if rest_bytes < LOG_MOVE_REST_BYTES || (pass_bytes..LOG_MOVE_REST_BYTES_MAX).contains(&rest_bytes) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Waits for the time that `bytes` cost from `since` on, and returns its end. The rate may change meanwhile.
+    async fn throttle(&self, since: Monotonic, bytes: u64) -> io::Result<Monotonic> {
+        loop {
+            let rates = [self.check()?.rate, self.shard.catalog().broker.replication_rates.log_dirs];
+            if self.log.is_copy_outdated() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            let rate = rates.into_iter().flatten().min().unwrap_or(u64::MAX);
+            let due = Monotonic(since.0 + bytes * 1_000_000_000 / rate.max(1));
+            let now = self.shard.sys.now();
+            if due <= now {
+                // A long delay must not allow a burst.
+                return Ok(if due.plus_ms(HOUSEKEEPING_INTERVAL_MS) < now { now } else { due });
+            }
+            self.shard.sys.sleep_until(due.min(now.plus_ms(HOUSEKEEPING_INTERVAL_MS))).await;
+        }
+    }
+
+    fn note_switched(&self) {
+        let Self { shard, start, log, .. } = self;
+        if log.state() == State::Closed {
+            return;
+        }
+        shard.directories[self.source].remove_log();
+        shard.directories[self.target].add_log();
+        start.log_locations.set(log.key, Location { directory: Some(self.target), ..Location::default() });
+        // The task that reports directories looks at the logs again.
+        start.late_openings.fetch_add(1, Ordering::Release);
+        if start.log_moves.update(self.id, &|it| it.is_switched = true).is_none() {
+            // The move was cancelled or replaced during its commit, and that request was accepted.
+            let (wanted, rate) = start.log_moves.cancel(log.key).map_or((self.source, None), |it| (it.target, it.rate));
+            if wanted != self.target {
+                enqueue(shard, log, wanted, rate);
+            }
+        }
+    }
+
+    /// Whether the controllers still expect the log in its source. A single node reports no directories.
+    fn awaits_assignment(&self) -> bool {
+        let config = &self.shard.settings.config;
+        let catalog = self.shard.catalog();
+        let partition = catalog.image.topic_by_id(self.id.key.topic).and_then(|it| it.partition(self.id.key.index));
+        config.takes_members()
+            && partition.and_then(|it| it.assigned_directory(config.node_id)) == Some(self.source().id)
+    }
+
+    async fn delete_source(self, retired: MoveFolder) {
+        let sys = &self.shard.sys;
+        while self.awaits_assignment() && self.log.is_intact() && !self.shard.stopping.get() {
+            sys.sleep_until(sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
+        }
+        if self.log.state() == State::Fenced || self.target().is_broken() {
+            // The source may be all that is left of the log.
+            warn_if_left(&retired, Err(io::Error::other(MoveError::Offline)));
+        } else {
+            warn_if_left(&retired, retired.delete_with_mark(sys, &self.target().path.join(&self.log.name)).await);
+        }
+        tracing::info!(partition = %self.log.name, to = %self.target().path.display(),
+            "log moved to another data directory");
+        self.end();
+    }
+}
+
+fn warn_if_left(folder: &MoveFolder, deleted: io::Result<()>) {
+    if let Err(error) = deleted {
+        tracing::warn!(folder = %folder.path().display(), %error, "this folder of a move stays until the next start");
+    }
+}
