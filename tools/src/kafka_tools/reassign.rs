@@ -1,20 +1,18 @@
-//! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has nothing to move or elect, but scripts
+//! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has no leaders to elect, but scripts
 //! that call these tools still get the output that they expect.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Parser, ValueEnum};
-use corelane_client::{Destination, ErrorCode, admin};
+use corelane_client::{ErrorCode, admin};
 use corelane_control::planner::{Goal, Role};
-use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
-use corelane_core::protocol::messages::AlterReplicaLogDirsRequest;
-use corelane_core::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use serde::{Deserialize, Serialize};
 
 use super::failure_style::{exception, words};
 use super::{Bootstrap, BootstrapOrControllers};
+use crate::cluster::reassignment::directories::{self, DiskMove, name_directory};
 use crate::cluster::reassignment::disks::Disks;
 use crate::cluster::reassignment::plan::Survey;
 use crate::cluster::reassignment::throttle::{self, Move};
@@ -24,7 +22,7 @@ use crate::support::arguments::read_text;
 use crate::support::failure::Failure;
 use crate::support::output::line;
 
-/// Move partitions to other brokers.
+/// Move partitions to other brokers or disks.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 #[command(group(ArgGroup::new("action").required(true).args(["generate", "execute", "verify", "list", "cancel"])))]
@@ -58,7 +56,7 @@ pub(super) struct Reassign {
     /// Limit copying to this many bytes per second; --verify removes the throttle.
     #[arg(long, value_name = "BYTES")]
     throttle: Option<i64>,
-    /// Without effect: replicas do not move between directories.
+    /// The same for moves between the data directories of a broker.
     #[arg(long, value_name = "BYTES")]
     replica_alter_log_dirs_throttle: Option<i64>,
     /// Ignore racks in --generate.
@@ -108,65 +106,75 @@ impl PartitionAssignment {
         all.filter(|(_, path)| *path != "any")
     }
 
-    fn directory_on(&self, broker: i32) -> Option<&str> {
-        self.directories().find(|(id, _)| *id == broker).map(|(_, path)| path)
-    }
-
-    /// A broker that has the replica in another directory, with that directory and the wanted one.
-    fn misplaced<'a>(&'a self, found: &'a Self) -> Option<(i32, &'a str, &'a str)> {
-        let mut both = self.directories().filter_map(|(broker, to)| Some((broker, found.directory_on(broker)?, to)));
-        both.find(|(_, from, to)| Path::new(from) != Path::new(to))
+    /// A replica that is in another directory than the named one, and is not being moved.
+    fn misplaced(&self, at: &TopicPartition, disks: &Disks) -> Option<DiskMove> {
+        let resting = self.directories().filter(|(broker, _)| !disks.copies.contains_key(&(at.clone(), *broker)));
+        let mut moves = resting.filter_map(|(broker, to)| DiskMove::new(disks, at, broker, to));
+        moves.find(|each| Path::new(&each.from) != Path::new(&each.to))
     }
 }
 
-fn no_directory_moves(at: &TopicPartition, broker: i32, path: &str) -> Failure {
-    Failure::new(format!("{at} cannot be put into {path} of broker {broker}: replicas do not move between directories"))
-        .remedy(
-            "Write \"any\" in log_dirs. To empty a directory, add it to the broker's cordoned.log.dirs, and move its \
-             replicas to another broker and back. For a broker of Apache Kafka, use Kafka's own tool.",
-        )
+impl Plan {
+    /// The replicas for which a directory is named.
+    fn directories(&self) -> impl Iterator<Item = (TopicPartition, i32, &str)> {
+        self.partitions.iter().flat_map(|each| {
+            each.directories().map(|(broker, path)| (TopicPartition::new(&each.topic, each.partition), broker, path))
+        })
+    }
 }
 
-/// Refuses a plan that moves a replica within its broker, and tells brokers the directories of arriving replicas.
-fn prepare_directories(admin: &mut Admin, plan: &Plan, current: &Plan) -> Result<(), Failure> {
+/// Tells brokers the directories of arriving replicas. Returns the moves of those that are there already.
+fn prepare_directories(admin: &mut Admin, plan: &Plan, disks: &Disks) -> Result<Vec<DiskMove>, Failure> {
     let mut arriving = Vec::new();
-    for (wanted, found) in plan.partitions.iter().zip(&current.partitions) {
+    let mut moves = Vec::new();
+    for wanted in &plan.partitions {
         let at = TopicPartition::new(&wanted.topic, wanted.partition);
         if ![0, wanted.replicas.len()].contains(&wanted.log_dirs.len()) {
             return Err(Failure::new(format!("replicas and log_dirs of {at} differ in length"))
                 .remedy("Write one entry for each replica, or leave log_dirs out."));
         }
-        if let Some((broker, _, to)) = wanted.misplaced(found) {
-            return Err(no_directory_moves(&at, broker, to));
-        }
-        for (broker, to) in wanted.directories().filter(|(broker, _)| found.directory_on(*broker).is_none()) {
-            arriving.push((at.clone(), broker, to));
+        for (broker, to) in wanted.directories() {
+            let is_moving = disks.copies.contains_key(&(at.clone(), broker));
+            match DiskMove::new(disks, &at, broker, to) {
+                Some(each) if is_moving || Path::new(&each.from) != Path::new(to) => moves.push(each),
+                Some(_) => {}
+                None => arriving.push((at.clone(), broker, to)),
+            }
         }
     }
-    arriving.iter().try_for_each(|(at, broker, to)| name_directory(admin, at, *broker, to))
+    arriving.iter().try_for_each(|(at, broker, to)| name_directory(admin, at, *broker, to))?;
+    Ok(moves)
 }
 
-fn name_directory(admin: &mut Admin, at: &TopicPartition, broker: i32, path: &str) -> Result<(), Failure> {
-    let node = Destination::Node(NodeId(broker));
-    let topics = vec![AlterReplicaLogDirTopic { name: at.topic.clone().into(), partitions: vec![at.partition] }];
-    let dirs = vec![AlterReplicaLogDir { path: path.to_owned().into(), topics }];
-    let results = admin.call(node.clone(), AlterReplicaLogDirsRequest { dirs })?.results;
-    let result = results.first().and_then(|topic| topic.partitions.first());
-    let why = match result.map_or(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, |it| it.error_code) {
-        ErrorCode::REPLICA_NOT_AVAILABLE => return Ok(()),
-        ErrorCode::NONE => {
-            // Earlier releases accept any directory for a replica that they lack, and then ignore it.
-            if admin.run(admin::describe_log_dirs(node, Some(Vec::new())))?.results.len() == 1 {
-                return Ok(());
-            }
-            "that broker runs an earlier release, which chooses by itself".to_owned()
-        }
-        ErrorCode::LOG_DIR_NOT_FOUND => "that is not in its log.dirs".to_owned(),
-        ErrorCode::INVALID_REPLICA_ASSIGNMENT => "that directory is cordoned".to_owned(),
-        code => code.to_string(),
+/// The moves in progress of the replicas for which a plan names a directory.
+fn running_moves(plan: &Plan, disks: &Disks) -> Vec<DiskMove> {
+    let running = |(at, broker, _): (TopicPartition, i32, &str)| {
+        DiskMove::new(disks, &at, broker, &disks.copies.get(&(at.clone(), broker))?.log_dir)
     };
-    Err(Failure::new(format!("{at} cannot be put into {path} of broker {broker}: {why}"))
-        .remedy("Write \"any\" in log_dirs, or another directory. `corelane cluster log-dirs` lists them."))
+    plan.directories().filter_map(running).collect()
+}
+
+fn print_replica_states(plan: &Plan, disks: &Disks) -> Result<(), Failure> {
+    for (at, broker, to) in plan.directories() {
+        let key = (at.clone(), broker);
+        let is_target = |path: &str| Path::new(path) == Path::new(to);
+        line(match (disks.replicas.get(&key).map(|it| &it.log_dir), disks.copies.get(&key).map(|it| &it.log_dir)) {
+            (None, _) => format!("Partition {at} cannot be found in any live log directory on broker {broker}."),
+            (_, Some(copy)) if is_target(copy) => {
+                format!("Reassignment of replica {at}-{broker} is still in progress.")
+            }
+            (_, Some(copy)) => {
+                format!("Partition {at} on broker {broker} is being moved to log dir {copy} instead of {to}.")
+            }
+            (Some(now), None) if is_target(now) => {
+                format!("Reassignment of replica {at}-{broker} completed successfully.")
+            }
+            (Some(now), None) => {
+                format!("Partition {at} on broker {broker} is not being moved from log dir {now} to {to}.")
+            }
+        })?;
+    }
+    Ok(())
 }
 
 fn read_json<T: serde::de::DeserializeOwned>(path: Option<&Path>) -> Result<T, Failure> {
@@ -220,16 +228,20 @@ impl Reassign {
             return Err(Failure::new("partitions are being moved already; --additional moves these too"));
         }
         let partitions = plan_partitions(plan);
-        let current = current(admin, &partitions)?;
-        prepare_directories(admin, plan, &current)?;
+        let (current, disks) = current(admin, &partitions)?;
+        let disk_moves = prepare_directories(admin, plan, &disks)?;
         line("Current partition replica assignment\n")?;
         write_json(&current)?;
         line("\nSave this to use as the --reassignment-json-file option during rollback")?;
-        if let Some(rate) = self.throttle.and_then(|rate| u64::try_from(rate).ok()) {
+        let rate = self.throttle.and_then(|rate| u64::try_from(rate).ok());
+        let disk_rate = self.replica_alter_log_dirs_throttle.and_then(|rate| u64::try_from(rate).ok());
+        if rate.or(disk_rate).is_some() {
             line(
                 "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is \
                  removed.",
             )?;
+        }
+        if let Some(rate) = rate {
             let moves = plan.partitions.iter().zip(&current.partitions).map(|(wanted, there)| Move {
                 partition: TopicPartition::new(&wanted.topic, wanted.partition),
                 from: there.replicas.clone(),
@@ -238,24 +250,34 @@ impl Reassign {
             throttle::limit(admin, &moves.collect::<Vec<_>>(), rate)?;
             line(format!("The inter-broker throttle limit was set to {rate} B/s"))?;
         }
+        if let Some(rate) = disk_rate {
+            throttle::limit_disks(admin, &plan.directories().map(|(_, broker, _)| broker).collect_set(), disk_rate)?;
+            line(format!("The replica-alter-dir throttle limit was set to {rate} B/s"))?;
+        }
+        directories::start(admin, &disk_moves)?;
         let replicas = plan.partitions.iter().map(|assignment| Some(assignment.replicas.clone()));
-        reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")?;
+        reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")
+            .inspect_err(|_| drop(directories::cancel(admin, &disk_moves)))?;
         let (plural, names) = names(&partitions);
-        line(format!("Successfully started partition reassignment{plural} for {names}"))
+        line(format!("Successfully started partition reassignment{plural} for {names}"))?;
+        disk_moves.iter().try_for_each(|DiskMove { at, broker, to, .. }| {
+            line(format!("Successfully started moving log directory to {to} for replica {at} with broker {broker} "))
+        })
     }
 
     fn verify(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
         line("Status of partition reassignment:")?;
         let moving = moving(admin)?;
-        let now = current(admin, &plan_partitions(plan))?;
+        let (now, disks) = current(admin, &plan_partitions(plan))?;
         let mut outcome = Ok(());
         for (wanted, found) in plan.partitions.iter().zip(&now.partitions) {
             let at = TopicPartition::new(&wanted.topic, wanted.partition);
             if moving.contains_key(&at) {
                 line(format!("Reassignment of partition {at} is still in progress."))?;
-            } else if let Some((broker, from, to)) = wanted.misplaced(found) {
+            } else if let Some(DiskMove { broker, from, to, .. }) = wanted.misplaced(&at, &disks) {
                 line(format!("Partition {at} on broker {broker} is in log dir {from} rather than {to}."))?;
-                outcome = Err(no_directory_moves(&at, broker, to));
+                outcome = Err(Failure::new(format!("{at} is not being moved to {to} of broker {broker}"))
+                    .remedy("Run --execute. If a move was given up, that broker's log names the cause."));
             } else if wanted.replicas == found.replicas {
                 line(format!("Reassignment of partition {at} is completed."))?;
             } else {
@@ -265,7 +287,8 @@ impl Reassign {
                 ))?;
             }
         }
-        if moving.is_empty() && !self.preserve_throttles {
+        print_replica_states(plan, &disks)?;
+        if moving.is_empty() && running_moves(plan, &disks).is_empty() && !self.preserve_throttles {
             clear_throttles(admin, plan)?;
         }
         outcome
@@ -282,7 +305,16 @@ impl Reassign {
             let (plural, names) = names(&moved);
             line(format!("Successfully cancelled partition reassignment{plural} for: {names}"))?;
         }
-        line("None of the specified partition moves are active.")?;
+        // Only brokers know their disks.
+        let asks_brokers = plan.directories().next().is_some() && !self.bootstrap.names_controllers();
+        let disk_moves = if asks_brokers { running_moves(plan, &Disks::read(admin)?) } else { Vec::new() };
+        directories::cancel(admin, &disk_moves)?;
+        for DiskMove { at, broker, from, .. } in &disk_moves {
+            line(format!("Successfully cancelled the move of replica {at}-{broker}; it stays in {from}"))?;
+        }
+        if disk_moves.is_empty() {
+            line("None of the specified partition moves are active.")?;
+        }
         if self.preserve_throttles { Ok(()) } else { clear_throttles(admin, plan) }
     }
 
@@ -292,7 +324,7 @@ impl Reassign {
         let there: Vec<i32> = admin.brokers()?.into_iter().map(|node| node.0).collect();
         let targets: Vec<i32> = self.broker_list.iter().copied().filter(|id| there.contains(id)).collect();
         let partitions = admin.partitions_of(&names)?;
-        let current = current(admin, &partitions)?;
+        let (current, _) = current(admin, &partitions)?;
         if targets.is_empty() {
             return Err(Failure::new(format!("--broker-list: none of these brokers is there; there are {there:?}")));
         }
@@ -320,7 +352,7 @@ impl Reassign {
 }
 
 /// The current assignment of these partitions.
-fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Failure> {
+fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<(Plan, Disks), Failure> {
     let names = partitions.iter().map(|at| at.topic.clone()).collect_set();
     let mut replicas = BTreeMap::new();
     for topic in admin.topics(Some(&names.into_iter().collect::<Vec<_>>()))? {
@@ -329,7 +361,8 @@ fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Fai
             replicas.insert(TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes));
         }
     }
-    let stored = Disks::read(admin)?.replicas;
+    let disks = Disks::read(admin)?;
+    let stored = &disks.replicas;
     let assignment = |at: &TopicPartition| {
         let replicas = replicas.get(at).cloned().unwrap_or_default();
         let log_dir = |node: &i32| {
@@ -338,7 +371,7 @@ fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Fai
         let log_dirs = replicas.iter().map(log_dir).collect();
         PartitionAssignment { topic: at.topic.clone(), partition: at.partition, replicas, log_dirs }
     };
-    Ok(Plan { version: 1, partitions: partitions.iter().map(assignment).collect() })
+    Ok((Plan { version: 1, partitions: partitions.iter().map(assignment).collect() }, disks))
 }
 
 fn list(admin: &mut Admin) -> Result<(), Failure> {

@@ -19,6 +19,8 @@ pub(crate) struct StoredReplica {
 
 #[derive(Default)]
 pub(crate) struct Disks {
+    /// The future replicas of moves between the disks of a broker.
+    pub(crate) copies: BTreeMap<(TopicPartition, i32), StoredReplica>,
     /// By partition and broker id.
     pub(crate) replicas: BTreeMap<(TopicPartition, i32), StoredReplica>,
     /// For each broker that has answered, the total and the usable bytes of the disks that take replicas.
@@ -50,7 +52,8 @@ impl Disks {
                 for each in &topic.partitions {
                     let at = TopicPartition::new(&topic.name, each.partition_index.0);
                     let bytes = u64::try_from(each.partition_size).unwrap_or_default();
-                    self.replicas.insert((at, node.0), StoredReplica { log_dir: directory.log_dir.to_string(), bytes });
+                    let listed = if each.is_future_key { &mut self.copies } else { &mut self.replicas };
+                    listed.insert((at, node.0), StoredReplica { log_dir: directory.log_dir.to_string(), bytes });
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! Partition reassignment: lists replicas and ongoing reassignments, and starts or cancels reassignments.
 
+pub(crate) mod directories;
 pub(crate) mod disks;
 pub(crate) mod plan;
 pub(crate) mod throttle;

@@ -46,6 +46,11 @@ pub(crate) fn limit(admin: &mut Admin, moves: &[Move], bytes_per_second: u64) ->
     set_rates(admin, &brokers, &RATES.map(|name| (name, Some(bytes_per_second.to_string()))))
 }
 
+/// Sets or removes the throttle of moves between the disks of these brokers.
+pub(crate) fn limit_disks(admin: &mut Admin, brokers: &BTreeSet<i32>, rate: Option<u64>) -> Result<(), Failure> {
+    set_rates(admin, brokers, &[(LOG_DIR_RATE, rate.map(|rate| rate.to_string()))])
+}
+
 /// The topics that list throttled replicas.
 pub(crate) fn throttled_topics(admin: &mut Admin) -> Result<BTreeSet<String>, Failure> {
     let topics = admin.topics(None)?;

@@ -5,6 +5,7 @@
 pub(crate) mod api_versions;
 mod balance;
 pub(crate) mod describe;
+mod disk_moves;
 mod elect;
 pub(crate) mod features;
 mod grow;
@@ -117,7 +118,7 @@ enum Action {
         #[command(flatten)]
         arguments: ElectArguments,
     },
-    /// Reassign partitions: move replicas off a broker or onto new brokers. Prints the plan first.
+    /// Reassign partitions: move replicas off a broker, onto new brokers or to another disk. Prints the plan first.
     Move {
         #[command(flatten)]
         common: Common,

@@ -10,7 +10,8 @@ use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::operations::Operations;
 use serde::Serialize;
 
-use super::operations;
+use super::{disk_moves, operations};
+use crate::cluster::reassignment::directories::{self, DiskMove};
 use crate::cluster::reassignment::disks::Disks;
 use crate::cluster::reassignment::plan::{Survey, in_mib};
 use crate::cluster::reassignment::throttle::{self, Move};
@@ -19,11 +20,11 @@ use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note, print_json, table};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two progress lines.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// A wait outlasts a cluster that does not answer for this long.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
+pub(super) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The time that brokers get to learn of the last move.
 const PROPAGATION_MAX: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 10;
@@ -37,18 +38,27 @@ pub(crate) struct MoveArguments {
     /// Brokers that receive replicas; by default, all that are up.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     to: Vec<i32>,
+    /// Move replicas between the disks of this broker instead.
+    #[arg(long, value_name = "ID", requires = "to_dir", conflicts_with_all = ["from", "to"])]
+    broker: Option<i32>,
+    /// The data directory of that broker that receives them.
+    #[arg(long, value_name = "PATH", requires = "broker", conflicts_with_all = ["from", "to"])]
+    to_dir: Option<String>,
+    /// Only the replicas in this data directory.
+    #[arg(long, value_name = "PATH", requires = "broker", conflicts_with_all = ["from", "to"])]
+    pub(super) from_dir: Option<String>,
     /// Only these topics.
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
-    topic: Vec<String>,
+    pub(super) topic: Vec<String>,
     /// Limit copying to this many bytes per second, on each broker and in each direction.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
-    throttle: Option<u64>,
+    pub(super) throttle: Option<u64>,
     /// Print the plan and change nothing.
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Do not wait until everything is moved.
     #[arg(long)]
-    no_wait: bool,
+    pub(super) no_wait: bool,
 }
 
 /// Arguments of `corelane cluster moves`.
@@ -63,17 +73,43 @@ pub(crate) struct MovesArguments {
 }
 
 #[derive(Serialize)]
-struct Moving {
+pub(super) struct Moving {
     topic: String,
     partition: i32,
     adding: Vec<i32>,
     removing: Vec<i32>,
     copied_bytes: u64,
     bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log_dirs: Option<LogDirs>,
+}
+
+#[derive(Serialize)]
+struct LogDirs {
+    broker: i32,
+    from: String,
+    to: String,
+}
+
+impl Moving {
+    pub(super) fn between_disks(each: &DiskMove) -> Self {
+        Self {
+            topic: each.at.topic.clone(),
+            partition: each.at.partition,
+            adding: Vec::new(),
+            removing: Vec::new(),
+            copied_bytes: each.copied_bytes,
+            bytes: each.bytes,
+            log_dirs: Some(LogDirs { broker: each.broker, from: each.from.clone(), to: each.to.clone() }),
+        }
+    }
 }
 
 /// Plans moves and executes them.
 pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: bool) -> Result<(), Failure> {
+    if let Some((broker, to)) = arguments.broker.zip(arguments.to_dir.as_deref()) {
+        return disk_moves::run(admin, arguments, broker, to, json);
+    }
     let survey = survey(admin, arguments)?;
     let mut changes = survey.plan(if arguments.from.is_empty() { Goal::Balance } else { Goal::Drain })?;
     changes.retain(|change| survey.is_copy(change));
@@ -162,7 +198,7 @@ fn check_arrival(
     line("Everything is where it should be.")
 }
 
-fn retry_for<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(super) fn retry_for<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
     let begun = Instant::now();
     loop {
         match attempt() {
@@ -221,6 +257,7 @@ fn survey(admin: &mut Admin, arguments: &MoveArguments) -> Result<Survey, Failur
 
 /// Prints the moves in progress, waits for them, or cancels them.
 pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -> Result<(), Failure> {
+    let between_disks = DiskMove::running(&Disks::read(admin)?);
     if arguments.wait {
         let mut watched = Vec::new();
         for (partition, each) in moving(admin)? {
@@ -232,10 +269,12 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
             });
         }
         wait(admin)?;
+        disk_moves::wait(admin, &between_disks)?;
         lift_throttles(admin)?;
+        disk_moves::check_arrival(admin, &between_disks)?;
         return check_arrival(admin, &watched, &|_, _| false);
     }
-    let moving = fetch_progress(admin)?;
+    let mut moving = fetch_progress(admin)?;
     if arguments.cancel {
         // Kafka and older brokers show no operations, and run none.
         if operations::read(admin).is_ok_and(|settings| Operations(&settings).is_moving()) {
@@ -246,10 +285,17 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
             moving.iter().map(|each| TopicPartition::new(&each.topic, each.partition)).collect();
         let refused = reassign(admin, partitions.iter().map(|at| (at, None)))?;
         accepted(&refused)?;
+        directories::cancel(admin, &between_disks)?;
         lift_throttles(admin)?;
-        let stay = if partitions.len() == 1 { "stays where it was" } else { "stay where they were" };
-        return line(format!("{} {stay}.", counted(partitions.len(), "partition")));
+        let count = partitions.iter().chain(between_disks.iter().map(|each| &each.at)).collect_set().len();
+        let stay = if count == 1 { "stays where it was" } else { "stay where they were" };
+        return line(format!("{} {stay}.", counted(count, "partition")));
     }
+    moving.extend(between_disks.iter().map(Moving::between_disks));
+    print_moves(moving, json)
+}
+
+pub(super) fn print_moves(moving: Vec<Moving>, json: bool) -> Result<(), Failure> {
     if json {
         return print_json(moving);
     }
@@ -259,7 +305,11 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
     let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let cells = |each: &Moving| {
         let copied = format!("{} of {}", in_mib(each.copied_bytes), in_mib(each.bytes));
-        vec![each.topic.clone(), each.partition.to_string(), ids(&each.removing), ids(&each.adding), copied]
+        let [from, to] = match &each.log_dirs {
+            Some(LogDirs { broker, from, to }) => [from, to].map(|path| format!("{broker}:{path}")),
+            None => [ids(&each.removing), ids(&each.adding)],
+        };
+        vec![each.topic.clone(), each.partition.to_string(), from, to, copied]
     };
     let rows: Vec<Vec<String>> = moving.iter().map(cells).collect();
     table(&["TOPIC", "PARTITION", "FROM", "TO", "COPIED"], &[], &rows).iter().try_for_each(line)
@@ -279,6 +329,7 @@ fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
             copied_bytes: copied,
             adding: each.adding_replicas,
             removing: each.removing_replicas,
+            log_dirs: None,
         }
     });
     Ok(progress.collect())

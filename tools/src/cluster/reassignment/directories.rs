@@ -1,0 +1,102 @@
+//! Chooses the data directories of replicas, by AlterReplicaLogDirs.
+
+use corelane_client::{Destination, ErrorCode, admin};
+use corelane_core::base::NodeId;
+use corelane_core::protocol::messages::AlterReplicaLogDirsRequest;
+use corelane_core::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+
+use super::disks::Disks;
+use crate::support::admin::{Admin, TopicPartition};
+use crate::support::failure::Failure;
+
+/// The move of a replica between two data directories of its broker.
+pub(crate) struct DiskMove {
+    pub(crate) at: TopicPartition,
+    pub(crate) broker: i32,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) copied_bytes: u64,
+    pub(crate) bytes: u64,
+}
+
+impl DiskMove {
+    /// `None` if the broker has not listed the replica.
+    pub(crate) fn new(disks: &Disks, at: &TopicPartition, broker: i32, to: &str) -> Option<Self> {
+        let key = (at.clone(), broker);
+        let replica = disks.replicas.get(&key)?;
+        let copied_bytes = disks.copies.get(&key).map_or(0, |copy| copy.bytes.min(replica.bytes));
+        let from = replica.log_dir.clone();
+        Some(Self { at: key.0, broker, from, to: to.to_owned(), copied_bytes, bytes: replica.bytes })
+    }
+
+    /// The moves that run or wait for their turn.
+    pub(crate) fn running(disks: &Disks) -> Vec<Self> {
+        disks.copies.iter().filter_map(|((at, broker), copy)| Self::new(disks, at, *broker, &copy.log_dir)).collect()
+    }
+
+    fn send(&self, admin: &mut Admin, path: &str) -> Result<(), Failure> {
+        match alter(admin, &self.at, self.broker, path)? {
+            ErrorCode::NONE => Ok(()),
+            code => Err(refusal(&self.at, self.broker, path, reason(code))),
+        }
+    }
+}
+
+/// Starts the moves. If one is refused, the earlier ones are taken back.
+pub(crate) fn start(admin: &mut Admin, moves: &[DiskMove]) -> Result<(), Failure> {
+    for (index, each) in moves.iter().enumerate() {
+        if let Err(failure) = each.send(admin, &each.to) {
+            let _refusal_matters_more = cancel(admin, &moves[..index]);
+            return Err(failure);
+        }
+    }
+    Ok(())
+}
+
+/// Tries all moves, the last first, so that no waiting one begins meanwhile.
+pub(crate) fn cancel(admin: &mut Admin, moves: &[DiskMove]) -> Result<(), Failure> {
+    let mut outcome = Ok(());
+    for each in moves.iter().rev() {
+        outcome = outcome.and(each.send(admin, &each.from));
+    }
+    outcome
+}
+
+/// Tells a broker the directory of a replica that is still to come.
+pub(crate) fn name_directory(admin: &mut Admin, at: &TopicPartition, broker: i32, path: &str) -> Result<(), Failure> {
+    match alter(admin, at, broker, path)? {
+        ErrorCode::REPLICA_NOT_AVAILABLE => Ok(()),
+        ErrorCode::NONE => {
+            // Earlier releases accept any directory for a replica that they lack, and then ignore it.
+            let node = Destination::Node(NodeId(broker));
+            if admin.run(admin::describe_log_dirs(node, Some(Vec::new())))?.results.len() == 1 {
+                return Ok(());
+            }
+            Err(refusal(at, broker, path, "that broker runs an earlier release, which chooses by itself"))
+        }
+        code => Err(refusal(at, broker, path, reason(code))),
+    }
+}
+
+fn alter(admin: &mut Admin, at: &TopicPartition, broker: i32, path: &str) -> Result<ErrorCode, Failure> {
+    let topics = vec![AlterReplicaLogDirTopic { name: at.topic.clone().into(), partitions: vec![at.partition] }];
+    let dirs = vec![AlterReplicaLogDir { path: path.to_owned().into(), topics }];
+    let results = admin.call(Destination::Node(NodeId(broker)), AlterReplicaLogDirsRequest { dirs })?.results;
+    let result = results.first().and_then(|topic| topic.partitions.first());
+    Ok(result.map_or(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, |it| it.error_code))
+}
+
+fn reason(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::LOG_DIR_NOT_FOUND => "that is not in its log.dirs",
+        ErrorCode::INVALID_REPLICA_ASSIGNMENT => "that directory is cordoned",
+        ErrorCode::KAFKA_STORAGE_ERROR => "that directory lacks free space or has failed, or the log is offline",
+        ErrorCode::INVALID_REQUEST => "that broker runs an earlier release, which moves nothing between directories",
+        code => code.name(),
+    }
+}
+
+fn refusal(at: &TopicPartition, broker: i32, path: &str, why: &str) -> Failure {
+    Failure::new(format!("{at} cannot be put into {path} of broker {broker}: {why}"))
+        .remedy("Name another directory, or \"any\" in a plan's log_dirs. `corelane cluster log-dirs` lists them.")
+}
