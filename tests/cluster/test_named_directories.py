@@ -10,6 +10,7 @@ from harness import errors
 from harness.broker import Corelane
 from harness.cluster import Cluster
 from harness.connection import Connection
+from harness.disk_moves import ask_for
 from harness.waiting import until_equal
 
 PARTITIONS = range(6)
@@ -40,9 +41,7 @@ def start(tmp_path, cluster_toolbox, disks):
 
 
 def name_directory(broker, disk, topic, partitions=PARTITIONS):
-    dirs = [{"path": str(disk), "topics": [{"name": topic, "partitions": list(partitions)}]}]
-    with Connection(broker.address) as connection:
-        return {it.error for it in connection.call("AlterReplicaLogDirs", 2, dirs=dirs).topics[0].partitions}
+    return ask_for(broker.address, disk, topic, partitions)
 
 
 def cordon(through, number, disk):

@@ -29,11 +29,12 @@ def test_each_resource_gets_its_own_answer(patient_cluster, api, version):
 
 def test_a_throttle_is_not_said_to_have_no_effect(patient_cluster):
     broker = patient_cluster.brokers[1]
-    acting, idle = "leader.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"
+    acting = {"leader.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"}
+    idle = "log.cleaner.io.buffer.size"
     with Session(broker.address) as session:
         for operation, value in ((SET, "1000000000"), (DELETE, None)):
-            for setting in (acting, idle):
+            for setting in (*acting, idle):
                 resources = [resource(BROKER, "1", setting, value, operation=operation)]
                 assert session.call("IncrementalAlterConfigs", 1, resources=resources).results[0].error == 0
     until("the idle setting is named", lambda: idle in broker.output_tail())
-    assert acting not in broker.output_tail()
+    assert not any(setting in broker.output_tail() for setting in acting)

@@ -1,6 +1,5 @@
 """A node with a data directory on each of two disks."""
 
-import json
 import shutil
 import subprocess
 from pathlib import Path
@@ -10,7 +9,7 @@ import pytest
 from harness.broker import Broker, Corelane
 from harness.cluster import Cluster
 from harness.connection import Connection
-from harness.errors import INVALID_REPLICATION_FACTOR, INVALID_REQUEST
+from harness.errors import INVALID_REPLICATION_FACTOR
 from harness.toolbox import Toolbox
 from harness.topics import create_topic
 from harness.waiting import until_equal
@@ -144,29 +143,6 @@ def test_new_partitions_prefer_the_emptiest_disk(broker, small_disk):
     assert place(broker, "second") == [0, PARTITIONS]
     disk.free()
     assert place(broker, "third") == [PARTITIONS, 0]
-
-
-def test_a_move_between_directories_is_refused(broker, disks, tmp_path):
-    def reassign(action, disk):
-        plan = [{"topic": "spread", "partition": 0, "replicas": [1], "log_dirs": [str(disk)]}]
-        (tmp_path / "plan").write_text(json.dumps({"version": 1, "partitions": plan}))
-        command = [tool, "--bootstrap-server", broker.address, action, "--reassignment-json-file", tmp_path / "plan"]
-        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-
-    tool = tmp_path / "kafka-reassign-partitions.sh"
-    tool.symlink_to(Path(broker.binary).resolve())
-    form(broker)
-    create_topic(broker.start(), "spread")
-    other, own = sorted(disks, key=lambda disk: len(partitions(disk)))
-    for action in ["--execute", "--verify"]:
-        assert [reassign(action, disk).returncode for disk in (own, "any")] == [0, 0]
-        refused = reassign(action, other)
-        assert refused.returncode == 1 and "do not move between directories" in refused.stdout + refused.stderr
-        assert "is completed" not in refused.stdout and "Successfully" not in refused.stdout
-    with Connection(broker.address) as connection:
-        dirs = [{"path": str(other), "topics": [{"name": "spread", "partitions": [0]}]}]
-        assert connection.call("AlterReplicaLogDirs", 2, dirs=dirs).topics[0].partitions[0].error == INVALID_REQUEST
-    until_equal(lambda: "a move between data directories was refused" in broker.log_path.read_text(), True)
 
 
 def test_a_disk_that_is_missing_is_not_taken_for_an_empty_one(broker, disks):

@@ -191,6 +191,12 @@ impl Script {
         self.0.clients.connect(broker).expect("the broker listens")
     }
 
+    /// The same for a broker that may be down.
+    #[must_use]
+    pub fn try_connect(&self, broker: usize) -> Option<Link> {
+        self.0.clients.connect(broker)
+    }
+
     /// Sends a request to a broker, and waits for the answer.
     pub async fn call<R: Request>(&self, broker: usize, version: i16, request: &R) -> R::Response {
         self.0.clients.call(broker, version, request).await.unwrap_or_else(|| panic!("{} has no answer", R::NAME))

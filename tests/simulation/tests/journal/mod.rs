@@ -6,6 +6,7 @@
 
 mod entries;
 mod faults;
+mod moves;
 mod node;
 mod records;
 mod replicas;

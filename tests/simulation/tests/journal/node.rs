@@ -25,7 +25,7 @@ use corelane_simulation::signal::Signal;
 use super::Setting;
 use super::records::Expected;
 
-const ROOT: &str = "/data/corelane";
+pub(super) const ROOT: &str = "/data/corelane";
 const ADDRESS: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 9092));
 const UNTIL_MS_MAX: u64 = 60_000;
 
@@ -35,6 +35,7 @@ pub(super) struct Node {
     network: Network,
     /// For the next start.
     pub(super) shards: Cell<u16>,
+    pub(super) directories: Cell<&'static [&'static str]>,
     pub(super) settings: RefCell<Vec<Setting>>,
     pub(super) expected: RefCell<BTreeMap<Partition, Expected>>,
     pub(super) records_sent: Cell<usize>,
@@ -56,6 +57,7 @@ impl Node {
             network: simulation.network.clone(),
             shards: Cell::new(1),
             settings: RefCell::new(settings.to_vec()),
+            directories: Cell::new(&[ROOT]),
             expected: RefCell::default(),
             records_sent: Cell::new(0),
             stop: Signal::default(),
@@ -113,7 +115,9 @@ impl Node {
 
     /// Returns the message of a start that fails.
     pub(super) async fn try_start(&self) -> Option<String> {
-        let settings = Arc::new(settings(&self.machine, ADDRESS, &self.settings.borrow()));
+        let mut settings = settings(&self.machine, ADDRESS, &self.settings.borrow());
+        settings.log_directories = self.directories.get().iter().map(Into::into).collect();
+        let settings = Arc::new(settings);
         let (ready, failure) = (Signal::default(), Rc::new(Cell::new(None)));
         self.stop.lower();
         self.machine.start_node(self.shards.get(), |sys| {
@@ -156,7 +160,8 @@ impl Node {
 
     /// The paths of a partition's files with that ending, sorted.
     pub(super) fn files(&self, (topic, index): Partition, ending: &str) -> Vec<String> {
-        paths(&self.machine, &format!("{ROOT}/{topic}-{index}"), |name| name.ends_with(ending))
+        let files = |root| paths(&self.machine, &format!("{root}/{topic}-{index}"), |name| name.ends_with(ending));
+        self.directories.get().iter().flat_map(files).collect()
     }
 
     pub(super) fn active_segment(&self, partition: Partition) -> String {

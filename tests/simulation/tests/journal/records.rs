@@ -31,6 +31,8 @@ pub(super) struct Expected {
     is_compacted: bool,
     /// Earlier records may be deleted.
     start: i64,
+    /// Earlier records must stay deleted.
+    deleted_below: i64,
     sent: BTreeSet<usize>,
     /// By offset, those that were acknowledged or fetched while the topic was strict.
     pub(super) promised: BTreeMap<i64, usize>,
@@ -49,7 +51,7 @@ fn key_of(number: usize) -> usize {
 }
 
 impl Node {
-    async fn call<R: Request>(&self, version: i16, request: &R) -> R::Response {
+    pub(super) async fn call<R: Request>(&self, version: i16, request: &R) -> R::Response {
         self.connect().await.call(version, request).await.expect("the node answers")
     }
 
@@ -98,6 +100,7 @@ impl Node {
         let topics = vec![DeleteRecordsTopic { name: partition.0.into(), partitions }];
         let response = self.call(2, &DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS }).await;
         assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
+        self.expect(partition, |expected| expected.deleted_below = offset);
     }
 
     pub(super) async fn set_strict(&self, partition: Partition, is_strict: bool) {
@@ -188,6 +191,8 @@ impl Node {
             let response = self.call(12, &reading::request(partition, next, 0)).await;
             let part = &response.responses[0].partitions[0];
             assert_eq!(part.error_code, ErrorCode::NONE, "{partition:?} at {next}");
+            let deleted_below = self.expect(partition, |expected| expected.deleted_below);
+            assert!(part.log_start_offset.0 >= deleted_below, "{partition:?} has deleted records again");
             let before = next;
             for batch in Batches::new(part.records.clone().unwrap_or_default()).map_while(Result::ok) {
                 let offset = batch.header().base_offset().0;

@@ -34,7 +34,7 @@ pub(crate) fn withstands_with_sessions(
     withstands_in(ClusterCase::without_fast_failover, settings, script);
 }
 
-fn withstands_in(
+pub(crate) fn withstands_in(
     adapt: fn(ClusterCase) -> ClusterCase,
     settings: &[(&'static str, &'static str)],
     script: impl AsyncFnOnce(Script) + Copy + 'static,

@@ -1,0 +1,89 @@
+"""Leaders and followers move between the disks of their brokers under load, and brokers are killed meanwhile.
+
+`orders` is strict, and `copies` is written in transactions. The topics of the coordinators are being compacted.
+"""
+
+import random
+import time
+
+import pytest
+
+from crash.work import Work
+from harness.cluster import Cluster
+from harness.connection import Connection
+from harness.disk_moves import ask_for, folders
+from harness.waiting import CHANGE_SECONDS_MAX, until, until_equal
+
+TOPICS = ("orders", "copies", "__consumer_offsets", "__transaction_state")
+TOPIC_RESOURCE = 2
+# The endings of the folders at whose sight a broker is killed.
+STAGES = ("-stray", "-future")
+KILLS_FULL = 9
+
+
+@pytest.fixture(params=["corelane", pytest.param("kafka", marks=pytest.mark.full_only)])
+def two_disks_each(request, tmp_path, cluster_toolbox):
+    settings = {"log.cleaner.backoff.ms": 200}
+    with Cluster(tmp_path, ["corelane"] * 3, cluster_toolbox, controller=request.param, settings=settings) as cluster:
+        for number, broker in cluster.brokers.items():
+            broker.data_directories.append(tmp_path / f"second-{number}")
+            broker.settings["log.dirs"] = ",".join(map(str, broker.data_directories))
+        yield cluster.start()
+
+
+@pytest.fixture
+def work(two_disks_each, tmp_path):
+    work = Work(two_disks_each, tmp_path, 300)
+    yield work
+    work.end()
+
+
+def configure(cluster, topic, name, value):
+    resources = [{"type": TOPIC_RESOURCE, "name": topic, "configs": [{"name": name, "operation": 0, "value": value}]}]
+    with Connection(cluster.brokers[1].address) as connection:
+        assert connection.call("IncrementalAlterConfigs", 1, resources=resources).results[0].error == 0
+
+
+def ask_for_all(cluster, broker, disk):
+    target = broker.data_directories[disk]
+    return set().union(*(ask_for(broker.address, target, it, range(cluster.partitions(it))) for it in TOPICS))
+
+
+def move_all(cluster, disk):
+    brokers = cluster.brokers.values()
+    until_equal(lambda: [ask_for_all(cluster, broker, disk) for broker in brokers], [{0}] * 3)
+    sources = [broker.data_directories[1 - disk] for broker in brokers]
+    until_equal(lambda: [folder for topic in TOPICS for folder in folders(sources, topic)], [])
+
+
+def kill_in_a_move(cluster, number, disk, stage):
+    """A stage may last less than a millisecond, so this does not sleep."""
+    broker = cluster.brokers[number]
+    deadline = time.monotonic() + CHANGE_SECONDS_MAX
+    assert ask_for_all(cluster, broker, disk) == {0}
+    while not any(it.name.endswith(stage) for root in broker.data_directories for it in root.iterdir()):
+        assert time.monotonic() < deadline, f"no folder ends with {stage}"
+    cluster.kill(number)
+
+
+def test_nothing_acknowledged_is_lost(two_disks_each, work, full):
+    cluster = two_disks_each
+    work.await_progress()
+    configure(cluster, "orders", "flush.messages", "1")
+    for topic in TOPICS[2:]:
+        configure(cluster, topic, "segment.ms", "500")
+    move_all(cluster, 0)
+    for kill in range(KILLS_FULL if full else 1):
+        number = random.choice([1, 2, 3])
+        kill_in_a_move(cluster, number, 1 - kill % 2, STAGES[kill % 2])
+        print(number, [it.name for root in cluster.brokers[number].data_directories for it in root.glob("*.move*")])
+        cluster.start_broker(number)
+        move_all(cluster, 1 - kill % 2)
+        for index in range(3):
+            cluster.await_isr("orders", 1, 2, 3, index=index)
+        work.await_progress()
+    work.finish()
+    for topic in work.topics:
+        for index in range(3):
+            cluster.await_equal_logs(topic, index)
+    until("a log was compacted", lambda: any("log cleaned" in it.log_path.read_text() for it in cluster.running()))
