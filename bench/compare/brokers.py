@@ -235,7 +235,7 @@ class Cluster:
                 listeners.append(f"CONTROLLER://{node.controller_address}")
             node.settings = {"listeners": ",".join(listeners), **shared, **self.settings, **node.settings}
             node.write_properties()
-            if has_quorum:
+            if has_quorum or "log.dirs" in node.settings:
                 node.format_directory(["format", "-t", cluster_id, "-c", str(node.properties_path)])
 
     def _quorum_settings(self) -> dict[str, object]:

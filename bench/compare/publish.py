@@ -83,7 +83,7 @@ def neighbours_objections(beside: Results) -> Iterator[str]:
 def complete_cases(beside: Results) -> list[str]:
     def is_complete(name: str) -> bool:
         p99s = beside.rounds.get(name, {}).get(neighbours.stream.P99, {})
-        subjects = [each for each in SHARDS if each != "kafka" or not neighbours.CASES[name].needs_metrics]
+        subjects = [each for each in SHARDS if each != "kafka" or neighbours.CASES[name].runs_on_kafka]
         return all(len(p99s.get(each, [])) == beside.method["rounds"] for each in subjects)
 
     return list(filter(is_complete, neighbours.CASES))

@@ -105,9 +105,9 @@ def measure(
     kafkas: dict[str, Cluster],
 ) -> None:
     case = CASES[name]
-    subjects = [each for each in brokers.subjects(options) if not (each.is_kafka and case.needs_metrics)]
+    subjects = [each for each in brokers.subjects(options) if case.runs_on_kafka or not each.is_kafka]
     if not subjects:
-        print(f"{name} is left out: Kafka has no /metrics", file=sys.stderr)
+        print(f"{name} is left out: it does not run on Kafka", file=sys.stderr)
         return
     for kafka in kafkas.values():
         move_kafka(kafka, brokers.LOAD_CORE)
@@ -129,6 +129,8 @@ def corelane(subject: Subject, case: Case, nodes: int) -> Cluster:
     cluster = Cluster(subject, nodes, case.has_tls, {**SETTINGS, **case.settings})
     if case.needs_metrics:
         cluster.nodes[0].settings[control.ADMIN_ADDRESS] = f"localhost:{free_port()}"
+    if case.needs_second_directory:
+        cluster.nodes[0].settings["log.dirs"] = ",".join(map(str, records.two_directories(cluster)))
     return cluster
 
 

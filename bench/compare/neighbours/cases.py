@@ -28,8 +28,14 @@ class Case:
     settings: Mapping[str, str] = field(default_factory=dict)
     has_tls: bool = False
     needs_metrics: bool = False
+    needs_second_directory: bool = False
     # Multiplies --calm-ms, for a neighbour that delays even `apart`.
     calm_factor: int = 1
+
+    @property
+    def runs_on_kafka(self) -> bool:
+        """Kafka has no /metrics, and keeps its one data directory for all cases."""
+        return not (self.needs_metrics or self.needs_second_directory)
 
 
 def producing(
@@ -56,6 +62,7 @@ CASES = {
     "topics": Case(1, control.topics),
     "deletion": Case(ONCE, records.deletion),
     "compaction": Case(ONCE, records.compaction, settings={"log.cleaner.backoff.ms": "50"}),
+    "disk-move": Case(UNLIMITED, records.disk_move, records.MOVED_BYTES, needs_second_directory=True),
     "rebalance": Case(2, control.rebalance),
     "scrape": Case(1, control.scrape, needs_metrics=True),
     "monitoring": Case(2, control.monitoring),

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import cache
+from pathlib import Path
 
 import machine
 from brokers import Cluster
@@ -26,10 +27,13 @@ from cost.shapes import LARGE, Shape
 
 from harness.batch import Batch
 from harness.connection import Connection
+from harness.disk_moves import ask_for, folders
 from harness.waiting import until
 
 Step = Callable[[], object]
 WIDE = replace(LARGE, partitions=16, readers=0)
+MOVED_BATCHES = 256
+MOVED_BYTES = MOVED_BATCHES * LARGE.batch_records * LARGE.record_bytes
 REPLAYED_STEPS = 8
 GREEDY_PRODUCERS = 4
 COMPACTED_BATCHES = 48
@@ -161,6 +165,26 @@ def compaction(cluster: Cluster, topic: str) -> Iterator[Step]:
     with opened(cluster, topic, shape, {"segment.bytes": 4 * MIB}) as load:
         for index in range(COMPACTED_BATCHES):
             load.batches = [bytearray(keyed_batch().replace(KEY_PREFIX, b"%06d" % (index // 2)))]
+            load.step()
+        cluster.settle()
+        yield step
+
+
+def two_directories(cluster: Cluster) -> list[Path]:
+    return [cluster.nodes[0].directory, cluster.directory / "second"]
+
+
+@contextmanager
+def disk_move(cluster: Cluster, topic: str) -> Iterator[Step]:
+    disks = two_directories(cluster)
+
+    def step() -> None:
+        (target,) = (disk for disk in disks if not folders([disk], topic))
+        expect("AlterReplicaLogDirs' errors", ask_for(cluster.nodes[0].address, target, topic), {0})
+        until("the log has moved", lambda: folders(disks, topic) == [target / f"{topic}-0"])
+
+    with opened(cluster, topic, replace(LARGE, partitions=1, readers=0)) as load:
+        for _ in range(MOVED_BATCHES):
             load.step()
         cluster.settle()
         yield step
