@@ -220,9 +220,9 @@ fn a_deleted_topic_leaves_no_folder() {
 
 #[test]
 fn either_disk_fails() {
-    for failing in 0..2 {
+    for (failing, path) in DISKS.into_iter().enumerate() {
         at_each_point(async move |node: &Node, _| {
-            node.machine.fail_directory(DISKS[failing]);
+            node.machine.fail_directory(path);
             node.executor.sleep_ms(500).await;
             let is_spared = node.has_live_folder(1 - failing);
             let error = node.try_produce(ORDERS, SMALL_BYTES).await;
