@@ -82,6 +82,28 @@ def test_short_retention_is_warned_of_at_the_load_and_after_each_change(node):
         until_equal(warnings, 20)
 
 
+def test_a_delay_beside_short_retention_names_a_command_that_works(node):
+    delay = "corelane.share.delivery.delay.ms"
+    assert alter(node, "group", "jobs", f"{delay}=1d") == ""
+    assert "By default a topic keeps records for 604800000 ms" in alter(node, "group", "jobs", f"{delay}=30d")
+    create_topic(node, "jobs")
+    assert ShareGroup(node.address, "jobs").reset("jobs", {0: 0}).error == 0
+    warning = alter(node, "group", "jobs", f"{delay}=30d")
+    assert "topic jobs keeps records for 604800000 ms" in warning
+    run(node, *shlex.split(warning.splitlines()[-1])[1:])
+    assert alter(node, "group", "jobs", f"{delay}=30d") == ""
+    alter(node, "topic", "jobs", "retention.ms=-1")
+    assert alter(node, "group", "jobs", f"{delay}=300d") == ""
+
+
+def test_a_consumer_group_is_told_that_it_ignores_the_settings_of_queues(node):
+    create_topic(node, "jobs")
+    run(node, "groups", "reset-offsets", "readers", "--topic", "jobs", "--to-earliest", "--execute")
+    for setting in ("delivery.delay.ms=1m", "order=key", "retry.backoff.ms=1s"):
+        assert "readers is not a share group" in alter(node, "group", "readers", f"corelane.share.{setting}")
+    assert alter(node, "group", "readers", "corelane.share.delivery.delay.ms=0") == ""
+
+
 def test_compaction_of_the_state_is_refused(node):
     refusal = "would drop acknowledgements"
     assert refusal in run(node, "topics", "create", STATE_TOPIC, "--config", "cleanup.policy=compact", fails=True)

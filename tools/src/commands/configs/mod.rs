@@ -1,5 +1,7 @@
 //! `corelane configs`: describes and alters the settings of topics, brokers and groups.
 
+mod queue_notes;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -12,6 +14,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::ListConfigResourcesRequest;
 use serde::Serialize;
 
+use self::queue_notes::{is_share_group, note_queue_settings};
 use crate::cluster::configs::{Entity, fetch_configs};
 use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::{ClusterArguments, may_hold_secret, plain_value, read_properties};
@@ -360,6 +363,9 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
     if let (Entity::Group(_), Some(topic)) = (entity, additions.get(DEAD_LETTER_TOPIC)) {
         note_missing_dead_letter_topic(admin, topic.trim());
     }
+    if let Entity::Group(group) = entity {
+        note_queue_settings(admin, group, &additions);
+    }
     Ok(())
 }
 
@@ -402,13 +408,7 @@ pub(crate) fn send_changes(
 
 /// Says that a new `share.auto.offset.reset` does not move the starts that the group has.
 fn note_stored_starts(admin: &mut Admin, group: &str, reset: &str) {
-    // The setting is changed, so a failure here is none of the command. Unlike a request for offsets, a listing does
-    // not create the offsets topic or wait for it.
-    let has_group = admin.brokers().unwrap_or_default().into_iter().any(|broker| {
-        let listed = admin.run(admin::list_groups(broker, &["share"]).once());
-        listed.is_ok_and(|listed| listed.groups.iter().any(|it| it.group_id == group))
-    });
-    if !has_group {
+    if is_share_group(admin, group) != Some(true) {
         return;
     }
     let target = match reset.trim().split_once(':') {
