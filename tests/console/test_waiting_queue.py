@@ -32,6 +32,10 @@ def test_the_key_needs_the_right_to_read(site, new_tab, tmp_path):
         [row] = dispatcher.rows("groups", "describe", "stuck", "--command-config", config)
         return row["wait"]["key"], [cells[:3] + cells[4:] for cells in tab.table("#waits")]
 
+    def settings():
+        tab.open("/group", group="stuck")
+        return tab.page.locator("#queue-settings dd").all_inner_texts()
+
     with Queue(site.broker, "stuck") as queue:
         group = ShareGroup(site.broker.address, "stuck")
         assert group.reset("stuck", {0: 0}).error == 0
@@ -46,6 +50,11 @@ def test_the_key_needs_the_right_to_read(site, new_tab, tmp_path):
         tab.sees("It pauses after attempt 1")
         allow("Read", "--topic", "stuck")
         until_equal(shown, (KEY, [["stuck-0", "0", r"<b>key\u{202e}", "raw on 127.0.0.1 <i>m", "2"]]))
+        tab.sees("You need DescribeConfigs on the group to see its order")
+        allow("DescribeConfigs", "--group", "stuck")
+        until_equal(settings, ["by key", "30 s", "1 h", "1 h", "off"])
+        queue.configure(order="none", retry_backoff_ms=0, delivery_delay_ms=90_000)
+        until_equal(settings, ["off", "off", "1 min 30 s"])
         tab.open("/topics")
         group.leave("<i>m")
         Commands(site.broker.address).run("groups", "delete", "stuck")

@@ -3,13 +3,16 @@
 pub(super) mod list;
 pub(super) mod offset_reset;
 mod progress;
+mod queue_settings;
 mod requests;
 mod waits;
 
 use askama::Template;
 use axum::response::Response;
+use corelane_client::GroupType;
 
 use self::progress::Progress;
+use self::queue_settings::QueueSettings;
 use crate::context::Context;
 use crate::failure::Result;
 use crate::input::Input;
@@ -54,11 +57,16 @@ fn same_query(input: &Input) -> String {
 #[template(path = "group.html")]
 struct GroupPage<'a> {
     progress: &'a Progress<'a>,
+    queue: QueueSettings,
 }
 
 pub(super) async fn show(context: Context) -> Result<Response> {
     let progress = Progress::read(&context).await?;
-    context.page("Groups", &progress.group.name, GroupPage { progress: &progress }).await
+    let queue = match progress.group.kind {
+        GroupType::Share => QueueSettings::read(&context.client, &progress.group.name).await,
+        _ => QueueSettings::default(),
+    };
+    context.page("Groups", &progress.group.name, GroupPage { progress: &progress, queue }).await
 }
 
 pub(super) async fn refresh(context: Context) -> Result<Response> {

@@ -1,7 +1,7 @@
 //! The settings of topics and brokers, each with its meaning, its origin and the value that it overrides.
 
 mod help;
-mod units;
+pub(super) mod units;
 
 use askama::Template;
 use axum::response::Response;

@@ -7,7 +7,7 @@ use crate::format::Size;
 const TIME_UNITS: [(u128, &str); 5] = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")];
 
 /// A value such as `604800000` as `7 d`. `None` if the plain value says all.
-pub(super) fn readable(name: &str, value: &str) -> Option<String> {
+pub(crate) fn readable(name: &str, value: &str) -> Option<String> {
     let number: i64 = value.parse().ok()?;
     if number == i64::MAX || (number == -1 && name.contains("retention.")) {
         return Some("unlimited".to_owned());
