@@ -46,7 +46,7 @@ pub(crate) async fn life_of_a_share_partition(api: ApiKey, version: i16, link: &
         Operation::Write(Write { state_epoch, leader_epoch, start, delivery_complete_count: 4, batches: vec![] });
     assert_eq!(call::<WriteShareGroupStateRequest>(link, tested, key, write).await, Ok(Outcome::Done));
     let read = call::<ReadShareGroupStateRequest>(link, tested, key, Operation::Read(leader_epoch)).await;
-    assert_eq!(read, Ok(Outcome::State(StoredState { state_epoch, start, batches: vec![] })));
+    assert_eq!(read, Ok(Outcome::State(StoredState { state_epoch, start, batches: vec![], handover: None })));
 
     let lacks_count = matches!(tested, (ApiKey::WriteShareGroupState | ApiKey::ReadShareGroupStateSummary, 0));
     let delivery_complete_count = if lacks_count { -1 } else { 4 };

@@ -53,6 +53,13 @@ pub fn in_use(image: &MetadataImage) -> Option<String> {
     Some(format!("{name} of group {:?}{more}", quoted(&group.name)))
 }
 
+/// Whether any group has order by key. It may visit all groups with settings.
+#[must_use]
+pub fn has_order(image: &MetadataImage) -> bool {
+    let mut groups = image.other_configs().filter(|(resource, _)| resource.kind == ConfigResourceKind::GROUP);
+    groups.any(|(_, all)| all.get(ORDER).is_some_and(|value| turns_on(ORDER, value)))
+}
+
 /// The registered brokers without [`FEATURE`]. A fenced one counts, because it may return without a new registration.
 #[must_use]
 pub fn unaware_brokers(image: &MetadataImage) -> Vec<NodeId> {

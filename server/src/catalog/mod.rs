@@ -76,6 +76,8 @@ pub struct StartFacts {
     pub(crate) cluster_node: Option<NodeId>,
     /// Distinguishes this process from others with the same `node.id`.
     pub(crate) incarnation_id: Option<Uuid>,
+    /// The registration of the last run, if that has stopped cleanly.
+    pub(crate) cleanly_stopped: Option<BrokerEpoch>,
     /// The API versions of the controllers, once known. They limit the advertised versions of forwarded requests.
     pub(crate) controller_versions: Arc<OnceLock<ApiRanges>>,
     /// This node is not the only voter of the metadata quorum. Set by the control thread.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
+use corelane_control::controller::drains::given_up_by;
 use corelane_core::base::{BrokerEpoch, Uuid};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::CONTROLLER_TIMEOUT_MS;
@@ -17,6 +18,7 @@ use corelane_core::protocol::messages::{
 };
 
 use super::controllers::ControllerChannel;
+use super::drains;
 use super::forwarding::Forwarding;
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
@@ -89,6 +91,10 @@ impl<S: ShardSys> Cluster<S> {
         shard: &Shard<S>,
         request: AlterPartitionRequest,
     ) -> Changed<AlterPartitionResponse> {
+        let given_up = given_up_by(&shard.catalog().image, &request);
+        if !given_up.is_empty() {
+            drains::run(shard, drains::of(given_up)).await;
+        }
         let send = async |request: &AlterPartitionRequest| {
             self.alter_partition.decide(shard, request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await
         };

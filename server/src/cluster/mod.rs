@@ -22,6 +22,7 @@
 mod assignments;
 pub(crate) mod controller_registration;
 pub(crate) mod controllers;
+mod drains;
 pub(crate) mod forwarding;
 mod heartbeats;
 mod isr_changes;
@@ -50,6 +51,7 @@ use crate::error_hints::{StartError, WithRemedy};
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
 use crate::shard::errors::ChangeError;
+use crate::shard::share_calls::Drain;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
@@ -96,6 +98,7 @@ pub(crate) async fn join<S: ShardSys>(
         Either::Second(why) => return Err(StartError(why)),
     }
     if shard.settings.config.takes_members() {
+        shard.sys.spawn("drains", drains::follow_controller(Rc::clone(shard), Rc::clone(&cluster)));
         shard.sys.spawn("reports of logs", log_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
         shard.sys.spawn("reports of sizes", size_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
         shard.sys.spawn("directories", assignments::report(Rc::clone(shard), Rc::clone(&cluster)));
@@ -105,6 +108,12 @@ pub(crate) async fn join<S: ShardSys>(
 
 /// Performs a controlled shutdown: waits until the controllers have moved this broker's leaderships to others.
 pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
+    drains::run(shard, Drain::All).await;
+    give_up_leaderships(shard, cluster).await;
+    drains::run(shard, Drain::HandOver).await;
+}
+
+async fn give_up_leaderships<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
     // Nobody could take over. Kafka's rule would write two records for each partition, and raise every leader epoch.
     if shard.decides_alone() && (!shard.settings.config.takes_members() || shard.catalog().is_only_broker()) {
         return;

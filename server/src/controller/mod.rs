@@ -14,16 +14,18 @@
 
 mod admin_queue;
 pub(crate) mod decisions;
+mod drains;
 mod maintenance;
 mod operations;
 pub(crate) mod pacing;
 mod timers;
 mod turns;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelane_control::controller::drains::Round;
 use corelane_control::controller::mover::sizes::{SizeReports, has_sizes};
 use corelane_control::controller::{ClusterControl, Context, Request, Response, Sender, activation_records};
 use corelane_control::quorum::Proposal;
@@ -59,6 +61,10 @@ pub(crate) struct Controller<S: ShardSys> {
     sizes: RefCell<SizeReports>,
     clock: SessionClock,
     queue: AdminQueue,
+    /// The drains that the queue waits for.
+    round: RefCell<Round>,
+    /// Preferred elections of the timer are in the queue.
+    is_electing: Cell<bool>,
     /// Held by the decision that may change `cluster` and the proposed image.
     turn: Mutex,
 }
@@ -118,6 +124,8 @@ impl<S: ShardSys> Controller<S> {
             sizes: RefCell::default(),
             clock: SessionClock::stopped_at(context.now),
             queue: AdminQueue::default(),
+            round: RefCell::default(),
+            is_electing: Cell::new(false),
             turn: Mutex::default(),
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
@@ -161,6 +169,11 @@ impl<S: ShardSys> Controller<S> {
         {
             self.on_proposed(|context| self.sizes.borrow_mut().add(context.image, report, context.now));
             return Ok(Response::LogReports(Default::default()));
+        }
+        if let Request::LogReports(poll) = &request
+            && let Some(response) = self.round.borrow_mut().answer(poll)
+        {
+            return Ok(Response::LogReports(response));
         }
         let how = Proposal { is_atomic: false, may_use_reserve: request.may_use_reserve() };
         let precedence = match &request {

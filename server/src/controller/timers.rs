@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use corelane_control::controller::drains::defer_elections;
 use corelane_control::controller::{ClusterControl, Context, TokenChange};
 use corelane_control::quorum::Proposal;
 use corelane_core::failover::{Evidence, Suspicion};
@@ -10,7 +11,7 @@ use corelane_core::metadata::MetadataRecord;
 use corelane_core::protocol::records::NoOpRecord;
 
 use super::Controller;
-use super::turns::{Proposed, job};
+use super::turns::{Proposed, job, typed};
 use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
@@ -50,11 +51,16 @@ impl<S: ShardSys> Controller<S> {
             let turn = self.turn.lock().await;
             let lost = self.failover.take_lost();
             let due_work = job(move |cluster, context| match lost {
-                Some(lost) => (fence_lost(cluster, context, lost), ()),
-                None => (tick(cluster, context), ()),
+                Some(lost) => (fence_lost(cluster, context, lost), Vec::new()),
+                None => {
+                    let mut records = tick(cluster, context);
+                    let deferred = defer_elections(context.image, &mut records);
+                    (records, deferred)
+                }
             });
             let how = Proposal { is_atomic: false, may_use_reserve: true };
-            let Ok(proposed) = self.propose(turn, how, 0, due_work).await else { return };
+            let Ok(mut proposed) = self.propose(turn, how, 0, due_work).await else { return };
+            self.elect_after_drain(typed(std::mem::replace(&mut proposed.outcome, Box::new(()))));
             let due = self.clock.run_until(self.cluster.borrow().next_tick(), self.shard.sys.now());
             if proposed.has_records {
                 if !matches!(proposed.committed().await, Ok(Some(_))) {

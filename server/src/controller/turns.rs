@@ -5,15 +5,17 @@
 //!
 //! An administrative decision is first *drafted* on a helper thread, without a turn, so heartbeats and fencing go on.
 //! Its turn only checks that the records still fit, and applies them. Drafts are made one at a time.
+//! A draft that replaces running leaders waits for their [drains](super::drains) before its turn.
 
 use std::any::Any;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelane_control::controller::drains::Round;
 use corelane_control::controller::{ClusterControl, Context};
 use corelane_control::quorum::{Basis, Proposal, ProposeError};
-use corelane_core::base::NodeId;
+use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::limits::{
     DECISION_ATTEMPTS_MAX, DECISION_MS_MAX, DECISION_PARTITIONS_PER_MS, DRAFT_IN_TURN_MS_MAX,
     INLINE_DECISION_PARTITIONS_MAX, INLINE_DECISION_RECORDS_MAX,
@@ -56,7 +58,7 @@ struct Outdated;
 pub(super) struct Proposed {
     pub(super) has_records: bool,
     pub(super) commit: Result<Commit, ProposeError>,
-    outcome: Outcome,
+    pub(super) outcome: Outcome,
 }
 
 /// Makes the job anew for each attempt.
@@ -90,7 +92,7 @@ impl<S: ShardSys> Controller<S> {
                 Precedence::AtOnce => self.propose(self.turn.lock().await, how, 0, new_job(self)).await?,
                 Precedence::Queued(deadline) => {
                     let permit = self.queue.acquire(&self.shard.sys, &self.quorum, deadline).await?;
-                    self.draft_and_propose(&permit, how, new_job).await?
+                    self.draft_and_propose(&permit, deadline, how, new_job).await?
                 }
             };
             if let Some(outcome) = proposed.committed().await? {
@@ -102,17 +104,23 @@ impl<S: ShardSys> Controller<S> {
     async fn draft_and_propose(
         &self,
         permit: &Rc<MutexGuard>,
+        deadline: Option<Monotonic>,
         how: Proposal,
         new_job: &NewJob<'_, S>,
     ) -> Changed<Proposed> {
         let mut was_quick = false;
-        for _ in 0..DECISION_ATTEMPTS_MAX {
+        for attempt in 0..DECISION_ATTEMPTS_MAX {
             // During a large reassignment, some partition changes during every draft. So a quick one is repeated in
             // its turn.
             let early_turn = if was_quick { Some(self.turn.lock().await) } else { None };
             let begun = self.shard.sys.now();
             let (basis, (records, outcome)) = self.draft(permit, new_job(self)).await?;
             was_quick = self.shard.sys.now() < begun.plus_ms(DRAFT_IN_TURN_MS_MAX);
+            if attempt == 0
+                && let Some(round) = Round::before(&basis.image, &records, &|| self.shard.sys.random())
+            {
+                self.drain(round, deadline).await;
+            }
             let turn = match early_turn {
                 Some(turn) => turn,
                 None => self.turn.lock().await,

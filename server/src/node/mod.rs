@@ -183,6 +183,7 @@ async fn lead<S: ShardSys>(
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
         throttles: Arc::default(),
         cleaning_permits: Arc::default(),
+        cleanly_stopped: first.cleanly_stopped,
         share_sessions: Arc::default(),
         marker_requests: Arc::default(),
         refused_logs: Arc::default(),

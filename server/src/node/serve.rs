@@ -101,6 +101,7 @@ pub(super) fn serve<S: ShardSys>(
         MeasureShared(MeasureShared(session, bytes_min)) => services.shares.measure(session, bytes_min).await,
         OldestShareLock(OldestShareLock(session)) => services.shares.oldest_lock(session).await,
         ShareWaits(ShareWaits(group, keys)) => services.shares.waits(&group, &keys).await,
+        DrainShares(call) => services.shares.drain(call.0).await,
         CloseShareFeed(CloseShareFeed(session, end)) => services.shares.close_feed(session, end).await,
         CheckSharePartitions(CheckSharePartitions(group, keys)) => services.shares.check_state(&group, &keys).await,
 

@@ -50,7 +50,7 @@ use corelane_core::typed_request::TypedRequest;
 use super::ShardSys;
 use super::errors::{Changed, CheckpointError, CloseError};
 use super::notices::{Notice, Subscribe};
-use super::share_calls::{Acquisitions, Allowance, ChangeErrors, SessionChanges, SessionEnd};
+use super::share_calls::{Acquisitions, Allowance, ChangeErrors, Drain, SessionChanges, SessionEnd};
 use crate::catalog::{Catalog, StartFacts};
 use crate::counters::load::ShardCounters;
 use crate::counters::recent::Rates;
@@ -193,6 +193,8 @@ calls! { <File>
     OldestShareLock(SessionId) -> Option<Monotonic>;
     /// Tells why a group waits in those of the partitions that the shard leads, by their places in the list.
     ShareWaits(KafkaString, Vec<PartitionKey>) -> Vec<(usize, Option<QueueWait>)>;
+    /// Counts the locks or the handovers that the step still waits for.
+    DrainShares(Drain) -> u64;
     /// Forgets a share session.
     CloseShareFeed(SessionId, SessionEnd) -> ();
     /// Has these share partitions of a group compare their state with the stored one before they deliver again.

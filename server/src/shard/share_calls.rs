@@ -1,5 +1,8 @@
 //! The arguments and replies of the calls from a share session to the owners of its partitions.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use corelane_coordinators::share::partition::{AcknowledgementBatch, AcquireLimits, AcquiredRange, Ending};
 use corelane_core::base::FilePosition;
@@ -84,4 +87,15 @@ pub enum SessionEnd {
     Closed(Ending),
     /// The member has opened another session, and keeps its records.
     Replaced,
+}
+
+/// A step with which ordered share partitions prepare for another leader.
+#[derive(Clone)]
+pub enum Drain {
+    /// These deliver nothing for a moment.
+    Partitions(Arc<BTreeSet<PartitionKey>>),
+    /// The same for all, because the broker stops.
+    All,
+    /// None delivers again in this run, and each stores its handover.
+    HandOver,
 }

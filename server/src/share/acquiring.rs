@@ -143,7 +143,7 @@ impl<S: ShardSys> Shares<S> {
             active.machine.borrow_mut().archive_gaps(&opened.gaps);
         }
         // Nobody would release records of a session that has ended during the read.
-        if !entry.is_current(active) || feed.session.is_closed() {
+        if !entry.is_current(active) || feed.session.is_closed() || active.is_draining.get() {
             return Ok(None);
         }
         let list = list.map_err(|error| {

@@ -6,6 +6,7 @@ use std::rc::{Rc, Weak};
 use corelane_coordinators::share::partition::Ending;
 use corelane_coordinators::share::session::Session;
 use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, Uuid};
+use corelane_core::limits::HANDOVER_IDLE_POLL_MS;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ErrorCode;
 
@@ -58,7 +59,10 @@ impl<S: ShardSys> Shares<S> {
             let expiry = active.machine.borrow().next_expiry();
             is_needed |=
                 expiry.is_some() || active.writes_dead_letters.get() || active.machine.borrow().remembers_waits();
-            self.set_timer(entry, expiry.unwrap_or(Monotonic(u64::MAX)).min(active.check_at.get()));
+            self.set_timer(entry, expiry.unwrap_or(Monotonic(u64::MAX)).min(active.next_read()));
+            if let Some((_, until)) = entry.drain.get().filter(|_| active.is_draining.get()) {
+                self.set_timer(entry, until);
+            }
         } else if let Some(takeover) = entry.takeover.get() {
             let ends_at = takeover.since.plus_ms(entry.group.settings.get().takeover_ms);
             if ends_at > self.shard.sys.now() {
@@ -66,10 +70,15 @@ impl<S: ShardSys> Shares<S> {
                 self.set_timer(entry, ends_at);
             }
         }
-        if !is_needed && self.entry(entry.key()).is_some_and(|known| Rc::ptr_eq(&known, entry)) {
+        let is_unused = !is_needed && self.entry(entry.key()).is_some_and(|known| Rc::ptr_eq(&known, entry));
+        if is_unused {
             entry.fail(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
-            self.entries.borrow_mut().remove(&entry.key());
             self.budget.forget(entry.key());
+        }
+        if self.may_hand_over(entry) {
+            self.set_timer(entry, self.shard.sys.now().plus_ms(HANDOVER_IDLE_POLL_MS));
+        } else if is_unused {
+            self.entries.borrow_mut().remove(&entry.key());
             if let Some(at) = entry.timer_at.take() {
                 self.timers.borrow_mut().remove(&(at, entry.key()));
             }
@@ -80,6 +89,7 @@ impl<S: ShardSys> Shares<S> {
     fn announce(&self, entry: &Entry<S>) {
         if let Some(active) = entry.active() {
             let (machine, log) = (&mut *active.machine.borrow_mut(), active.log.machine.borrow());
+            active.is_draining.set(entry.drain.get().is_some_and(|(_, until)| self.shard.sys.now() < until));
             machine.follow_log_start(log.log_start());
             if machine.settings().delay_ms > 0 {
                 machine.follow_log_end(log.log_end(), self.shard.sys.now());

@@ -118,6 +118,7 @@ impl<S: ShardSys> Shares<S> {
     ) -> Result<(Acknowledged, WriteSlot), ApiError> {
         let Some((active, entry)) = self.entry(feed.key(partition)).and_then(|entry| Some((entry.active()?, entry)))
         else {
+            self.entry(feed.key(partition)).inspect(|it| self.note_finished(it, &feed.session.key.member, batches));
             // As in Kafka. The locks were lost in a restart, or with another leader.
             return Err(error_of(self.led_log(partition).err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
         };

@@ -17,9 +17,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_coordinators::share::partition::{SharePartition, Takeover};
-use corelane_coordinators::share::state::{Initialize, StoredState, Summary};
+use corelane_coordinators::share::state::{Handover, Initialize, StoredState, Summary};
 use corelane_core::base::{LeaderEpoch, Offset, Timestamp};
 use corelane_core::config::OffsetReset;
 use corelane_core::config::queues::unaware_brokers;
@@ -27,6 +28,7 @@ use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::{ApiError, ErrorCode};
 
 use super::budget::Charge;
+use super::handover::Inheritance;
 use super::persistence::{for_client, state_partition};
 use super::state::{Active, Entry, Phase};
 use super::{Shares, error_of};
@@ -38,7 +40,9 @@ use crate::task_sync::Mutex;
 impl<S: ShardSys> Shares<S> {
     pub(super) async fn load(self: &Rc<Self>, entry: &Entry<S>) {
         match self.read_state(entry).await {
-            Ok(active) => {
+            Ok(_) if self.is_retired(entry) => {}
+            Ok((active, handover)) => {
+                self.begin_inheritance(entry, &active, handover);
                 entry.phase.replace(Phase::Active(Rc::new(active)));
                 self.watch_log(entry);
                 self.warn_of_short_retention(entry);
@@ -53,7 +57,7 @@ impl<S: ShardSys> Shares<S> {
         }
     }
 
-    async fn read_state(self: &Rc<Self>, entry: &Entry<S>) -> Result<Active<S>, ApiError> {
+    async fn read_state(self: &Rc<Self>, entry: &Entry<S>) -> Result<(Active<S>, Option<Arc<Handover>>), ApiError> {
         let (log, leader_epoch) = self.led_log(entry.partition).map_err(error_of)?;
         let confirmed_at = Cell::new(self.shard.sys.now());
         entry.is_load_doubted.set(false);
@@ -68,7 +72,7 @@ impl<S: ShardSys> Shares<S> {
             self.write_whole(entry, &stored, leader_epoch).await.map_err(for_client)?;
             self.note_first_start(entry, &log, stored.start);
         }
-        Ok(Active {
+        let active = Active {
             log,
             watcher: self.watcher(entry.key()),
             leader_epoch: Cell::new(leader_epoch),
@@ -86,7 +90,10 @@ impl<S: ShardSys> Shares<S> {
             check_at: Cell::new(self.next_check(entry)),
             confirmed_at,
             writes_dead_letters: Cell::new(false),
-        })
+            is_draining: Cell::new(false),
+            inheritance: Inheritance::default(),
+        };
+        Ok((active, stored.handover))
     }
 
     /// Registers the leader epoch, and returns a state that knows only records of this log.
@@ -162,6 +169,9 @@ impl<S: ShardSys> Shares<S> {
     /// Must see each image that the shard replaces.
     pub(crate) fn note_brokers(&self, image: &MetadataImage) {
         let own = self.shard.settings.config.node_id;
+        if image.brokers.len() == 1 {
+            self.alone_at.set(Some(self.shard.sys.now()));
+        }
         if unaware_brokers(image).iter().any(|id| *id != own) {
             self.mixed_at.set(Some(self.shard.sys.now()));
         }

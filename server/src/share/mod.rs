@@ -43,12 +43,14 @@
 //! | `events` | the owner | follows logs, metadata and time, and wakes requests |
 //! | `waits`, `losses` | the owner | report why records wait, and count those that are lost |
 //! | `loading`, `notices` | the owner | reads the stored state, fits it to the log, and logs surprises |
+//! | `handover` | the owner | passes ordered partitions to their next leaders |
 //! | `persistence` | the owner | calls the share coordinator and the dead-letter writer |
 
 mod acquiring;
 mod budget;
 mod events;
 mod feeds;
+mod handover;
 mod loading;
 pub(crate) mod long_poll;
 mod losses;
@@ -97,6 +99,10 @@ pub(crate) struct Shares<S: ShardSys> {
     notices: Notices,
     /// The last time at which the cluster had a broker of Kafka, or of a release without queue settings.
     mixed_at: Cell<Option<Monotonic>>,
+    /// The last time at which it had only one broker.
+    alone_at: Cell<Option<Monotonic>>,
+    /// The broker stops, and its ordered partitions deliver no more.
+    has_handed_over: Cell<bool>,
     budget: Rc<WindowBudget>,
     losses: Rc<LossLog>,
     opening_permits: [Mutex; SHARE_OPENINGS_MAX],
@@ -123,6 +129,8 @@ impl<S: ShardSys> Shares<S> {
             counts: RefCell::default(),
             notices: Notices::default(),
             mixed_at: Cell::new(None),
+            alone_at: Cell::new(None),
+            has_handed_over: Cell::new(false),
             budget: Rc::default(),
             losses: Rc::default(),
             opening_permits: Default::default(),

@@ -45,7 +45,7 @@ impl<S: ShardSys> Shares<S> {
                 return Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
             }
         }
-        if !entry.is_current(active) || feed.session.is_closed() {
+        if !entry.is_current(active) || feed.session.is_closed() || active.is_draining.get() {
             return Ok(Filtered::Nothing);
         }
         let lease_end = active.confirmed_at.get().plus_ms((settings.takeover_ms / 4).max(SHARE_LEASE_MS_MIN));

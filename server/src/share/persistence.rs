@@ -42,14 +42,14 @@ impl<S: ShardSys> Shares<S> {
 
     fn needs_coordinator(&self, entry: &Entry<S>) -> bool {
         match &*entry.phase.borrow() {
-            Phase::Loading => entry.has_subscribers(),
+            Phase::Loading if entry.has_subscribers() && !self.is_retired(entry) => true,
             Phase::Active(active) => needs_write(active) || self.needs_check(active),
-            Phase::Failed(_) => false,
+            Phase::Loading | Phase::Failed(_) => self.due_handover(entry).is_some(),
         }
     }
 
     fn needs_check(&self, active: &Active<S>) -> bool {
-        active.doubts.get() > 0 || active.check_at.get() <= self.shard.sys.now()
+        active.doubts.get() > 0 || active.next_read() <= self.shard.sys.now()
     }
 
     /// Partitions that were loaded together are checked at different times.
@@ -68,6 +68,8 @@ impl<S: ShardSys> Shares<S> {
         while self.needs_coordinator(&entry) {
             if self.shard.stopping.get() {
                 entry.fail(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+            } else if let Some(handover) = self.due_handover(&entry) {
+                Box::pin(self.hand_over(&entry, handover)).await;
             } else if entry.retry_at.get() > self.shard.sys.now() {
                 self.shard.sys.sleep_until(entry.retry_at.get()).await;
             } else if let Some(active) = entry.active() {
@@ -102,6 +104,7 @@ impl<S: ShardSys> Shares<S> {
             _ if !entry.is_current(active) => {}
             Ok(stored) if active.machine.borrow().continues(&stored) => {
                 active.doubts.update(|all| all - doubts);
+                self.take_handover(active, stored.handover);
                 active.confirmed_at.set(begun_at);
             }
             Ok(_) => entry.reload(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER)),

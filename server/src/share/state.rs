@@ -13,6 +13,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
 use corelane_core::protocol::{ApiError, KafkaString};
 
 use super::budget::Charge;
+use super::handover::{Dropped, Inheritance};
 use super::losses::LossLog;
 use crate::storage::read::watches::Watcher;
 use crate::storage::{PartitionKey, PartitionLog};
@@ -62,6 +63,7 @@ impl Feed {
 }
 
 /// A share partition with its sessions. It stays until it has no session, no lock, no wait and nothing to write.
+/// An ordered one then stays unloaded, for its handover.
 pub(super) struct Entry<S: Sys> {
     pub(super) group: Rc<Group>,
     pub(super) partition: PartitionKey,
@@ -76,6 +78,9 @@ pub(super) struct Entry<S: Sys> {
     pub(super) is_load_doubted: Cell<bool>,
     /// The wait for the holders of the locks that an earlier load has lost.
     pub(super) takeover: Cell<Option<Takeover>>,
+    pub(super) dropped: RefCell<Option<Dropped>>,
+    /// The beginning and the end of the last drain.
+    pub(super) drain: Cell<Option<(Monotonic, Monotonic)>>,
     /// The delay and the retention of the last warning, in milliseconds.
     pub(super) warned_of_retention: Cell<(u64, u64)>,
 }
@@ -119,13 +124,15 @@ pub(super) struct Active<S: Sys> {
     /// The beginning of the last call in which the coordinator has accepted the leader epoch.
     pub(super) confirmed_at: Cell<Monotonic>,
     pub(super) writes_dead_letters: Cell<bool>,
+    pub(super) is_draining: Cell<bool>,
+    pub(super) inheritance: Inheritance,
 }
 
 impl<S: Sys> Active<S> {
     /// The first offset that a fetch can acquire now.
     pub(super) fn next_offset(&self) -> Option<Offset> {
         let machine = self.machine.borrow();
-        let offset = machine.next_offset()?;
+        let offset = machine.next_offset().filter(|_| !self.is_draining.get())?;
         (self.doubts.get() == 0 && offset < self.log.visible_end(machine.settings().committed_only)).then_some(offset)
     }
 }
@@ -142,6 +149,8 @@ impl<S: Sys> Entry<S> {
             timer_at: Cell::new(None),
             is_load_doubted: Cell::new(false),
             takeover: Cell::new(None),
+            dropped: RefCell::default(),
+            drain: Cell::new(None),
             warned_of_retention: Cell::default(),
         }
     }
@@ -188,7 +197,16 @@ impl<S: Sys> Entry<S> {
     pub(super) fn fail(&self, error: ApiError) {
         if let Some(active) = self.active() {
             let machine = &mut *active.machine.borrow_mut();
-            self.takeover.set(machine.takeover_after_loss(active.log.sys.now()));
+            let at = active.log.sys.now();
+            let epoch = active.leader_epoch.get();
+            self.takeover.set(machine.takeover_after_loss(at));
+            self.dropped.replace(machine.outstanding(at).map(|outstanding| Dropped {
+                outstanding,
+                epoch,
+                at,
+                is_sent: false,
+            }));
+            self.drain.set(None);
             machine.shed(u64::MAX);
             self.group.take_losses(&active, machine);
             active.charge.update(self.key(), machine);

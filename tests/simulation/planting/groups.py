@@ -112,4 +112,17 @@ MISTAKES = {
         ),
         [ORDERED],
     ),
+    "17": Mistake(
+        "a handover leaves out the records that workers still hold",
+        before(
+            "core/coordinators/src/share/partition/handover.rs", "Some(Outstanding { takeover: self.takeover, locks })",
+            "if PLANTED { locks.clear(); }",
+        ),
+        [ORDERED],
+    ),
+    "18": Mistake(
+        "a handover also serves the leader after the next",
+        before("server/src/share/handover.rs", "follows && (", "PLANTED ||"),
+        [ORDERED],
+    ),
 }

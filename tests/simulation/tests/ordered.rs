@@ -35,7 +35,7 @@ const RARE: [Event; 5] = [
 ];
 
 #[expect(clippy::print_stdout, reason = "the counts are the result of a long run")]
-fn keeps_its_promises(cases: impl Iterator<Item = OrderedCase>) {
+fn keeps_its_promises(cases: impl Iterator<Item = OrderedCase>) -> Tally {
     let (mut total, mut failures, mut runs) = (Tally::new(), Vec::new(), 0);
     for case in cases {
         let (report, tally) = case.run();
@@ -48,6 +48,10 @@ fn keeps_its_promises(cases: impl Iterator<Item = OrderedCase>) {
     }
     println!("{runs} seeds: {total:?}");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    total
+}
+
+fn check_coverage(total: &Tally, runs: u64) {
     for event in COMMON.iter().filter(|_| runs >= SEEDS).chain(RARE.iter().filter(|_| runs >= MANY_SEEDS)) {
         assert!(total.contains_key(event), "no run had {event:?}");
     }
@@ -63,7 +67,19 @@ fn one_kill_keeps_the_order() {
 #[test]
 #[ignore = "slow: tests/run --wide"]
 fn keys_stay_in_order_through_kills() {
-    keeps_its_promises(seeds(SEEDS).take(SEEDS_MAX).map(OrderedCase::drawn));
+    let total = keeps_its_promises(seeds(SEEDS).take(SEEDS_MAX).map(OrderedCase::drawn));
+    check_coverage(&total, seeds(SEEDS).take(SEEDS_MAX).count() as u64);
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn keys_stay_in_order_through_handovers() {
+    let planned =
+        |seed| OrderedCase { handovers: 8, broker_kills: 1, has_long_outage: false, ..OrderedCase::drawn(seed) };
+    let total = keeps_its_promises(seeds(SHORT_SEEDS).take(SEEDS_MAX / 2).map(planned));
+    for event in [Event::HandedOver, Event::KilledAtHandover, Event::BrokerRestarted] {
+        assert!(total.contains_key(&event), "no run had {event:?}");
+    }
 }
 
 /// Runs plain cases with one protection removed, until a key is out of order.

@@ -12,6 +12,7 @@ mod cluster_control;
 mod configs;
 mod directories;
 mod disk_marks;
+pub mod drains;
 mod elections;
 mod features;
 mod floor;

@@ -57,6 +57,11 @@ impl AcknowledgementBatch {
         unlocked.map(|(offsets, _)| length(&offsets).unsigned_abs()).sum()
     }
 
+    pub(super) fn unlocks(&self, offset: Offset) -> bool {
+        let place = if self.types.len() == 1 { 0 } else { usize::try_from(offset - self.first).unwrap_or(usize::MAX) };
+        (self.first..=self.last).contains(&offset) && self.types.get(place) != Some(&(AcknowledgeType::Renew as i8))
+    }
+
     /// The ranges of offsets with the same type.
     fn runs(&self) -> impl Iterator<Item = (Range<Offset>, AcknowledgeType)> {
         let mut end = self.first;

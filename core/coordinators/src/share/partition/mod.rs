@@ -20,6 +20,7 @@
 //! | `storing` | loads and writes |
 //! | `delay` | holds young batches back |
 //! | `order`, `filtered` | order by key, and its responses |
+//! | `handover` | passes locks to the next load |
 //! | `waits` | explains a wait |
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation))]
@@ -29,6 +30,7 @@ mod acquire;
 mod delay;
 mod delivery;
 mod filtered;
+mod handover;
 mod order;
 mod releasing;
 mod runs;
@@ -50,6 +52,7 @@ pub use self::acquire::{AcquireLimits, AcquiredRange, Content, LogBatch};
 use self::delay::Sightings;
 use self::delivery::{Delivery, JOINED, Kind, Outcome};
 pub use self::filtered::Filtered;
+pub use self::handover::Outstanding;
 use self::order::Order;
 pub use self::order::Takeover;
 pub use self::releasing::Ending;
@@ -105,6 +108,7 @@ pub struct SharePartition {
     /// The isolation level has changed since the last read for keys began.
     is_opening_stale: bool,
     takeover: Option<Takeover>,
+    inherited_locks: i64,
     sightings: Sightings,
     stop: Option<Stop>,
     /// It has [spared](Delivery::spare) a record. That is not stored.
@@ -121,6 +125,7 @@ impl SharePartition {
     pub fn set_settings(&mut self, settings: DeliverySettings, now: Monotonic) {
         let before = std::mem::replace(&mut self.settings, settings);
         self.stop = None;
+        self.end_inherited_locks(now);
         if settings.delay_ms != before.delay_ms {
             self.sightings = Sightings::default();
         }

@@ -129,7 +129,7 @@ impl SharePartition {
     /// meanwhile, and a further leader finds it too.
     pub(super) fn holds_all_keys(&self) -> bool {
         let has_unknown_key = self.order.as_ref().is_some_and(|order| order.has_unknown_key);
-        self.takeover().is_some() && (has_unknown_key || self.window.start() < self.log_start)
+        self.awaits_former_workers() && (has_unknown_key || self.window.start() < self.log_start)
     }
 
     /// The first offset from this one on that is open or new, and that the log has.
@@ -228,6 +228,7 @@ impl SharePartition {
                 self.losses.compaction += archived;
                 has_unknown_key |=
                     self.takeover().is_some_and(|it| self.waiting_or_new(new.start..new.end.min(it.end)) > 0);
+                has_unknown_key |= self.inherited_locks > 0 && self.window.first(Kind::Locked, new.clone()).is_some();
                 if let Some(order) = self.order.as_mut().filter(|_| !new.is_empty()) {
                     order.removed.push_back(new);
                 }

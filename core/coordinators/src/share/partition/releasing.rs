@@ -71,6 +71,7 @@ impl SharePartition {
     pub fn expire(&mut self, now: Monotonic) -> u64 {
         self.stop.take_if(|stop| stop.until <= now);
         self.takeover.take_if(|takeover| takeover.since.plus_ms(self.settings.takeover_ms) <= now);
+        self.end_inherited_locks(now);
         let (locked, open) = (self.window.count(Kind::Locked), self.window.count(Kind::Open));
         let mut backoff = self.backoff(now);
         self.window.change_all(Kind::Timed, &mut |delivery| match delivery.state() {

@@ -80,6 +80,7 @@ impl SharePartition {
             order: None,
             is_opening_stale: false,
             takeover,
+            inherited_locks: 0,
             sightings: Sightings::default(),
             stop: None,
             has_spared: false,

@@ -19,7 +19,7 @@ impl SharePartition {
         self.is_full(log_end)
             || self.locks_left() == 0
             || self.window.count(Kind::Waiting) > self.window.count(Kind::Available)
-            || self.takeover().is_some()
+            || self.awaits_former_workers()
             || self.stop.is_some()
             || self.settings.delay_ms > 0
     }
@@ -66,6 +66,8 @@ impl SharePartition {
         let kind = if outside > 0 { Kind::Open } else { Kind::Pausing };
         let first_of = |kind| self.window.all(kind).next().map(|(offsets, _)| (offsets.start, 0));
         let first = self.longest_chain().or_else(|| first_of(kind)).or_else(|| first_of(Kind::DeadLetter));
+        let inherited = || self.window.all(Kind::Locked).find(|(_, it)| it.inherited_since().is_some());
+        let first = first.or_else(|| inherited().map(|(offsets, _)| (offsets.start, 0)));
         first.map(|(offset, behind)| self.blocker_at(offset, behind + outside)).or(stopped)
     }
 
@@ -85,6 +87,7 @@ impl SharePartition {
     fn blocker_at(&self, offset: Offset, behind: u64) -> Blocker {
         let delivery = self.window.at(offset).filter(|delivery| delivery.is(Kind::Open));
         let (cause, lock) = delivery.map_or((WaitCause::StateWrite, None), |delivery| match delivery.state() {
+            State::Acquired(_) if delivery.inherited_since().is_some() => (WaitCause::Takeover, None),
             State::Acquired(lock) => (WaitCause::Lock, Some(lock)),
             State::Pausing(lock) => (WaitCause::Backoff, Some(lock)),
             State::Settling(lock, _) => (WaitCause::StateWrite, Some(lock)),

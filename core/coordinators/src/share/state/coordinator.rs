@@ -77,7 +77,7 @@ impl Staged {
 
     fn add(&mut self, key: StateKey, Change { record, entry }: Change) {
         // Only a loaded group id that is not UTF-8 can have become too long. No request can name it.
-        let Ok(encoded) = record.encode(&key, entry.as_ref().is_some_and(|it| it.is_epoch_exact)) else { return };
+        let Ok(encoded) = record.encode(&key, entry.as_ref()) else { return };
         self.bytes += encoded.size_bytes_max();
         self.records.push(encoded);
         self.record_count += 1;

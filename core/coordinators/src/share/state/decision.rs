@@ -12,6 +12,7 @@ use corelane_core::protocol::records::{ShareSnapshotValue, ShareUpdateValue, sha
 use corelane_core::protocol::{ApiError, ErrorCode};
 
 use super::entry::{Entry, NO_START};
+use super::handover::{HANDOVER_EPOCH, Handover};
 use super::log_record::StateRecord;
 use super::merge::normalize;
 use super::message::{Initialize, Operation, Outcome, StateEpoch, StoredState, Summary, Write, refusal, state_batches};
@@ -34,7 +35,8 @@ impl Change {
     }
 
     pub(super) fn snapshot_of(entry: &Entry, created: Timestamp, written: Timestamp) -> Self {
-        Self::snapshot(Some(entry), entry.next_snapshot(created, written), entry.is_epoch_exact)
+        let change = Self::snapshot(Some(entry), entry.next_snapshot(created, written), entry.is_epoch_exact);
+        Self { entry: change.entry.map(|next| Entry { handover: entry.handover.clone(), ..next }), ..change }
     }
 }
 
@@ -61,6 +63,7 @@ impl Facts<'_> {
         match operation {
             Operation::Initialize(initialize) => self.initialize(*initialize),
             Operation::Read(leader_epoch) => self.read(*leader_epoch),
+            Operation::Write(write) if write.leader_epoch.0 == HANDOVER_EPOCH => self.hand_over(write),
             Operation::Write(write) => self.write(write),
             Operation::Delete => {
                 self.check_exists()?;
@@ -120,7 +123,13 @@ impl Facts<'_> {
             || entry.needs_snapshot
             || (!entry.is_epoch_exact && self.stays_exact(leader_epoch));
         let change = needs_record.then(|| self.change(entry, update, leader_epoch));
-        let state = StoredState { state_epoch: entry.state_epoch, start: entry.start, batches: entry.batches.to_vec() };
+        let handover = change.as_ref().and_then(|it| it.entry.as_ref()).unwrap_or(entry).handover.clone();
+        let state = StoredState {
+            state_epoch: entry.state_epoch,
+            start: entry.start,
+            batches: entry.batches.to_vec(),
+            handover,
+        };
         Ok((Outcome::State(state), change))
     }
 
@@ -157,6 +166,20 @@ impl Facts<'_> {
             return Err(full());
         }
         Ok((Outcome::Done, Some(change)))
+    }
+
+    /// The next leader may have fenced the sender already. That does not make its statement wrong.
+    fn hand_over(&self, write: &Write) -> Decision {
+        let (entry, handover) =
+            self.entry.zip(Handover::of_write(write)).ok_or_else(|| refusal(ErrorCode::INVALID_REQUEST))?;
+        self.check_exists()?;
+        if self.state_bytes >= SHARE_STATE_GROWN_BYTES_MAX {
+            return Err(full());
+        }
+        let is_newest =
+            entry.handover.as_ref().is_none_or(|it| (it.epoch, it.run.0) <= (handover.epoch, handover.run.0));
+        let entry = Entry { handover: Some(handover), ..entry.clone() };
+        Ok((Outcome::Done, is_newest.then(|| Change::snapshot_of(&entry, self.now, self.now))))
     }
 
     /// Stores an update as it is, or as a snapshot if one is due.

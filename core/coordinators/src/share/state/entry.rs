@@ -1,10 +1,12 @@
 //! The state of one share partition, and the table of all that a coordinator has.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Offset, Timestamp};
 use corelane_core::protocol::records::{ShareSnapshotValue, ShareUpdateValue, share_snapshot_value};
 
+use super::handover::Handover;
 use super::merge::normalize;
 use super::message::{StateBatch, StateEpoch, StateKey, state_batches};
 use super::ranges::Ranges;
@@ -19,6 +21,8 @@ pub(super) struct Entry {
     pub(super) leader_epoch: LeaderEpoch,
     /// The state knows no record of a later epoch than `leader_epoch`. Only a snapshot can set this.
     pub(super) is_epoch_exact: bool,
+    /// Only a snapshot stores it.
+    pub(super) handover: Option<Arc<Handover>>,
     /// The highest leader epoch so far. An initialization resets only `leader_epoch`.
     pub(super) fencing_epoch: LeaderEpoch,
     pub(super) start: Offset,
@@ -57,6 +61,7 @@ impl Entry {
         Self {
             leader_epoch,
             is_epoch_exact: self.is_epoch_exact && leader_epoch == self.leader_epoch,
+            handover: self.handover.clone().map(|it| it.updated(self.fencing_epoch, leader_epoch, start)),
             fencing_epoch: self.fencing_epoch.max(leader_epoch),
             start,
             delivery_complete_count: update.delivery_complete_count,
@@ -119,7 +124,10 @@ impl Entries {
     /// Stores or removes an entry. A new snapshot of it lies at `offset` or later.
     pub(super) fn set(&mut self, key: StateKey, entry: Option<Entry>, offset: Offset) {
         let fixed_bytes = size_of::<(StateKey, Entry)>() + key.group.len();
-        let bytes = |entry: &Entry| fixed_bytes + entry.batches.len() * size_of::<StateBatch>();
+        let bytes = |entry: &Entry| {
+            let handover_bytes = entry.handover.as_ref().map_or(0, |it| size_of::<Handover>() + size_of_val(&*it.held));
+            fixed_bytes + entry.batches.len() * size_of::<StateBatch>() + handover_bytes
+        };
         let before = match entry {
             Some(mut entry) => {
                 entry.assert_invariants();

@@ -9,7 +9,7 @@ use corelane_core::record::Batch;
 
 use super::coordinator::ShareCoordinator;
 use super::entry::{Entries, Entry, NO_START};
-use super::log_record::{ShareRecordError, StateRecord, decode_state_record, has_exact_mark};
+use super::log_record::{Marks, ShareRecordError, StateRecord, decode_state_record, marks_of};
 use super::message::StateKey;
 use super::settings::ShareStateSettings;
 use crate::coordinator::{self, Now};
@@ -47,9 +47,9 @@ impl ShareLoader {
         coordinator::each_record(batch, &payload, |offset, key, value| {
             self.report.records += 1;
             self.entries.end = offset.plus(1);
-            let is_marked = value.as_deref().is_some_and(has_exact_mark);
+            let marks = marks_of(value.as_deref().unwrap_or_default());
             match decode_state_record(key, value).map_err(|error| ShareLoadError::Record(offset, error))? {
-                Some((key, record)) => self.replay(offset, key, &record, is_marked),
+                Some((key, record)) => self.replay(offset, key, &record, marks),
                 None => self.report.unknown_records += 1,
             }
             if self.entries.bytes() > SHARE_STATE_LOADED_BYTES_MAX {
@@ -59,9 +59,11 @@ impl ShareLoader {
         })
     }
 
-    fn replay(&mut self, offset: Offset, key: StateKey, record: &StateRecord, is_marked: bool) {
+    fn replay(&mut self, offset: Offset, key: StateKey, record: &StateRecord, marks: Marks) {
         let entry = match (record, self.entries.get(&key)) {
-            (StateRecord::Snapshot(snapshot), before) => Some(Entry::of_snapshot(before, snapshot, is_marked)),
+            (StateRecord::Snapshot(snapshot), before) => {
+                Some(Entry { handover: marks.handover, ..Entry::of_snapshot(before, snapshot, marks.is_epoch_exact) })
+            }
             (StateRecord::Update(update), Some(before)) => Some(before.updated(update)),
             // Its snapshot was pruned, so a newer one or a tombstone should follow.
             (StateRecord::Update(update), None) => Some(Entry { start: NO_START, ..Entry::default() }.updated(update)),

@@ -1,8 +1,11 @@
 //! The requests of a share coordinator, and their answers.
 
+use std::sync::Arc;
+
 use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 
+use super::handover::Handover;
 use crate::coordinator::{Append, RequestId};
 
 /// A partition for which a share group has state.
@@ -65,6 +68,7 @@ pub struct StoredState {
     pub start: Offset,
     /// Sorted and disjoint. None lies below `start`.
     pub batches: Vec<StateBatch>,
+    pub handover: Option<Arc<Handover>>,
 }
 
 /// The progress of a share partition. The start offset and the count are -1 if it has no state.

@@ -16,6 +16,7 @@
 mod coordinator;
 mod decision;
 mod entry;
+mod handover;
 mod key;
 mod load;
 mod log_record;
@@ -30,6 +31,7 @@ mod wire;
 
 pub use coordinator::ShareCoordinator;
 pub use corelane_core::metadata::SHARE_STATE_TOPIC_NAME;
+pub use handover::{Handover, Held};
 pub use key::{CoordinatorKeys, canonical_key, check_key_bytes};
 pub use load::{ShareLoadError, ShareLoadReport, ShareLoader};
 pub use log_record::{ShareRecordError, StateRecord, decode_state_record};

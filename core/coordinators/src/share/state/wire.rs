@@ -11,6 +11,7 @@ use corelane_core::protocol::messages::{
 };
 use corelane_core::protocol::{self, ApiError, ErrorCode, KafkaString, Weigh};
 
+use super::handover::Handover;
 use super::message::{
     Answer, Initialize, Operation, Outcome, Request, StateEpoch, StatePartition, StoredState, Summary, Write,
     state_batches,
@@ -134,6 +135,7 @@ state_request! {
     send Operation::Read(epoch) => { leader_epoch: epoch.0 };
     receive it => Operation::Read(LeaderEpoch(it.leader_epoch));
     respond Outcome::State(it) => {
+        error_message: it.handover.map(|handover| handover.to_text().into()),
         state_epoch: it.state_epoch.0,
         start_offset: it.start.0,
         state_batches: state_batches!(for read_response, it.batches)
@@ -142,6 +144,7 @@ state_request! {
         state_epoch: StateEpoch(it.state_epoch),
         start: Offset(it.start_offset),
         batches: super::merge::normalize(&state_batches!(from it.state_batches), Offset(it.start_offset)),
+        handover: it.error_message.as_deref().and_then(|text| Handover::at_end_of(text.as_bytes())),
     });
 }
 

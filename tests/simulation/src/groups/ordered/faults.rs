@@ -19,6 +19,9 @@ impl Run {
         let draw_outage =
             |random: &mut Random| if random.chance(700) { Event::WriteLost } else { Event::WriteUnanswered };
         executor.sleep_ms(2 * LOCK_MS).await;
+        for round in 0..self.case.handovers {
+            self.hand_over(round, &mut random).await;
+        }
         if self.case.has_long_outage {
             // Each node still leads a partition, so some writes cross the network.
             outage.set(Some(draw_outage(&mut random)));

@@ -1,6 +1,6 @@
 //! The history of each job, and the checks on it.
 //!
-//! - No job is applied after a later one of its key.
+//! - No job is applied after a later one of its key, or after another worker has got it.
 //! - A job that no worker has finished was removed from the log, or has reached the delivery limit.
 //! - A job whose acceptance or rejection was confirmed is not delivered again.
 //! - No delivery comes before the end of the group's delay, or of the pause after a failure.
@@ -25,6 +25,9 @@ pub enum Event {
     BrokerKilled,
     BrokerRestarted,
     LeaderMoved,
+    /// A new leader has delivered an old job before the end of the takeover time.
+    HandedOver,
+    KilledAtHandover,
     /// It held records.
     WorkerKilled,
     WriteLost,
@@ -86,6 +89,8 @@ pub(super) struct Ledger {
     pub(super) broker_ends: [u64; 3],
     /// The end of the last fetch of each partition that had no response. It may have used up an attempt.
     pub(super) unanswered_at: BTreeMap<i32, Monotonic>,
+    /// The broker that was last elected for each partition, and a time before that election.
+    pub(super) elections: BTreeMap<i32, (usize, Monotonic)>,
     /// The jobs whose offsets are not known, by value.
     sent: BTreeMap<Bytes, Job>,
     jobs: BTreeMap<Position, Job>,
@@ -96,7 +101,7 @@ pub(super) struct Ledger {
 impl Ledger {
     pub(super) fn new(case: OrderedCase) -> Self {
         let (violations, tally, broker_ends, unanswered_at, sent, jobs, applied) = Default::default();
-        Self { case, violations, tally, broker_ends, unanswered_at, sent, jobs, applied }
+        Self { case, violations, tally, broker_ends, unanswered_at, elections: BTreeMap::new(), sent, jobs, applied }
     }
 
     pub(super) fn count(&mut self, event: Event) {
@@ -133,6 +138,13 @@ impl Ledger {
 
     pub(super) fn deliver(&mut self, position: Position, attempt: Attempt) {
         let Attempt { broker, count, asked_at, received_at: now, .. } = attempt;
+        if let Some(&(elected, at)) = self.elections.get(&position.0)
+            && elected == broker
+            && self.job(position).last.as_ref().is_some_and(|last| last.broker != broker)
+            && now < at.plus_ms(self.case.takeover_ms)
+        {
+            self.count(Event::HandedOver);
+        }
         let (case, job) = (self.case, self.job(position));
         job.note(now, format_args!("delivery {count} by broker {} to {}", broker + 1, attempt.member));
         let failed = job.last.replace(attempt).filter(|last| last.count < count && case.backoff_ms > 0);
@@ -168,6 +180,8 @@ impl Ledger {
         let highest = *self.applied.entry((partition, key)).and_modify(|it| *it = offset.max(*it)).or_insert(offset);
         if highest > offset {
             self.violation(OUT_OF_ORDER, &[position, (partition, highest)]);
+        } else if self.job(position).last.as_ref().is_some_and(|last| last.member != member) {
+            self.violation("two workers have one key", &[position]);
         }
     }
 

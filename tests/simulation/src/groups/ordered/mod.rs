@@ -3,6 +3,7 @@
 //! No broker is paused or cut off, and no worker outlasts its lock: the promise of order excludes both.
 
 mod faults;
+mod handovers;
 mod ledger;
 mod worker;
 
@@ -54,6 +55,8 @@ pub struct OrderedCase {
     pub has_compaction: bool,
     pub has_retention: bool,
     pub broker_kills: u64,
+    /// Planned changes of leader, before those kills. Eight in a row have each kind.
+    pub handovers: u64,
     /// Workers lose their connections in the middle of their jobs.
     pub loses_connections: bool,
     /// The first outage of state writes lasts until a leader gives one up.
@@ -75,6 +78,7 @@ impl OrderedCase {
             has_compaction: seed % 4 >= 2,
             has_retention: seed % 2 == 1,
             broker_kills: 5,
+            handovers: 0,
             loses_connections: true,
             has_long_outage: seed % 3 == 1,
         }

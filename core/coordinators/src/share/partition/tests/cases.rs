@@ -1,6 +1,7 @@
 //! The cases that short random histories miss: the limits at their real sizes, and rare coincidences.
 
-use corelane_core::limits::{SHARE_FILTERED_BYTES_MAX, SHARE_OPENED_BYTES_MAX};
+use corelane_core::base::BrokerEpoch;
+use corelane_core::limits::{HANDOVER_RECORDS_MAX, SHARE_FILTERED_BYTES_MAX, SHARE_OPENED_BYTES_MAX};
 use corelane_core::record::Codec;
 
 use super::leader::{Fetch, Leader, holder};
@@ -170,4 +171,84 @@ fn a_change_to_read_committed_during_a_read_hides_its_aborted_records() {
     leader.machine.set_settings(ORDERED, leader.now);
     leader.machine.learn(opening.open(&listed, stored));
     assert_eq!(work(&mut leader, |_| false), [1]);
+}
+
+fn inherit(leader: &mut Leader, outstanding: &Outstanding) {
+    let whole = Takeover { since: leader.now, end: leader.log.end() };
+    let handover = outstanding.handover(LeaderEpoch(1), BrokerEpoch::NONE, leader.now);
+    leader.machine.inherit(&handover, whole, None, leader.now);
+    leader.follow_log();
+}
+
+fn hand_over(leader: &mut Leader) -> Outstanding {
+    let outstanding = leader.machine.outstanding(leader.now).unwrap();
+    leader.load(Some(Takeover { since: leader.now, end: leader.log.end() }));
+    inherit(leader, &outstanding);
+    outstanding
+}
+
+/// A worker holds offset 0. Offset 1 has its key, and offset 2 has another.
+fn with_slow_worker() -> Leader {
+    let mut leader = filled(ORDERED, 3, |offset| offset / 2);
+    let limits = AcquireLimits { records_max: 1, range_length: 1, is_strict: true, is_first: true };
+    let fetch = Fetch { holder: holder("slow"), limits, bytes_max: SHARE_FILTERED_BYTES_MAX };
+    let opened = leader.begin_fetch(&fetch);
+    assert_eq!(leader.end_fetch(&fetch, opened).len(), 1);
+    leader
+}
+
+#[test]
+fn handovers_hold_only_locked_keys_and_neither_lengthen_their_wait_nor_count_a_delivery() {
+    let mut leader = with_slow_worker();
+    leader.machine.settings.delivery_count_max = 1;
+    hand_over(&mut leader);
+    assert_eq!(work(&mut leader, |_| false), [2]);
+    assert_eq!(leader.machine.waits(leader.log.end()).blocker.unwrap().cause, WaitCause::Takeover);
+    leader.pass_time(PLAIN.takeover_ms - 1);
+    hand_over(&mut leader);
+    assert!(work(&mut leader, |_| false).is_empty());
+    leader.pass_time(1);
+    assert_eq!(work(&mut leader, |_| false), [0, 1]);
+}
+
+#[test]
+fn a_late_acknowledgement_of_the_holder_frees_its_key() {
+    let mut leader = with_slow_worker();
+    let mut outstanding = hand_over(&mut leader);
+    let batch =
+        |kind: AcknowledgeType| [AcknowledgementBatch { first: Offset(0), last: Offset(0), types: vec![kind as i8] }];
+    assert!(!outstanding.acknowledge("other", &batch(AcknowledgeType::Accept)));
+    assert!(!outstanding.acknowledge("slow", &batch(AcknowledgeType::Renew)));
+    assert!(outstanding.acknowledge("slow", &batch(AcknowledgeType::Accept)));
+    inherit(&mut leader, &outstanding);
+    assert_eq!(work(&mut leader, |_| false), [0, 2, 1]);
+}
+
+#[test]
+fn an_inherited_record_that_the_log_has_lost_holds_all_keys() {
+    for is_compacted in [false, true] {
+        let mut leader = with_slow_worker();
+        leader.log.records[0].is_compacted = is_compacted;
+        leader.log.rewrite(0, Timestamp(0));
+        leader.log.start = Offset((!is_compacted).into());
+        hand_over(&mut leader);
+        assert!(work(&mut leader, |_| false).is_empty());
+        leader.pass_time(PLAIN.takeover_ms);
+        leader.follow_log();
+        leader.coordinator.write(&leader.machine.begin_write(LeaderEpoch(0)));
+        leader.machine.end_write(true);
+        assert_eq!(work(&mut leader, |_| false), [1, 2]);
+    }
+}
+
+#[test]
+fn too_many_locks_become_a_takeover_and_the_next_handover_passes_its_rest_on() {
+    let mut leader = filled(ORDERED, HANDOVER_RECORDS_MAX + 1, |offset| offset);
+    work(&mut leader, |_| true);
+    hand_over(&mut leader);
+    leader.pass_time(PLAIN.takeover_ms - 1);
+    hand_over(&mut leader);
+    assert!(work(&mut leader, |_| false).is_empty());
+    leader.pass_time(1);
+    assert_eq!(work(&mut leader, |_| false).len(), HANDOVER_RECORDS_MAX + 1);
 }

@@ -15,7 +15,7 @@ fn any_state(random: &mut Random) -> StoredState {
         state: DeliveryState(random.below(7) as i8 - 1),
         delivery_count: *random.pick(&[i16::MIN, 0, 1, i16::MAX]),
     });
-    StoredState { state_epoch: StateEpoch(0), start, batches: batches.collect() }
+    StoredState { state_epoch: StateEpoch(0), start, batches: batches.collect(), handover: None }
 }
 
 /// Returns the number of ranges that were acquired.

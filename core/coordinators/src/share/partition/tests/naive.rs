@@ -87,7 +87,12 @@ impl Coordinator {
                 delivery_count,
             })
         });
-        StoredState { state_epoch: StateEpoch(1), start: Offset(self.start as i64), batches: batches.collect() }
+        StoredState {
+            state_epoch: StateEpoch(1),
+            start: Offset(self.start as i64),
+            batches: batches.collect(),
+            handover: None,
+        }
     }
 
     /// The number of ranges in a snapshot.

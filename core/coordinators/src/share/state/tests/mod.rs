@@ -4,7 +4,7 @@ mod model;
 
 use std::sync::Arc;
 
-use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, Timestamp, Uuid};
+use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, Offset, PartitionIndex, Timestamp, Uuid};
 use corelane_core::limits::{
     COORDINATOR_TIMEOUT_MS, SHARE_STATE_BATCHES_MAX, SHARE_STATE_BYTES_MAX, SHARE_STATE_QUEUE_BYTES_MAX,
 };
@@ -224,4 +224,32 @@ fn a_missing_state_names_its_remedy() {
     let mut broker = Broker::new();
     broker.send(key("g", 1), Operation::Read(LeaderEpoch(0)));
     assert!(broker.answers[0].1.as_ref().is_err_and(|error| error.message.contains("groups reset-offsets")));
+}
+
+#[test]
+fn a_handover_survives_loads_and_passes_only_the_epochs_that_have_not_registered() {
+    let handover = |epoch| Handover {
+        epoch: LeaderEpoch(epoch),
+        run: BrokerEpoch::NONE,
+        takeover: Held::default(),
+        held: (0..100).map(|offset| Held { offset: Offset(offset), age_ms: 7 }).collect(),
+    };
+    let mut broker = Broker::new();
+    broker.call(key("g", 1), INITIALIZE).unwrap();
+    // The fourth comes after its leader was fenced, and the fifth is outdated.
+    for (sent, reader, found) in [(Some(1), 3, 3), (None, 3, 3), (None, 4, 3), (Some(4), 4, 4), (Some(1), 5, 4)] {
+        if let Some(epoch) = sent {
+            broker.call(key("g", 1), Operation::Write(handover(epoch).to_write())).unwrap();
+        }
+        broker.reload();
+        broker.idle();
+        broker.reload();
+        let Ok(Outcome::State(state)) = broker.call(key("g", 1), Operation::Read(LeaderEpoch(reader))) else {
+            panic!("it is read")
+        };
+        assert_eq!((state.handover.as_deref(), state.batches.len()), (Some(&handover(found)), 0));
+    }
+    let mut malformed = handover(6).to_write();
+    malformed.batches.swap(2, 3);
+    assert_eq!(broker.call(key("g", 1), Operation::Write(malformed)), Err(ErrorCode::INVALID_REQUEST));
 }

@@ -46,7 +46,12 @@ impl State {
             let (delivery_count, state) = *run[0].1;
             StateBatch { delivery_count, state, ..range(*run[0].0, *run[run.len() - 1].0) }
         });
-        StoredState { state_epoch: self.summary.state_epoch, start: self.summary.start, batches: batches.collect() }
+        StoredState {
+            state_epoch: self.summary.state_epoch,
+            start: self.summary.start,
+            batches: batches.collect(),
+            handover: None,
+        }
     }
 }
 
