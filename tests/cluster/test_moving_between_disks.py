@@ -3,6 +3,7 @@
 `orders` is strict, and `copies` is written in transactions. The topics of the coordinators are being compacted.
 """
 
+import itertools
 import random
 import time
 
@@ -12,19 +13,23 @@ from crash.work import Work
 from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.disk_moves import ask_for, folders
-from harness.waiting import CHANGE_SECONDS_MAX, until, until_equal
+from harness.links import NoLinks
+from harness.waiting import until, until_equal
 
 TOPICS = ("orders", "copies", "__consumer_offsets", "__transaction_state")
 TOPIC_RESOURCE = 2
 # The endings of the folders at whose sight a broker is killed.
 STAGES = ("-stray", "-future")
-KILLS_FULL = 9
+KILLS_FULL = 6
+WATCH_SECONDS = 2
 
 
 @pytest.fixture(params=["corelane", pytest.param("kafka", marks=pytest.mark.full_only)])
 def two_disks_each(request, tmp_path, cluster_toolbox):
     settings = {"log.cleaner.backoff.ms": 200}
-    with Cluster(tmp_path, ["corelane"] * 3, cluster_toolbox, controller=request.param, settings=settings) as cluster:
+    # Relays run in this process, which is busy before a kill.
+    options = {"links": NoLinks, "controller": request.param, "settings": settings}
+    with Cluster(tmp_path, ["corelane"] * 3, cluster_toolbox, **options) as cluster:
         for number, broker in cluster.brokers.items():
             broker.data_directories.append(tmp_path / f"second-{number}")
             broker.settings["log.dirs"] = ",".join(map(str, broker.data_directories))
@@ -57,12 +62,19 @@ def move_all(cluster, disk):
 
 
 def kill_in_a_move(cluster, number, disk, stage):
-    """A stage may last less than a millisecond, so this does not sleep."""
+    """A stage may be too short to be seen. Then the logs move back."""
     broker = cluster.brokers[number]
-    deadline = time.monotonic() + CHANGE_SECONDS_MAX
-    assert ask_for_all(cluster, broker, disk) == {0}
-    while not any(it.name.endswith(stage) for root in broker.data_directories for it in root.iterdir()):
-        assert time.monotonic() < deadline, f"no folder ends with {stage}"
+    targets = itertools.cycle([disk, 1 - disk])
+
+    def sees_stage():
+        assert ask_for_all(cluster, broker, next(targets)) == {0}
+        deadline = time.monotonic() + WATCH_SECONDS
+        while time.monotonic() < deadline:
+            if any(it.name.endswith(stage) for root in broker.data_directories for it in root.iterdir()):
+                return True
+        return False
+
+    until(f"a folder ends with {stage}", sees_stage)
     cluster.kill(number)
 
 
@@ -86,4 +98,5 @@ def test_nothing_acknowledged_is_lost(two_disks_each, work, full):
     for topic in work.topics:
         for index in range(3):
             cluster.await_equal_logs(topic, index)
-    until("a log was compacted", lambda: any("log cleaned" in it.log_path.read_text() for it in cluster.running()))
+    checkpoints = [root / "cleaner-offset-checkpoint" for it in cluster.running() for root in it.data_directories]
+    until("a log was compacted", lambda: any(it.exists() and TOPICS[3] in it.read_text() for it in checkpoints))

@@ -21,6 +21,8 @@ pytestmark = pytest.mark.in_turn
 ASKS_KAFKA = False
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 RECORDS = "".join(f"{number:01000}\n" for number in range(1500))
+# Bytes a second. The first index passes at once, and the records take minutes.
+SLOW = 5000
 MOVE_ID = "move" + "0" * 28
 
 
@@ -95,8 +97,8 @@ def test_kafka_reassign_partitions(broker, disks, tmp_path, request, maker):
     plan = [{"topic": "t", "partition": 0, "replicas": [1], "log_dirs": [str(disks[1])]}]
     (tmp_path / "plan").write_text(json.dumps({"version": 1, "partitions": plan}))
     configure(broker, f"cordoned.log.dirs={disks[0]}")
-    started = reassign("--execute", "--replica-alter-log-dirs-throttle", 1)
-    assert "The replica-alter-dir throttle limit was set to 1 B/s\n" in started
+    started = reassign("--execute", "--replica-alter-log-dirs-throttle", SLOW)
+    assert f"The replica-alter-dir throttle limit was set to {SLOW} B/s\n" in started
     assert f"Successfully started moving log directory to {disks[1]} for replica t-0 with broker 1 \n" in started
     await_copy(disks[1])
     assert "Reassignment of replica t-0-1 is still in progress." in reassign("--verify")
@@ -111,7 +113,7 @@ def test_kafka_reassign_partitions(broker, disks, tmp_path, request, maker):
     status, output, _ = attempt("--verify")
     assert f"is not being moved from log dir {disks[0]} to {disks[1]}." in output and status == (maker == "ours")
 
-    reassign("--execute", "--replica-alter-log-dirs-throttle", 1)
+    reassign("--execute", "--replica-alter-log-dirs-throttle", SLOW)
     await_copy(disks[1])
     reassign("--execute", "--additional", "--replica-alter-log-dirs-throttle", 1 << 30)
     until("it has moved", lambda: "Reassignment of replica t-0-1 completed successfully." in reassign("--verify"))
@@ -125,7 +127,7 @@ def test_cluster_move_empties_a_disk(broker, disks):
     assert status == 1 and "/none is not in log.dirs of broker 1" in problems
     assert f"1:{disks[1]}" in corelane(broker, *move, disks[1], "--dry-run")
     assert corelane(broker, "cluster", "moves") == "Nothing is being moved.\n"
-    corelane(broker, *move, disks[1], "--throttle", 1, "--no-wait")
+    corelane(broker, *move, disks[1], "--throttle", SLOW, "--no-wait")
     moving = json.loads(corelane(broker, "cluster", "moves", "--json"))
     assert moving["log_dirs"] == {"broker": 1, "from": str(disks[0]), "to": str(disks[1])}
     assert corelane(broker, "cluster", "moves", "--cancel") == "1 partition stays where it was.\n"
@@ -139,7 +141,7 @@ def test_cluster_move_empties_a_disk(broker, disks):
 
 
 def test_a_stop_forgets_a_move_and_a_kill_does_not(broker, disks):
-    configure(broker, f"{RATE}=1")
+    configure(broker, f"{RATE}={SLOW}")
     assert ask_for(broker.address, disks[1], "t") == {0}
     await_copy(disks[1])
     broker.stop()
@@ -188,7 +190,7 @@ def test_a_source_whose_only_segment_was_not_synced(broker, disks):
 def test_a_topic_with_the_longest_name(brokers, broker_kind, disks):
     topic = "t" * 249
     broker = start_with_records(brokers.create(broker_kind), disks, topic)
-    configure(broker, f"{RATE}=1")
+    configure(broker, f"{RATE}={SLOW}")
     assert ask_for(broker.address, disks[1], topic) == {0}
     until("the copy has begun", lambda: list(disks[1].glob("*-future/*.log")))
     broker.kill()
@@ -214,7 +216,7 @@ def test_a_log_leaves_a_full_disk_and_fills_none(brokers, broker_kind, disks, sm
     await_logged(broker, "would fall below its minimum free space")
 
     small.free()
-    configure(broker, f"{RATE}=1")
+    configure(broker, f"{RATE}={SLOW}")
     until_equal(lambda: ask_for(broker.address, disks[0], "t"), {0})
     await_copy(seen[0])
     configure(broker, f"corelane.log.dir.min.free.bytes={60 << 20}")
