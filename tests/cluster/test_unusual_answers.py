@@ -261,7 +261,7 @@ def test_a_lookup_is_held_during_a_failover(start, api):
 
 @each_library
 @pytest.mark.alone
-def test_metadata_lists_a_killed_leader(start, library):
+def test_metadata_lists_a_killed_leader_only_for_librdkafka(start, library):
     scene = start()
     gate = scene.gates[1]
     gate.allow(answers=1)
@@ -273,7 +273,7 @@ def test_metadata_lists_a_killed_leader(start, library):
     scene.cluster.await_leader(TOPIC, 3)
     gate.close()
     scene.delivery.result()
-    assert any(
+    assert (library == "confluent-kafka") == any(
         1 in {broker.node_id for broker in answer.brokers} - {each.leader_id for each in topic.partitions}
         for other in (2, 3) for answer in scene.gates[other].answers["Metadata"] for topic in answer.topics
     )

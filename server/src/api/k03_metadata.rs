@@ -69,7 +69,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     // The brokers and the leaders come from one catalog, whatever is published between two turns.
     let catalog = shard.catalog();
     let view = shard.view(request.origin);
-    let killed = view.fenced_brokers().into_iter().filter(|broker| services.failover.is_still_listed(broker.id));
+    let killed =
+        view.fenced_brokers().into_iter().filter(|broker| services.failover.is_still_listed(broker.id, &request.peer));
     let brokers = brokers(shard, request)
         .chain(killed.map(Broker::from))
         .map(|Broker { id: node_id, host, port, rack }| MetadataResponseBroker { node_id, host, port, rack })

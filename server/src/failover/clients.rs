@@ -6,7 +6,7 @@
 //! | --- | --- | --- |
 //! | check: Metadata waits for a ping of the leaders that it names | always | A killed process closes its sockets one by one, so a client often notices first. |
 //! | hold: Metadata and FindCoordinator wait | from a suspicion until the new leaders are known | After a stale answer, librdkafka waits up to 1 s and franz-go 5 s. |
-//! | keep listing the fenced broker | after a leader's closed connection | librdkafka can forget a new leader if the same answer drops the old one. |
+//! | keep listing the fenced broker for librdkafka | after a leader's closed connection | It can forget a new leader if the same answer drops the old one. |
 //! | forced refresh: one NOT_LEADER_OR_FOLLOWER on each connection | after any other loss of a leader | Clients wait on a dead socket, and would ask for no metadata. |
 
 use std::cell::{Cell, RefCell};
@@ -154,9 +154,11 @@ impl<S: ShardSys> ClientFailover<S> {
         self.shard.sys.now() < self.doubtful_until.get()
     }
 
-    /// Whether Metadata lists a broker although it is fenced.
-    pub(crate) fn is_still_listed(&self, broker: NodeId) -> bool {
+    /// Whether Metadata lists a broker although it is fenced. Java's Admin would ask it for groups and transactions
+    /// until its timeout.
+    pub(crate) fn is_still_listed(&self, broker: NodeId, peer: &Peer) -> bool {
         self.listed_until.borrow().get(&broker).is_some_and(|until| self.shard.sys.now() < *until)
+            && forced_refresh::is_librdkafka(&peer.software())
     }
 
     /// Whether a client may still wait for a broker that has vanished.

@@ -2,7 +2,9 @@
 
 use corelane_core::base::{NodeId, ProducerEpoch, ProducerId, Sequence};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::{ApiVersionsRequest, EndTxnRequest, FindCoordinatorRequest, ProduceRequest};
+use corelane_core::protocol::messages::{
+    ApiVersionsRequest, EndTxnRequest, FindCoordinatorRequest, MetadataRequest, ProduceRequest,
+};
 use corelane_core::record::BatchOptions;
 use corelane_simulation::client::Link;
 use corelane_simulation::cluster::faults::Fault;
@@ -24,6 +26,15 @@ async fn lose_victim(trial: &Trial, crash: Crash) {
     trial.cluster.crash(trial.victim, crash);
     trial.cluster.until("a survivor leads", || trial.cluster.leader(MOVED) != Some(trial.victim)).await;
     trial.sleep_ms(50).await;
+}
+
+/// Whether a survivor's Metadata lists the victim for this client.
+async fn lists_victim(trial: &Trial, software: &'static str) -> bool {
+    let mut link = trial.cluster.connect(trial.survivors[0]);
+    let request = ApiVersionsRequest { client_software_name: software.into(), client_software_version: "1".into() };
+    link.call(3, &request).await.expect("the broker answers");
+    let metadata = link.call(12, &MetadataRequest { topics: None, ..Default::default() }).await;
+    metadata.expect("the broker answers").brokers.iter().any(|broker| broker.node_id == node_id(trial.victim))
 }
 
 #[test]
@@ -80,15 +91,19 @@ fn the_hold_ends_without_a_quorum() {
 
 #[test]
 #[ignore = "slow: tests/run --wide"]
-fn only_a_killed_broker_stays_listed() {
-    for (crash, ms_min, ms_max) in [(Crash::Kill, 2900, 3000), (Crash::PowerLoss, 0, 5)] {
+fn only_a_killed_broker_stays_listed_and_only_for_librdkafka() {
+    for (crash, software, ms_min, ms_max) in [
+        (Crash::Kill, "librdkafka", 2900, 3000),
+        (Crash::Kill, "apache-kafka-java", 0, 5),
+        (Crash::PowerLoss, "librdkafka", 0, 5),
+    ] {
         for_each_role(async move |trial: &Trial| {
             lose_victim(trial, crash).await;
             let fenced = trial.now();
-            while trial.metadata().await.brokers.iter().any(|broker| broker.node_id == node_id(trial.victim)) {
+            while lists_victim(trial, software).await {
                 trial.sleep_ms(25).await;
             }
-            trial.expect(&format!("ms in the list after {crash:?}"), trial.ms_since(fenced), ms_min..=ms_max);
+            trial.expect(&format!("ms listed for {software} after {crash:?}"), trial.ms_since(fenced), ms_min..=ms_max);
         });
     }
 }
@@ -103,7 +118,7 @@ fn a_broker_that_led_nothing_does_not_stay_listed() {
         cluster.crash(trial.victim, Crash::Kill);
         cluster.until("it is fenced", || !cluster.in_sync(MOVED).contains(&trial.victim)).await;
         cluster.settle().await;
-        trial.expect("listed brokers", trial.metadata().await.brokers.len() as u64, 2..=2);
+        trial.expect("listed victims", lists_victim(trial, "librdkafka").await.into(), 0..=0);
     });
 }
 
