@@ -15,6 +15,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
+use corelane_server::sys::linux::let_stop_signals_end_the_process;
 use corelane_tools::commands::{
     acls, bundle, certificates, cluster, configs, consume, delete_records, format, groups, log_dump, offsets, perf,
     produce, profile, quotas, schemas, topics, transactions, users,
@@ -119,6 +120,12 @@ enum Command {
 /// Runs the command that the arguments of the process name. `--version` prints `version`.
 #[must_use]
 pub fn run(version: &'static str) -> ExitCode {
+    // The command of a container would ignore Ctrl-C and `docker stop`.
+    if std::process::id() == 1
+        && let Err(error) = let_stop_signals_end_the_process()
+    {
+        return exit_code(Err(error.into()), "corelane");
+    }
     corelane_admin::install_panic_hook();
     corelane_server::settings::PROGRAM_VERSION.get_or_init(|| version);
     let levels = logging::start();

@@ -39,17 +39,38 @@ pub fn block_signals() -> io::Result<()> {
 /// Restores the default action of SIGTERM and SIGINT, which ends the process at once. A signal that is still pending
 /// ends it now. This also applies if a shell started the process in the background with SIGINT ignored.
 ///
+/// The kernel takes no default action for process 1, the command of a container. That process gets a handler instead.
+///
 /// # Errors
 /// The system call fails, which it does not on Linux.
 pub fn let_stop_signals_end_the_process() -> io::Result<()> {
+    let action = if std::process::id() == 1 { exit_handler() } else { libc::SIG_DFL };
     for signal in STOP {
-        // SAFETY: no handler of ours is replaced.
-        if unsafe { libc::signal(*signal, libc::SIG_DFL) } == libc::SIG_ERR {
+        // SAFETY: no other handler of ours is replaced, and the new one is async-signal-safe.
+        if unsafe { libc::signal(*signal, action) } == libc::SIG_ERR {
             return Err(io::Error::last_os_error());
         }
     }
     // The kernel delivers a signal of the process to any thread that does not block it.
     change_mask(libc::SIG_UNBLOCK, STOP)
+}
+
+/// Exits with the status that a shell reports for a process that the signal has ended.
+fn exit_handler() -> libc::sighandler_t {
+    // It must have one address.
+    #[inline(never)]
+    extern "C" fn exit(signal: libc::c_int) {
+        let mut installed = MaybeUninit::<libc::sigaction>::zeroed();
+        // SAFETY: both calls are async-signal-safe, and zeros are a valid `sigaction`.
+        unsafe {
+            libc::sigaction(signal, std::ptr::null(), installed.as_mut_ptr());
+            // A command that stops in order has installed signal-hook's handler, which also calls its predecessor.
+            if installed.assume_init().sa_sigaction == exit_handler() {
+                libc::_exit(128 + signal);
+            }
+        }
+    }
+    exit as *const () as libc::sighandler_t
 }
 
 fn change_mask(how: libc::c_int, signals: &[libc::c_int]) -> io::Result<()> {
