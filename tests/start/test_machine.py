@@ -28,10 +28,11 @@ def refused(directory, *, before=(), **how) -> str:
     return ended.stderr
 
 
-def test_a_kernel_built_without_io_uring(tmp_path):
+def test_a_filter_that_answers_like_a_kernel_without_io_uring(tmp_path):
+    """As Podman's does."""
     said = refused(tmp_path / "data", preexec_fn=without_io_uring(errno.ENOSYS))
     assert "io_uring cannot be used" in said
-    assert "CONFIG_IO_URING" in said
+    assert "seccomp profile" in said and "CONFIG_IO_URING" in said
 
 
 def test_io_uring_forbidden_by_a_filter_of_system_calls(tmp_path):

@@ -69,11 +69,21 @@ fn io_uring_problem() -> Option<Problem> {
             "allow the system calls io_uring_setup, io_uring_enter and io_uring_register; container runtimes forbid \
              them by default (with Docker: `--security-opt seccomp=unconfined` or a profile that lists them)"
         }
+        (Some(libc::ENOSYS), _) if has_seccomp_filter() => {
+            "allow the system calls io_uring_setup, io_uring_enter and io_uring_register in this process's seccomp \
+             profile (with Podman: `--security-opt seccomp=unconfined` or a profile that lists them); if it allows \
+             them already, the kernel lacks CONFIG_IO_URING"
+        }
         (Some(libc::ENOSYS), _) => "run on a kernel that is built with CONFIG_IO_URING",
         (Some(libc::ENOMEM), _) => "raise the limit on locked memory (`ulimit -l`, LimitMEMLOCK in systemd)",
         _ => "see `man io_uring_setup` for this error",
     };
     Some(Problem { what: format!("io_uring cannot be used: {error}"), remedy: remedy.to_owned() })
+}
+
+/// Podman's filter answers ENOSYS, as a kernel without the system call does.
+fn has_seccomp_filter() -> bool {
+    std::fs::read_to_string("/proc/self/status").is_ok_and(|status| status.contains("\nSeccomp:\t2\n"))
 }
 
 /// Halves this process's limit on locked memory. Call it once all its rings exist.
