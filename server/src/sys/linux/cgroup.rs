@@ -19,7 +19,12 @@ pub(super) fn threads_max() -> Option<usize> {
 
 /// The memory from which Linux throttles or kills this process.
 pub(crate) fn memory_bytes_max() -> Option<usize> {
-    MEMORY.lowest(&|path| std::fs::read_to_string(path).ok())
+    memory_bytes_max_in(&|path| std::fs::read_to_string(path).ok())
+}
+
+/// The memory limit according to the files that `read` returns.
+pub fn memory_bytes_max_in(read: &dyn Fn(&Path) -> Option<String>) -> Option<usize> {
+    MEMORY.lowest(read)
 }
 
 impl Limit {

@@ -36,6 +36,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+pub use cgroup::memory_bytes_max_in;
 pub use clock::is_synchronized as clock_is_synchronized;
 pub use cores::allowed_cores;
 pub use device::skip_syncs;

@@ -47,10 +47,12 @@ fn result(output: Output) -> (Option<i32>, String) {
 fn the_exit_status_says_whether_something_costs_latency() {
     let root = tempfile::tempdir().unwrap();
     write(root.path(), QUIET);
+    write(root.path(), &[("sys/fs/cgroup/memory.max", "67108864\n")]);
     let directory = root.path().to_str().unwrap();
     let (status, text) = result(check(root.path(), &["--dir", directory]));
     assert_eq!(status, Some(0), "{text}");
     assert!(text.contains("\nfine     clock source     tsc\n"), "{text}");
+    assert!(text.contains("\nnote     memory limit     64 MiB\n"), "{text}");
     assert!(text.contains("\nunknown  idle states      /sys/"), "{text}");
     assert!(text.ends_with("\nNothing was found that costs latency.\n"), "{text}");
 
@@ -59,7 +61,7 @@ fn the_exit_status_says_whether_something_costs_latency() {
     assert_eq!(status, Some(1), "{text}");
     assert!(text.contains("\nCOSTS    connection queue 128 places\n"), "{text}");
     assert!(text.contains("To change it: `sysctl net.core.somaxconn=4096`"), "{text}");
-    assert!(text.ends_with("\n1 of 19 checks found something that costs latency.\n"), "{text}");
+    assert!(text.ends_with("\n1 of 20 checks found something that costs latency.\n"), "{text}");
 
     let (status, text) = result(check(root.path(), &["--dir", directory, "--json"]));
     assert_eq!(status, Some(1), "{text}");

@@ -1,10 +1,30 @@
 //! Settings that make the broker wait for memory.
 
+use corelane_server::sys::linux::memory_bytes_max_in;
+
 use super::finding::{Finding, Outcome};
 use super::machine::Machine;
 
 /// Up to this swappiness, the kernel evicts cached files long before it swaps out process memory.
 const SWAPPINESS_MAX: u64 = 10;
+/// The lowest memory limit under which tests/containers puts load on a broker.
+const LIMIT_MIB_MIN: usize = 128;
+
+/// The limit of a container or a service, which the broker's buffers follow.
+pub(super) fn limit(machine: &Machine) -> Finding {
+    let Some(bytes) = memory_bytes_max_in(&|path| machine.read(path.to_str()?).ok()) else {
+        return Finding::fine("none");
+    };
+    let mib = bytes >> 20;
+    if mib >= LIMIT_MIB_MIN {
+        return Finding::fine(format!("{mib} MiB"));
+    }
+    Finding::note(
+        format!("{mib} MiB"),
+        "Under load, the kernel may kill the broker for lack of memory.",
+        format!("allow at least {LIMIT_MIB_MIN} MiB: `--memory` with Docker, MemoryMax in systemd"),
+    )
+}
 
 /// A broker fills the page cache continuously, and the kernel may swap out process memory to free space for it.
 pub(super) fn swap(machine: &Machine) -> Outcome {

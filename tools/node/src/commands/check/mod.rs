@@ -195,6 +195,7 @@ fn check_machine(machine: &Machine, directories: &[Directory]) -> Vec<Row> {
         Row::new("idle states", processor::idle_states(machine)),
         Row::new("clock source", processor::clock_source(machine)),
         Row::new("wall clock", process::clock(clock_is_synchronized())),
+        Row::new("memory limit", Ok(memory::limit(machine))),
         Row::new("swap", memory::swap(machine)),
         Row::new("huge pages", memory::huge_pages(machine)),
         Row::new("connection queue", network::connection_queue(machine)),
