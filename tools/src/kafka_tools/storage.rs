@@ -16,7 +16,7 @@ use crate::support::broker_settings::configure;
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
 use crate::support::random::random_id;
-use crate::support::{config_providers, local_controller};
+use crate::support::{config_providers, data_directory, local_controller};
 
 /// Inspect data directories, and format new ones.
 #[derive(Debug, Parser)]
@@ -70,6 +70,7 @@ impl Storage {
 
 fn read_expanded(path: &Path) -> Result<Vec<Setting>, Failure> {
     let mut settings = read_settings(path)?;
+    data_directory::add_to_file(&mut settings);
     config_providers::resolve(&mut settings);
     local_controller::expand(&mut settings)?;
     Ok(settings)

@@ -11,7 +11,7 @@ use corelane_core::text_file::decode_text;
 use super::arguments::plain_value;
 use super::failure::Failure;
 use super::java_options::JavaOptions;
-use super::{config_providers, jaas_file, metadata_directory};
+use super::{config_providers, data_directory, jaas_file, metadata_directory};
 
 /// Where the settings of a broker are given.
 #[derive(Args, Debug)]
@@ -49,14 +49,14 @@ impl BrokerSettings {
 
     /// Like [`Self::all`], but `corelane.local.controller` is not expanded.
     pub fn unexpanded(&self) -> Result<Vec<Setting>, Failure> {
-        let mut settings = match self.file()? {
-            Some(settings) => settings,
-            None => vec![
-                Setting::built_in("listeners", "PLAINTEXT://localhost:9092"),
-                Setting::built_in("log.dirs", &default_data_directory()),
-            ],
-        };
+        let mut settings =
+            self.file()?.unwrap_or_else(|| vec![Setting::built_in("listeners", "PLAINTEXT://localhost:9092")]);
         settings.extend(self.overrides()?);
+        if self.names_file() {
+            data_directory::add_to_file(&mut settings);
+        } else if settings.iter().all(|setting| setting.name != "log.dirs") {
+            settings.insert(0, Setting::built_in("log.dirs", &data_directory::without_file()));
+        }
         config_providers::resolve(&mut settings);
         Ok(settings)
     }
@@ -135,12 +135,4 @@ pub fn read_small_text(path: &Path) -> Result<String, Failure> {
 pub fn refused(errors: &[ConfigError]) -> Failure {
     let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
     Failure::new(lines.join("\ncorelane: "))
-}
-
-/// The XDG data directory, or `corelane-data` in the working directory if there is no home.
-pub fn default_data_directory() -> String {
-    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let base = variable("XDG_DATA_HOME").or_else(|| variable("HOME").map(|home| home.join(".local/share")));
-    let directory = base.map_or_else(|| PathBuf::from("corelane-data"), |base| base.join("corelane"));
-    directory.to_string_lossy().into_owned()
 }

@@ -7,6 +7,7 @@ pub mod client_properties;
 pub(crate) mod client_settings;
 pub mod config_providers;
 pub(crate) mod coordinator;
+pub mod data_directory;
 pub mod durable_file;
 pub mod failure;
 pub mod jaas_file;

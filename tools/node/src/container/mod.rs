@@ -14,14 +14,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use corelane_core::compact::CompactCollect;
-use corelane_core::config::{BrokerConfig, Environment, MOUNTED_CONFIG, Setting};
+use corelane_core::config::{BrokerConfig, Environment, Listener, MOUNTED_CONFIG, Setting};
 use corelane_tools::storage::{Directories, identity, usable};
 use corelane_tools::support::broker_settings::{BrokerSettings, configure_with, read_small_text, refused};
 use corelane_tools::support::failure::Failure;
 use corelane_tools::support::java_options::JavaOptions;
 use corelane_tools::support::output::note;
 use corelane_tools::support::random::random_id;
-use corelane_tools::support::{config_providers, local_controller};
+use corelane_tools::support::{config_providers, data_directory, local_controller};
 use rustix::fs::{Access, access};
 
 use self::quorum::INITIAL_CONTROLLERS;
@@ -29,11 +29,6 @@ use self::secrets::Secrets;
 use self::settings_file::SettingsFile;
 use crate::forming::Startup;
 
-/// The data directory of apache/kafka's image.
-const DATA_DIRECTORY: &str = "/var/lib/kafka/data";
-/// The data directory of Bitnami's image. It is used if one of `BITNAMI_VOLUMES` is mounted.
-const BITNAMI_DATA_DIRECTORY: &str = "/bitnami/kafka/data";
-const BITNAMI_VOLUMES: [&str; 3] = ["/bitnami", "/bitnami/kafka", BITNAMI_DATA_DIRECTORY];
 /// The default cluster id of apache/kafka's image.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Variables that Bitnami's image also reads from the file that `NAME_FILE` names.
@@ -83,7 +78,7 @@ impl Container {
 
     /// The settings of the broker: a file, then the variables, then the command line.
     pub(crate) fn settings(&self, arguments: &BrokerSettings) -> Result<Vec<Setting>, Failure> {
-        let default_directory = data_directory(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default());
+        let default_directory = data_directory::volume();
         let mut mounted = None;
         let mut file = match (arguments.file()?, &self.settings_file) {
             (Some(settings), _) => settings,
@@ -161,10 +156,13 @@ impl Container {
     }
 }
 
-/// Chooses the data directory from the text of `/proc/self/mountinfo`, whose fifth field is the mount point.
-fn data_directory(mounts: &str) -> &'static str {
-    let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
-    if points.any(|point| BITNAMI_VOLUMES.contains(&point)) { BITNAMI_DATA_DIRECTORY } else { DATA_DIRECTORY }
+/// A start without `--from-environment` has the defaults of any machine, which surprise in the image.
+pub(crate) fn notice_of_loopback(config: &BrokerConfig) -> Option<String> {
+    (data_directory::is_in_image() && config.listeners.iter().all(Listener::is_local)).then(|| {
+        "published ports do not reach a broker that listens on the container's localhost; use `corelane start \
+         --from-environment`, or set listeners (see docs/reference/container.md)"
+            .to_owned()
+    })
 }
 
 /// A volume often belongs to the user of another image.
@@ -181,23 +179,4 @@ fn check_writable(directory: &Path) -> Result<(), Failure> {
         "{path} belongs to user {owner}, and the broker runs as user {user}, which cannot write there"
     ))
     .remedy(format!("Run the container as that user (docker run --user {owner}), or `chown -R {user} {path}`.")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn data_go_to_the_volume_that_is_mounted() {
-        let line =
-            |point: &str| format!("1 2 0:3 / / rw - overlay o rw\n31 1 8:1 /volumes/x {point} rw - ext4 /dev/a rw\n");
-        for (point, directory) in [
-            ("/var/lib/kafka/data", "/var/lib/kafka/data"),
-            ("/bitnami", "/bitnami/kafka/data"),
-            ("/bitnami/kafka", "/bitnami/kafka/data"),
-            ("/somewhere", "/var/lib/kafka/data"),
-        ] {
-            assert_eq!(data_directory(&line(point)), directory, "{point}");
-        }
-    }
 }

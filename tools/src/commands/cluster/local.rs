@@ -22,7 +22,8 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
 use signal_hook::iterator::Signals;
 
 use crate::storage::Directories;
-use crate::support::broker_settings::{configure, default_data_directory, parse_overrides, read_file, refused};
+use crate::support::broker_settings::{configure, parse_overrides, read_file, refused};
+use crate::support::data_directory;
 use crate::support::durable_file::write_secret;
 use crate::support::failure::Failure;
 use crate::support::nohup::ignores_hang_up;
@@ -88,7 +89,7 @@ struct Node {
 impl Local {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let started = Instant::now();
-        let directory = self.directory.clone().unwrap_or_else(|| format!("{}-local", default_data_directory()).into());
+        let directory = self.directory.clone().unwrap_or_else(|| data_directory::of_local_cluster().into());
         let directory = std::path::absolute(directory)?;
         let node = |id: u16| Node {
             id,

@@ -20,7 +20,7 @@ use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, CONTROLLERS};
 use crate::support::arguments::read_settings;
 use crate::support::failure::Failure;
 use crate::support::output::line;
-use crate::support::{config_providers, metadata_directory};
+use crate::support::{config_providers, data_directory, metadata_directory};
 
 /// The settings that say whether a node is a controller, and where it listens.
 pub(super) const OF_CONTROLLER: [&str; 4] =
@@ -55,6 +55,7 @@ impl NewVoter {
     /// Reads a controller's settings file, and the directory id from the directory that it names.
     pub(crate) fn of_file(path: &Path) -> Result<Self, Failure> {
         let mut settings = read_settings(path)?;
+        data_directory::add_to_file(&mut settings);
         config_providers::resolve(&mut settings);
         config_providers::refuse_unresolved(&settings, &|name| OF_VOTER.contains(&name))?;
         let value = |name: &str| last_value(&settings, name).map(str::trim);

@@ -1,6 +1,7 @@
 //! `--cores`: which cores the shards run on.
 
 use corelane_core::compact::CompactSort;
+use corelane_server::sys::linux::memory_bytes_max_in;
 
 /// Which cores the shards run on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +67,26 @@ impl Cores {
             },
         }
     }
+}
+
+/// A container's CPU quota may allow fewer cores than its affinity mask.
+pub(super) fn within_quota() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The default number of shards. Each has caches of its own, and the allocator keeps freed memory for each thread.
+pub(super) fn within_memory(notices: &mut Vec<String>) -> usize {
+    const SHARD_MIB_MIN: usize = 64;
+    let cores = within_quota();
+    let limit = memory_bytes_max_in(&|path| std::fs::read_to_string(path).ok());
+    let shards = limit.map_or(cores, |bytes| ((bytes >> 20) / SHARD_MIB_MIN).clamp(1, cores));
+    if shards < cores {
+        notices.push(format!(
+            "the broker uses {shards} of {cores} cores, one for each {SHARD_MIB_MIN} MiB of its memory limit; raise \
+             the limit, or set --cores"
+        ));
+    }
+    shards
 }
 
 #[cfg(test)]

@@ -22,8 +22,8 @@ use self::dev::{Dev, DevFiles, ReadyFile};
 use self::http::OwnWeb;
 use self::recovery::Recovery;
 use self::restart::Program;
-use crate::container::Container;
 use crate::container::output::{kafka_ready_lines, to_properties};
+use crate::container::{Container, notice_of_loopback};
 use crate::forming::{FirstJoin, Forming, Joining, Startup, first_start};
 use crate::protection::{Protection, safeguards};
 
@@ -137,18 +137,24 @@ impl Start {
             name_machine(config, &mut notices)?;
         }
         let mut notices = Vec::from_iter(notices.iter().map(ToString::to_string).chain(open_listeners(config)));
+        notices.extend(notice_of_loopback(config).filter(|_| !self.from_environment));
         let web = config.web.clone().map(|web| OwnWeb::prepare(config, web, &mut notices)).transpose()?;
         protection.compare(safeguards::of(config, web.as_ref().is_some_and(|web| web.has_users)));
         let allowed =
             allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
-        let cores = self.shard_cores(config, &allowed)?;
+        let cores = self.shard_cores(config, &allowed, &mut notices)?;
         // Nodes that each use a part of the machine would all choose its first cores.
         let is_unpinned = self.cores.is_none() && !allowed.iter().all(|core| cores.contains(core));
         Ok(Prepared { protection, web, cores, is_unpinned, notices })
     }
 
     /// The core of each shard.
-    fn shard_cores(&self, config: &BrokerConfig, allowed: &[usize]) -> Result<Vec<usize>, Failure> {
+    fn shard_cores(
+        &self,
+        config: &BrokerConfig,
+        allowed: &[usize],
+        notices: &mut Vec<String>,
+    ) -> Result<Vec<usize>, Failure> {
         let first = |count| allowed.iter().copied().take(count).collect();
         let cores: Vec<usize> = match self.cores.clone() {
             Some(cores) => cores.choose(allowed).map_err(|error| Failure::new(error.to_string()))?,
@@ -156,8 +162,8 @@ impl Start {
             None if self.dev.is_on && self.shards.is_none() => first(1),
             // Its work is on the control thread, and its shard holds no partitions.
             None if !config.is_broker => first(1),
-            // A container's CPU quota may allow fewer cores than its affinity mask.
-            None => first(std::thread::available_parallelism().map_or(1, usize::from)),
+            None if self.shards.is_some() => first(cores::within_quota()),
+            None => first(cores::within_memory(notices)),
         };
         Ok(cores.iter().copied().cycle().take(self.shards.map_or(cores.len(), usize::from)).collect())
     }

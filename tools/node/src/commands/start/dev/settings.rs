@@ -1,9 +1,9 @@
 //! The settings of `--dev`. The file wins over its defaults, its flags over the file, and `--override` over all.
 
 use corelane_core::config::{BrokerConfig, Notice, Setting, SettingSource};
-use corelane_tools::support::broker_settings::{configure, default_data_directory};
+use corelane_tools::support::broker_settings::configure;
 use corelane_tools::support::failure::Failure;
-use corelane_tools::support::{local_controller, metadata_directory};
+use corelane_tools::support::{data_directory, local_controller, metadata_directory};
 
 const DEFAULT_PORT: u16 = 9092;
 /// `localhost` would be two addresses, and a port that is free on the first may be taken on the second.
@@ -67,7 +67,7 @@ fn storage(temporary: Option<&str>, given: &[Setting]) -> Vec<Setting> {
             default("share.coordinator.state.topic.num.partitions", "1"),
         ],
         None if find(given, &LOG_DIRS).is_some() => Vec::new(),
-        None => vec![default("log.dirs", &default_data_directory())],
+        None => vec![default("log.dirs", &data_directory::without_file())],
     }
 }
 
