@@ -20,4 +20,5 @@ USER 1000
 EXPOSE 9092
 VOLUME ["/var/lib/kafka/data"]
 STOPSIGNAL SIGTERM
+ENTRYPOINT ["/usr/lib/kafka/dispatch"]
 CMD ["/usr/lib/kafka/corelane", "start", "--from-environment"]

@@ -48,8 +48,8 @@ def configuration(dockerfile: str) -> dict[str, Any]:
                 config.setdefault("Volumes", {}).update({path: {} for path in json.loads(value)})
             case "STOPSIGNAL":
                 config["StopSignal"] = value
-            case "CMD":
-                config["Cmd"] = json.loads(value)
+            case "CMD" | "ENTRYPOINT":
+                config[name.capitalize()] = json.loads(value)
             case _:
                 sys.exit(f"{DOCKERFILE}: this program does not know the instruction {name}; teach it to")
     return config
@@ -129,12 +129,13 @@ def main(root: Path, target: Path, version: str, architecture: str) -> None:
         config = layout.add_blob("config.v1+json", json.dumps(image, sort_keys=True).encode())
         manifest = {"schemaVersion": 2, "mediaType": f"{MEDIA}.manifest.v1+json", "config": config, "layers": [layer]}
         described = layout.add_blob("manifest.v1+json", json.dumps(manifest, sort_keys=True).encode())
-        described["annotations"] = {
-            "io.containerd.image.name": f"docker.io/library/corelane:{version}",
-            "org.opencontainers.image.ref.name": version,
-        }
+        names = [
+            {"io.containerd.image.name": f"docker.io/library/corelane:{tag}", "org.opencontainers.image.ref.name": tag}
+            for tag in (version, "latest")
+        ]
+        manifests = [described | {"annotations": name} for name in names]
         layout.add_json("oci-layout", {"imageLayoutVersion": "1.0.0"})
-        layout.add_json("index.json", {"schemaVersion": 2, "manifests": [described]})
+        layout.add_json("index.json", {"schemaVersion": 2, "manifests": manifests})
         blob = "blobs/sha256/{}".format
         layers = [blob(layer["digest"].partition(":")[2])]
         tags = [f"corelane:{version}", "corelane:latest"]

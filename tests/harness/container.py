@@ -33,7 +33,9 @@ class Image:
         self.archive = archive
         with tarfile.open(archive) as layout:
             self.blobs = {member.name: member for member in layout.getmembers()}
-            (described,) = self._json(layout, "index.json")["manifests"]
+            described, latest = self._json(layout, "index.json")["manifests"]
+            assert latest["digest"] == described["digest"]
+            assert latest["annotations"]["io.containerd.image.name"] == "docker.io/library/corelane:latest"
             manifest = json.loads(self._blob(layout, described))
             self.configuration = json.loads(self._blob(layout, manifest["config"]))
             self.layers = [gzip.decompress(self._blob(layout, layer)) for layer in manifest["layers"]]
@@ -162,7 +164,7 @@ class Container:
         with self.output.open("ab") as output:
             self.begin = output.tell()
             process = subprocess.Popen(
-                self.command(*self.image.run["Cmd"], environment=environment),
+                self.command(*self.image.run["Entrypoint"], *self.image.run["Cmd"], environment=environment),
                 stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                 preexec_fn=without_io_uring(errno.EPERM),  # noqa: PLW1509 (no thread runs here)
             )
