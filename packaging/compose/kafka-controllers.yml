@@ -30,11 +30,13 @@ x-broker: &broker
   stop_grace_period: 2m
   healthcheck:
     test: [CMD-SHELL, "kafka-broker-api-versions.sh --bootstrap-server $$(hostname):9092"]
-    start_period: 1m
+    start_period: 5m
 
 x-broker-environment: &broker-environment
   <<: *every-node
   KAFKA_PROCESS_ROLES: broker
+  # On a busy machine, three Java VMs can take longer to start than the default of a minute.
+  KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS: 300000
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT
 
 services:

@@ -53,10 +53,6 @@ class Project:
     def said(self) -> str:
         return "\n".join(f"{name}:\n{it.said()}" for name, it in self.containers.items() if it.processes)
 
-    def brokers(self, name: str, address: str) -> str:
-        """The addresses that a client is told if it connects to `address` from inside this service."""
-        return self._client(self.containers[name], "brokers", address)
-
     def quorum(self, address: str) -> dict[str, str]:
         status = self.run("kafka-metadata-quorum.sh", "--bootstrap-server", address, "describe", "--status")
         return {name: value.strip() for name, _, value in (line.partition(":") for line in status.splitlines())}
@@ -64,7 +60,7 @@ class Project:
     def copy_in_transaction(self, address: str) -> None:
         """A group reads a new record of topic `orders`, and copies it in a transaction that also has its offset."""
         self.copies += 1
-        assert self._client(self._first, "copy", address, f"order {self.copies}") == f"order {self.copies}\n"
+        assert self._client(self._first, address, f"order {self.copies}") == f"order {self.copies}\n"
 
     def _client(self, container: Container, *arguments: str) -> str:
         command = container.beside(sys.executable, "-m", "install.client", *arguments)

@@ -40,7 +40,8 @@ class Engine:
     def __init__(self, folder: Path, holder: int) -> None:
         self.socket = f"unix://{folder}/docker.sock"
         self.control_group = folder.name
-        self._holder = holder
+        # The words before a command that needs the engine's mounts.
+        self.inside = ["nsenter", f"--mount=/proc/{holder}/ns/mnt", f"--pid=/proc/{holder}/ns/pid_for_children"]
 
     def docker(self, *arguments: object, **options: Any) -> Done:
         return execute(PROGRAMS / "bin" / "docker", "--host", self.socket, *arguments, **options)
@@ -49,10 +50,8 @@ class Engine:
         return execute(COMPOSE, "--host", self.socket, *arguments, **options)
 
     def podman(self, *arguments: object, **options: Any) -> Done:
-        namespaces = f"/proc/{self._holder}/ns"
-        inside = ["nsenter", f"--mount={namespaces}/mnt", f"--pid={namespaces}/pid_for_children"]
         flags = ["--storage-driver=overlay", "--cgroup-manager=cgroupfs", "--events-backend=none", "--runtime=runc"]
-        return execute(*inside, PROGRAMS / "bin" / "podman", *flags, *arguments, **options)
+        return execute(*self.inside, PROGRAMS / "bin" / "podman", *flags, *arguments, **options)
 
     def start(self, *arguments: object) -> str:
         """`docker run --detach ARGUMENTS`. Returns the id of the container."""

@@ -1,7 +1,6 @@
 """A client that runs in the network of a container.
 
-    python -m install.client brokers ADDRESS       prints the addresses of the brokers
-    python -m install.client copy ADDRESS VALUE    writes VALUE, copies it in a transaction, and prints the copy
+    python -m install.client ADDRESS VALUE    writes VALUE, copies it in a transaction, and prints the copy
 """
 
 import sys
@@ -45,13 +44,5 @@ def copy(address: str, value: str) -> None:
     print(copied.decode())
 
 
-def brokers(address: str) -> None:
-    listed = Producer({"bootstrap.servers": address, "log_level": 0}).list_topics(timeout=SECONDS_MAX).brokers
-    print(*(f"{broker.host}:{broker.port}" for broker in listed.values()))
-
-
 if __name__ == "__main__":
-    if sys.argv[1] == "copy":
-        copy(*sys.argv[2:])
-    else:
-        brokers(*sys.argv[2:])
+    copy(*sys.argv[1:])

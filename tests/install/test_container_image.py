@@ -50,6 +50,27 @@ def test_a_record_survives_the_container(containers):
     assert container.stop(broker) == 0
 
 
+def test_every_start_takes_the_volume_unless_its_former_directory_has_data(containers, image, monkeypatch):
+    container = containers()
+
+    def start(command: str) -> str:
+        monkeypatch.setitem(image.run, "Cmd", command.split())
+        broker = container.start({"HOME": "/var/lib/kafka"})
+        container.wait_for("ready in", broker)
+        assert container.stop(broker) == 0
+        return container.said()
+
+    home = "/var/lib/kafka/.local/share/corelane"
+    for command, former in [("start", home), ("start --dev", home), ("corelane start -c /dev/null", "/tmp/kafka-logs")]:
+        said = start(command)
+        assert "data in /var/lib/kafka/data\n" in said
+        assert ("published ports do not reach" in said) == (former == home)
+        container.run("sh", "-c", f"mkdir -p {former} && cp -a /var/lib/kafka/data/. {former}")
+        said = start(command)
+        assert f"data in {former}\n" in said and said.count(f"{former} has data, so it is used") == 1
+        container.run("rm", "-r", former)
+
+
 def test_it_has_the_notices_of_linked_code(image):
     with tarfile.open(fileobj=io.BytesIO(image.layers[0])) as layer:
         assert_notices(lambda name: layer.extractfile(f"usr/share/doc/corelane/{name}").read().decode())

@@ -1,7 +1,8 @@
 """The image has the lines, paths, programs and permissions that Testcontainers' Kafka modules rely on.
 
 Python's module runs itself, against a stand-in for Docker's client. The steps of the others are replayed, as
-`modules/kafka` of testcontainers-java 2.0 and testcontainers-go 0.40 take them.
+`modules/kafka` of testcontainers-java 2.0 and testcontainers-go 0.40 take them. These tests need no engine, so CI runs
+them. containers/test_kafka_modules.py runs the modules for Python and Java in Docker.
 """
 
 import inspect
@@ -48,7 +49,6 @@ class Module:
     ports: dict[str, int]
     variables: dict[str, str]
     steps: list[str]
-    awaited: str = "Transitioning from RECOVERY to RUNNING"
     script: str = "/tmp/testcontainers_start.sh"
     shell: str = ""
 
@@ -63,7 +63,7 @@ class Module:
         inner = [f"{name}://kafka:{port}" for name, port in self.ports.items() if name in ("BROKER", "TC-0")]
         export = f"export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{address},{','.join(inner)}"
         container.copy_in(self.script, "\n".join(["#!/bin/bash", export, *self.steps]).encode(), 0o755)
-        container.wait_for(self.awaited, process)
+        container.wait_for("Transitioning from RECOVERY to RUNNING", process)
         assert "denied" not in container.said()
         return address
 
@@ -76,7 +76,6 @@ def formatting(options: str) -> list[str]:
     ]
 
 
-OLD_PORTS = {"PLAINTEXT": 9093, "BROKER": 9092}
 # TC-0 is the listener of withListener().
 JAVA = Module(
     {"CONTROLLER": 9094, "BROKER": 9093, "PLAINTEXT": 9092, "TC-0": 19092},
@@ -84,7 +83,7 @@ JAVA = Module(
     ["/etc/kafka/docker/run"],
 )
 GO = Module(
-    OLD_PORTS | {"CONTROLLER": 9094},
+    {"PLAINTEXT": 9093, "BROKER": 9092, "CONTROLLER": 9094},
     KRAFT | {"KAFKA_BROKER_ID": "1", "KAFKA_REST_BOOTSTRAP_SERVERS": "PLAINTEXT://0.0.0.0:9093"},
     [
         f"source {SCRIPTS}/bash-config", *formatting('-t "$(kafka-storage random-uuid)"'),
@@ -92,23 +91,6 @@ GO = Module(
     ],
     script="/usr/sbin/testcontainers_start.sh", shell="bash",
 )
-MODULES = {
-    "java": JAVA,
-    "java-confluent": replace(JAVA, steps=[f"{SCRIPTS}/run"]),
-    "java-deprecated": Module(
-        OLD_PORTS,
-        {"KAFKA_BROKER_ID": "1", "KAFKA_ZOOKEEPER_CONNECT": "localhost:2181"},
-        [
-            f"echo '' > {SCRIPTS}/ensure", "echo clientPort=2181 > /tmp/zookeeper.properties",
-            "zookeeper-server-start /tmp/zookeeper.properties &", f"{SCRIPTS}/run",
-        ],
-        awaited="[KafkaServer id=1] started",
-    ),
-    "java-deprecated-kraft": Module(
-        GO.ports, JAVA.variables | {"KAFKA_BROKER_ID": "1"}, [*formatting(f"-t {CLUSTER_ID}"), f"{SCRIPTS}/run"]
-    ),
-    "go": GO,
-}
 
 
 @pytest.fixture
@@ -120,15 +102,13 @@ def container(image):
 
 def assert_serves(container, address: str, value: str = "tea") -> None:
     """A client uses groups and transactions."""
-    command = container.beside(sys.executable, "-m", "install.client", "copy", address, value)
+    command = container.beside(sys.executable, "-m", "install.client", address, value)
     done = subprocess.run(command, cwd=TESTS, capture_output=True, text=True, check=False)
     assert done.stdout == f"{value}\n", done.stderr + container.said()
 
 
-@pytest.mark.default_cases(name=["java"])
-@pytest.mark.parametrize("name", MODULES)
-def test_a_module_gets_a_broker(container, name):
-    assert_serves(container, MODULES[name].start(container))
+def test_javas_module_gets_a_broker(container):
+    assert_serves(container, JAVA.start(container))
 
 
 @pytest.mark.default_cases(cluster_id=[""])
