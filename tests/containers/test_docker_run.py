@@ -1,9 +1,7 @@
 """`docker run` and `podman run`: the commands of the image, and where their data go."""
 
-import base64
 import re
 import shlex
-from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
@@ -11,6 +9,7 @@ from containers.usage import ONE, READY, VOLUME, end, read, start_broker, write
 from harness.engine import PROGRAMS, execute
 from harness.paths import REPOSITORY
 from harness.waiting import until
+from harness.web import Registry, console_login
 
 PAGE = (REPOSITORY / "docs" / "reference" / "container.md").read_text().replace("\\\n", "")
 LISTENERS = "--override listeners=PLAINTEXT://:9092 --override advertised.listeners=PLAINTEXT://localhost:9092"
@@ -63,10 +62,8 @@ def test_the_command_of_the_manual_serves_console_and_registry(engine):
     engine.until_logged(broker, READY)
     (password,) = until("a password", lambda: re.findall(r"with the password (\S+)", engine.logs(broker)))
     write(ONE, range(1))
-    web = build_opener(ProxyHandler({}))
-    web.addheaders = [("Authorization", "Basic " + base64.b64encode(f"admin:{password}".encode()).decode())]
-    assert b"<html" in until("the console answers", lambda: web.open("http://localhost:8080").read())
-    assert until("the registry answers", lambda: web.open("http://localhost:8081/subjects").read()) == b"[]"
+    console_login(Registry("http://localhost:8080"), "admin", password)
+    assert Registry("http://localhost:8081").call("GET /subjects") == []
 
 
 def test_podman(engine, image_archive):
