@@ -110,7 +110,7 @@ impl Disk {
         let image = self.log.proposed().clone();
         let configs = configs.to_vec();
         let wanted = NewTopic { name, partition_count, replication_factor: 1, configs, ..NewTopic::default() };
-        let decision = create_topics(&image, &[wanted], DEFAULTS, &|_| Ok(()), &mut || self.random());
+        let decision = create_topics(&image, &[], &[wanted], DEFAULTS, &|_| Ok(()), &mut || self.random());
         self.propose(&decision.records);
     }
 
@@ -161,7 +161,7 @@ fn run(steps: &[Step]) -> Disk {
                 let image = disk.log.proposed().clone();
                 let name = format!("topic.{topic}");
                 let wanted = NewPartitions { name: &name, partition_count, assignments: None };
-                let decision = create_partitions(&image, &[wanted], &mut || disk.random());
+                let decision = create_partitions(&image, &[], &[wanted], &mut || disk.random());
                 disk.propose(&decision.records);
             }
             Step::ProducerIds => {

@@ -546,8 +546,10 @@ pub static BROKER: &[Definition] = &[
 /// Stands for all settings that hold the controller's operations.
 pub(super) static OPERATION: Definition = string(crate::metadata::operations::PREFIX).acts();
 
-/// Dynamic-only broker settings, sorted by name. kafka-reassign-partitions sets them while it moves replicas.
+/// Dynamic-only broker settings, sorted by name. kafka-reassign-partitions sets Kafka's while it moves replicas.
 pub(super) static THROTTLES: &[Definition] = &[
+    long("corelane.self.healing.after.ms").at_least(1_000).cluster_wide().acts(),
+    long("corelane.self.healing.throttled.rate").at_least(1).cluster_wide().acts(),
     long("follower.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("leader.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("replica.alter.log.dirs.io.max.bytes.per.second").at_least(0).cluster_wide().acts(),

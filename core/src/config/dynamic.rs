@@ -15,7 +15,7 @@ use super::tls::{STORES, is_of_store};
 use super::web::CONNECT_PREFIX;
 use super::{authorizer, foreign, providers};
 use crate::base::NodeId;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, healing};
 use crate::protocol::ErrorCode;
 
 /// Why a broker setting cannot be changed at run time.
@@ -97,6 +97,9 @@ pub fn validate_node_config(
     value: &str,
 ) -> Result<(), InvalidBrokerConfig> {
     if name.starts_with(OPERATION.name) && !image.controllers().any(|it| image.knows_operations(it.controller_id)) {
+        return Err(InvalidBrokerConfig::OlderControllers);
+    }
+    if name.starts_with(healing::PREFIX) && !image.controllers().any(|it| image.controller_heals(it.controller_id)) {
         return Err(InvalidBrokerConfig::OlderControllers);
     }
     // This runs for each setting, and the id may have thousands of leading zeros.

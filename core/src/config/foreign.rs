@@ -14,6 +14,7 @@ const VENDOR: &str = "it belongs to another distribution of Kafka";
 const FAMILIES: &[(&str, &str)] = &[
     ("zookeeper.", ZOOKEEPER),
     ("confluent.", VENDOR),
+    ("corelane.self.healing.", "self-healing is set only while the cluster runs, with `corelane configs alter`"),
     ("listener.name.", SINGLE_LISTENER),
     ("password.encoder.", REMOVED),
     ("consumer.", CLIENTS),

@@ -38,7 +38,7 @@ pub struct ReplicationRates {
     pub follower: Option<u64>,
     /// For moves between the data directories of this broker.
     pub log_dirs: Option<u64>,
-    /// Into new replicas, during a balance or a removal.
+    /// Into new replicas, during a balance, a removal or self-healing.
     pub moves: Option<u64>,
 }
 
@@ -91,7 +91,7 @@ impl ReplicationRates {
             leader: rate("leader.replication.throttled.rate"),
             follower: rate("follower.replication.throttled.rate"),
             log_dirs: rate("replica.alter.log.dirs.io.max.bytes.per.second"),
-            moves: Operations(of_all).rate(),
+            moves: Operations(of_all).rate().or(Operations(of_all).healing_rate()),
         }
     }
 }

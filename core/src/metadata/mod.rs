@@ -12,6 +12,7 @@ mod broker;
 mod control;
 mod delta;
 mod features;
+pub mod healing;
 mod image;
 pub mod operations;
 mod quotas;

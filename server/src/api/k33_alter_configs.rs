@@ -13,6 +13,7 @@ use corelane_core::protocol::wire::KafkaString;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
+use super::operation_log::log_setting;
 use super::{HandlerResult, forwarded, renewal};
 use crate::request::Request;
 use crate::security::words;
@@ -48,6 +49,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         name_node(shard, request, resource.resource_type, &mut resource.resource_name);
     }
     let others = command.resources.len();
+    let before = shard.catalog();
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
         _ if shard.forwards_changes() => {
@@ -76,7 +78,20 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.clone(),
     });
-    let responses = collect_paced(&services.shard.sys, responses).await;
+    let responses: Vec<_> = collect_paced(&services.shard.sys, responses).await;
+    for (resource, response) in body.resources.iter().zip(&responses) {
+        let is_of_brokers = ConfigResourceKind(resource.resource_type) == ConfigResourceKind::BROKER;
+        if is_of_brokers && response.error_code.is_none() && !body.validate_only {
+            for config in &resource.configs {
+                shard.sys.pace().await;
+                // Tools write back all settings that they have read.
+                let value = config.value.as_deref();
+                if !resource.resource_name.is_empty() || before.image.operations().get(&config.name) != value {
+                    log_setting(request, before.image.operations(), &resource.resource_name, &config.name, value);
+                }
+            }
+        }
+    }
     request.respond_wide(&services.shard.sys, AlterConfigsResponse { responses, ..Default::default() }).await
 }
 

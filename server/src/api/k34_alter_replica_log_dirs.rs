@@ -14,6 +14,7 @@ use corelane_core::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplica
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
+use super::operation_log::Partitions;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -30,6 +31,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let logs = if allowed.is_ok() { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
     let positions = logs.iter().enumerate().map(|(at, log)| ((log.topic.as_str(), log.index.0), at)).collect_map();
     let mut refusal = None;
+    let mut started = Partitions::default();
+    let mut cancelled = Partitions::default();
     let mut outcome = async |topic: &str, index: PartitionIndex, target: usize| {
         let name = (topic.to_owned(), index);
         let key = catalog.topic_by_name(topic).map(|known| PartitionKey { topic: known.image.id, index });
@@ -51,7 +54,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 return ErrorCode::NONE;
             }
             match shard.move_log(key, target, None).await {
-                Ok(()) => ErrorCode::NONE,
+                Ok(()) => {
+                    let list = if cancels { &mut cancelled } else { &mut started };
+                    list.add(topic, index.0);
+                    ErrorCode::NONE
+                }
                 Err(MoveError::NotHere) => ErrorCode::REPLICA_NOT_AVAILABLE,
                 Err(MoveError::Cordoned) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
                 Err(error @ (MoveError::Offline | MoveError::NoRoom)) => {
@@ -87,6 +94,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             results.push(AlterReplicaLogDirTopicResult { topic_name: topic.name.clone(), partitions });
         }
     }
+    started.log(request, "started the move between data directories of");
+    cancelled.log(request, "cancelled the move between data directories of");
     let has = |code: ErrorCode| results.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code == code);
     if has(ErrorCode::POLICY_VIOLATION) {
         tracing::warn!(

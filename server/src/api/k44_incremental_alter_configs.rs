@@ -4,8 +4,8 @@ use corelane_control::controller::ConfigOperation;
 use corelane_control::controller::maintenance::FAILURE;
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::LogLevelChange;
-use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::metadata::operations::{PREFIX, parse_node_key};
+use corelane_core::metadata::{ConfigResourceKind, healing};
 use corelane_core::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use corelane_core::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use corelane_core::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
@@ -13,6 +13,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::k33_alter_configs::{dead_letter_error, denied, in_order, log_idle, name_node, outcomes};
+use super::operation_log::log_setting;
 use super::{HandlerResult, forwarded, renewal};
 use crate::request::Request;
 use crate::services::Services;
@@ -58,6 +59,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         command.resources.extract_if(.., |resource| is_logger(resource.resource_type)).collect();
     let others = command.resources.len();
     let validate_only = command.validate_only;
+    let before = shard.catalog();
     let mut of_others = match others {
         0 if !body.resources.is_empty() => Vec::new(),
         _ if shard.forwards_changes() => {
@@ -99,7 +101,18 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             resource_name: resource.resource_name.clone(),
         }
     });
-    let responses = collect_paced(&services.shard.sys, responses).await;
+    let responses: Vec<_> = collect_paced(&services.shard.sys, responses).await;
+    for (resource, response) in body.resources.iter().zip(&responses) {
+        let is_of_brokers = ConfigResourceKind(resource.resource_type) == ConfigResourceKind::BROKER;
+        if is_of_brokers && response.error_code.is_none() && !body.validate_only {
+            for config in &resource.configs {
+                shard.sys.pace().await;
+                let is_deleted = ConfigOperation::from_number(config.config_operation, None) == ConfigOperation::Delete;
+                let value = config.value.as_deref().filter(|_| !is_deleted);
+                log_setting(request, before.image.operations(), &resource.resource_name, &config.name, value);
+            }
+        }
+    }
     request.respond_wide(&services.shard.sys, IncrementalAlterConfigsResponse { responses, ..Default::default() }).await
 }
 
@@ -112,7 +125,9 @@ fn check_operation_rights<S: ShardSys>(
     denied: &mut Option<(ErrorCode, Option<KafkaString>)>,
 ) {
     let is_of_brokers = ConfigResourceKind(resource.resource_type) == ConfigResourceKind::BROKER;
-    if !is_of_brokers || !resource.configs.iter().any(|it| it.name.starts_with(PREFIX)) {
+    if !is_of_brokers
+        || !resource.configs.iter().any(|it| it.name.starts_with(PREFIX) || it.name.starts_with(healing::PREFIX))
+    {
         return;
     }
     let access = services.security.access(request);

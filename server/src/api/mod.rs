@@ -95,6 +95,7 @@ mod k92_delete_share_group_offsets;
 mod membership;
 mod metadata_fields;
 mod offset_topics;
+mod operation_log;
 mod peer_queries;
 mod renewal;
 mod share_requests;

@@ -40,7 +40,7 @@ use corelane_core::config::queues;
 use corelane_core::failover::announced_feature;
 use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS, HOUSEKEEPING_INTERVAL_MS};
 use corelane_core::log::MetaProperties;
-use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features, operations};
+use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features, healing, operations};
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
 use corelane_core::protocol::messages::broker_registration_request::{Feature, Listener};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -172,6 +172,7 @@ fn registration<S: ShardSys>(
         controller::log_reports::announced_feature(&settings.config),
         no_room_feature(&settings.config),
         settings.config.takes_members().then(operations::feature),
+        settings.config.takes_members().then(healing::feature),
         Some(queues::feature()),
     ];
     let features = cluster_features().into_iter().chain(announced.into_iter().flatten()).map(|feature| Feature {

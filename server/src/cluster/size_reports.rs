@@ -18,7 +18,7 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
     let (node, quorum) = (shard.settings.config.node_id, &cluster.quorum);
     let channel = ControllerChannel::new(&shard.sys, node, &quorum.leader, &shard.settings.access.controllers);
     while !shard.stopping.get() {
-        if !quorum.committed().operations().is_moving() {
+        if !quorum.committed().operations().is_moving() && quorum.committed().operations().rebuilding().is_none() {
             quorum.published.next().await;
             continue;
         }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelane_control::controller::mover::healer;
 use corelane_control::controller::{
     self, AlteredQuotas, ConfigAlteration, ConfigOperation, Context, CreatedTopic, Decision, NewPartitions, NewTopic,
     RandomStream, TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete, validate_new_topic,
 };
 use corelane_control::quorum::Member;
-use corelane_core::base::Timestamp;
+use corelane_core::base::{NodeId, Timestamp};
 use corelane_core::config::BrokerConfig;
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord};
 use corelane_core::protocol::messages::CreateTopicsRequest;
@@ -38,12 +39,20 @@ pub(crate) struct Inputs {
     wall: Timestamp,
     random: RandomStream,
     members: Vec<Member>,
+    full_brokers: Vec<NodeId>,
 }
 
 impl Inputs {
-    pub(super) fn of<S: ShardSys>(shard: &Shard<S>, members: Vec<Member>) -> Self {
+    pub(super) fn of<S: ShardSys>(shard: &Shard<S>, members: Vec<Member>, full_brokers: Vec<NodeId>) -> Self {
         let (settings, broker) = (Arc::clone(&shard.settings), Arc::clone(&shard.catalog().broker));
-        Self { settings, broker, wall: shard.sys.wall(), random: RandomStream::new(shard.random_bits()), members }
+        Self {
+            settings,
+            broker,
+            wall: shard.sys.wall(),
+            random: RandomStream::new(shard.random_bits()),
+            members,
+            full_brokers,
+        }
     }
 }
 
@@ -119,7 +128,7 @@ impl<S: ShardSys> Change<S> for CreateTopics {
         let (defaults, validate) =
             (topic_defaults(config, image), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
         let mut random = || inputs.random.draw();
-        decided(controller::create_topics(image, &wanted, defaults, &validate, &mut random))
+        decided(controller::create_topics(image, &inputs.full_brokers, &wanted, defaults, &validate, &mut random))
     }
 }
 
@@ -133,7 +142,9 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
         let wanted: Vec<NewTopic<'_>> = missing.map(|name| with_defaults(config, image, name, -1)).collect();
         let (defaults, validate) =
             (topic_defaults(config, image), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
-        decided(controller::auto_create_topics(image, &wanted, defaults, &validate, &mut || inputs.random.draw()))
+        decided(controller::auto_create_topics(image, &inputs.full_brokers, &wanted, defaults, &validate, &mut || {
+            inputs.random.draw()
+        }))
     }
 
     async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
@@ -168,7 +179,14 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
             None => {
                 let topic = with_defaults(config, image, name, 1);
                 let anything = |_: &BTreeMap<&str, &str>| Ok(());
-                controller::create_topics(image, &[topic], topic_defaults(config, image), &anything, &mut random)
+                controller::create_topics(
+                    image,
+                    &inputs.full_brokers,
+                    &[topic],
+                    topic_defaults(config, image),
+                    &anything,
+                    &mut random,
+                )
             }
         };
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
@@ -225,7 +243,7 @@ impl<S: ShardSys> Change<S> for CreatePartitions {
                 .map(|assignments| assignments.iter().map(|assignment| assignment.broker_ids.clone()).collect()),
         });
         let wanted: Vec<NewPartitions<'_>> = wanted.collect();
-        decided(controller::create_partitions(image, &wanted, &mut || inputs.random.draw()))
+        decided(controller::create_partitions(image, &inputs.full_brokers, &wanted, &mut || inputs.random.draw()))
     }
 }
 
@@ -276,8 +294,10 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
             incremental: true,
         });
         let wanted: Vec<_> = wanted.collect();
-        let decision = alter_configs(inputs, image, &wanted)?;
+        let mut decision = alter_configs(inputs, image, &wanted)?;
         controller::check_voters(image, &inputs.members, &decision.records).map_err(ChangeError::Rejected)?;
+        let voters = healer::admit(image, &inputs.members, &decision.records).map_err(ChangeError::Rejected)?;
+        decision.records.extend(voters);
         decided(decision)
     }
 }

@@ -15,6 +15,7 @@
 mod admin_queue;
 pub(crate) mod decisions;
 mod drains;
+mod healing;
 mod maintenance;
 mod operations;
 pub(crate) mod pacing;
@@ -153,7 +154,9 @@ impl<S: ShardSys> Controller<S> {
         let how = Proposal { is_atomic: true, may_use_reserve: C::FREES_SPACE };
         let (precedence, change) = (self.queued(change.timeout_ms()), Arc::new(change));
         let new_job = move |this: &Self| {
-            let (change, inputs) = (Arc::clone(&change), Inputs::of(&this.shard, this.quorum.members()));
+            let change = Arc::clone(&change);
+            let full_brokers = this.cluster.borrow().full_brokers(&this.quorum.proposed());
+            let inputs = Inputs::of(&this.shard, this.quorum.members(), full_brokers);
             job(move |_, context| match change.decide_within_totals(&inputs, context) {
                 Ok((records, outcome)) => (records, Ok(outcome)),
                 Err(error) => (Vec::new(), Err(error)),

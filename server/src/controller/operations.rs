@@ -52,7 +52,9 @@ impl<S: ShardSys> Controller<S> {
             logged = stall.map(str::to_owned);
             if !Mover::is_needed(&image) {
                 mover = Mover::default();
-                self.sizes.take();
+                if image.operations().rebuilding().is_none() {
+                    self.sizes.take();
+                }
             } else if let Err(error) = self.move_on(&mut mover).await {
                 if self.is_active() {
                     let why = error.to_string();

@@ -36,6 +36,7 @@ impl<S: ShardSys> Controller<S> {
             self.shard.sys.spawn("fencing and elections", Rc::clone(self).fence_and_elect());
             self.shard.sys.spawn("maintenance", Rc::clone(self).maintain());
             self.shard.sys.spawn("balance and removals", Rc::clone(self).operate());
+            self.shard.sys.spawn("self-healing", Rc::clone(self).heal());
         }
     }
 

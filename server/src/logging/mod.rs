@@ -28,6 +28,8 @@ pub(crate) mod loggers {
     pub(crate) const SNAPSHOTS: &str = "corelane_server::snapshots";
     /// Decisions of the authorizer, under Kafka's name.
     pub(crate) const AUTHORIZER: &str = "kafka.authorizer.logger";
+    /// The users who start and cancel operations, and the work of self-healing.
+    pub(crate) const OPERATIONS: &str = "corelane::operations";
     /// The statistics that SIGUSR1 requests. They have their own logger, so that they can be shown when ordinary info
     /// events are not.
     pub(crate) const ON_DEMAND: &str = "corelane::told";
@@ -35,6 +37,7 @@ pub(crate) mod loggers {
 
 /// The loggers that a broker has besides the root: a path of this crate and all below it, or one of `loggers`.
 pub const LOGGERS: &[&str] = &[
+    loggers::OPERATIONS,
     loggers::ON_DEMAND,
     "corelane_server",
     "corelane_server::api",
@@ -103,6 +106,7 @@ mod tests {
             loggers::PROCESS,
             loggers::SNAPSHOTS,
             loggers::ON_DEMAND,
+            loggers::OPERATIONS,
             "corelane_server",
         ];
         for logger in LOGGERS.iter().filter(|logger| !moved.contains(logger)) {

@@ -117,7 +117,7 @@ pub(crate) fn mend(
     }
     if usize::try_from(partitions).is_ok_and(|partitions| partitions > topic.partition_count()) {
         let wanted = NewPartitions { name: &topic.name, partition_count: partitions, assignments: None };
-        let grown = create_partitions(image, &[wanted], random);
+        let grown = create_partitions(image, &[], &[wanted], random);
         if let Some(error) = grown.answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
             decision.answers.push((topic.name.to_string(), Err(error)));
             return decision;

@@ -7,7 +7,7 @@ use corelane_coordinators::group::OFFSETS_TOPIC_NAME;
 use corelane_coordinators::transaction::TRANSACTION_TOPIC_NAME;
 use corelane_core::config::queues;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
-use corelane_core::metadata::{MetadataDelta, Partition};
+use corelane_core::metadata::{MetadataDelta, Partition, healing};
 use corelane_core::protocol::KafkaString;
 
 use super::Services;
@@ -15,6 +15,7 @@ use super::slow_logs::while_progressing;
 use crate::catalog::{Catalog, Topic};
 use crate::cluster::log_reports;
 use crate::controller::pacing::extract_if;
+use crate::logging::loggers;
 use crate::metadata::publication;
 use crate::replication::throttling::is_copy;
 use crate::request::wide::{LIGHT_LOOKUPS_MAX, drop_on_helper};
@@ -49,6 +50,9 @@ impl<S: ShardSys> Services<S> {
             control.cluster.apply_cordons(&self.shard, &catalog);
             log_reports::metadata_changed(&control.cluster, delta, self.shard.settings.config.node_id);
             warn_of_ignored_queues(&self.shard.catalog(), &catalog);
+            if catalog.image.ignores_healing() && !self.shard.catalog().image.ignores_healing() {
+                tracing::warn!(target: loggers::OPERATIONS, "self-healing is blocked: {}", healing::IGNORED);
+            }
             return self.shard.set_catalog(catalog);
         }
         self.await_folders(&catalog, delta).await;

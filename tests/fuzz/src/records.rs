@@ -197,7 +197,7 @@ fn metadata() -> (Vec<u8>, Vec<u8>) {
         ..Default::default()
     };
     let defaults = TopicDefaults { partition_count: 1, replication_factor: 1 };
-    let created = create_topics(log.proposed(), &[topic], defaults, &|_| Ok(()), &mut || 5);
+    let created = create_topics(log.proposed(), &[], &[topic], defaults, &|_| Ok(()), &mut || 5);
     write(&mut log, &created.records);
     let snapshot = encode_snapshot(log.committed(), log.voters(), Timestamp(4)).expect("can be built");
     (bytes, snapshot.concat())

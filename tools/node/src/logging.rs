@@ -10,8 +10,8 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// The filter when `RUST_LOG` is not set: warnings, the report that SIGUSR1 requests, and the authorizer's denials.
-const LOGGED: &str = "warn,corelane::told=info,kafka.authorizer.logger=info";
+/// The filter when `RUST_LOG` is not set: warnings, operations, the report for SIGUSR1, and the authorizer's denials.
+const LOGGED: &str = "warn,corelane::operations=info,corelane::told=info,kafka.authorizer.logger=info";
 
 /// Starts logging and returns the handle that changes its levels.
 pub(crate) fn start() -> Logging {

@@ -5,16 +5,17 @@ use corelane_core::config::{BrokerConfig, queues};
 use corelane_core::failover::announced_feature;
 use corelane_core::metadata::{
     ELR_VERSION, Endpoint, KRAFT_VERSION, METADATA_VERSION, MetadataImage, MetadataRecord, SupportedFeature,
-    bootstrap_records, operations, scram_record,
+    bootstrap_records, healing, operations, scram_record,
 };
 
+use super::diverged;
 use super::features::{controller_features, served_levels};
 use super::log_reports;
 use super::min_isr::elr_start_records;
 use super::registration::controller_record;
 
-/// The first records of an empty metadata log, which must be one batch. A log that has begun gets none, so an upgrade
-/// of Corelane finalizes nothing.
+/// The first records of an empty metadata log, which must be one batch. A log that has begun gets no levels, so an
+/// upgrade of Corelane finalizes nothing.
 ///
 /// `formatted` has the levels and users that `format` chose. Features that Corelane does not serve are left out. If the
 /// controller cannot write its `metadata.version`, the default levels apply.
@@ -25,7 +26,8 @@ pub fn activation_records(
     config: &BrokerConfig,
 ) -> Vec<MetadataRecord> {
     if image.feature_level(METADATA_VERSION) > 0 {
-        return Vec::new();
+        // This node may have been active with an older program. Its new registration would hide that.
+        return Vec::from_iter(diverged::expiry(image));
     }
     let mut records = formatted.and_then(chosen_levels).unwrap_or_else(default_levels);
     if !config.takes_members() {
@@ -78,6 +80,7 @@ pub fn controller_registration(
     let announced = announced_feature(config).into_iter().chain(log_reports::announced_feature(config));
     let announced = announced.chain(config.takes_members().then(operations::feature));
     let announced = announced.chain(config.takes_members().then(queues::feature));
+    let announced = announced.chain(config.takes_members().then(healing::feature));
     let features = controller_features().into_iter().chain(inherited).chain(announced).collect();
     controller_record(config.node_id, incarnation_id, endpoints, features).into()
 }

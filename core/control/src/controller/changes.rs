@@ -9,6 +9,7 @@ use corelane_core::metadata::{
 };
 use corelane_core::protocol::records::PartitionChangeRecord;
 
+use super::diverged;
 use super::partition_change::{Election, PartitionChange};
 use super::requests::Context;
 
@@ -51,7 +52,10 @@ impl<'a> Changes<'a> {
         }
     }
 
-    pub(super) fn into_records(self) -> Vec<MetadataRecord> {
+    pub(super) fn into_records(mut self) -> Vec<MetadataRecord> {
+        if let Some(list) = diverged::additions(self.context.image, &self.records) {
+            self.records.insert(0, list);
+        }
         self.records
     }
 

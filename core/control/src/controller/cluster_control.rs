@@ -4,20 +4,25 @@
 //! decision anywhere, and may drop its tail. Each decision therefore orders its records so that a repetition completes
 //! it.
 
-use corelane_core::base::Monotonic;
+use std::collections::BTreeSet;
+
+use corelane_core::base::{Monotonic, NodeId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::failover::{Evidence, Suspicion};
 use corelane_core::limits::{PERIODIC_ELECTIONS_MAX, PERIODIC_ELECTIONS_PAUSE_MS, QUEUE_REFUSAL_WARNING_MS};
+use corelane_core::metadata::healing::DIVERGED;
 use corelane_core::metadata::{BrokerRegistration, ELR_VERSION, MetadataImage, MetadataRecord};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, ElectLeadersRequest};
 
 use super::known_logs::KnownLogs;
-use super::partition_change::{RECOVERING, is_isr_in_doubt};
+use super::partition_change::is_unclean;
 use super::requests::{Context, Request, Response, Sender};
 use super::sessions::{Sessions, registered};
 use super::suspects::Suspects;
 use super::{
-    alter_partition, directories, elections, heartbeats, producer_ids, queues, reassignment, registration, unclean,
+    alter_partition, directories, diverged, elections, floor, heartbeats, producer_ids, queues, reassignment,
+    registration, unclean,
 };
 
 /// Sessions are checked this many times in their timeout, and also when one ends.
@@ -46,6 +51,8 @@ pub struct ClusterControl {
     has_new_candidates: bool,
     expired_sessions: u64,
     elections: ElectionCounts,
+    /// The brokers that this controller has seen run since its last unclean election.
+    witnessed: BTreeSet<NodeId>,
 }
 
 impl ClusterControl {
@@ -70,6 +77,7 @@ impl ClusterControl {
             has_new_candidates: false,
             expired_sessions: 0,
             elections: ElectionCounts::default(),
+            witnessed: running(context.image).collect_set(),
         }
     }
 
@@ -135,7 +143,7 @@ impl ClusterControl {
     /// if they are out of date.
     ///
     /// Only the requests of nodes and the timers may have changed the image since then. They change registrations, the
-    /// state of partitions and the next producer id.
+    /// state of partitions, the list of diverged ones, and the next producer id.
     pub fn adopt(&mut self, context: &Context<'_>, earlier: &MetadataImage, records: &[MetadataRecord]) -> bool {
         let image = context.image;
         let still_fits = |record: &MetadataRecord| {
@@ -145,7 +153,8 @@ impl ClusterControl {
             then == now
         };
         let has_same_nodes = || earlier.brokers == image.brokers && earlier.controllers().eq(image.controllers());
-        let is_current = records.is_empty() || (has_same_nodes() && records.iter().all(still_fits));
+        let has_same_list = earlier.operations().get(DIVERGED) == image.operations().get(DIVERGED);
+        let is_current = records.is_empty() || (has_same_nodes() && has_same_list && records.iter().all(still_fits));
         if is_current {
             self.note_elections(context, records);
         }
@@ -226,6 +235,8 @@ impl ClusterControl {
     /// with the next image for as long as it returns records.
     pub fn tick(&mut self, context: &Context<'_>) -> Vec<MetadataRecord> {
         self.logs.prune(context.image);
+        self.witnessed.retain(|id| context.image.broker(*id).is_some());
+        self.witnessed.extend(running(context.image));
         if self.suspects.expire(context.now) {
             self.unclean_elections.due = context.now;
         }
@@ -254,6 +265,12 @@ impl ClusterControl {
         self.elections
     }
 
+    /// The brokers whose data directories all refuse producers for lack of space.
+    #[must_use]
+    pub fn full_brokers(&self, image: &MetadataImage) -> Vec<NodeId> {
+        image.brokers.values().filter(|it| floor::is_full(&self.sessions, it)).map(|it| it.broker_id).collect()
+    }
+
     fn due_records(&mut self, context: &Context<'_>) -> Vec<MetadataRecord> {
         if let Some(broker) = self.sessions.take_silent(context) {
             self.expired_sessions += u64::from(!broker.fenced);
@@ -270,6 +287,9 @@ impl ClusterControl {
             self.logs.begin_round();
             records = self.unclean_elections.run(context, elections::elect_unclean);
         }
+        if records.is_empty() {
+            records.extend(diverged::upkeep(context.image, &self.witnessed));
+        }
         records
     }
 
@@ -280,14 +300,9 @@ impl ClusterControl {
             let Some(topic) = context.image.topic_by_id(change.topic_id) else { continue };
             let index = change.partition_id;
             let Some(before) = topic.partition(index).filter(|_| change.leader.0 >= 0) else { continue };
-            let is_from_elr = before.eligible_leader_replicas.contains(&change.leader);
-            let is_from_isr = before.isr.contains(&change.leader) && !is_isr_in_doubt(before);
-            // The change that completes a reassignment may bring the next leader into the ISR.
-            let is_handed_over = before.leader.zip(change.replicas.as_ref()).is_some_and(|(leader, replicas)| {
-                before.removing_replicas.contains(&leader) && !replicas.contains(&leader)
-            });
-            self.elections.from_elr += u64::from(is_from_elr);
-            if change.leader_recovery_state == RECOVERING || !(is_from_elr || is_from_isr || is_handed_over) {
+            self.elections.from_elr += u64::from(before.eligible_leader_replicas.contains(&change.leader));
+            if is_unclean(before, change) {
+                self.witnessed.clear();
                 self.elections.unclean += 1;
                 let winner = unclean::explain(context, &self.logs, (topic.id, index), before, change.leader);
                 let name = &topic.name;
@@ -295,6 +310,10 @@ impl ClusterControl {
             }
         }
     }
+}
+
+fn running(image: &MetadataImage) -> impl Iterator<Item = NodeId> {
+    image.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.broker_id)
 }
 
 /// The timer of one kind of periodic election.

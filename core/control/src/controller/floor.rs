@@ -20,6 +20,13 @@ pub(super) fn is_below(image: &MetadataImage, sessions: &Sessions, partition: &P
     Some(!has_room(broker, below) || partition.assigned_directory(id).is_some_and(|it| below.contains(&it)))
 }
 
+/// Whether each directory that takes new replicas is below the floor.
+pub(super) fn is_full(sessions: &Sessions, broker: &BrokerRegistration) -> bool {
+    let below = sessions.below_floor(broker).unwrap_or_default();
+    let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
+    !below.is_empty() && broker.log_dirs.iter().all(|id| below.contains(id) || cordoned.contains(id))
+}
+
 fn has_room(broker: &BrokerRegistration, below: &[Uuid]) -> bool {
     below.is_empty() || broker.log_dirs.iter().any(|id| !below.contains(id))
 }

@@ -12,6 +12,7 @@ mod cluster_control;
 mod configs;
 mod directories;
 mod disk_marks;
+mod diverged;
 pub mod drains;
 mod elections;
 mod features;

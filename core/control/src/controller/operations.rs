@@ -6,7 +6,7 @@ use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{BALANCE_ID_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
 use corelane_core::metadata::operations::{BALANCE, NodeState, PREFIX, RATE, STATE, parse_node_key};
-use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, quoted};
+use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, healing, quoted};
 use corelane_core::protocol::ApiError;
 use corelane_core::protocol::records::ConfigRecord;
 
@@ -20,7 +20,7 @@ use super::requests::Context;
 use crate::quorum::Member;
 
 pub(super) fn is_operation(resource: &ConfigResource, name: &str) -> bool {
-    resource.kind == ConfigResourceKind::BROKER && name.starts_with(PREFIX)
+    resource.kind == ConfigResourceKind::BROKER && (name.starts_with(PREFIX) || name.starts_with(healing::PREFIX))
 }
 
 /// Checks a client's change of one setting. `None` deletes it.
@@ -40,6 +40,7 @@ pub(super) fn check_change(image: &MetadataImage, name: &str, value: Option<&str
         {
             Err(OperationError::Removed(id))
         }
+        (None, Some(_)) if [healing::AFTER_MS, healing::THROTTLE].contains(&name) => Ok(()),
         (_, None) => Ok(()),
         _ => Err(OperationError::UnknownSetting(quoted(name).to_owned())),
     }

@@ -11,6 +11,7 @@ use corelane_core::protocol::records::PartitionChangeRecord;
 
 use super::changes::Cause;
 use super::directories::is_online;
+use super::diverged::holds_back;
 use super::log_reports::are_compared;
 use super::maintenance::avoids_leading;
 
@@ -85,7 +86,9 @@ impl<'a> PartitionChange<'a> {
         if forgets_lost {
             self.isr = without(&self.isr, &self.lost);
         }
-        self.complete_reassignment();
+        if !holds_back(image, (self.topic_id, self.index), before) {
+            self.complete_reassignment();
+        }
         self.update_elr();
         self.elr.retain(|id| !self.lost.contains(id));
         self.set_leader(image, &mut record);
@@ -288,6 +291,19 @@ impl<'a> PartitionChange<'a> {
 /// may lack records. Controllers that do not know this mark elect that member.
 pub(super) fn is_isr_in_doubt(partition: &Partition) -> bool {
     partition.leader.is_none() && !partition.isr.is_empty() && partition.leader_recovery_state == RECOVERING
+}
+
+/// Whether a record elects a replica that may lack acknowledged records.
+pub(super) fn is_unclean(before: &Partition, change: &PartitionChangeRecord) -> bool {
+    let is_from_elr = before.eligible_leader_replicas.contains(&change.leader);
+    let is_from_isr = before.isr.contains(&change.leader) && !is_isr_in_doubt(before);
+    // The change that completes a reassignment may bring the next leader into the ISR.
+    let is_handed_over = before
+        .leader
+        .zip(change.replicas.as_ref())
+        .is_some_and(|(leader, replicas)| before.removing_replicas.contains(&leader) && !replicas.contains(&leader));
+    change.leader.0 >= 0
+        && (change.leader_recovery_state == RECOVERING || !(is_from_elr || is_from_isr || is_handed_over))
 }
 
 fn if_changed<T: PartialEq>(target: Vec<T>, before: &[T]) -> Option<Vec<T>> {

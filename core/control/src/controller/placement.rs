@@ -2,22 +2,35 @@
 //!
 //! The replicas of a partition go to as many racks as possible, even if the racks differ in size. Brokers without a
 //! rack count as one more rack. Within these limits, replicas and leaders are spread evenly.
+//!
+//! A broker in maintenance may stop at any moment, and one with full disks refuses producers. They are a reserve, as is
+//! one whose replicas self-healing has rebuilt elsewhere.
 
 use std::collections::BTreeMap;
 
 use corelane_core::base::{LeaderEpoch, NodeId, Uuid};
-use corelane_core::compact::CompactSort;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::metadata::operations::NodeState;
 use corelane_core::metadata::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use corelane_core::protocol::{ApiError, ErrorCode};
 
+type Brokers<'a> = Vec<&'a BrokerRegistration>;
+
+/// With the usual `min.insync.replicas`, a partition with so many replicas works without one of them.
+const TOLERANT_REPLICAS_MIN: usize = 3;
+
 pub(super) struct Placement<'a> {
     image: &'a MetadataImage,
+    full_brokers: &'a [NodeId],
 }
 
 impl<'a> Placement<'a> {
     pub(super) fn new(image: &'a MetadataImage) -> Self {
-        Self { image }
+        Self { image, full_brokers: &[] }
+    }
+
+    pub(super) fn avoiding(self, full_brokers: &'a [NodeId]) -> Self {
+        Self { full_brokers, ..self }
     }
 
     /// Creates `partitions` partitions with `replicas` replicas each, striped over the racks from a random start.
@@ -43,8 +56,29 @@ impl<'a> Placement<'a> {
                 usable.len()
             )));
         }
-        let mut stripes = Stripes::new(&usable, Dice::new(random));
+        let (preferred, reserve) = self.split(usable, replicas);
+        let mut stripes = Stripes::new(&preferred, &reserve, Dice::new(random));
         (0..partitions).map(|_| self.new_partition(stripes.place(replicas)).ok_or_else(all_fenced)).collect()
+    }
+
+    /// Returns the preferred brokers, of which one is unfenced, and the part of the reserve that is needed.
+    fn split(&self, usable: Brokers<'a>, replicas: usize) -> (Brokers<'a>, Brokers<'a>) {
+        let operations = self.image.operations();
+        let is_out = |it: &BrokerRegistration| {
+            operations.state(it.broker_id) == NodeState::Maintenance
+                || (it.fenced && operations.is_healed(it.broker_id))
+        };
+        let rank = |it: &BrokerRegistration| (self.full_brokers.contains(&it.broker_id), is_out(it));
+        let best = usable.iter().filter(|it| !it.fenced).map(|it| rank(it)).min().unwrap_or_default();
+        let (preferred, mut reserve): (Brokers<'a>, Brokers<'a>) = usable.into_iter().partition(|it| rank(it) <= best);
+        if preferred.iter().filter(|it| !it.fenced).count() >= replicas {
+            // A rack that is left out would still be missing when its broker is back.
+            let racks = preferred.iter().map(|it| it.rack.as_deref()).collect_set();
+            let lacks_rack = replicas >= TOLERANT_REPLICAS_MIN && racks.len() < replicas;
+            reserve.retain(|it| lacks_rack && !racks.contains(&it.rack.as_deref()));
+            reserve.truncate(1);
+        }
+        (preferred, reserve)
     }
 
     /// Creates partition `index` with a manual assignment. `replicas` is the replica count of the topic's other
@@ -127,6 +161,8 @@ fn only_directory(broker: &BrokerRegistration) -> Uuid {
 #[derive(Default)]
 struct Rack {
     unfenced: Vec<NodeId>,
+    /// These run, but lead no new partition.
+    reserve: Vec<NodeId>,
     fenced: Vec<NodeId>,
     /// The number of new partitions that each broker leads.
     leads: BTreeMap<NodeId, usize>,
@@ -143,7 +179,7 @@ impl Rack {
     }
 
     fn broker(&self, round: usize) -> Option<NodeId> {
-        self.unfenced.iter().chain(&self.fenced).nth(round).copied()
+        self.unfenced.iter().chain(&self.reserve).chain(&self.fenced).nth(round).copied()
     }
 }
 
@@ -159,11 +195,12 @@ struct Stripes {
 }
 
 impl Stripes {
-    fn new(brokers: &[&BrokerRegistration], dice: Dice) -> Self {
+    fn new(brokers: &[&BrokerRegistration], reserve: &[&BrokerRegistration], dice: Dice) -> Self {
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
-        for broker in brokers {
+        for (at, broker) in brokers.iter().chain(reserve).enumerate() {
             let rack = racks.entry(broker.rack.as_deref()).or_default();
-            let list = if broker.fenced { &mut rack.fenced } else { &mut rack.unfenced };
+            let running = if at < brokers.len() { &mut rack.unfenced } else { &mut rack.reserve };
+            let list = if broker.fenced { &mut rack.fenced } else { running };
             list.push(broker.broker_id);
         }
         let round_length = racks.values().map(|rack| rack.unfenced.len()).sum();
@@ -182,7 +219,7 @@ impl Stripes {
 
         // Only racks that gave a broker move on. Otherwise some brokers could miss every turn of their rack.
         for rack in &mut self.racks {
-            for list in [&mut rack.unfenced, &mut rack.fenced] {
+            for list in [&mut rack.unfenced, &mut rack.reserve, &mut rack.fenced] {
                 if list.first().is_some_and(|first| replicas.contains(first)) {
                     list.rotate_left(1);
                 }
@@ -197,6 +234,7 @@ impl Stripes {
         self.dice.shuffle(&mut self.racks);
         for rack in &mut self.racks {
             self.dice.shuffle(&mut rack.unfenced);
+            self.dice.shuffle(&mut rack.reserve);
             self.dice.shuffle(&mut rack.fenced);
         }
     }
@@ -228,6 +266,7 @@ impl Dice {
 mod tests {
     use std::collections::BTreeSet;
 
+    use corelane_core::metadata::operations::{STATE, node_key, record};
     use corelane_core::metadata::{MetadataRecord, apply};
 
     use super::*;
@@ -327,6 +366,29 @@ mod tests {
         for (nodes, siblings) in [(&[4][..], 1), (&[1, 2], 3), (&[1, 1], 2), (&[5], 1), (&[], 0)] {
             let error = placement.manual(0, nodes, Some(siblings)).unwrap_err();
             assert_eq!(error.code, ErrorCode::INVALID_REPLICA_ASSIGNMENT, "{nodes:?}");
+        }
+    }
+
+    #[test]
+    fn brokers_in_maintenance_or_with_full_disks_are_a_reserve() {
+        // Broker 2 is in maintenance. The racks, the full brokers and the replicas give the holders and the leaders.
+        for (racks, full, replicas, holders, leaders) in [
+            (b"aaaa", &[][..], 3, "134", "134"),
+            (b"abcd", &[3], 2, "14", "14"),
+            (b"aaaa", &[3], 3, "1234", "14"),
+            (b"aaaa", &[1, 3, 4], 1, "2", "2"),
+            (b"aaaa", &[1, 2, 3, 4], 1, "134", "134"),
+            (b"abcc", &[], 3, "1234", "134"),
+            (b"abaa", &[], 2, "134", "134"),
+        ] {
+            let mut image = brokers(4, |id, it| it.rack = Some(racks[usize::from(id) - 1].to_string().into()));
+            apply(&mut image, &record(&node_key(NodeId(2), STATE), Some("maintenance"))).unwrap();
+            let full = Vec::from_iter(full.iter().copied().map(NodeId));
+            let placed = Placement::new(&image).avoiding(&full).choose(24, replicas, 1).unwrap();
+            let digits = |ids: BTreeSet<&NodeId>| String::from_iter(ids.into_iter().map(NodeId::to_string));
+            assert!(placed.iter().all(|it| it.replicas.len() == replicas));
+            assert_eq!(digits(placed.iter().flat_map(|it| &it.replicas).collect()), holders);
+            assert_eq!(digits(placed.iter().flat_map(|it| &it.leader).collect()), leaders);
         }
     }
 

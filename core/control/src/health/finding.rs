@@ -76,6 +76,8 @@ kinds! {
     MixedVersions "mixed_versions" Warning,
     LeftoverThrottle "leftover_throttle" Warning,
     MovesStalled "moves_stalled" Warning,
+    HealingBlocked "healing_blocked" Warning,
+    Healing "healing" Warning,
     Maintenance "maintenance" Warning,
     Restarting "restarting" Warning,
     Leaving "leaving" Warning,

@@ -2,8 +2,8 @@
 
 use corelane_core::base::{NodeId, Timestamp};
 use corelane_core::limits::{NODE_REPORT_BYTES_MAX, RESUME_FREE_BYTES};
-use corelane_core::metadata::MetadataImage;
 use corelane_core::metadata::operations::{NodeState, STALL};
+use corelane_core::metadata::{MetadataImage, healing};
 use corelane_core::protocol::messages::DescribeConfigsResponse;
 use serde_json::Value;
 
@@ -76,6 +76,10 @@ json_struct! {
         is_balancing: bool,
         /// The controller's explanation of why its moves make no progress.
         stall: Option<String>,
+        /// The stage that self-healing has reached.
+        healing: Option<String>,
+        /// Why self-healing leaves replicas missing.
+        healing_obstacle: Option<String>,
     }
 }
 
@@ -139,12 +143,15 @@ impl Operations {
     #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let operations = image.operations();
+        let ignored = image.ignores_healing().then_some(healing::IGNORED);
         Self {
             maintenance: operations.nodes_in(NodeState::Maintenance),
             leaving: operations.nodes_in(NodeState::Leaving),
             awaiting_restart: awaiting_restart(operations),
             is_balancing: operations.is_balancing(),
             stall: operations.get(STALL).map(str::to_owned),
+            healing: operations.get(healing::STATUS).filter(|_| ignored.is_none()).map(str::to_owned),
+            healing_obstacle: ignored.or(operations.get(healing::OBSTACLE)).map(str::to_owned),
         }
     }
 }

@@ -274,6 +274,13 @@ fn add_operations(operations: &Operations, found: &mut Vec<Finding>) {
         let (title, cause) = ("The cluster is being balanced", "An operator has asked for it.");
         found.push(Finding::new(Kind::Balancing, &[], title, cause, watch, "cluster balance"));
     }
+    for (kind, title, cause) in [
+        (Kind::Healing, "Self-healing has noticed an absent node", &operations.healing),
+        (Kind::HealingBlocked, "Self-healing is blocked", &operations.healing_obstacle),
+    ] {
+        let remedy = "This lists the copies that have begun:";
+        found.extend(cause.as_ref().map(|cause| Finding::new(kind, &[], title, cause, remedy, "cluster moves")));
+    }
     if let Some(cause) = &operations.stall {
         let (title, remedy) = ("A balance or removal makes no progress", "This lists the moves that have begun:");
         found.push(Finding::new(Kind::MovesStalled, &[], title, cause, remedy, "cluster moves"));

@@ -91,6 +91,8 @@ pub struct Partition {
 pub enum Goal {
     /// Moves only the replicas of leaving nodes, and evens out the leaders.
     Drain,
+    /// Moves those replicas of leaving nodes that have a place to go, and changes nothing else.
+    Heal,
     /// Applies all rules.
     Balance,
     /// Like `Drain`, and adds replicas until each partition has this many.
@@ -149,9 +151,13 @@ impl fmt::Display for Cause {
 /// A leaving node cannot be emptied, or a partition cannot grow.
 pub fn plan(nodes: &[Node], partitions: &[Partition], goal: Goal) -> Result<Vec<Change>, Refusal> {
     let mut layout = Layout::new(nodes, partitions, goal);
+    if goal == Goal::Heal {
+        spread::heal(&mut layout);
+        return Ok(layout.changes());
+    }
     spread::drain(&mut layout)?;
     match goal {
-        Goal::Drain => {}
+        Goal::Drain | Goal::Heal => {}
         Goal::Balance => {
             spread::over_racks(&mut layout);
             spread::each_topic(&mut layout);

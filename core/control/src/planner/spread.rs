@@ -23,6 +23,17 @@ pub(super) fn drain(layout: &mut Layout<'_>) -> Result<(), Refusal> {
     Ok(())
 }
 
+pub(super) fn heal(layout: &mut Layout<'_>) {
+    for partition in layout.largest_first.clone() {
+        let from = layout.replicas[partition].iter().copied().find(|node| layout.nodes[*node].role == Role::Leaving);
+        if let Some((from, to)) = from.zip(target(layout, partition).ok())
+            && layout.keeps_racks(partition, from, to)
+        {
+            layout.shift(partition, from, to);
+        }
+    }
+}
+
 pub(super) fn grow(layout: &mut Layout<'_>, replicas: usize) -> Result<(), Refusal> {
     for partition in layout.largest_first.clone() {
         while layout.replicas[partition].len() < replicas {

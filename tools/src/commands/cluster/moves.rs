@@ -277,7 +277,12 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
     let mut moving = fetch_progress(admin)?;
     if arguments.cancel {
         // Kafka and older brokers show no operations, and run none.
-        if operations::read(admin).is_ok_and(|settings| Operations(&settings).is_moving()) {
+        let settings = operations::read(admin).unwrap_or_default();
+        if Operations(&settings).rebuilding().is_some() {
+            let failure = Failure::new("self-healing is rebuilding replicas, and would start its moves again");
+            return Err(failure.remedy("Delete the setting corelane.self.healing.after.ms; that cancels them."));
+        }
+        if Operations(&settings).is_moving() {
             let failure = Failure::new("a balance or a removal is running, and would start its moves again");
             return Err(failure.remedy("Use `corelane cluster balance --cancel`, or `remove NODE --cancel`."));
         }

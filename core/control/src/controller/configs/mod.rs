@@ -13,7 +13,8 @@ use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::{
     BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, InvalidTopicConfig, TOPIC, find,
-    list_elements, queues, validate_group_configs, validate_node_config, validate_topic_config, validate_topic_configs,
+    list_elements, queues, validate_broker_config, validate_group_configs, validate_node_config, validate_topic_config,
+    validate_topic_configs,
 };
 use corelane_core::limits::CONFIG_TEXT_BYTES_MAX;
 use corelane_core::metadata::{
@@ -155,6 +156,10 @@ fn alter(
                 continue;
             }
             check_operation(image, alteration, name, value.as_deref())?;
+            if let Some(value) = &value {
+                validate_broker_config(broker, name, value, true)
+                    .map_err(|error| invalid_request(error.to_string()))?;
+            }
         } else if let Some(value) = &value {
             check(image, resource, name, value, broker)?;
         }

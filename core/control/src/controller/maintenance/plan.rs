@@ -44,7 +44,8 @@ impl Plan {
     }
 
     /// An older command stores only an id, and requests all nodes at once.
-    pub(super) fn parse(text: &str) -> Self {
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
         let mut words = text.split(' ');
         let mut plan = Self { id: words.next().unwrap_or_default().to_owned(), ..Self::default() };
         for (name, value) in words.filter_map(|word| word.split_once('=')) {

@@ -1,6 +1,6 @@
 //! Makes a plan from the image and the reported sizes, and starts its copies a few at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex};
@@ -20,7 +20,7 @@ use crate::planner::{self, Goal, Node, Refusal, Role};
 /// A change of a plan. It is due while the partition has the replicas `from`.
 #[derive(Debug)]
 pub(super) struct Planned {
-    key: LogKey,
+    pub(super) key: LogKey,
     from: Vec<NodeId>,
     to: Vec<NodeId>,
 }
@@ -40,6 +40,8 @@ pub(super) struct Copies<'a> {
     nodes: BTreeMap<NodeId, Node>,
     /// The weight of the copies that each node sends or receives.
     load: BTreeMap<NodeId, usize>,
+    /// A plan changes only these partitions.
+    only: Option<BTreeSet<LogKey>>,
     pub(super) running: usize,
     pub(super) missing_bytes: u64,
     /// A leaving node still has a replica.
@@ -57,6 +59,7 @@ impl<'a> Copies<'a> {
             sizes,
             nodes: BTreeMap::new(),
             load: BTreeMap::new(),
+            only: None,
             running: 0,
             missing_bytes: 0,
             is_draining: false,
@@ -94,6 +97,12 @@ impl<'a> Copies<'a> {
         self.nodes.values().find(|node| node.role == Role::Down).map(|node| node.id)
     }
 
+    /// Limits the plans to the replicas of these partitions on an absent node.
+    pub(super) fn replace_only(&mut self, id: NodeId, keys: BTreeSet<LogKey>) {
+        self.nodes.entry(id).or_insert_with(|| Node::unknown(id)).role = Role::Leaving;
+        self.only = Some(keys);
+    }
+
     fn count(&mut self, key: LogKey, partition: &Partition, targets: &[NodeId]) {
         let bytes = self.sizes.of_partition(key, partition);
         self.running += 1;
@@ -109,7 +118,7 @@ impl<'a> Copies<'a> {
         }
     }
 
-    fn obstacle_of(&self, topic: &Topic, index: PartitionIndex, partition: &Partition) -> Option<Stall> {
+    pub(super) fn obstacle_of(&self, topic: &Topic, index: PartitionIndex, partition: &Partition) -> Option<Stall> {
         let name = &topic.name;
         if partition.leader.is_none() {
             return Some(Stall::NoLeader { name: Arc::clone(name), index });
@@ -135,8 +144,10 @@ impl<'a> Copies<'a> {
                 layout.push(planner::Partition {
                     topic: number,
                     replicas: without(&partition.replicas, &partition.removing_replicas),
-                    bytes: self.sizes.of_partition((topic.id, index), partition),
-                    is_fixed: is_moving(partition),
+                    // Self-healing must not put even an empty replica on a full disk.
+                    bytes: self.sizes.of_partition((topic.id, index), partition).max(u64::from(goal == Goal::Heal)),
+                    is_fixed: is_moving(partition)
+                        || self.only.as_ref().is_some_and(|it| !it.contains(&(topic.id, index))),
                 });
             }
         }

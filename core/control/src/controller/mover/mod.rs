@@ -5,6 +5,7 @@
 //! votes on, unregister. A dead node loses its vote first, because the quorum is short of a voter meanwhile.
 
 mod copies;
+pub mod healer;
 pub mod sizes;
 mod stall;
 pub(super) mod votes;

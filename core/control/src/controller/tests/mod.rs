@@ -3,6 +3,7 @@
 mod best_copy;
 mod brokers;
 mod early_fencing;
+mod healer;
 mod history;
 mod maintenance;
 mod mover;

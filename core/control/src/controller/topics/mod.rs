@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use corelane_core::base::{PartitionIndex, TopicId, Uuid};
+use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::InvalidTopicConfig;
 use corelane_core::limits::{CONFIG_TEXT_BYTES_MAX, CREATE_TOPICS_PARTITIONS_MAX, METADATA_CHANGE_RECORDS_MAX};
@@ -77,6 +77,7 @@ pub type ValidateConfigs<'a> = &'a dyn Fn(&BTreeMap<&str, &str>) -> Result<(), I
 /// `random` yields 128 random bits at each call, for topic ids and for where placement begins.
 pub fn create_topics(
     image: &MetadataImage,
+    full_brokers: &[NodeId],
     wanted: &[NewTopic<'_>],
     defaults: TopicDefaults,
     validate_configs: ValidateConfigs<'_>,
@@ -110,7 +111,7 @@ pub fn create_topics(
             let message = format!("Creation of internal topic {METADATA_TOPIC_NAME} is prohibited.");
             Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))
         } else {
-            create_topic(image, topic, defaults, validate_configs, random).map(|(created, mut more)| {
+            create_topic(image, full_brokers, topic, defaults, validate_configs, random).map(|(created, mut more)| {
                 records.append(&mut more);
                 created
             })
@@ -129,12 +130,13 @@ pub fn create_topics(
 /// expect from Metadata.
 pub fn auto_create_topics(
     image: &MetadataImage,
+    full_brokers: &[NodeId],
     wanted: &[NewTopic<'_>],
     defaults: TopicDefaults,
     validate_configs: ValidateConfigs<'_>,
     random: &mut dyn FnMut() -> u128,
 ) -> Decision<TopicAnswer<CreatedTopic>> {
-    let mut decision = create_topics(image, wanted, defaults, validate_configs, random);
+    let mut decision = create_topics(image, full_brokers, wanted, defaults, validate_configs, random);
     for (name, outcome) in &mut decision.answers {
         if let Err(error) = outcome
             && check_topic_name(name).is_ok()
@@ -158,6 +160,7 @@ pub struct NewPartitions<'a> {
 /// Decides a CreatePartitions request.
 pub fn create_partitions(
     image: &MetadataImage,
+    full_brokers: &[NodeId],
     wanted: &[NewPartitions<'_>],
     random: &mut dyn FnMut() -> u128,
 ) -> Decision<TopicAnswer<()>> {
@@ -173,7 +176,7 @@ pub fn create_partitions(
             Err(ApiError::new(ErrorCode::INVALID_REQUEST, DUPLICATE_NAME))
         } else {
             let records_left = METADATA_CHANGE_RECORDS_MAX - records.len();
-            grow_topic(image, topic, records_left, random).map(|mut more| records.append(&mut more))
+            grow_topic(image, full_brokers, topic, records_left, random).map(|mut more| records.append(&mut more))
         };
         answers.push((topic.name.to_owned(), outcome));
     }
@@ -285,6 +288,7 @@ fn deletion(topic: &Topic, named_too: &BTreeSet<TopicId>) -> TopicDeletion {
 
 fn create_topic(
     image: &MetadataImage,
+    full_brokers: &[NodeId],
     topic: &NewTopic<'_>,
     defaults: TopicDefaults,
     validate_configs: ValidateConfigs<'_>,
@@ -305,7 +309,7 @@ fn create_topic(
     for (name, value) in &configs {
         check_topic_setting(topic.name, name, value)?;
     }
-    let partitions = assign_replicas(image, topic, defaults, random)?;
+    let partitions = assign_replicas(image, full_brokers, topic, defaults, random)?;
 
     let id = Uuid::from_random(random());
     let resource = ConfigResource { kind: ConfigResourceKind::TOPIC, name: topic.name.to_owned() };
@@ -343,6 +347,7 @@ fn check_configs<'a>(
 
 fn assign_replicas(
     image: &MetadataImage,
+    full_brokers: &[NodeId],
     topic: &NewTopic<'_>,
     defaults: TopicDefaults,
     random: &mut dyn FnMut() -> u128,
@@ -372,7 +377,7 @@ fn assign_replicas(
         let message = "Number of partitions was set to an invalid non-positive value.";
         return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, message));
     };
-    Placement::new(image).choose(partitions, replicas, random())
+    Placement::new(image).avoiding(full_brokers).choose(partitions, replicas, random())
 }
 
 fn assign_manually(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Result<Vec<Partition>, ApiError> {
@@ -396,6 +401,7 @@ fn assign_manually(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Re
 
 fn grow_topic(
     image: &MetadataImage,
+    full_brokers: &[NodeId],
     wanted: &NewPartitions<'_>,
     records_left: usize,
     random: &mut dyn FnMut() -> u128,
@@ -427,7 +433,7 @@ fn grow_topic(
     let replicas = topic.partitions().next().map_or(1, |(_, partition)| partition.replicas.len());
     let placement = Placement::new(image);
     let partitions = match &wanted.assignments {
-        None => placement.choose(added, replicas, random())?,
+        None => placement.avoiding(full_brokers).choose(added, replicas, random())?,
         Some(assignments) if assignments.len() != added => {
             let message = format!(
                 "Attempted to add {added} additional partition(s), but only {} assignment(s) were specified.",

@@ -33,7 +33,7 @@ fn validate_configs(configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicCo
 }
 
 fn create(image: &MetadataImage, wanted: &[NewTopic<'_>]) -> Decision<TopicAnswer<CreatedTopic>> {
-    create_topics(image, wanted, DEFAULTS, &validate_configs, &mut counter(image))
+    create_topics(image, &[], wanted, DEFAULTS, &validate_configs, &mut counter(image))
 }
 
 fn applied(image: &MetadataImage, records: &[MetadataRecord]) -> MetadataImage {
@@ -186,7 +186,7 @@ fn create_partitions_refuses_what_kafka_refuses() {
     let grow = |name, partition_count, assignments: Option<&[&[i32]]>| {
         let assignments = assignments.map(|all| all.iter().map(|nodes| nodes.to_vec()).collect());
         let wanted = NewPartitions { name, partition_count, assignments };
-        let decision = create_partitions(&image, &[wanted], &mut counter(&image));
+        let decision = create_partitions(&image, &[], &[wanted], &mut counter(&image));
         let partitions = applied(&image, &decision.records).topic("t").unwrap().partition_count();
         (codes(&decision.answers)[0].1, partitions)
     };
@@ -207,7 +207,7 @@ fn create_partitions_refuses_what_kafka_refuses() {
     assert_eq!(grow("t", i32::MAX, None), (44, 2));
 
     let wanted = |name, partition_count| NewPartitions { name, partition_count, assignments: None };
-    let twice = create_partitions(&image, &[wanted("t", 3), wanted("t", 4)], &mut counter(&image));
+    let twice = create_partitions(&image, &[], &[wanted("t", 3), wanted("t", 4)], &mut counter(&image));
     assert_eq!(codes(&twice.answers), [("t", 42)]);
 }
 
@@ -254,7 +254,7 @@ fn auto_creation_never_says_more_than_unknown_or_invalid() {
     let image = applied(&empty, &create(&empty, &[topic("a.b", 1, 1)]).records);
     let wanted =
         [topic("new", -1, -1), topic("bad name", -1, -1), topic("a_b", -1, -1), topic("__cluster_metadata", -1, -1)];
-    let decision = auto_create_topics(&image, &wanted, DEFAULTS, &validate_configs, &mut counter(&image));
+    let decision = auto_create_topics(&image, &[], &wanted, DEFAULTS, &validate_configs, &mut counter(&image));
     assert_eq!(codes(&decision.answers), [("new", 0), ("bad name", 17), ("a_b", 3), ("__cluster_metadata", 3)]);
     let next = applied(&image, &decision.records);
     assert_eq!(next.topic("new").map(|topic| topic.partition_count()), Some(1));

@@ -1,0 +1,228 @@
+//! Rebuilds the replicas of the one node that has been away for too long, as ordinary reassignments.
+//!
+//! Such a reassignment drops the absent replica only in the record that brings the new one into the ISR. Votes and
+//! registrations are never changed.
+//!
+//! Each step plans anew from the [settings](corelane_core::metadata::healing) and the partitions. Only the time away is
+//! in memory, so a change of the controller can delay the copies, and never hastens them.
+
+mod guards;
+mod obstacle;
+
+use std::collections::BTreeSet;
+
+use corelane_core::base::{Monotonic, NodeId};
+use corelane_core::compact::CompactCollect;
+use corelane_core::limits::{MOVE_PATIENCE_MS, MOVE_PROGRESS_MS_MAX, MOVE_STEP_RECORDS_MAX, STALL_MS_MIN};
+use corelane_core::metadata::healing::{DIVERGED, DONE, DUE, OBSTACLE, REBUILDING, STAGE, STATUS, VOTERS};
+use corelane_core::metadata::operations::{NodeState, node_key, record};
+use corelane_core::metadata::{MetadataImage, MetadataRecord};
+
+pub use self::guards::admit;
+use self::guards::{is_absent, missed_brokers, only_absent, skip, voter_list};
+use self::obstacle::{Obstacle, Skip, Skipped};
+use super::copies::{Copies, FreeSpace};
+use super::sizes::Sizes;
+use super::{Wait, check_reports, partitions};
+use crate::controller::changes::Changes;
+use crate::controller::diverged::{Diverged, holds_back, replaces};
+use crate::controller::reassignment::revert;
+use crate::controller::requests::Context;
+use crate::planner::Goal;
+use crate::quorum::Member;
+
+/// The timers between two steps.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Healer {
+    /// The only absent node, and the time since which nothing has been in the way.
+    absent: Option<(NodeId, Monotonic)>,
+    /// The last time at which a new replica had to be given up.
+    failed_at: Option<Monotonic>,
+    /// The running copies, their fewest missing bytes, and when those were reached.
+    progress: Option<(usize, u64, Monotonic)>,
+    blocked: Wait,
+}
+
+/// The state that a step stores.
+#[derive(Default)]
+struct Outcome {
+    rebuilding: Option<NodeId>,
+    status: Option<String>,
+    obstacles: Vec<String>,
+}
+
+impl Healer {
+    /// Whether a step has anything to do.
+    #[must_use]
+    pub fn is_needed(image: &MetadataImage) -> bool {
+        let operations = image.operations();
+        operations.healing_after_ms().is_some() || [VOTERS, REBUILDING].iter().any(|it| operations.get(it).is_some())
+    }
+
+    /// Returns the next records. It visits all partitions, and may make a plan.
+    pub fn step(&mut self, context: &Context<'_>, members: &[Member], sizes: &Sizes) -> Vec<MetadataRecord> {
+        let Context { image, now, .. } = *context;
+        let operations = image.operations();
+        let after_ms = operations.healing_after_ms();
+        let mut changes = Changes::new(context);
+        let copied = operations.rebuilding().filter(|id| self.review_copies(&mut changes, sizes, *id));
+        let mut outcome = Outcome { rebuilding: copied, ..Outcome::default() };
+        for (id, field, _) in operations.of_nodes() {
+            if field == STAGE && (after_ms.is_none() || !is_absent(image, id)) {
+                set(&mut changes, &node_key(id, STAGE), None);
+            }
+        }
+        if after_ms.is_some() {
+            set(&mut changes, VOTERS, Some(&voter_list(members)));
+        }
+        // The rest reads the image, which lacks these records.
+        if changes.record_count() > 0 {
+            return changes.into_records();
+        }
+        let before = self.absent.take();
+        if let Some(after_ms) = after_ms {
+            let missed = missed_brokers(image);
+            match only_absent(image, members, &missed) {
+                Ok(Some(id)) => {
+                    let (_, since) = *self.absent.insert(before.filter(|it| it.0 == id).unwrap_or((id, now)));
+                    if now >= since.plus_ms(after_ms) || operations.get(&node_key(id, STAGE)).is_some() {
+                        self.heal(&mut changes, sizes, id, missed.contains(&id), &mut outcome);
+                    } else {
+                        let status = format!("Node {id} is away. Its replicas will be rebuilt after {after_ms} ms.");
+                        outcome.status = Some(status);
+                    }
+                }
+                Ok(None) => {
+                    outcome.status = image.brokers.keys().copied().find(|id| operations.is_healed(*id)).map(done)
+                }
+                Err(obstacle) => outcome.obstacles.push(obstacle.to_string()),
+            }
+        }
+        self.store(&mut changes, outcome);
+        if after_ms.is_none() {
+            set(&mut changes, VOTERS, None);
+        }
+        changes.into_records()
+    }
+
+    fn store(&mut self, changes: &mut Changes<'_>, Outcome { rebuilding, status, obstacles }: Outcome) {
+        set(changes, REBUILDING, rebuilding.map(|id| id.to_string()).as_deref());
+        let copying = rebuilding.map(|id| format!("The replicas of node {id} are being rebuilt on other brokers."));
+        set(changes, STATUS, copying.or(status).as_deref());
+        if self.blocked.has_lasted(!obstacles.is_empty(), changes.context().now, STALL_MS_MIN) {
+            set(changes, OBSTACLE, Some(&obstacles.join(" ")));
+        } else if obstacles.is_empty() {
+            set(changes, OBSTACLE, None);
+        }
+    }
+
+    /// Cancels the copies that are forbidden, needless or stuck. Returns whether there were any copies.
+    ///
+    /// A second loss alone cancels none, because the partition then needs its new replica all the more.
+    fn review_copies<'a>(&mut self, changes: &mut Changes<'a>, sizes: &'a Sizes, id: NodeId) -> bool {
+        let Context { image, now, .. } = changes.context();
+        // A removal takes the copies over.
+        let is_leaving = image.operations().state(id) == NodeState::Leaving;
+        let copies = Copies::survey(changes, sizes, &[]);
+        let mut has_copies = false;
+        for (topic, index, partition) in partitions(image).filter(|(_, _, partition)| replaces(partition, id)) {
+            has_copies = !is_leaving;
+            // Without a leader, the unfinished copy may be the best one left.
+            if partition.leader.is_none() || changes.record_count() >= MOVE_STEP_RECORDS_MAX {
+                continue;
+            }
+            let is_held_back = holds_back(image, (topic.id, index), partition);
+            if partition.adding_replicas.iter().all(|new| partition.isr.contains(new)) {
+                if !is_held_back {
+                    let completion = changes.begin(topic, index, partition);
+                    changes.finish(completion);
+                } else if partition.isr.len() > changes.min_isr(topic) {
+                    revert(changes, topic, index, partition);
+                }
+            } else if !is_leaving {
+                let is_stuck = copies.obstacle_of(topic, index, partition).is_some();
+                self.failed_at = is_stuck.then_some(now).or(self.failed_at);
+                if is_held_back || is_stuck || partition.isr.contains(&id) {
+                    revert(changes, topic, index, partition);
+                }
+            }
+        }
+        has_copies
+    }
+
+    fn heal<'a>(
+        &mut self,
+        changes: &mut Changes<'a>,
+        sizes: &'a Sizes,
+        id: NodeId,
+        is_missed: bool,
+        out: &mut Outcome,
+    ) {
+        let Context { image, now, .. } = changes.context();
+        // Only an unregistration deletes the fields of a node.
+        if image.broker(id).is_some() {
+            set(changes, &node_key(id, STAGE), Some(if is_missed { DUE } else { DONE }));
+        }
+        if !is_missed {
+            out.status = Some(done(id));
+            return;
+        }
+        if image.operations().get(DIVERGED).is_none() || out.rebuilding.is_some_and(|other| other != id) {
+            return;
+        }
+        let diverged = Diverged::of(image);
+        let mut skipped = Skipped::default();
+        let mut wanted = Vec::new();
+        for (topic, index, partition) in partitions(image).filter(|it| it.2.replicas.contains(&id)) {
+            match skip(image, partition, id, diverged.contains((topic.id, index))) {
+                Some(Skip::Moving) if replaces(partition, id) => {}
+                Some(why) => skipped.add(why, &topic.name, index),
+                None => wanted.push((topic, index)),
+            }
+        }
+        out.rebuilding = out.rebuilding.or((!wanted.is_empty()).then_some(id));
+        // The throttle and the reports of sizes begin with that setting, so it precedes the first copy.
+        if image.operations().rebuilding() == Some(id) {
+            let mut copies = Copies::survey(changes, sizes, &[]);
+            out.obstacles.extend(self.is_too_slow(&copies, now).then(|| Obstacle::TooSlow.to_string()));
+            copies.replace_only(id, wanted.iter().map(|(topic, index)| (topic.id, *index)).collect_set());
+            match check_reports(image, sizes, now).and_then(|()| copies.plan(Goal::Heal, FreeSpace::Respect)) {
+                Ok(plan) => {
+                    let planned: BTreeSet<_> = plan.iter().map(|change| change.key).collect_set();
+                    for (topic, index) in wanted.iter().filter(|it| !planned.contains(&(it.0.id, it.1))) {
+                        skipped.add(Skip::NoRoom, &topic.name, *index);
+                    }
+                    if self.failed_at.is_none_or(|at| now >= at.plus_ms(MOVE_PATIENCE_MS)) {
+                        copies.start_due(changes, &plan);
+                    }
+                }
+                Err(stall) => out.obstacles.push(stall.to_string()),
+            }
+        }
+        out.obstacles.extend(skipped.texts());
+    }
+
+    fn is_too_slow(&mut self, copies: &Copies<'_>, now: Monotonic) -> bool {
+        let Copies { running, missing_bytes, .. } = *copies;
+        let unchanged = self.progress.filter(|it| running > 0 && it.0 == running && it.1 <= missing_bytes);
+        let (_, fewest, since) = self.progress.insert(unchanged.unwrap_or((running, missing_bytes, now)));
+        let is_too_slow = now >= since.plus_ms(MOVE_PROGRESS_MS_MAX);
+        if is_too_slow {
+            *fewest = missing_bytes;
+        }
+        is_too_slow
+    }
+}
+
+fn set(changes: &mut Changes<'_>, name: &str, value: Option<&str>) {
+    if changes.image_before().operations().get(name) != value {
+        changes.push(record(name, value));
+    }
+}
+
+fn done(id: NodeId) -> String {
+    format!(
+        "Node {id} has no replica left that can be rebuilt. It is still a member. Start it and balance the cluster, or \
+         run `corelane cluster remove {id}`."
+    )
+}
