@@ -8,6 +8,7 @@ from containers.usage import ONE, end, start_broker, write
 from harness.waiting import until
 
 CONSUMER = f"kafka-console-consumer.sh --bootstrap-server {ONE} --topic numbers --from-beginning"
+PRODUCER = "kafka-producer-perf-test.sh --topic load --num-records 100000 --record-size 1 --throughput 10"
 NUMBER = 4711
 
 
@@ -22,7 +23,7 @@ def test_a_signal_ends_each_tool(engine, signal):
     for command, text, code in [
         (CONSUMER, str(NUMBER), 128 + signal),
         ("corelane consume --topic numbers --from-beginning", str(NUMBER), 128 + signal),
-        (f"kafka-console-producer.sh --bootstrap-server {ONE} --topic numbers", ">", 128 + signal),
+        (f"{PRODUCER} --producer-props bootstrap.servers={ONE}", "records sent", 128 + signal),
         (f"{CONSUMER} --group readers", str(NUMBER), 0),
         ("corelane console", "http://", 0),
         ("corelane cluster local --port 19092", "19092", 0),
@@ -34,3 +35,11 @@ def test_a_signal_ends_each_tool(engine, signal):
     probe = start("cub kafka-ready -b 127.0.0.1:1 1 600")
     until("the probe asks", lambda: "api-versions" in engine.docker("exec", probe, "ps").stdout)
     assert end(engine, probe, signal.name) == 128 + signal
+
+
+def test_a_second_signal_ends_a_broker_at_once(engine):
+    broker = start_broker(engine, "corelane")
+    # Both wait until the broker runs again. The lower number is delivered first.
+    for signal in ("STOP", "INT", "TERM"):
+        engine.docker("kill", "--signal", signal, broker)
+    assert end(engine, broker, "CONT") == 128 + SIGTERM

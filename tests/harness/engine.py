@@ -99,7 +99,9 @@ def private_engine() -> Iterator[Engine]:
         log = stack.enter_context((folder / "log").open("w"))
         unshare = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         command = [*unshare, str(TESTS / "harness" / "engine.sh"), str(folder), folder.name]
-        holder = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log))
+        # Ctrl-C must leave the engine to the fixtures that clean up.
+        holder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True)
+        stack.enter_context(holder)
         engine = Engine(folder, holder.pid)
         try:
             until("Docker answers", lambda: engine.docker("version", check=False).returncode == 0)
