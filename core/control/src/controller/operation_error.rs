@@ -37,6 +37,11 @@ pub(super) enum OperationError {
     #[error("node {0} has been stopped for good already")]
     Removed(NodeId),
     #[error(
+        "{0} keeps a removed node from returning, and cannot be deleted; a tool that deletes undeclared settings must \
+         ignore corelane.operation.*"
+    )]
+    RecordOfRemoval(String),
+    #[error(
         "there is no broker {0}; `corelane cluster status` lists the nodes. A node that is only a controller leaves by \
          `corelane cluster quorum remove-controller --id {0}`"
     )]
