@@ -17,11 +17,11 @@ use std::collections::BTreeMap;
 use clap::Args;
 use corelane_client::ErrorCode;
 use corelane_control::controller::maintenance::{
-    FAILURE, IS_OLDER, IS_TAKEN, Plan, REQUEST, RUN, Request, awaiting_restart, nodes_with,
+    FAILURE, IS_OLDER, IS_TAKEN, IS_UNREGISTERED, Plan, REQUEST, RUN, Request, awaiting_restart, nodes_with,
 };
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactSort;
-use corelane_core::metadata::operations::{NodeState, Operations, node_key};
+use corelane_core::metadata::operations::{NodeState, Operations, node_key, removed_key};
 
 use self::gate::Gate;
 pub(super) use self::maintenance::MaintenanceArguments;
@@ -139,7 +139,8 @@ impl RestartArguments {
             note(format!("corelane: the last restart has failed at node {id}: {why}"));
         }
         check_none_is_out(stored)?;
-        let view = session.retry(View::take)?;
+        let mut view = session.retry(View::take)?;
+        view.nodes.retain(|id, _| !is_removed(session, stored, *id));
         let mut ids = view.select(&self.node)?;
         ids.retain(|id| !self.node.is_empty() || stored.state(*id) != NodeState::Leaving);
         ids.iter().try_for_each(|id| view.check_can_ever_spare(*id, self.force))?;
@@ -198,6 +199,13 @@ fn is_unsupported(failure: &Failure) -> bool {
 fn validate(session: &mut Session, id: NodeId, request: Request) -> Result<(), Failure> {
     let name = node_key(id, REQUEST);
     session.retry(|admin| operations::write(admin, &[(name.as_str(), Some(request.text()))], true))
+}
+
+/// The quorum still lists a node that has just been removed. Only the controller knows whether a new one has its id.
+fn is_removed(session: &mut Session, stored: Operations<'_>, id: NodeId) -> bool {
+    let request = Request { is_restart: true, is_forced: false };
+    stored.get(&removed_key(id)).is_some()
+        && validate(session, id, request).is_err_and(|failure| failure.to_string().contains(IS_UNREGISTERED))
 }
 
 /// Whether the controller would take the request.
