@@ -52,6 +52,12 @@ groups:
         annotations:
           summary: "{{ $labels.kind }}: `corelane cluster status` names the cause and the remedy"
 
+      - alert: CertificateHasExpired
+        expr: max by (strimzi_io_cluster, kind) (corelane_health_findings{kind="certificate_expires", severity="unavailable"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "the certificate of a listener has expired; `corelane cluster status` names it"
+
       - alert: MixedVersions
         expr: count by (strimzi_io_cluster) (count by (strimzi_io_cluster, version, commit) (corelane_info)) > 1
         for: 1h

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from cluster.test_findings import report
 from cluster.test_forming import AUTHORIZER, corelane
 from cluster.test_restart import PATIENT, form, leaders, read_until, refusal, running, starts
 from harness.broker import Corelane, free_port
@@ -51,6 +52,7 @@ def test_a_wrong_address_reaches_one_node(machines, full):
     assert "the restart stops after node 2" in refusal(cluster, "restart")
     assert starts(cluster) == [1, 2, 1]
     until_equal(lambda: leaders(cluster), [1, 2, 3])
+    until("the report says so", lambda: "has failed at node 2" in str(report(cluster.brokers[1])["findings"]))
     if full:
         cluster.brokers[2].file.write_text("num.partitions=many\n")
         assert "node 2 does not restart" in refusal(cluster, "restart")

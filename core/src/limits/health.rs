@@ -15,6 +15,15 @@ pub const CERTIFICATE_WARNING_DAYS: i64 = 14;
 /// Topics or brokers that the text of one finding names.
 pub const FINDING_NAMES_MAX: usize = 5;
 
+/// Bytes of a name or an error in a node's report. A longer name is left out, and a longer error is cut.
+pub const REPORT_TEXT_BYTES_MAX: usize = 512;
+
+/// Removed nodes that a node's report lists.
+pub const REPORT_REMOVED_NODES_MAX: usize = 500;
+
+/// The full window of a queue is a finding once it has admitted no record for this long.
+pub const FULL_WINDOW_WARNING_MS: u64 = 5_000;
+
 /// A limit is a finding once this share of it is taken.
 pub const LIMIT_WARNING_PERCENT: u64 = 80;
 

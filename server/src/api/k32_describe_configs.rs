@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_control::health::{LOG_KEY, QueueWait, REPORT_KEY, StartReport};
+use corelane_control::health::{Blocked, LOG_KEY, QueueWait, REPORT_KEY, StartReport};
 use corelane_core::config::{
     ConfigRow, ConfigSource, ConfigType, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
@@ -20,13 +20,13 @@ use corelane_core::protocol::messages::describe_configs_response::{
 use corelane_core::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use corelane_core::protocol::wire::{EncodeError, Writer};
 use corelane_core::protocol::{ErrorCode, KafkaString, Message};
-use corelane_core::security::acl::Operation;
+use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::HandlerResult;
 use crate::logging::recent;
 use crate::metrics::peer_format::PeerQuery;
 use crate::request::{Request, ServeError};
-use crate::security::words;
+use crate::security::{Access, words};
 use crate::services::{Services, node_report, start_report};
 use crate::shard::{Shard, ShardSys};
 
@@ -89,7 +89,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             let mut result = describe(resource);
             if result.error_code.is_none() && names_key(resource, REPORT_KEY) {
                 if report.is_none() {
-                    report = Some(Box::pin(report_row(&services.shard)).await);
+                    report = Some(Box::pin(report_row(&services.shard, &access)).await);
                 }
                 result.configs.extend(report.clone());
             }
@@ -122,8 +122,15 @@ fn names_key(resource: &DescribeConfigsResource, wanted: &str) -> bool {
         && resource.configuration_keys.iter().flatten().any(|key| **key == *wanted)
 }
 
-async fn report_row<S: ShardSys>(shard: &Shard<S>) -> DescribeConfigsResourceResult {
-    unlisted_row(REPORT_KEY.into(), node_report::collect(shard).await.into_text())
+async fn report_row<S: ShardSys>(shard: &Shard<S>, access: &Access<'_>) -> DescribeConfigsResourceResult {
+    let mut report = node_report::collect(shard).await;
+    let Blocked { below_min_isr, offline_logs, full_windows } = &mut report.usage.blocked;
+    for (affected, kind) in
+        [(below_min_isr, ResourceType::TOPIC), (offline_logs, ResourceType::TOPIC), (full_windows, ResourceType::GROUP)]
+    {
+        affected.names.retain(|name| access.lists(kind, name));
+    }
+    unlisted_row(REPORT_KEY.into(), report.into_text())
 }
 
 pub(super) fn unlisted_row(name: KafkaString, value: Option<String>) -> DescribeConfigsResourceResult {

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use corelane_control::controller::metadata_percent;
-use corelane_control::health::{Certificate, Disk, NodeReport, Operations, Usage};
+use corelane_control::health::{Blocked, Certificate, Disk, NodeReport, Operations, Usage};
 use corelane_core::config::queues;
 use corelane_core::limits::{PRODUCER_ENTRY_BYTES, PRODUCERS_WARNING_BYTES, percent};
 
 use super::Services;
 use crate::settings::program_version;
 use crate::shard::calls::{MeasureUsage, RecentRates};
+use crate::shard::partitions::OpenFailure;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
 use crate::sys::DiskSpace;
 use crate::task_sync::all_of;
 use crate::tls;
@@ -65,6 +67,33 @@ pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<Disk
     }
 }
 
+/// The partitions of one shard that this node should serve, and does not. Faults of a disk have their own findings.
+async fn blocked<S: ShardSys>(services: &Services<S>) -> Blocked {
+    let shard = &services.shard;
+    let catalog = shard.catalog();
+    let topic_if_led = |key: PartitionKey| {
+        let topic = catalog.image.topic_by_id(key.topic)?;
+        (topic.partition(key.index)?.leader == Some(catalog.broker.node_id)).then_some(&*topic.name)
+    };
+    let mut blocked = Blocked { full_windows: services.shares.stuck_windows().await, ..Blocked::default() };
+    for (_, log) in &shard.partitions.all() {
+        if (log.is_refused() || !log.has_min_isr())
+            && let Some(topic) = topic_if_led(log.key)
+        {
+            let affected = if log.is_refused() { &mut blocked.offline_logs } else { &mut blocked.below_min_isr };
+            affected.add(topic);
+        }
+        shard.sys.pace_small_step().await;
+    }
+    for (key, log) in shard.partitions.unopened().into_iter().zip(shard.partitions.open_failures()) {
+        if let Some(topic) = topic_if_led(key).filter(|_| log.cause != OpenFailure::Device) {
+            blocked.offline_logs.add(topic);
+        }
+        shard.sys.pace_small_step().await;
+    }
+    blocked
+}
+
 /// The usage of one shard, which serves that many connections.
 pub(crate) async fn usage<S: ShardSys>(services: &Services<S>, connections: usize) -> Usage {
     let Services { shard, coordination, .. } = services;
@@ -77,6 +106,7 @@ pub(crate) async fn usage<S: ShardSys>(services: &Services<S>, connections: usiz
     }
     let most_producers = producers.iter().copied().fold(0, usize::max);
     Usage {
+        blocked: Box::pin(blocked(services)).await,
         groups_percent: coordination.groups.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
         transactions_percent: coordination.transactions.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
         producers_percent: percent(most_producers, catalog.broker.partition_producers_max()),

@@ -96,6 +96,9 @@ impl<S: ShardSys> Shares<S> {
             }
             entry.group.take_losses(&active, machine);
             active.charge.update(entry.key(), machine);
+            if active.admitted.get().0 != machine.window_end() {
+                active.admitted.set((machine.window_end(), self.shard.sys.recent()));
+            }
         }
         let (has_records, has_failed) = (entry.has_records(), entry.error().is_some());
         let mut subscribers = entry.subscribers.borrow_mut();

@@ -86,6 +86,7 @@ impl<S: ShardSys> Shares<S> {
             charge: Charge::new(&self.budget),
             awaiting: RefCell::default(),
             reading: Mutex::default(),
+            admitted: Cell::new((Offset(-1), self.shard.sys.now())),
             doubts: Cell::new(entry.is_load_doubted.get().into()),
             check_at: Cell::new(self.next_check(entry)),
             confirmed_at,

@@ -113,6 +113,8 @@ pub(super) struct Active<S: Sys> {
     pub(super) leader_epoch: Cell<LeaderEpoch>,
     pub(super) machine: RefCell<SharePartition>,
     pub(super) charge: Charge,
+    /// The end of the window, and the time at which it got there.
+    pub(super) admitted: Cell<(Offset, Monotonic)>,
     /// The acknowledgements that the next write stores.
     pub(super) awaiting: RefCell<Vec<WriteSlot>>,
     /// Two fetches that wait for the disk would list the same batches.

@@ -3,10 +3,11 @@
 use std::ops::Bound;
 use std::rc::Rc;
 
-use corelane_control::health::QueueWait;
+use corelane_control::health::{Affected, QueueWait};
 use corelane_core::base::Offset;
 use corelane_core::limits::{
-    METRICS_GROUP_NAME_BYTES_MAX, SHARE_OVERDUE_READ_OFFSETS, SHARE_OVERDUE_READS_MAX, SHARE_WAITS_METRICS_MAX,
+    FULL_WINDOW_WARNING_MS, METRICS_GROUP_NAME_BYTES_MAX, SHARE_OVERDUE_READ_OFFSETS, SHARE_OVERDUE_READS_MAX,
+    SHARE_WAITS_METRICS_MAX,
 };
 
 use super::Shares;
@@ -64,6 +65,23 @@ impl<S: ShardSys> Shares<S> {
             self.shard.sys.pace().await;
         }
         report
+    }
+
+    /// The full windows that stand still. That of a busy queue with a backlog is full too, but moves.
+    pub(crate) async fn stuck_windows(&self) -> Affected {
+        let mut stuck = Affected::default();
+        let mut after = Bound::Unbounded;
+        while let Some(entry) = self.entry_after(after) {
+            after = Bound::Excluded(entry.key());
+            if let Some(active) = entry.active()
+                && active.machine.borrow().is_full(visible_end(&active))
+                && active.admitted.get().1.plus_ms(FULL_WINDOW_WARNING_MS) <= self.shard.sys.now()
+            {
+                stuck.add(&entry.group.id);
+            }
+            self.shard.sys.pace_small_step().await;
+        }
+        stuck
     }
 
     pub(super) fn entry_after(&self, after: Bound<EntryKey>) -> Option<Rc<Entry<S>>> {

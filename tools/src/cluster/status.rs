@@ -2,7 +2,7 @@
 
 use corelane_client::{Destination, ErrorCode, admin};
 use corelane_control::health::{self, BrokerState, Disk, Facts, Finding, NodeReport, findings};
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, Uuid};
 use corelane_core::compact::CompactSort;
 use corelane_core::limits::DIRECTORY_PROBE_MS_MAX;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -185,7 +185,7 @@ fn node_json(facts: &Facts, id: NodeId) -> Value {
 
 fn ask_controllers(admin: &mut Admin, status: &mut Status) -> Result<(), Failure> {
     let facts = &mut status.facts;
-    let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, describe_quorum).map_err(|failure| match failure.code() {
+    let (mut quorum, _) = admin.within(QUORUM_TIMEOUT_MS, describe_quorum).map_err(|failure| match failure.code() {
         // A broker has just responded, so the timeout is the controllers' fault.
         None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER | ErrorCode::NOT_LEADER_OR_FOLLOWER) => {
             facts.quorum = health::Quorum::Lost;
@@ -198,10 +198,16 @@ fn ask_controllers(admin: &mut Admin, status: &mut Status) -> Result<(), Failure
     })?;
     let away = quorum.current_voters.iter().filter(|voter| is_away(&quorum, voter)).map(|voter| voter.replica_id);
     facts.quorum = health::Quorum::Led { voters: quorum.current_voters.len(), away: away.collect() };
-    if facts.brokers.values().any(|broker| broker.is_throttled) {
+    let fixed = quorum.current_voters.iter().filter(|voter| voter.replica_directory_id == Uuid::ZERO);
+    facts.static_voters = fixed.map(|voter| voter.replica_id).collect();
+    quorum.observers.retain(|it| !facts.brokers.values().any(|broker| broker.knows_removal_of(it.replica_id)));
+    if facts.needs_moves() {
         match admin.within(QUORUM_TIMEOUT_MS, moving) {
             Ok(moves) => facts.is_moving = Some(!moves.is_empty()),
-            Err(failure) => note(format!("corelane: the throttles are not checked: {failure}")),
+            Err(failure) if facts.brokers.values().any(|broker| broker.is_throttled) => {
+                note(format!("corelane: the throttles are not checked: {failure}"))
+            }
+            Err(failure) => note(format!("corelane: the moves and the racks are not checked: {failure}")),
         }
     }
     status.controllers = controllers(&quorum);
@@ -251,6 +257,9 @@ fn controllers(quorum: &PartitionData) -> Vec<Controller> {
 pub(crate) fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
     let cluster = describe_registered_brokers(admin)?;
     let mut facts = Facts { now: wall_clock(), ..Facts::default() };
+    for broker in &cluster.brokers {
+        facts.partitions.set_rack(broker.broker_id, broker.rack.as_deref());
+    }
     let mut lacking = Vec::new();
     for topic in admin.topics(None)? {
         let name = topic.name.as_deref().unwrap_or_default();

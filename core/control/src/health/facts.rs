@@ -20,6 +20,8 @@ pub struct Facts {
     pub now: Timestamp,
     pub brokers: BTreeMap<NodeId, Broker>,
     pub quorum: Quorum,
+    /// The voters, if `controller.quorum.voters` fixes them.
+    pub static_voters: Vec<NodeId>,
     pub partitions: Partitions,
     /// Whether any partition is being reassigned.
     pub is_moving: Option<bool>,
@@ -122,6 +124,16 @@ impl Broker {
         self.report.as_ref().map(|report| report.version.as_str())
     }
 
+    /// Whether it knows that a node has been removed. The quorum's leader lists that one for some more minutes.
+    #[must_use]
+    pub fn knows_removal_of(&self, id: NodeId) -> bool {
+        self.report.as_ref().is_some_and(|report| report.operations.removed.contains(&id))
+    }
+
+    pub(super) fn is_cordoned(&self) -> bool {
+        !self.disks.is_empty() && self.disks.iter().all(|disk| disk.is_cordoned)
+    }
+
     /// A disk that takes no records counts as fuller than any other.
     #[must_use]
     pub fn fullest_disk(&self) -> Option<&Disk> {
@@ -142,6 +154,7 @@ impl Facts {
                 ..Broker::default()
             };
             facts.brokers.insert(*id, broker);
+            facts.partitions.set_rack(*id, registration.rack.as_deref());
         }
         let unregistered = Broker { is_unregistered: true, ..Broker::default() };
         facts.brokers.entry(own.node_id).or_insert(unregistered).take_report(own);
@@ -163,6 +176,22 @@ impl Facts {
     #[must_use]
     pub fn operations(&self) -> Option<&Operations> {
         self.brokers.values().find_map(|broker| Some(&broker.report.as_ref()?.operations))
+    }
+
+    /// Whether a finding depends on [`Self::is_moving`].
+    #[must_use]
+    pub fn needs_moves(&self) -> bool {
+        self.partitions.has_shared_racks()
+            || self.brokers.values().any(|broker| broker.is_throttled || broker.state == BrokerState::Fenced)
+    }
+
+    pub(super) fn is_leaving(&self, id: NodeId) -> bool {
+        self.operations().is_some_and(|it| it.leaving.contains(&id))
+    }
+
+    /// Kafka and older releases prevent a balance and a removal.
+    pub(super) fn has_older_broker(&self) -> bool {
+        self.brokers.values().any(|broker| broker.is_described && broker.report.is_none())
     }
 
     /// Each node once, although a core-direct listener shows its shards as brokers.

@@ -3,6 +3,8 @@
 //! Each node describes itself in a [`NodeReport`]. A reader collects the [`Facts`] that it can get, and [`findings()`]
 //! judges them. An unknown fact never causes a finding.
 
+mod absence;
+mod blocked;
 mod clocks;
 mod facts;
 mod finding;
@@ -16,12 +18,13 @@ mod start_report;
 mod tests;
 mod usage;
 
+pub use blocked::{Affected, Blocked};
 pub use clocks::ClockOffset;
 pub use facts::{Broker, BrokerState, Facts, HangingTransaction, Quorum, request};
 pub use finding::{Finding, Kind, Severity, size};
 pub use partitions::Partitions;
 pub use queue_wait::QueueWait;
-pub use report::{Certificate, Disk, LOG_KEY, NodeReport, Operations, REPORT_KEY};
+pub use report::{Certificate, Disk, FailedRestart, LOG_KEY, NodeReport, Operations, REPORT_KEY};
 pub use rules::findings;
 pub use start_report::StartReport;
 pub use usage::Usage;

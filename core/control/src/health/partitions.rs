@@ -13,6 +13,11 @@ use super::{BrokerState, Facts, Finding, Kind};
 pub struct Partitions {
     leaders: BTreeMap<NodeId, usize>,
     replicas: BTreeMap<NodeId, usize>,
+    /// For each broker, the most replicas that one of its partitions has.
+    widest: BTreeMap<NodeId, usize>,
+    racks: BTreeMap<NodeId, String>,
+    /// Those with several replicas in a rack. The index is the number of racks that they span.
+    sharing_racks: Vec<Faulty>,
     /// Topics that have a partition with one replica.
     pub(super) unreplicated: BTreeSet<String>,
     /// By their fault, and the replicas that they lack.
@@ -34,13 +39,35 @@ enum Cause {
     Behind,
 }
 
+impl Faulty {
+    fn add(&mut self, topic: &str) {
+        self.count += 1;
+        if !self.topics.contains(topic) {
+            self.topics.insert(topic.to_owned());
+        }
+    }
+
+    fn merge(&mut self, other: &Self) {
+        self.count += other.count;
+        self.topics.extend(other.topics.iter().cloned());
+    }
+}
+
 impl Partitions {
+    /// The racks come before the partitions.
+    pub fn set_rack(&mut self, broker: NodeId, rack: Option<&str>) {
+        self.racks.extend(rack.map(|rack| (broker, rack.to_owned())));
+    }
+
     /// Counts a partition. `lacking` are its replicas out of sync, or without a leader those that it waits for.
     pub fn add(&mut self, topic: &str, leader: NodeId, replicas: &[NodeId], lacking: &[NodeId]) {
         *self.leaders.entry(leader).or_default() += 1;
         for replica in replicas {
             *self.replicas.entry(*replica).or_default() += 1;
+            let widest = self.widest.entry(*replica).or_default();
+            *widest = replicas.len().max(*widest);
         }
+        self.count_racks(topic, replicas);
         if replicas.len() == 1 {
             self.unreplicated.insert(topic.to_owned());
         }
@@ -49,9 +76,36 @@ impl Partitions {
             _ if lacking.is_empty() => return,
             _ => Kind::PartitionsOutOfSync,
         };
-        let faulty = self.faulty.entry((kind, lacking.to_vec())).or_default();
-        faulty.count += 1;
-        faulty.topics.insert(topic.to_owned());
+        self.faulty.entry((kind, lacking.to_vec())).or_default().add(topic);
+    }
+
+    /// An unknown rack counts as another one.
+    fn count_racks(&mut self, topic: &str, replicas: &[NodeId]) {
+        let is_first_in_rack = |(index, id): &(usize, &NodeId)| {
+            self.racks.get(*id).is_none_or(|rack| replicas[..*index].iter().all(|it| self.racks.get(it) != Some(rack)))
+        };
+        let spanned = replicas.iter().enumerate().filter(is_first_in_rack).count();
+        if spanned < replicas.len() {
+            self.sharing_racks.resize(self.sharing_racks.len().max(spanned + 1), Faulty::default());
+            self.sharing_racks[spanned].add(topic);
+        }
+    }
+
+    pub(super) fn has_shared_racks(&self) -> bool {
+        !self.sharing_racks.is_empty()
+    }
+
+    pub(super) fn widest_on(&self, broker: NodeId) -> usize {
+        self.widest.get(&broker).copied().unwrap_or_default()
+    }
+
+    /// Whether it has a replica of a partition without a leader.
+    pub(super) fn is_awaited(&self, broker: NodeId) -> bool {
+        self.offline().any(|replicas| replicas.contains(&broker))
+    }
+
+    fn offline(&self) -> impl Iterator<Item = &Vec<NodeId>> {
+        self.faulty.keys().filter(|(kind, _)| *kind == Kind::PartitionsOffline).map(|(_, replicas)| replicas)
     }
 
     /// The brokers that any partition lacks.
@@ -86,16 +140,49 @@ pub(super) fn add_findings(facts: &Facts, found: &mut Vec<Finding>) {
     for ((kind, lacking), faulty) in &facts.partitions.faulty {
         let cause = lacking.iter().map(|id| Cause::of(facts, *id)).min().unwrap_or(Cause::Behind);
         let (sum, brokers) = causes.entry((*kind, cause)).or_default();
-        sum.count += faulty.count;
-        sum.topics.extend(faulty.topics.iter().cloned());
+        sum.merge(faulty);
         brokers.extend(lacking.iter().filter(|id| Cause::of(facts, **id) == cause));
     }
     for ((kind, cause), (faulty, brokers)) in causes {
-        found.push(finding(kind, cause, &faulty, &Vec::from_iter(brokers)));
+        found.push(finding(facts, kind, cause, &faulty, &Vec::from_iter(brokers)));
     }
+    found.extend(of_racks(facts));
 }
 
-fn finding(kind: Kind, cause: Cause, faulty: &Faulty, brokers: &[NodeId]) -> Finding {
+/// A moving partition lists its old and its new replicas, so nothing is judged during moves.
+fn of_racks(facts: &Facts) -> Option<Finding> {
+    let Partitions { racks, sharing_racks, .. } = &facts.partitions;
+    let open = facts
+        .brokers
+        .iter()
+        .filter(|(id, it)| it.state != BrokerState::Fenced && !it.is_cordoned() && !facts.is_leaving(**id));
+    let rack_count = open.filter_map(|(id, _)| racks.get(id).map(String::as_str)).collect_set().len();
+    let mut sum = Faulty::default();
+    for faulty in sharing_racks.iter().take(rack_count) {
+        sum.merge(faulty);
+    }
+    (facts.is_moving == Some(false) && sum.count > 0).then(|| {
+        let topics = named("topic", &Vec::from_iter(&sum.topics));
+        Finding::new(
+            Kind::ReplicasShareRack,
+            &[],
+            &format!("{} with several replicas in one rack", counted(sum.count, "partition")),
+            &format!("Another rack has none. The loss of one rack takes several replicas of {topics}."),
+            "This spreads them over the racks:",
+            if facts.has_older_broker() { "cluster move --throttle BYTES" } else { "cluster balance" },
+        )
+    })
+}
+
+/// Whether a partition has a running replica, and waits for one of `brokers` that is not in maintenance.
+fn may_need_election(facts: &Facts, brokers: &[NodeId]) -> bool {
+    let is_lost =
+        |id: &NodeId| brokers.contains(id) && facts.operations().is_none_or(|it| !it.maintenance.contains(id));
+    let runs = |id: &NodeId| Cause::of(facts, *id) != Cause::Down;
+    facts.partitions.offline().any(|ids| ids.len() > 1 && ids.iter().any(is_lost) && ids.iter().any(runs))
+}
+
+fn finding(facts: &Facts, kind: Kind, cause: Cause, faulty: &Faulty, brokers: &[NodeId]) -> Finding {
     let is_offline = kind == Kind::PartitionsOffline;
     let (state, remedy) = match cause {
         Cause::Down => ("are down", "Bring the brokers back."),
@@ -108,8 +195,10 @@ fn finding(kind: Kind, cause: Cause, faulty: &Faulty, brokers: &[NodeId]) -> Fin
     };
     let fault = if is_offline { "without a leader" } else { "out of sync" };
     let (next, command) = match cause {
-        _ if !is_offline || cause == Cause::Behind => ("This lists the partitions:", "cluster status --partitions"),
-        Cause::FullDisk => ("This shows the size of each partition:", "cluster log-dirs"),
+        Cause::FullDisk if is_offline => ("This shows the size of each partition:", "cluster log-dirs"),
+        _ if !is_offline || cause == Cause::Behind || !may_need_election(facts, brokers) => {
+            ("This lists the partitions:", "cluster status --partitions")
+        }
         _ => (
             "An unclean election loses no record that was acknowledged with acks=all and flush.messages=1, if fewer \
              than min.insync.replicas replicas are missing, and none of the others is new, was restored or has lost \

@@ -1,15 +1,19 @@
 //! The report in which a node describes itself.
 
+use std::ops::Bound;
+
 use corelane_core::base::{NodeId, Timestamp};
-use corelane_core::limits::{NODE_REPORT_BYTES_MAX, RESUME_FREE_BYTES};
-use corelane_core::metadata::operations::{NodeState, STALL};
+use corelane_core::limits::{
+    NODE_REPORT_BYTES_MAX, REPORT_REMOVED_NODES_MAX, REPORT_TEXT_BYTES_MAX, RESUME_FREE_BYTES,
+};
+use corelane_core::metadata::operations::{NodeState, REMOVED_PREFIX, STALL};
 use corelane_core::metadata::{MetadataImage, healing};
 use corelane_core::protocol::messages::DescribeConfigsResponse;
 use serde_json::Value;
 
 use super::Usage;
 use super::json::{Json, json_struct};
-use crate::controller::maintenance::awaiting_restart;
+use crate::controller::maintenance::{FAILURE, Plan, awaiting_restart};
 
 /// DescribeConfigs returns the report as this setting of the node, if the request names it.
 pub const REPORT_KEY: &str = "corelane.node.report";
@@ -72,6 +76,9 @@ json_struct! {
     Operations {
         maintenance: Vec<NodeId>,
         leaving: Vec<NodeId>,
+        /// No new node has taken these ids.
+        removed: Vec<NodeId>,
+        failed_restart: Option<FailedRestart>,
         awaiting_restart: Vec<NodeId>,
         is_balancing: bool,
         /// The controller's explanation of why its moves make no progress.
@@ -80,6 +87,17 @@ json_struct! {
         healing: Option<String>,
         /// Why self-healing leaves replicas missing.
         healing_obstacle: Option<String>,
+    }
+}
+
+json_struct! {
+    /// A rolling restart that has ended early.
+    FailedRestart {
+        node: NodeId,
+        /// The error of its check. Without one, it has restarted and failed its probes.
+        error: Option<String>,
+        /// That node, and those that have not restarted. An older command does not store them.
+        left: Vec<NodeId>,
     }
 }
 
@@ -139,6 +157,30 @@ impl Certificate {
     }
 }
 
+impl FailedRestart {
+    fn of(image: &MetadataImage) -> Option<Self> {
+        let operations = image.operations();
+        let plan = Plan::of(operations).unwrap_or_default();
+        let failure = operations.of_nodes().find(|(_, field, _)| *field == FAILURE);
+        let node = failure.map(|(id, ..)| id).or(plan.current().filter(|_| plan.is_stopped))?;
+        let line = failure.map(|(.., why)| why.lines().next().unwrap_or_default());
+        let error = line.map(|line| line[..line.floor_char_boundary(REPORT_TEXT_BYTES_MAX)].to_owned());
+        let mut left = plan.nodes();
+        left.retain(|id| is_member(image, *id));
+        is_member(image, node).then_some(Self { node, error, left })
+    }
+}
+
+fn is_member(image: &MetadataImage, id: NodeId) -> bool {
+    image.broker(id).is_some() || (image.controller(id).is_some() && !image.is_controller_removed(id))
+}
+
+fn removed_nodes(image: &MetadataImage) -> Vec<NodeId> {
+    let from_first = image.operations().0.range::<str, _>((Bound::Included(REMOVED_PREFIX), Bound::Unbounded));
+    let ids = from_first.map_while(|(name, _)| name.strip_prefix(REMOVED_PREFIX)).take(REPORT_REMOVED_NODES_MAX);
+    ids.filter_map(|id| id.parse().ok().map(NodeId)).filter(|id| !is_member(image, *id)).collect()
+}
+
 impl Operations {
     #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
@@ -147,6 +189,8 @@ impl Operations {
         Self {
             maintenance: operations.nodes_in(NodeState::Maintenance),
             leaving: operations.nodes_in(NodeState::Leaving),
+            removed: removed_nodes(image),
+            failed_restart: FailedRestart::of(image),
             awaiting_restart: awaiting_restart(operations),
             is_balancing: operations.is_balancing(),
             stall: operations.get(STALL).map(str::to_owned),

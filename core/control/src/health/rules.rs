@@ -9,7 +9,8 @@ use corelane_core::limits::{CERTIFICATE_WARNING_DAYS, DISK_WARNING_PERCENT};
 
 use super::finding::{counted, named, size};
 use super::{
-    Broker, BrokerState, Certificate, Disk, Facts, Finding, Kind, Operations, Quorum, Severity, clocks, partitions,
+    Broker, BrokerState, Certificate, Disk, Facts, FailedRestart, Finding, Kind, Operations, Quorum, Severity, absence,
+    blocked, clocks, partitions,
 };
 
 /// The smallest quorum that survives the loss of a voter.
@@ -22,7 +23,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     for (&id, node) in &nodes {
         found.extend(of_broker(facts, id, node));
         found.extend(node.disks.iter().filter_map(|disk| of_disk(id, disk)));
-        found.extend(of_cordons(id, &node.disks));
+        found.extend(of_cordons(id, node));
         for certificate in node.report.iter().flat_map(|report| &report.certificates) {
             add_certificate(id, certificate, facts.now, &mut found);
         }
@@ -31,6 +32,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
         }
     }
     clocks::add_findings(&nodes, &mut found);
+    blocked::add_findings(&nodes, &mut found);
     let unlisted = facts.partitions.lacked().into_iter().filter(|id| !facts.brokers.contains_key(id));
     found.extend(unlisted.map(|id| of_down_broker(facts, id)));
     let brokers = nodes.values().filter(|node| !node.is_unregistered).count();
@@ -78,12 +80,8 @@ fn of_broker(facts: &Facts, id: NodeId, broker: &Broker) -> Option<Finding> {
 fn of_down_broker(facts: &Facts, id: NodeId) -> Finding {
     let replicas = counted(facts.partitions.replicas_on(id), "replica");
     let cause = format!("It has stopped, is starting, or does not reach the controllers. It has {replicas}.");
-    let (remedy, command) = if facts.operations().is_some_and(|it| it.maintenance.contains(&id)) {
-        ("It is in maintenance. Start it when the work is done, and then:", format!("cluster maintenance {id} --end"))
-    } else {
-        ("Start it, or read its log. If it is gone for good:", format!("cluster remove {id}"))
-    };
-    Finding::new(Kind::BrokerDown, &[id], &format!("Broker {id} is down"), &cause, remedy, &command)
+    let (remedy, command) = absence::advice(facts, id);
+    Finding::new(Kind::BrokerDown, &[id], &format!("Broker {id} is down"), &cause, &remedy, &command)
 }
 
 fn of_disk(id: NodeId, disk: &Disk) -> Option<Finding> {
@@ -113,8 +111,8 @@ fn of_disk(id: NodeId, disk: &Disk) -> Option<Finding> {
     finding(Kind::DiskLow, &format!("is {percent} % full"), &cause, remedy)
 }
 
-fn of_cordons(id: NodeId, disks: &[Disk]) -> Option<Finding> {
-    (!disks.is_empty() && disks.iter().all(|disk| disk.is_cordoned)).then(|| {
+fn of_cordons(id: NodeId, broker: &Broker) -> Option<Finding> {
+    broker.is_cordoned().then(|| {
         Finding::new(
             Kind::BrokerCordoned,
             &[id],
@@ -127,14 +125,15 @@ fn of_cordons(id: NodeId, disks: &[Disk]) -> Option<Finding> {
 }
 
 fn add_certificate(id: NodeId, certificate: &Certificate, now: Timestamp, found: &mut Vec<Finding>) {
-    let mut add = |kind, subject: &str, state: &str, cause: &str| {
+    let mut add = |kind, severity, subject: &str, state: &str, cause: &str| {
         let title = format!("The {subject} for {} of broker {id} {state}", certificate.name);
         let remedy = "Replace the files of its stores, and the node reads them by itself. Its settings name them:";
-        found.push(Finding::new(kind, &[id], &title, cause, remedy, &format!("configs describe --broker {id} --all")));
+        let command = format!("configs describe --broker {id} --all");
+        found.push(Finding { severity, ..Finding::new(kind, &[id], &title, cause, remedy, &command) });
     };
     if certificate.is_renewal_refused {
         let cause = "The files have changed and cannot be used, so the next start may fail. The log says why.";
-        add(Kind::CertificateRefused, "new certificate", "is refused", cause);
+        add(Kind::CertificateRefused, Severity::Warning, "new certificate", "is refused", cause);
     }
     let state = match certificate.days_left(now) {
         ..0 => "has expired".to_owned(),
@@ -144,7 +143,19 @@ fn add_certificate(id: NodeId, certificate: &Certificate, now: Timestamp, found:
     };
     let is_authority = certificate.authority_expires_seconds.is_some_and(|end| end < certificate.expires_seconds);
     let subject = if is_authority { "authority of the certificate" } else { "certificate" };
-    add(Kind::CertificateExpires, subject, &state, "Clients and other nodes do not connect after the expiry.");
+    let severity = match certificate.days_left(now) {
+        0.. => Severity::Warning,
+        // Kafka's clients do not use HTTPS, and they may trust a renewed certificate of the authority.
+        _ if certificate.name == "https" || certificate.expires_seconds >= now.0 / 1_000 => Severity::Degraded,
+        _ => Severity::Unavailable,
+    };
+    add(
+        Kind::CertificateExpires,
+        severity,
+        subject,
+        &state,
+        "Clients and other nodes do not connect after the expiry.",
+    );
 }
 
 fn add_quorum(facts: &Facts, brokers: usize, found: &mut Vec<Finding>) {
@@ -157,14 +168,14 @@ fn add_quorum(facts: &Facts, brokers: usize, found: &mut Vec<Finding>) {
     let needed = voters / 2 + 1;
     let risk = if voters <= needed + away.len() { " It stops if one more voter fails." } else { "" };
     for id in away {
-        let removal = if facts.brokers.contains_key(id) { "remove" } else { "quorum remove-controller --id" };
+        let (remedy, command) = absence::advice(facts, *id);
         found.push(Finding::new(
             Kind::VoterAway,
             &[*id],
             &format!("Voter {id} is away"),
             &format!("It does not fetch the metadata log. The quorum needs {needed} of its {voters} voters.{risk}"),
-            "Start it, or read its log. If it is gone for good:",
-            &format!("cluster {removal} {id}"),
+            &remedy,
+            &command,
         ));
     }
     // A single node is meant to have one voter.
@@ -252,18 +263,36 @@ fn of_throttles(facts: &Facts, nodes: &BTreeMap<NodeId, &Broker>) -> Option<Find
     })
 }
 
+fn of_failed_restart(FailedRestart { node, error, left }: &FailedRestart) -> Finding {
+    let cause = match error {
+        Some(error) => format!("It did not stop, because the check of its next start failed: {error}."),
+        None => "It has restarted, and then was unreachable, started once more, or had less protection.".to_owned(),
+    };
+    let ids = Vec::from_iter(left.iter().map(NodeId::to_string)).join(",");
+    Finding::new(
+        Kind::RestartFailed,
+        &[*node],
+        &format!("A rolling restart has failed at node {node}"),
+        &cause,
+        "To give up, run `corelane cluster restart --cancel`. Otherwise correct that node, and go on:",
+        &if left.is_empty() { "cluster restart".to_owned() } else { format!("cluster restart --node {ids}") },
+    )
+}
+
 fn add_operations(operations: &Operations, found: &mut Vec<Finding>) {
     let watch = "This shows the progress, and with --cancel it stops the operation:";
     for &id in &operations.maintenance {
         let (title, command) = (format!("Node {id} is in maintenance"), format!("cluster maintenance {id} --end"));
         let cause = "An operator or a restart has taken it out. No other node can enter maintenance meanwhile.";
-        found.push(Finding::new(Kind::Maintenance, &[id], &title, cause, "When the work is done:", &command));
+        let remedy = "A restart ends that by itself. Otherwise, when the work is done:";
+        found.push(Finding::new(Kind::Maintenance, &[id], &title, cause, remedy, &command));
     }
     for &id in &operations.leaving {
         let (title, command) = (format!("Node {id} is leaving"), format!("cluster remove {id}"));
         let cause = "An operator has asked for its removal.";
         found.push(Finding::new(Kind::Leaving, &[id], &title, cause, watch, &command));
     }
+    found.extend(operations.failed_restart.as_ref().map(of_failed_restart));
     if let ids @ [_, ..] = &operations.awaiting_restart[..] {
         let cause =
             format!("It goes on with {} as soon as that is safe. That may need the command.", named("node", ids));

@@ -70,6 +70,13 @@ fn own(facts: &mut Facts) -> &mut NodeReport {
     first(facts).report.as_mut().unwrap()
 }
 
+fn add_in_racks(facts: &mut Facts, racks: [&str; 3], replicas: usize) {
+    for (id, rack) in ALL.into_iter().zip(racks) {
+        facts.partitions.set_rack(id, Some(rack).filter(|rack| !rack.is_empty()));
+    }
+    facts.partitions.add("t", NodeId(1), &ALL[..replicas], &[]);
+}
+
 #[test]
 fn each_fault_gives_one_finding() {
     let cases: &[(Change, &str)] = &[
@@ -79,6 +86,11 @@ fn each_fault_gives_one_finding() {
         (|it| it.partitions.add("t", NodeId::NONE, &ALL, &[]), "1 partition without a leader"),
         (|it| it.partitions.add("t", NodeId(1), &ALL, &ALL[1..]), "1 partition out of sync"),
         (|it| it.partitions.add("t", NodeId(1), &ALL[..1], &[]), "1 topic with one replica"),
+        (|it| add_in_racks(it, ["a", "a", "b"], 2), "1 partition with several replicas in one rack"),
+        (|it| own(it).usage.blocked.below_min_isr.add("t"), "1 partition below min.insync.replicas"),
+        (|it| own(it).usage.blocked.offline_logs.add("t"), "cannot use its log"),
+        (|it| own(it).usage.blocked.full_windows.add("g"), "window of a queue"),
+        (|it| own(it).operations.failed_restart = Some(FailedRestart::default()), "restart has failed"),
         (|it| it.hanging_transactions.push(HangingTransaction::default()), "1 open transaction"),
         (|it| first(it).state = BrokerState::Silent, "Broker 1 does not answer"),
         (|it| first(it).state = BrokerState::Fenced, "Broker 1 is down"),
@@ -185,7 +197,83 @@ fn a_command_is_drastic_only_where_no_other_helps() {
     facts.partitions.add("crashed", NodeId::NONE, &ALL[2..], &ALL[2..]);
     facts.quorum = led(3, &ALL[2..]);
     let commands = Vec::from_iter(findings(&facts).iter().map(|it| it.command.replace("corelane cluster ", "")));
-    assert_eq!(commands[..5], ["log-dirs", "status --partitions", "maintenance 2 --end", "remove 9", "remove 3"]);
+    assert_eq!(
+        commands[..5],
+        ["log-dirs", "status --partitions", "maintenance 2 --end", "remove 9", "status --partitions"]
+    );
+}
+
+#[test]
+fn a_removal_is_offered_only_where_it_can_work() {
+    const FOUR: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
+    let cases: &[(Change, &str)] = &[
+        (|_| {}, "cluster remove 3"),
+        (|it| it.partitions.add("wide", NodeId(1), &FOUR, &[]), "join.key"),
+        (|it| own(it).operations.leaving.push(NodeId(4)), "join.key"),
+        (|it| own(it).operations.maintenance.push(NodeId(3)), "maintenance 3 --end"),
+        (|it| it.partitions.add("sole", NodeId::NONE, &ALL[2..], &ALL[2..]), "status --partitions"),
+        (|it| it.static_voters = ALL.to_vec(), "--config FILE"),
+        (|it| first(it).report = None, "move --from 3"),
+        (
+            |it| {
+                it.is_moving = Some(true);
+                it.partitions.add("moving", NodeId(1), &FOUR, &[]);
+            },
+            "remove 3 --dry-run",
+        ),
+    ];
+    for (change, command) in cases {
+        let mut facts = Facts { quorum: led(3, &ALL[2..]), ..sound() };
+        facts.brokers.insert(NodeId(3), Broker { state: BrokerState::Fenced, ..Broker::default() });
+        facts.brokers.insert(NodeId(4), Broker::default());
+        change(&mut facts);
+        let mut found = findings(&facts);
+        found.retain(|it| it.severity > Severity::Warning);
+        assert!(found.len() >= 2 && found.iter().all(|it| it.command.ends_with(command)), "{command}: {found:?}");
+    }
+}
+
+#[test]
+fn an_unclean_election_is_not_offered_against_maintenance() {
+    let mut facts = sound();
+    facts.brokers.get_mut(&NodeId(3)).unwrap().state = BrokerState::Fenced;
+    facts.partitions.add("t", NodeId::NONE, &ALL[1..], &ALL[1..]);
+    assert_eq!(findings(&facts)[0].command, "corelane cluster elect --unclean");
+    own(&mut facts).operations.maintenance.push(NodeId(3));
+    assert_eq!(findings(&facts)[0].command, "corelane cluster status --partitions");
+}
+
+#[test]
+fn replicas_may_share_a_rack_if_no_other_is_free_or_they_move() {
+    for (racks, replicas, is_moving) in [
+        (["a", "a", "b"], 3, false),
+        (["a", "a", ""], 2, false),
+        (["", "a", "b"], 2, false),
+        (["a", "a", "b"], 2, true),
+    ] {
+        let mut facts = Facts { is_moving: Some(is_moving), ..sound() };
+        add_in_racks(&mut facts, racks, replicas);
+        assert_eq!(findings(&facts), [], "{racks:?}");
+    }
+}
+
+#[test]
+fn an_expired_certificate_is_more_than_a_warning() {
+    for (name, expires_seconds, authority, severity) in [
+        ("SSL", 0, 0, Severity::Warning),
+        ("SSL", 0, -1, Severity::Degraded),
+        ("https", -1, 0, Severity::Degraded),
+        ("SSL", -1, -2, Severity::Unavailable),
+    ] {
+        let mut facts = sound();
+        own(&mut facts).certificates[0] = Certificate {
+            name: name.to_owned(),
+            expires_seconds,
+            authority_expires_seconds: Some(authority),
+            is_renewal_refused: false,
+        };
+        assert_eq!(findings(&facts)[0].severity, severity);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use corelane_core::limits::LIMIT_WARNING_PERCENT;
 
 use super::finding::size;
 use super::json::json_struct;
-use super::{Finding, Kind};
+use super::{Blocked, Finding, Kind};
 
 json_struct! {
     /// Each share is that of the fullest coordinator, partition, shard or kind of metadata.
@@ -21,6 +21,7 @@ json_struct! {
         descriptors_max: Option<u64>,
         producer_bytes: u64,
         producer_warning_bytes: Option<u64>,
+        blocked: Blocked,
     }
 }
 
@@ -35,6 +36,7 @@ impl Usage {
             connections_percent: self.connections_percent.max(other.connections_percent),
             descriptors: self.descriptors + other.descriptors,
             producer_bytes: self.producer_bytes + other.producer_bytes,
+            blocked: self.blocked.with(&other.blocked),
             ..other.clone()
         }
     }
@@ -57,7 +59,7 @@ impl Usage {
             let command = format!("configs alter --broker-defaults --add-config {setting}=VALUE");
             add(percent, what, cause, "Use fewer, or raise the limit if the nodes have the memory:", &command);
         }
-        let remedy = format!("Raise {SHARD_CONNECTIONS} in its settings file, and then:");
+        let remedy = format!("Raise {SHARD_CONNECTIONS} in its settings file, and restart it. In a cluster:");
         add(self.connections_percent, "the connections of a shard", refusal, &remedy, "cluster restart");
         add(
             self.descriptors_max.and_then(|limit| self.descriptors.saturating_mul(100).checked_div(limit)).unwrap_or(0),

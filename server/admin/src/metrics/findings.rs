@@ -1,6 +1,6 @@
 //! The findings of the health report, as far as this node can see them without asking another.
 
-use corelane_control::health::{Facts, Kind, Usage, findings};
+use corelane_control::health::{Facts, Kind, Severity, Usage, findings};
 
 use super::names as n;
 use super::page::Page;
@@ -17,5 +17,11 @@ pub(super) fn write(page: &mut Page, reports: &Reports) {
     for kind in Kind::ALL.iter().filter(|kind| !unseen.contains(kind)) {
         let count = found.iter().filter(|finding| finding.kind == *kind).count();
         samples.add(&[("kind", &kind.name()), ("severity", &kind.severity().name())], count);
+    }
+    // An expired certificate counts under its own severity too.
+    let kind = Kind::CertificateExpires;
+    for severity in [Severity::Degraded, Severity::Unavailable] {
+        let count = found.iter().filter(|finding| finding.kind == kind && finding.severity == severity).count();
+        samples.add(&[("kind", &kind.name()), ("severity", &severity.name())], count);
     }
 }

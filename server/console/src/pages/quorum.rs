@@ -1,6 +1,7 @@
 //! The quorum of the controllers, as the overview shows it.
 
 use corelane_client::{Destination, admin};
+use corelane_core::base::{NodeId, Uuid};
 use corelane_core::protocol::messages::describe_quorum_response::ReplicaState;
 use corelane_tokio_client::Client;
 
@@ -10,12 +11,14 @@ use crate::kafka::ask;
 
 /// A replica fetches twice a second. After this silence it counts as away, as in `corelane cluster status`.
 const AWAY_MS: i64 = 5_000;
+const OBSERVER: &str = "Observer";
 
 pub(super) struct Quorum {
     pub(super) leader: i32,
     pub(super) epoch: i32,
     pub(super) voters: usize,
     pub(super) voters_present: usize,
+    pub(super) static_voters: Vec<NodeId>,
     /// The voters, and then the observers.
     pub(super) replicas: Vec<Replica>,
 }
@@ -40,8 +43,14 @@ impl Quorum {
         let role = |it: &ReplicaState| if it.replica_id == log.leader_id { "Leader" } else { "Voter" };
         let mut replicas: Vec<_> = log.current_voters.iter().map(|it| Replica::new(it, role(it), leader)).collect();
         let (voters, voters_present) = (replicas.len(), replicas.iter().filter(|voter| !voter.is_away).count());
-        replicas.extend(log.observers.iter().map(|it| Replica::new(it, "Observer", leader)));
-        Ok(Self { leader: log.leader_id.0, epoch: log.leader_epoch.0, voters, voters_present, replicas })
+        replicas.extend(log.observers.iter().map(|it| Replica::new(it, OBSERVER, leader)));
+        let fixed = log.current_voters.iter().filter(|it| it.replica_directory_id == Uuid::ZERO);
+        let static_voters = fixed.map(|it| it.replica_id).collect();
+        Ok(Self { leader: log.leader_id.0, epoch: log.leader_epoch.0, voters, voters_present, static_voters, replicas })
+    }
+
+    pub(super) fn drop_observers(&mut self, is_removed: &dyn Fn(NodeId) -> bool) {
+        self.replicas.retain(|it| it.role != OBSERVER || !is_removed(NodeId(it.id)));
     }
 }
 

@@ -128,6 +128,10 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
+    pub(crate) fn has_min_isr(&self) -> bool {
+        self.has_min_isr.get()
+    }
+
     pub(crate) fn set_has_min_isr(&self, has_min_isr: bool) {
         self.has_min_isr.set(has_min_isr);
     }

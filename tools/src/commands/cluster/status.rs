@@ -6,7 +6,7 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::Args;
-use corelane_control::health::{self, BrokerState, Facts, Finding, Severity, size};
+use corelane_control::health::{self, BrokerState, Facts, Finding, Kind, Severity, size};
 use corelane_core::base::NodeId;
 
 use crate::cluster::status::{Broker, Controller, Lacking, Quorum, Replica, Status, describe_brokers, examine, state};
@@ -23,7 +23,8 @@ const WARNINGS: u8 = 5;
 #[derive(Args, Debug)]
 pub(crate) struct StatusArguments {
     /// Report the health in the exit status: 0 if all works, 3 if a broker, voter, disk or replica is missing, 4 if a
-    /// partition has no leader, and 1 if the brokers or controllers do not answer.
+    /// partition has no leader or is below min.insync.replicas, or a listener's certificate has expired, and 1 if the
+    /// brokers or controllers do not answer.
     #[arg(long)]
     check: bool,
     /// Let --check end with 5 if there are only warnings, such as low disk space or a certificate that expires soon.
@@ -62,6 +63,9 @@ fn check(status: &Status, found: &[Finding], fails_on_warnings: bool) -> ExitCod
         directories += note_directories(*id, broker);
     }
     let voters = status.quorum.iter().flat_map(|quorum| &quorum.voters);
+    let severe = |kind| {
+        found.iter().filter(|it| it.kind == kind && it.severity > Severity::Warning).map(|it| it.brokers.len()).sum()
+    };
     let counts = [
         ("partitions without a leader", status.leaderless()),
         ("under-replicated partitions", status.lacking.len() - status.leaderless()),
@@ -69,6 +73,9 @@ fn check(status: &Status, found: &[Finding], fails_on_warnings: bool) -> ExitCod
         ("failed or full data directories", directories),
         ("fenced brokers", status.brokers.iter().filter(|broker| broker.fenced).count()),
         ("voters away", voters.filter(|voter| voter.away).count()),
+        ("leaders below min.insync.replicas", severe(Kind::PartitionsBelowMinIsr)),
+        ("leaders with offline logs", severe(Kind::LogsOffline)),
+        ("expired certificates", severe(Kind::CertificateExpires)),
         ("warnings", faults.filter(|finding| finding.severity == Severity::Warning).count()),
     ];
     let clauses: Vec<String> =

@@ -13,6 +13,12 @@ impl SharePartition {
         (self.room() == 0 || self.lacks_room_for_keys()) && self.window.end() < log_end
     }
 
+    /// The first offset that the window has not admitted.
+    #[must_use]
+    pub fn window_end(&self) -> Offset {
+        self.window.end()
+    }
+
     /// A quick test. If it fails, the partition has no blocker and no delay.
     #[must_use]
     pub fn may_wait(&self, log_end: Offset) -> bool {

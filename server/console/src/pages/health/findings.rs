@@ -97,6 +97,7 @@ impl Summary {
             };
             let address = Some(broker.address.raw()).filter(|it| *it != UNKNOWN).unwrap_or_default().to_owned();
             self.facts.brokers.insert(*id, rules::Broker { state, address, ..broker.facts.clone() });
+            self.facts.partitions.set_rack(*id, Some(broker.rack.raw()).filter(|it| *it != UNKNOWN));
         }
     }
 
@@ -106,6 +107,7 @@ impl Summary {
                 let away = quorum.replicas.iter().take(quorum.voters).filter(|voter| voter.is_away);
                 let away = away.map(|voter| NodeId(voter.id)).collect();
                 self.facts.quorum = rules::Quorum::Led { voters: quorum.voters, away };
+                self.facts.static_voters.clone_from(&quorum.static_voters);
                 let class = if quorum.voters_present == quorum.voters { "good" } else { "caution" };
                 (format!("{} of {}", quorum.voters_present, quorum.voters), class)
             }
@@ -179,8 +181,9 @@ impl Finding {
         let href = match (&found.kind, found.brokers.as_slice()) {
             (Kind::NoController | Kind::VoterAway | Kind::FewVoters, _) => "#quorum".to_owned(),
             (Kind::PartitionsOffline, _) => OFFLINE_PAGE.to_owned(),
-            (Kind::PartitionsOutOfSync, _) => BEHIND_PAGE.to_owned(),
-            (Kind::SingleReplica, _) => "/topics".to_owned(),
+            (Kind::PartitionsOutOfSync | Kind::PartitionsBelowMinIsr, _) => BEHIND_PAGE.to_owned(),
+            (Kind::SingleReplica | Kind::ReplicasShareRack, _) => "/topics".to_owned(),
+            (Kind::QueueWindowFull, _) => "/groups".to_owned(),
             (Kind::Balancing | Kind::Leaving | Kind::MovesStalled, _) => "/reassignments".to_owned(),
             (_, [id]) if health.roster.brokers.contains_key(id) => format!("/broker?id={id}"),
             _ => "#brokers".to_owned(),

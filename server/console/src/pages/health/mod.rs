@@ -54,7 +54,7 @@ impl Health {
             let directories = part(allowed, wait, kafka::directories(client, id.0)).await?;
             Some((id, directories))
         };
-        let ((), quorum, reassignments, answers, topics) = join5(
+        let ((), mut quorum, reassignments, answers, topics) = join5(
             roster.probe(client, wait),
             part(allowed, wait, Quorum::describe(client)),
             part(allowed, wait, Reassignments::list(client)),
@@ -64,6 +64,9 @@ impl Health {
         .await;
         let topics = topics?;
         roster.count(&topics);
+        if let Some(Ok(quorum)) = &mut quorum {
+            quorum.drop_observers(&|id| roster.brokers.values().any(|broker| broker.facts.knows_removal_of(id)));
+        }
         let mut directories = BTreeMap::new();
         for (id, results) in answers.into_iter().flatten() {
             let Some(broker) = roster.brokers.get_mut(&id) else { continue };
