@@ -38,8 +38,8 @@ def longest_pause(jobs, operation):
     return round(max(then.began_at - max(begun, one.ended_at) for one, then in pairs), 2)
 
 
-@pytest.mark.parametrize("client", SHARE_CLIENTS)
-def test_no_operation_pauses_a_key_for_long(machines, client):
+@pytest.mark.parametrize("library", SHARE_CLIENTS)
+def test_no_operation_pauses_a_key_for_long(machines, library):
     cluster = FormedCluster(machines.form())
     cluster.run("cluster", "grow")
     cluster.create_topic(NAME, *[(1, 2, 3)] * PARTITIONS)
@@ -67,8 +67,8 @@ def test_no_operation_pauses_a_key_for_long(machines, client):
     }
     with OrderedJobs(cluster.address, NAME, PARTITIONS) as jobs:
         for _ in range(WORKERS):
-            start_worker(jobs, client)
+            start_worker(jobs, library)
         pauses = {name: longest_pause(jobs, operation) for name, operation in operations.items()}
-    print(f"{client}: {len(jobs.runs)} runs, pauses in seconds: {pauses}")
+    print(f"{library}: {len(jobs.runs)} runs, pauses in seconds: {pauses}")
     assert not out_of_order(jobs.runs)[:3]
     assert max(pauses.values()) <= PAUSE_SECONDS_MAX, pauses
