@@ -13,9 +13,41 @@ fail() {
     exit 1
 }
 
-# `answers PATH`: whether the node's health route says 200.
+# `within SECONDS COMMAND...`. Each call of BusyBox's timeout would leave a zombie, since the node reaps no orphans.
+within() {
+    local deadline=$((SECONDS + $1))
+    "${@:2}" &
+    while kill -0 $!; do
+        ((SECONDS <= deadline)) || kill -KILL $!
+        sleep 0.1
+    done 2>/dev/null
+    wait $!
+}
+
+# `answers PATH [HOST]`: whether a health route reports success.
 answers() {
-    timeout 5 wget -q -Y off -O /dev/null "http://127.0.0.1:9404/$1" 2>/dev/null
+    within 5 wget -q -Y off -O /dev/null "http://${2:-127.0.0.1}:9404/$1" 2>/dev/null
+}
+
+# Two empty voters would elect each other, and serve an empty cluster beside the survivor. In a new cluster, either no
+# other voter has served, or soon both have.
+check_other_voters() {
+    local id serving pod="${POD_HOST%%.*}"
+    while ((SECONDS < 10)); do
+        serving=()
+        for id in 0 1 2; do
+            if ((id != KAFKA_NODE_ID)) && answers v1/ready "${pod%-*}-$id.${POD_HOST#*.}"; then serving+=("$id"); fi
+        done
+        case ${#serving[@]} in
+            # The survivor may miss one answer.
+            0) [ -e "$state-survivor" ] || return 0 ;;
+            1) echo "${serving[0]}" >"$state-survivor" ;;
+            2) return 0 ;;
+        esac
+        sleep 1
+    done
+    fail "this voter's volume is empty, and of the other two only node $(<"$state-survivor") serves." \
+        'Start the third one. If its volume is lost too, see "Replace a lost volume" in docs/start/kubernetes.md.'
 }
 
 start() {
@@ -24,6 +56,7 @@ start() {
     export KAFKA_LISTENERS=CLIENT://:9092,INTERNAL://:9091
     export KAFKA_ADVERTISED_LISTENERS="CLIENT://$POD_HOST:9092,INTERNAL://$POD_HOST:9091"
     if ((KAFKA_NODE_ID < 3)); then
+        [ -e /var/lib/kafka/data/meta.properties ] || check_other_voters
         KAFKA_PROCESS_ROLES+=,controller
         KAFKA_LISTENERS+=,CONTROLLER://:9093
         KAFKA_ADVERTISED_LISTENERS+=",CONTROLLER://$POD_HOST:9093"
@@ -50,7 +83,7 @@ end_maintenance() {
         if answers readyz; then
             touch "$state/has-served"
             # Followers could not reach a leader while they resolve its name to the last pod.
-            ((SECONDS >= DNS_CACHE_SECONDS)) && timeout 15 corelane cluster maintenance "$KAFKA_NODE_ID" --end && break
+            ((SECONDS >= DNS_CACHE_SECONDS)) && within 15 corelane cluster maintenance "$KAFKA_NODE_ID" --end && break
         fi
         sleep 1
     done
@@ -61,7 +94,7 @@ end_maintenance() {
 ready() {
     answers readyz || fail "the node is starting, stopping or fenced. A start needs two of the nodes 0, 1 and 2."
     [ ! -e "$state/returning" ] || fail "the node waits for DNS caches, or its replicas catch up"
-    timeout 10 corelane topics describe | awk -F '\t' -v id="$KAFKA_NODE_ID" '
+    within 10 corelane topics describe | awk -F '\t' -v id="$KAFKA_NODE_ID" '
         function has_node(list) { return list ~ "[ ,]" id "(,|$)" }
         $4 ~ /^Leader: [0-9]/ && has_node($5) && !has_node($6) { behind++ }
         END { if (behind) { print "pod: " behind " replicas of this node are out of sync"; exit 1 } }'
@@ -69,7 +102,7 @@ ready() {
 
 # Without the Service, no pod comes back. A DNS server that fails or is silent proves nothing.
 is_uninstalled() {
-    [[ "$(timeout 5 nslookup -type=a "${POD_HOST#*.}." 2>&1)" == *NXDOMAIN* ]]
+    [[ "$(within 5 nslookup -type=a "${POD_HOST#*.}." 2>&1)" == *NXDOMAIN* ]]
 }
 
 stop() {
@@ -82,7 +115,7 @@ stop() {
         # The end of the last maintenance would withdraw this request. --force skips only the topics that can never
         # spare a replica. Kubernetes discards a hook's output, so it goes to the node's log.
         [ ! -e "$state/returning" ] &&
-            timeout $((left < 15 ? left : 15)) corelane cluster maintenance "$KAFKA_NODE_ID" --force &>/proc/1/fd/2 &&
+            within $((left < 15 ? left : 15)) corelane cluster maintenance "$KAFKA_NODE_ID" --force &>/proc/1/fd/2 &&
             return
         sleep 1
     done

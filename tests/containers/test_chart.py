@@ -47,6 +47,8 @@ def assert_spared(pods):
 def assert_healthy(release):
     status = release.corelane("cluster", "status", "--check")
     assert "maintenance" not in status
+    # Only the script's background job stays a zombie. One for each probe would use up the process ids.
+    assert release.pod(0).exec("ps", "-o", "stat").stdout.count("Z") <= 1
     return status
 
 
@@ -209,6 +211,20 @@ def test_lost_volume_is_refilled_before_the_pod_is_ready(release, module_engine)
         release.until_rolled_out()
     assert_healthy(release)
     release.corelane("cluster", "verify", "--topic", TOPIC)
+
+
+def test_two_lost_volumes_begin_no_empty_cluster(release, module_engine):
+    release.install()
+    kill(module_engine, release.pod(1), release.pod(2))
+    release.plane.kubectl("delete", "pvc/data-corelane-1", "pod/corelane-1", "pvc/data-corelane-2", "pod/corelane-2")
+    release.until("both have a new pod", lambda: len(release.history()) == 5)
+    empty = release.pods()[1:]
+    release.until("they start, or keep failing", lambda: all(pod.is_ready or pod.restarts >= 2 for pod in empty))
+    for pod in empty:
+        assert not pod.is_ready
+        assert "only node 0 serves" in pod.log()
+    assert release.pod(0).restarts == 0
+    assert TOPIC in release.corelane("topics", "list")
 
 
 def test_scale_up_and_down(release):

@@ -58,10 +58,14 @@ class ControlPlane:
         return {item["metadata"]["name"]: item for item in self.call("GET", path)["items"]}
 
     def kubectl(self, *arguments: object, **options: Any) -> Done:
-        return execute(*isolated(self.folder, "kubernetes-client", "kubectl"), *arguments, **options)
+        return self._client("kubernetes-client", "kubectl", *arguments, **options)
 
     def helm(self, *arguments: object, **options: Any) -> Done:
-        return execute(*isolated(self.folder, "kubernetes-helm", "helm"), *arguments, **options)
+        return self._client("kubernetes-helm", "helm", *arguments, **options)
+
+    def _client(self, package: str, program: str, *arguments: object, **options: Any) -> Done:
+        assert (self.folder / "kubeconfig").exists(), f"without its kubeconfig, {program} would try a default address"
+        return execute(*isolated(self.folder, package, program), *arguments, **options)
 
 
 @contextmanager
