@@ -21,6 +21,9 @@ const LOOK_MS: u64 = 500;
 /// The only topic that these runs delete.
 pub(super) const BALLAST_TOPIC: &str = "ballast";
 
+/// A part of the name of each folder that a move between disks uses for a while.
+const MOVE_MARK: &str = ".move";
+
 /// The value at each offset of each partition.
 pub(super) type Left = BTreeMap<Partition, Vec<Option<Bytes>>>;
 
@@ -92,6 +95,10 @@ impl Cluster {
         if let Some(lacking) = out_of_sync(&image) {
             return Some(lacking);
         }
+        let mut names = self.nodes.iter().flat_map(|node| DIRECTORIES.map(|it| node.machine().names(it))).flatten();
+        if let Some(name) = names.find(|name| name.contains(MOVE_MARK)) {
+            return Some(format!("a move between disks has left {name}"));
+        }
         partitions(&image).find_map(|((name, index), is)| {
             let cleanup = Cleanup::of(&image, name);
             let from = self.clients.history.borrow().deleted_below((name, index));
@@ -124,7 +131,7 @@ impl Cluster {
                 }
             }
         }
-        // No replica is moved in these runs, so every other folder is in use.
+        // No replica leaves its broker in these runs, so every other folder is in use.
         for (at, node) in self.nodes.iter().enumerate() {
             for name in strays(node.machine(), node.has_ever_crashed()) {
                 self.clients.violation(format!("broker {} has put a live partition aside: {name}", at + 1));
@@ -137,7 +144,9 @@ impl Cluster {
 fn strays(machine: &Machine, has_crashed: bool) -> Vec<String> {
     let mut found = Vec::new();
     for directory in DIRECTORIES {
-        for name in machine.names(directory).into_iter().filter(|name| name.ends_with("-stray")) {
+        for name in
+            machine.names(directory).into_iter().filter(|name| name.ends_with("-stray") && !name.contains(MOVE_MARK))
+        {
             let has_segments = machine.names(format!("{directory}/{name}")).iter().any(|file| file.ends_with(".log"));
             if !name.starts_with(BALLAST_TOPIC) && (has_segments || !has_crashed) {
                 found.push(name);

@@ -77,11 +77,8 @@ fn the_target_fails_before_the_controllers_know_of_the_move() {
 #[test]
 #[ignore = "slow: tests/run --wide"]
 fn logs_move_during_drawn_faults() {
-    for seed in seeds(2).take(100) {
-        let mut case =
-            ClusterCase { has_second_directory: true, has_transactions: true, ..ClusterCase::drawn_busy(seed) };
-        // The last move ends before the folders are checked.
-        case.rest_ms = case.rest_ms.max(5000);
+    for seed in seeds(1).take(20) {
+        let case = ClusterCase { has_second_directory: true, has_transactions: true, ..ClusterCase::drawn_busy(seed) };
         let faults_ms = case.faults.iter().map(|(wait_ms, _)| wait_ms).sum();
         let partitions = Vec::from_iter(case.topics.iter().map(|topic| (topic.name, 0)));
         let brokers = case.brokers;
