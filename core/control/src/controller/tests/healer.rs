@@ -203,7 +203,7 @@ fn each_obstacle_stops_everything_and_is_named() {
         (|it| it.store(&node_key(NodeId(5), STATE), "leaving"), "a removal"),
         (|it| it.register_voter(VOTER, false), "A voter runs"),
         (|it| it.edit(5, |broker| broker.features.clear()), "Node 5 runs"),
-        (|it| it.edit(1, |broker| broker.rack = Some("a".into())), "Node 2 has no rack"),
+        (|it| it.edit(2, |broker| broker.rack = None), "Node 2 has no rack"),
         (|it| it.room_bytes = 0, "t-0 and 1 more: too little free space"),
     ];
     for (change, words) in cases {
