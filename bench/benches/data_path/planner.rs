@@ -16,7 +16,7 @@ fn cluster(holders: usize, topics: usize) -> (Vec<Node>, Vec<Partition>) {
         topic: index * topics / PARTITIONS,
         replicas: (index..index + 3).map(|it| id(it % holders)).collect(),
         bytes: 1 << (24 + ((index as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 61)),
-        is_fixed: false,
+        ..Partition::default()
     };
     ((0..NODES).map(node).collect(), (0..PARTITIONS).map(partition).collect())
 }

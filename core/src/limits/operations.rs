@@ -69,3 +69,9 @@ pub const REPORTED_LOG_BYTES_MAX: u64 = 1 << 45;
 
 /// Copies pause this far above the floor of a disk, so that the fetches on their way still fit.
 pub const MOVE_MARGIN_BYTES: u64 = 4 * 1024 * 1024;
+
+/// A higher rate in a report counts as this, for the same reason as [`REPORTED_LOG_BYTES_MAX`].
+pub const REPORTED_BYTES_PER_SECOND_MAX: u64 = 1 << 34;
+
+/// Partitions in one row of a broker's traffic. With the longest names, the row still fits a string of the protocol.
+pub const TRAFFIC_ROW_PARTITIONS_MAX: usize = 100;

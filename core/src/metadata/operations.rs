@@ -2,11 +2,13 @@
 //!
 //! They are settings of all brokers, so Kafka and older releases keep them unread, and any other broker shows them.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::image::{ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataImage, SupportedFeature};
 use super::records::MetadataRecord;
 use crate::base::{NodeId, Uuid};
+use crate::compact::CompactCollect;
 use crate::limits::MOVE_BYTES_PER_SECOND;
 use crate::protocol::records::RegisterControllerRecord;
 
@@ -15,6 +17,8 @@ pub const PREFIX: &str = "corelane.operation.";
 pub const BALANCE: &str = "corelane.operation.balance";
 /// The id of the last balance that has reached its goal.
 pub const BALANCED: &str = "corelane.operation.balanced";
+/// The topics that the running balance leaves alone, separated by commas.
+pub const EXCLUDED: &str = "corelane.operation.excluded.topics";
 /// Set if that balance would have moved more, had all brokers had room.
 pub const LACKED_ROOM: &str = "corelane.operation.lacked.room";
 /// Bytes a second at which each broker receives the copies of a balance or a removal.
@@ -32,6 +36,8 @@ pub const UNKNOWN_NAME: &str = "is no operation that a client can set";
 
 /// A node with this feature in its registration acts on these settings. No level is ever finalized.
 pub const FEATURE: &str = "corelane.operations";
+/// From this version of the feature on, a balance weighs traffic and disks, and heeds [`EXCLUDED`].
+const LOAD_VERSION: i16 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
@@ -78,7 +84,7 @@ pub fn record(name: &str, value: Option<&str>) -> MetadataRecord {
 
 #[must_use]
 pub fn feature() -> SupportedFeature {
-    SupportedFeature { name: FEATURE.into(), min_supported_version: 0, max_supported_version: 1 }
+    SupportedFeature { name: FEATURE.into(), min_supported_version: 0, max_supported_version: LOAD_VERSION }
 }
 
 fn all_brokers() -> ConfigResource {
@@ -121,6 +127,11 @@ impl<'a> Operations<'a> {
         self.0.contains_key(BALANCE)
     }
 
+    #[must_use]
+    pub fn excluded_topics(self) -> BTreeSet<&'a str> {
+        self.get(EXCLUDED).unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty()).collect_set()
+    }
+
     /// Whether a balance or a removal runs.
     #[must_use]
     pub fn is_moving(self) -> bool {
@@ -156,10 +167,31 @@ impl MetadataImage {
     /// Whether that node has registered [`FEATURE`].
     #[must_use]
     pub fn knows_operations(&self, id: NodeId) -> bool {
-        match self.broker(id) {
-            Some(broker) => broker.features.iter().any(|it| it.name == FEATURE),
-            None => self.controller(id).is_some_and(|it| it.features.iter().any(|it| it.name == FEATURE)),
-        }
+        self.operations_version(id).is_some()
+    }
+
+    /// Whether that node can take part in a balance.
+    #[must_use]
+    pub fn can_balance(&self, id: NodeId) -> bool {
+        self.knows_operations(id) || self.is_single_with_disks(id)
+    }
+
+    /// Whether it also weighs traffic and disks, and heeds [`EXCLUDED`].
+    #[must_use]
+    pub fn can_balance_load(&self, id: NodeId) -> bool {
+        self.operations_version(id) >= Some(LOAD_VERSION) || self.is_single_with_disks(id)
+    }
+
+    /// A single node registers no controller and no feature, but it balances its disks.
+    fn is_single_with_disks(&self, id: NodeId) -> bool {
+        self.controllers().next().is_none() && self.broker(id).is_some_and(|broker| broker.log_dirs.len() > 1)
+    }
+
+    fn operations_version(&self, id: NodeId) -> Option<i16> {
+        Some(match self.broker(id) {
+            Some(broker) => broker.features.iter().find(|it| it.name == FEATURE)?.max_supported_version,
+            None => self.controller(id)?.features.iter().find(|it| it.name == FEATURE)?.max_supported_version,
+        })
     }
 
     /// Kafka 4.3 has no record that unregisters a controller, so that of a removed node stays in the image.

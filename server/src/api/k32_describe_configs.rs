@@ -1,12 +1,12 @@
 //! DescribeConfigs: lists the settings of topics, brokers and groups with their sources, and the levels of loggers.
 //!
-//! A request for the settings of this node can also name [`REPORT_KEY`], [`StartReport::KEY`] and [`LOG_KEY`],
-//! which no listing shows.
+//! A request for the settings of this node can also name [`REPORT_KEY`], [`StartReport::KEY`], [`LOG_KEY`] and
+//! [`load_rows::KEY`], which no listing shows.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_control::health::{Blocked, LOG_KEY, QueueWait, REPORT_KEY, StartReport};
+use corelane_control::health::{Blocked, LOG_KEY, QueueWait, REPORT_KEY, StartReport, load_rows};
 use corelane_core::config::{
     ConfigRow, ConfigSource, ConfigType, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
@@ -23,6 +23,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString, Message};
 use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::HandlerResult;
+use crate::cluster::load;
 use crate::logging::recent;
 use crate::metrics::peer_format::PeerQuery;
 use crate::request::{Request, ServeError};
@@ -82,6 +83,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     write_head(&mut response, body.resources.len(), request.version).map_err(ServeError::Encode)?;
     let mut report = None;
     let mut start = None;
+    let mut has_load = false;
     for resources in body.resources.chunks(DESCRIBED_AT_ONCE_MAX) {
         let mut results = Vec::new();
         for resource in resources {
@@ -98,6 +100,15 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                     start = Some(Box::pin(start_report::collect(&services.shard)).await.to_text());
                 }
                 result.configs.push(unlisted_row(StartReport::KEY.into(), start.clone()));
+            }
+            // The rows name all topics, as DescribeLogDirs does. They can be long, so a response has them once.
+            if result.error_code.is_none()
+                && names_key(resource, load_rows::KEY)
+                && access.cluster(Operation::DESCRIBE).is_ok()
+                && !std::mem::replace(&mut has_load, true)
+            {
+                let rows = Box::pin(load::rows(&services.shard)).await;
+                result.configs.extend(rows.into_iter().map(|row| unlisted_row(load_rows::KEY.into(), Some(row))));
             }
             // The lines name any topic and group, so they need the right that sets the levels of loggers.
             if result.error_code.is_none()

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
+use corelane_control::health::PlanProgress;
 use corelane_coordinators::share::session::SessionDirectory;
 use corelane_coordinators::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
@@ -98,6 +99,8 @@ pub struct StartFacts {
     pub(crate) names_in_deletion: Arc<SharedSet<String>>,
     /// The throttled replication traffic of all shards together.
     pub(crate) throttles: Arc<Throttles>,
+    /// The progress of a balance or a removal, as the controller last told it. Set by the control thread.
+    pub(crate) plan_progress: Arc<Mutex<Option<PlanProgress>>>,
     pub(crate) cleaning_permits: Arc<CleaningPermits>,
     pub(crate) share_sessions: Arc<SessionDirectory>,
     pub(crate) marker_requests: Arc<MarkerRequests>,

@@ -22,10 +22,12 @@
 mod assignments;
 pub(crate) mod controller_registration;
 pub(crate) mod controllers;
+mod disk_balance;
 mod drains;
 pub(crate) mod forwarding;
 mod heartbeats;
 mod isr_changes;
+pub(crate) mod load;
 pub(crate) mod log_reports;
 pub(crate) mod membership;
 mod shard_pulse;
@@ -100,8 +102,10 @@ pub(crate) async fn join<S: ShardSys>(
     if shard.settings.config.takes_members() {
         shard.sys.spawn("drains", drains::follow_controller(Rc::clone(shard), Rc::clone(&cluster)));
         shard.sys.spawn("reports of logs", log_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
-        shard.sys.spawn("reports of sizes", size_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
         shard.sys.spawn("directories", assignments::report(Rc::clone(shard), Rc::clone(&cluster)));
+    }
+    if shard.can_balance() {
+        shard.sys.spawn("reports of sizes", size_reports::send(Rc::clone(shard), Rc::clone(&cluster)));
     }
     Ok(())
 }

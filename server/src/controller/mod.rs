@@ -171,7 +171,7 @@ impl<S: ShardSys> Controller<S> {
             && has_sizes(report)
         {
             self.on_proposed(|context| self.sizes.borrow_mut().add(context.image, report, context.now));
-            return Ok(Response::LogReports(Default::default()));
+            return Ok(Response::LogReports(self.sizes.borrow().answer.to_response()));
         }
         if let Request::LogReports(poll) = &request
             && let Some(response) = self.round.borrow_mut().answer(poll)

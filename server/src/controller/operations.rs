@@ -52,6 +52,7 @@ impl<S: ShardSys> Controller<S> {
             logged = stall.map(str::to_owned);
             if !Mover::is_needed(&image) {
                 mover = Mover::default();
+                self.sizes.borrow_mut().answer = mover.answer;
                 if image.operations().rebuilding().is_none() {
                     self.sizes.take();
                 }
@@ -75,6 +76,7 @@ impl<S: ShardSys> Controller<S> {
             (mover.step(context, &members, &sizes), mover)
         });
         *mover = stepped.await?;
+        self.sizes.borrow_mut().answer = mover.answer;
         // The step may have waited long for its turn.
         let changed = match mover.voter_change.take().filter(|_| self.is_active() && self.quorum.members() == seen) {
             Some(VoterChange::Add(request)) => self.quorum.add_voter(&request).await,

@@ -35,8 +35,10 @@ impl<S: ShardSys> Controller<S> {
         if self.shard.settings.config.takes_members() {
             self.shard.sys.spawn("fencing and elections", Rc::clone(self).fence_and_elect());
             self.shard.sys.spawn("maintenance", Rc::clone(self).maintain());
-            self.shard.sys.spawn("balance and removals", Rc::clone(self).operate());
             self.shard.sys.spawn("self-healing", Rc::clone(self).heal());
+        }
+        if self.shard.can_balance() {
+            self.shard.sys.spawn("balance and removals", Rc::clone(self).operate());
         }
     }
 

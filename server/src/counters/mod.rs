@@ -3,6 +3,7 @@
 pub mod clients;
 pub(crate) mod latency;
 pub mod load;
+pub(crate) mod partition_rates;
 pub mod recent;
 pub mod requests;
 pub mod share;

@@ -12,6 +12,7 @@ use corelane_core::base::TopicId;
 use corelane_core::protocol::ErrorCode;
 
 use super::load::Throughput;
+use super::partition_rates::PartitionRates;
 
 /// Topics that one call of [`ShardTraffic::take_recent`] visits. That takes some microseconds.
 const TOPICS_PER_STEP: usize = 128;
@@ -84,6 +85,7 @@ pub(crate) struct TopicTraffic {
     shard: Rc<Traffic>,
     /// The counters of [`RecentTraffic`] when they were last taken.
     taken: Cell<[u64; 3]>,
+    pub(crate) partitions: PartitionRates,
 }
 
 impl TopicTraffic {
@@ -133,10 +135,16 @@ impl ShardTraffic {
     /// The counters of a topic, created on first use. The topic must exist.
     pub(crate) fn of(&self, topic: TopicId) -> Rc<TopicTraffic> {
         let mut topics = self.topics.borrow_mut();
-        let traffic = topics.entry(topic).or_insert_with(|| {
-            Rc::new(TopicTraffic { topic: Traffic::default(), shard: Rc::clone(&self.all), taken: Cell::default() })
-        });
+        let traffic = topics
+            .entry(topic)
+            .or_insert_with(|| Rc::new(TopicTraffic { shard: Rc::clone(&self.all), ..TopicTraffic::default() }));
         Rc::clone(traffic)
+    }
+
+    /// The next topic that has counters.
+    pub(crate) fn after(&self, topic: TopicId) -> Option<(TopicId, Rc<TopicTraffic>)> {
+        let topics = self.topics.borrow();
+        topics.range((Bound::Excluded(topic), Bound::Unbounded)).next().map(|(id, it)| (*id, Rc::clone(it)))
     }
 
     /// Drops the counters of a deleted topic. The shard's totals stay.

@@ -182,6 +182,7 @@ async fn lead<S: ShardSys>(
         incarnation_id: config.is_broker.then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
         throttles: Arc::default(),
+        plan_progress: Arc::default(),
         cleaning_permits: Arc::default(),
         cleanly_stopped: first.cleanly_stopped,
         share_sessions: Arc::default(),

@@ -148,6 +148,7 @@ pub(super) fn serve<S: ShardSys>(
         PeerCounters(_) => peer_counters(shard).await,
         RecordTimes(RecordTimes(records)) => next_record_times(shard, records).await,
         RecentRates(_) => shard.counters.rates(&shard.sys),
+        PartitionTraffic(_) => cluster::load::traffic_of_shard(shard).await,
         MeasureUsage(_) => Box::new(node_report::usage(services, connections.count()).await),
         FetchingFollowers(_) => connections.services.leading.fetching_followers().await,
         LogStats(_) => log_stats(&connections),

@@ -1,6 +1,6 @@
 //! Collects the report in which this node describes itself.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use corelane_control::controller::metadata_percent;
 use corelane_control::health::{Blocked, Certificate, Disk, NodeReport, Operations, Usage};
@@ -56,12 +56,13 @@ pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<Disk
         authority_expires_seconds: expiry.authority_seconds,
         is_renewal_refused: expiry.is_renewal_refused,
     });
+    let progress = catalog.start.plan_progress.lock().unwrap_or_else(PoisonError::into_inner).clone();
     NodeReport {
         node_id: catalog.broker.node_id,
         version: program_version().to_owned(),
         disks: disks.collect(),
         certificates: certificates.collect(),
-        operations: Operations::of(&catalog.image),
+        operations: Operations { progress, ..Operations::of(&catalog.image) },
         ignoring_queue_settings: queues::ignored(&catalog.image, catalog.broker.node_id).unwrap_or_default().0,
         ..NodeReport::default()
     }

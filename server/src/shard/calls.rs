@@ -23,6 +23,7 @@ use corelane_control::controller::{
     self, AlteredQuotas, CreatedTopic, FeatureUpdate, Sender, TokenChange, TopicAnswer, TopicDeletion,
 };
 use corelane_control::health::{QueueWait, Usage};
+use corelane_control::planner::Traffic;
 use corelane_coordinators::group::{self, RequestContext};
 use corelane_coordinators::share::session::{Session, SessionId};
 use corelane_coordinators::share::state as share_state;
@@ -303,6 +304,8 @@ calls! { <File>
     RecordTimes(Vec<(PartitionKey, Offset)>) -> Vec<Option<Timestamp>>;
     /// Returns the shard's traffic and load in the last seconds.
     RecentRates -> Rates;
+    /// Returns the recent traffic of the partitions that the shard has served.
+    PartitionTraffic -> Vec<(PartitionKey, Traffic)>;
     /// Returns how close the shard is to its limits.
     MeasureUsage -> Box<Usage>;
     /// Returns the brokers that have fetched a partition that the shard leads.

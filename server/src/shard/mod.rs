@@ -225,6 +225,11 @@ impl<S: ShardSys> Shard<S> {
         ListenerView::new(self, origin)
     }
 
+    /// A single node with one disk has nothing to balance.
+    pub(crate) fn can_balance(&self) -> bool {
+        self.settings.config.takes_members() || self.directories.len() > 1
+    }
+
     /// All shards of the node, without the control thread.
     pub(crate) fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<S> {
         (0..self.sys.shards()).map(ShardId)

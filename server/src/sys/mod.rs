@@ -110,6 +110,8 @@ pub struct Download {
 /// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
+    /// Directories on one file system have the same id. It is 0 if unknown.
+    pub file_system: u64,
     pub total_bytes: u64,
     /// Bytes that this process may still use, including those that XFS has preallocated for it.
     pub usable_bytes: u64,
@@ -117,7 +119,7 @@ pub struct DiskSpace {
 
 impl DiskSpace {
     /// A file system that reports no size, such as ramfs. It has room for everything, and sums do not overflow.
-    const UNKNOWN: Self = Self { total_bytes: 0, usable_bytes: 1 << 52 };
+    const UNKNOWN: Self = Self { file_system: 0, total_bytes: 0, usable_bytes: 1 << 52 };
 
     /// The figures to show to users; `None` if the file system reports no size.
     #[must_use]

@@ -608,7 +608,7 @@ impl Sys for SimulatedSys {
             sys.pause(HELPER_NS).await;
             sys.machine().disk.borrow().reach_path(&path)?;
             let free_bytes = sys.machine().disk.borrow().free_bytes();
-            Ok(DiskSpace { total_bytes: DISK_BYTES, usable_bytes: free_bytes.unwrap_or(DISK_BYTES) })
+            Ok(DiskSpace { file_system: 0, total_bytes: DISK_BYTES, usable_bytes: free_bytes.unwrap_or(DISK_BYTES) })
         }
     }
 }

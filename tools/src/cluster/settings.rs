@@ -41,6 +41,11 @@ impl Settings {
         self.find(name)?.value.as_deref()
     }
 
+    /// The values of all rows with this name.
+    pub(crate) fn texts(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |setting| setting.name == name).filter_map(|setting| setting.value.as_deref())
+    }
+
     pub fn number(&self, name: &str) -> Option<usize> {
         self.text(name)?.trim().parse().ok()
     }

@@ -8,7 +8,7 @@ use corelane_core::metadata::operations::{BALANCE, RATE, UNKNOWN_NAME};
 use corelane_core::protocol::{ApiError, ErrorCode};
 
 use super::maintenance::{HAS_BEGUN, IS_LEAVING, IS_OLDER, IS_OUTDATED, IS_TAKEN, IS_UNREGISTERED};
-use crate::planner::Cause;
+use crate::planner::{Cause, MissingRack};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OperationError {
@@ -34,6 +34,16 @@ pub(super) enum OperationError {
     OtherMoves,
     #[error("broker {0} runs Kafka or an older Corelane; upgrade it, or use `corelane cluster move`")]
     OlderBroker(NodeId),
+    #[error(transparent)]
+    MissingRack(#[from] MissingRack),
+    #[error("there is no topic {0:?} to exclude; `corelane topics list` shows the names")]
+    UnknownTopic(String),
+    #[error("node {0} {IS_OLDER}, and would move the excluded topics; upgrade it first")]
+    IgnoresExclusions(NodeId),
+    #[error("a running balance keeps its excluded topics; end it first with `corelane cluster balance --cancel`")]
+    OtherExclusions,
+    #[error("topics are excluded by the request that begins a balance; use `corelane cluster balance --exclude-topic`")]
+    ExclusionsAlone,
     #[error("node {0} has been stopped for good already")]
     Removed(NodeId),
     #[error(

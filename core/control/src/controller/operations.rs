@@ -5,14 +5,16 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{BALANCE_ID_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
-use corelane_core::metadata::operations::{BALANCE, NodeState, PREFIX, RATE, REMOVED_PREFIX, STATE, parse_node_key};
+use corelane_core::metadata::operations::{
+    BALANCE, EXCLUDED, NodeState, PREFIX, RATE, REMOVED_PREFIX, STATE, parse_node_key,
+};
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, healing, quoted};
 use corelane_core::protocol::ApiError;
 use corelane_core::protocol::records::ConfigRecord;
 
 use super::changes::Changes;
 use super::maintenance;
-use super::mover::{partitions, votes};
+use super::mover::{check_racks, partitions, votes};
 use super::operation_error::OperationError;
 use super::partition_change::without;
 use super::reassignment::{is_moving, revert};
@@ -28,6 +30,7 @@ pub(super) fn check_change(image: &MetadataImage, name: &str, value: Option<&str
     match (parse_node_key(name), value) {
         (Some((id, STATE)), Some(value)) if value == NodeState::Leaving.name() => check_removal(image, id),
         (None, Some(id)) if name == BALANCE => check_balance(image, id),
+        (None, Some(topics)) if name == EXCLUDED => check_exclusions(image, topics),
         (None, Some(rate)) if name == RATE => match rate.parse::<u64>() {
             Ok(1..) => Ok(()),
             _ => Err(OperationError::InvalidRate),
@@ -61,7 +64,17 @@ fn check_balance(image: &MetadataImage, id: &str) -> Result<(), OperationError> 
     if !operations.is_moving() && partitions(image).any(|(_, _, partition)| is_moving(partition)) {
         return Err(OperationError::OtherMoves);
     }
-    check_brokers(image)
+    check_brokers(image)?;
+    Ok(check_racks(image)?)
+}
+
+fn check_exclusions(image: &MetadataImage, topics: &str) -> Result<(), OperationError> {
+    let operations = image.operations();
+    if operations.is_balancing() {
+        return if operations.get(EXCLUDED) == Some(topics) { Ok(()) } else { Err(OperationError::OtherExclusions) };
+    }
+    let unknown = topics.split(',').find(|name| image.topic(name.trim()).is_none());
+    unknown.map_or(Ok(()), |name| Err(OperationError::UnknownTopic(quoted(name).to_owned())))
 }
 
 fn check_removal(image: &MetadataImage, id: NodeId) -> Result<(), OperationError> {
@@ -123,13 +136,25 @@ pub fn check_voters(image: &MetadataImage, members: &[Member], records: &[Metada
         return Ok(());
     }
     let leaving: Vec<NodeId> = set().filter_map(subject).collect();
+    let is_balance = set().all(|setting| [BALANCE, EXCLUDED, RATE].contains(&&*setting.name));
+    let acts = |id: NodeId| if is_balance { image.can_balance(id) } else { image.knows_operations(id) };
     // A dead voter cannot be upgraded before its removal.
     let mut voters = members.iter().filter(|it| it.is_voter && (it.is_live || !leaving.contains(&it.id)));
-    if let Some(Member { id, .. }) = voters.find(|voter| !image.knows_operations(voter.id)) {
+    if let Some(Member { id, .. }) = voters.find(|voter| !acts(voter.id)) {
         return Err(match members {
             [_] => OperationError::SingleNode(*id).into(),
             _ => OperationError::OlderVoter(*id).into(),
         });
+    }
+    if set().any(|setting| setting.name == EXCLUDED) {
+        if !image.operations().is_balancing() && !set().any(|setting| setting.name == BALANCE) {
+            return Err(OperationError::ExclusionsAlone.into());
+        }
+        // Any of them may become the active controller meanwhile.
+        let voters = members.iter().filter(|it| it.is_voter).map(|it| it.id);
+        if let Some(id) = voters.chain(image.brokers.keys().copied()).find(|id| !image.can_balance_load(*id)) {
+            return Err(OperationError::IgnoresExclusions(id).into());
+        }
     }
     leaving.into_iter().try_for_each(|id| votes::check_possible(image, members, id)).map_err(ApiError::from)
 }

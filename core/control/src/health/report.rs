@@ -11,8 +11,8 @@ use corelane_core::metadata::{MetadataImage, healing};
 use corelane_core::protocol::messages::DescribeConfigsResponse;
 use serde_json::Value;
 
-use super::Usage;
 use super::json::{Json, json_struct};
+use super::{PlanProgress, Usage};
 use crate::controller::maintenance::{FAILURE, Plan, awaiting_restart};
 
 /// DescribeConfigs returns the report as this setting of the node, if the request names it.
@@ -81,6 +81,9 @@ json_struct! {
         failed_restart: Option<FailedRestart>,
         awaiting_restart: Vec<NodeId>,
         is_balancing: bool,
+        /// The throttle of a running balance or removal.
+        move_bytes_per_second: Option<u64>,
+        progress: Option<PlanProgress>,
         /// The controller's explanation of why its moves make no progress.
         stall: Option<String>,
         /// The stage that self-healing has reached.
@@ -193,6 +196,8 @@ impl Operations {
             failed_restart: FailedRestart::of(image),
             awaiting_restart: awaiting_restart(operations),
             is_balancing: operations.is_balancing(),
+            move_bytes_per_second: operations.rate(),
+            progress: None,
             stall: operations.get(STALL).map(str::to_owned),
             healing: operations.get(healing::STATUS).filter(|_| ignored.is_none()).map(str::to_owned),
             healing_obstacle: ignored.or(operations.get(healing::OBSTACLE)).map(str::to_owned),

@@ -287,9 +287,10 @@ fn add_operations(operations: &Operations, found: &mut Vec<Finding>) {
         let remedy = "A restart ends that by itself. Otherwise, when the work is done:";
         found.push(Finding::new(Kind::Maintenance, &[id], &title, cause, remedy, &command));
     }
+    let progress = operations.progress.as_ref().map(|it| format!(" {it}")).unwrap_or_default();
     for &id in &operations.leaving {
         let (title, command) = (format!("Node {id} is leaving"), format!("cluster remove {id}"));
-        let cause = "An operator has asked for its removal.";
+        let cause = &format!("An operator has asked for its removal.{progress}");
         found.push(Finding::new(Kind::Leaving, &[id], &title, cause, watch, &command));
     }
     found.extend(operations.failed_restart.as_ref().map(of_failed_restart));
@@ -300,7 +301,8 @@ fn add_operations(operations: &Operations, found: &mut Vec<Finding>) {
         found.push(Finding::new(Kind::Restarting, ids, title, &cause, watch, "cluster restart"));
     }
     if operations.is_balancing {
-        let (title, cause) = ("The cluster is being balanced", "An operator has asked for it.");
+        let title = "The cluster is being balanced";
+        let cause = &format!("An operator has asked for it.{progress}");
         found.push(Finding::new(Kind::Balancing, &[], title, cause, watch, "cluster balance"));
     }
     for (kind, title, cause) in [

@@ -5,12 +5,29 @@ use std::collections::BTreeMap;
 
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactSort;
+use corelane_core::limits::{BALANCE_TOLERANCE_PARTS, PLAN_DISK_RATIO_MAX};
 
-use super::{Change, Goal, Node, Partition, Role, Room};
+use super::gauge::{Gauge, Measure};
+use super::{Change, Goal, Node, Partition, Role, Room, Space};
+
+/// The [`Holder::scale`] of the nodes with the largest disks.
+pub(super) const UNIT: u64 = 1 << 10;
+
+/// Multiplies by a fraction, without overflow.
+pub(super) fn times(value: u64, numerator: u64, denominator: u64) -> u64 {
+    if numerator == denominator {
+        return value;
+    }
+    (u128::from(value) * u128::from(numerator) / u128::from(denominator.max(1))).min(1 << 62) as u64
+}
 
 pub(super) struct Layout<'a> {
     pub(super) given: &'a [Partition],
-    goal: Goal,
+    pub(super) goal: Goal,
+    /// Only changes with a clear gain are made.
+    pub(super) is_trial: bool,
+    /// A trial has come first, so the plan must end well within its thresholds.
+    pub(super) follows_trial: bool,
     pub(super) nodes: Vec<Holder>,
     pub(super) topics: Vec<Topic>,
     pub(super) topic_of: Vec<usize>,
@@ -18,24 +35,54 @@ pub(super) struct Layout<'a> {
     /// The partitions that are not fixed.
     pub(super) largest_first: Vec<usize>,
     pub(super) has_moved: bool,
+    /// The changes so far.
+    pub(super) steps: usize,
+    /// One for each [`Measure`].
+    pub(super) gauges: [Gauge; 2],
 }
 
 pub(super) struct Holder {
     pub(super) id: NodeId,
     /// A node without a rack has one of its own.
     pub(super) rack: usize,
+    pub(super) has_rack: bool,
     pub(super) role: Role,
     pub(super) is_running: bool,
     room: Room,
+    /// How much a replica or a byte counts here. Disks of half the size double it.
+    pub(super) scale: u64,
     bytes_before: u64,
+    /// Only a removal or growth may put more here.
+    pub(super) bytes_max: u64,
     pub(super) bytes: u64,
     pub(super) replicas: u64,
 }
 
 impl Holder {
-    fn new(&Node { id, role, is_running, room, .. }: &Node, rack: usize) -> Self {
-        let room = room.unwrap_or(Room::of_one_disk(u64::MAX));
-        Self { id, rack, role, is_running, room, bytes_before: 0, bytes: 0, replicas: 0 }
+    fn new(node: &Node, rack: usize) -> Self {
+        Self {
+            id: node.id,
+            rack,
+            has_rack: node.rack.is_some(),
+            role: node.role,
+            is_running: node.is_running,
+            room: node.room.unwrap_or(Room::of_one_disk(u64::MAX)),
+            scale: UNIT,
+            bytes_before: 0,
+            bytes_max: u64::MAX,
+            bytes: 0,
+            replicas: 0,
+        }
+    }
+
+    /// The bytes that would fill the largest disks to the same share.
+    pub(super) fn level(&self) -> u64 {
+        times(self.bytes, self.scale, UNIT)
+    }
+
+    /// The amount that reaches `level` here.
+    pub(super) fn share(&self, level: u64) -> u64 {
+        times(level, UNIT, self.scale)
     }
 
     pub(super) fn serves(&self) -> bool {
@@ -105,26 +152,68 @@ impl<'a> Layout<'a> {
         let mut largest_first = Vec::from_iter((0..given.len()).filter(|index| !given[*index].is_fixed));
         largest_first.compact_sort_by_key(|index| Reverse(given[*index].bytes));
         largest_first.iter().for_each(|index| topics[topic_of[*index]].largest_first.push(*index));
-        Self { given, goal, nodes, topics, topic_of, replicas, largest_first, has_moved: false }
+        let mut layout = Self {
+            given,
+            goal,
+            is_trial: false,
+            follows_trial: false,
+            nodes,
+            topics,
+            topic_of,
+            replicas,
+            largest_first,
+            has_moved: false,
+            steps: 0,
+            gauges: Default::default(),
+        };
+        layout.weigh_disks();
+        layout.gauges = [Gauge::new(&layout, Measure::Led), Gauge::new(&layout, Measure::Written)];
+        layout
+    }
+
+    /// Disks of nearly the same size count as equal. So do all, if one size is unknown.
+    fn weigh_disks(&mut self) {
+        let mut cluster = Space::default();
+        let mut serving = Vec::from_iter(self.nodes.iter_mut().filter(|node| node.serves()));
+        serving.iter().for_each(|node| cluster.add(node.room.space));
+        serving.compact_sort_by_key(|node| Reverse(node.room.space.total_bytes));
+        let are_known = serving.iter().all(|node| node.room.space.total_bytes > 0);
+        let largest = serving.first().map_or(0, |node| node.room.space.total_bytes);
+        let mut size = largest;
+        for node in serving {
+            if are_known && node.room.space.total_bytes < size - size / BALANCE_TOLERANCE_PARTS {
+                size = node.room.space.total_bytes;
+            }
+            node.scale = times(UNIT, largest, size).min(UNIT * PLAN_DISK_RATIO_MAX);
+            node.bytes_max = node.room.space.replica_bytes_max(node.bytes, cluster);
+        }
+    }
+
+    pub(super) fn has_unequal_disks(&self) -> bool {
+        self.nodes.iter().any(|node| node.scale != UNIT)
     }
 
     pub(super) fn serving(&self) -> impl Iterator<Item = usize> {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].serves())
     }
 
-    /// The mean over the nodes that serve.
+    /// The level of the nodes that serve, if each had its share of their sum.
     pub(super) fn mean(&self, value: impl Fn(usize) -> u64) -> u64 {
-        self.serving().map(value).sum::<u64>() / (self.serving().count() as u64).max(1)
+        self.level_of(self.serving().map(value).sum())
     }
 
-    /// The number of replicas that the node has of the partition's topic.
+    pub(super) fn level_of(&self, sum: u64) -> u64 {
+        times(sum, UNIT * UNIT, self.serving().map(|node| self.nodes[node].share(UNIT * UNIT)).sum())
+    }
+
+    /// The number of replicas that the node has of the partition's topic, times its scale.
     pub(super) fn siblings(&self, partition: usize, node: usize) -> u64 {
-        self.topics[self.topic_of[partition]].replicas.of(node)
+        self.topics[self.topic_of[partition]].replicas.of(node) * self.nodes[node].scale
     }
 
     /// A lower load makes the better target, and a higher one the better source.
     pub(super) fn load(&self, partition: usize, node: usize) -> (u64, u64, u64) {
-        (self.siblings(partition, node), self.nodes[node].bytes, self.nodes[node].replicas)
+        (self.siblings(partition, node), self.nodes[node].level(), self.nodes[node].replicas)
     }
 
     /// Whether the node had the partition before the plan.
@@ -147,6 +236,14 @@ impl<'a> Layout<'a> {
         self.nodes[node].room.fits(self.given[partition].bytes) || self.had(partition, node)
     }
 
+    /// Whether the node stays well below the warning of a full disk.
+    pub(super) fn has_ample_room(&self, partition: usize, node: usize) -> bool {
+        let holder = &self.nodes[node];
+        let bytes = self.given[partition].bytes;
+        let margin_bytes = if self.is_trial { holder.room.space.margin_bytes() / 4 } else { 0 };
+        holder.bytes + bytes + margin_bytes <= holder.bytes_max && self.has_room(partition, node)
+    }
+
     /// Whether the move adds no copy, because it redirects or takes back one of this plan.
     pub(super) fn is_free(&self, partition: usize, from: usize, to: usize) -> bool {
         !self.had(partition, from) || self.had(partition, to)
@@ -163,12 +260,20 @@ impl<'a> Layout<'a> {
 
     pub(super) fn keeps_racks(&self, partition: usize, from: usize, to: usize) -> bool {
         let neighbours = self.in_rack(partition, from, to);
-        neighbours == 0 || neighbours <= self.in_rack(partition, from, from)
+        (neighbours == 0 || neighbours <= self.in_rack(partition, from, from))
+            && (self.nodes[to].has_rack || !self.nodes[from].has_rack)
     }
 
     /// Applies the rules of racks and free space.
+    pub(super) fn is_safe(&self, partition: usize, from: usize, to: usize) -> bool {
+        self.keeps_racks(partition, from, to) && self.takes(partition, to) && self.has_ample_room(partition, to)
+    }
+
+    /// Applies the rule of traffic too.
     pub(super) fn allows(&self, partition: usize, from: usize, to: usize) -> bool {
-        self.keeps_racks(partition, from, to) && self.takes(partition, to) && self.has_room(partition, to)
+        self.is_safe(partition, from, to)
+            && self.keeps_traffic(Measure::Written, partition, from, to)
+            && (self.replicas[partition][0] != from || self.keeps_traffic(Measure::Led, partition, from, to))
     }
 
     /// The allowed target with the lowest load.
@@ -189,7 +294,19 @@ impl<'a> Layout<'a> {
         best.map(|(_, to)| to)
     }
 
+    /// Makes a follower the preferred leader.
+    pub(super) fn lead(&mut self, partition: usize, to: usize) {
+        let Some(position) = self.replicas[partition].iter().position(|node| *node == to) else { return };
+        self.shift_traffic(Measure::Led, partition, self.replicas[partition][0], to);
+        self.replicas[partition].swap(0, position);
+        self.steps += 1;
+    }
+
     pub(super) fn shift(&mut self, partition: usize, from: usize, to: usize) {
+        self.shift_traffic(Measure::Written, partition, from, to);
+        if self.replicas[partition][0] == from {
+            self.shift_traffic(Measure::Led, partition, from, to);
+        }
         let bytes = self.given[partition].bytes;
         if !self.had(partition, from) {
             self.nodes[from].room.sum_bytes += bytes;
@@ -215,18 +332,19 @@ impl<'a> Layout<'a> {
         self.nodes[to].bytes += bytes;
         self.nodes[to].replicas += 1;
         self.has_moved = true;
+        self.steps += 1;
     }
 
     pub(super) fn changes(&self) -> Vec<Change> {
         let mut bytes_before = BTreeMap::new();
-        bytes_before.extend(self.nodes.iter().map(|node| (node.id, node.bytes_before)));
+        bytes_before.extend(self.nodes.iter().map(|node| (node.id, times(node.bytes_before, node.scale, UNIT))));
         let mut changes = Vec::new();
         for (partition, (before, after)) in self.given.iter().zip(&self.replicas).enumerate() {
             let replicas = Vec::from_iter(after.iter().map(|node| self.nodes[*node].id));
             if replicas != before.replicas {
                 let sources = before.replicas.iter().filter(|id| !replicas.contains(id));
                 let fullest = sources.map(|id| bytes_before[id]).max();
-                changes.push((Reverse(fullest), Change { partition, replicas }));
+                changes.push((fullest.map(Reverse), Change { partition, replicas }));
             }
         }
         changes.compact_sort_by_key(|(fullest, _)| *fullest);

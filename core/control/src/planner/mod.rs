@@ -1,20 +1,32 @@
 //! Plans the moves of replicas, for the controller and for the command line.
 //!
-//! The rules have a fixed order, and none undoes an earlier one: racks, free space, each topic spread evenly, bytes,
-//! the number of replicas, leaders. Each rule makes a few passes over the partitions, so the time grows with partitions
-//! times nodes. The result is good, but not the best possible.
+//! The rules have a fixed rank, and none undoes a higher one: racks, free space, traffic, each topic spread evenly,
+//! bytes, the number of replicas, leaders. A node's share of replicas follows the size of its disks. Each rule makes a
+//! few passes over the partitions, so the time grows with partitions times nodes. The result is good, but not the best
+//! possible.
+//!
+//! No two measurements of traffic agree, and unequal disks give shares that are no whole replicas. In both cases a
+//! *trial* with stricter thresholds comes first, and a balance is planned only if the trial changes something. The
+//! distance between the thresholds keeps a second balance from moving anything.
 
+pub mod disks;
+mod gauge;
 mod layout;
 mod leaders;
+mod room;
 mod sizes;
 mod spread;
+mod traffic;
 
 use std::fmt;
 
 use corelane_core::base::NodeId;
-use corelane_core::limits::{MOVE_MARGIN_BYTES, PLAN_FREE_DISK_PARTS, PLAN_PASSES_MAX};
+use corelane_core::limits::{PLAN_PASSES_MAX, PLAN_ROUNDS_MAX};
 
+pub use self::gauge::Traffic;
 use self::layout::Layout;
+pub use self::leaders::may_elect_first;
+pub use self::room::{Room, Space};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
@@ -35,35 +47,6 @@ impl Node {
     }
 }
 
-/// The bytes that copies may take on a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Room {
-    pub sum_bytes: u64,
-    /// The most on any one disk.
-    pub disk_bytes: u64,
-}
-
-impl Room {
-    #[must_use]
-    pub const fn of_one_disk(bytes: u64) -> Self {
-        Self { sum_bytes: bytes, disk_bytes: bytes }
-    }
-
-    /// A disk that is nearly full still gives half of its free space, but stays above its floor.
-    pub fn add_disk(&mut self, total_bytes: u64, usable_bytes: u64, floor_bytes: u64) {
-        let spare_bytes = (total_bytes / PLAN_FREE_DISK_PARTS).min(usable_bytes / 2);
-        let bytes = usable_bytes.saturating_sub(spare_bytes.max(floor_bytes.saturating_add(MOVE_MARGIN_BYTES)));
-        self.sum_bytes = self.sum_bytes.saturating_add(bytes);
-        self.disk_bytes = self.disk_bytes.max(bytes);
-    }
-
-    /// Whether one more replica of this size fits.
-    #[must_use]
-    pub fn fits(self, bytes: u64) -> bool {
-        bytes <= self.sum_bytes.min(self.disk_bytes)
-    }
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Gives and takes replicas.
@@ -76,13 +59,14 @@ pub enum Role {
     Leaving,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     /// Any number that the partitions of one topic share.
     pub topic: usize,
     /// The preferred leader first. During a reassignment, its target.
     pub replicas: Vec<NodeId>,
     pub bytes: u64,
+    pub traffic: Traffic,
     /// It counts, but the plan does not change it.
     pub is_fixed: bool,
 }
@@ -145,7 +129,22 @@ impl fmt::Display for Cause {
     }
 }
 
-/// Lists the copies first, beginning with the fullest source.
+/// A node that would take replicas out of their racks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("broker {0} has no rack, while others have one; set broker.rack on it, and restart it")]
+pub struct MissingRack(pub NodeId);
+
+/// The condition of a balance.
+///
+/// # Errors
+/// Some of the nodes that stay have a rack, and one that takes replicas has none.
+pub fn check_racks(nodes: &[Node]) -> Result<(), MissingRack> {
+    let has_racks = nodes.iter().any(|node| node.rack.is_some() && node.role != Role::Leaving);
+    let lacking = nodes.iter().find(|node| has_racks && node.rack.is_none() && node.role == Role::Active);
+    lacking.map_or(Ok(()), |node| Err(MissingRack(node.id)))
+}
+
+/// Lists the changes of leaders first, and then the copies, beginning with the fullest source.
 ///
 /// # Errors
 /// A leaving node cannot be emptied, or a partition cannot grow.
@@ -155,18 +154,42 @@ pub fn plan(nodes: &[Node], partitions: &[Partition], goal: Goal) -> Result<Vec<
         spread::heal(&mut layout);
         return Ok(layout.changes());
     }
-    spread::drain(&mut layout)?;
-    match goal {
-        Goal::Drain | Goal::Heal => {}
-        Goal::Balance => {
-            spread::over_racks(&mut layout);
-            spread::each_topic(&mut layout);
-        }
-        Goal::Grow(replicas) => spread::grow(&mut layout, replicas)?,
+    if !layout.has_unequal_disks() && partitions.iter().all(|partition| partition.traffic.sum() == 0) {
+        return apply_rules(layout, 1);
     }
-    sizes::even_bytes(&mut layout);
-    sizes::even_counts(&mut layout);
-    leaders::even(&mut layout);
+    if goal == Goal::Balance {
+        let mut trial = Layout::new(nodes, partitions, goal);
+        trial.is_trial = true;
+        if apply_rules(trial, 1)?.is_empty() {
+            return Ok(Vec::new());
+        }
+        layout.follows_trial = true;
+    }
+    apply_rules(layout, PLAN_ROUNDS_MAX)
+}
+
+fn apply_rules(mut layout: Layout<'_>, rounds: usize) -> Result<Vec<Change>, Refusal> {
+    spread::drain(&mut layout)?;
+    for _ in 0..rounds {
+        let steps_before = layout.steps;
+        match layout.goal {
+            Goal::Drain | Goal::Heal => {}
+            Goal::Balance => {
+                spread::over_racks(&mut layout);
+                spread::relieve(&mut layout);
+                spread::each_topic(&mut layout);
+            }
+            Goal::Grow(replicas) => spread::grow(&mut layout, replicas)?,
+        }
+        sizes::even_bytes(&mut layout);
+        sizes::even_counts(&mut layout);
+        leaders::even(&mut layout);
+        // It comes last, because the other rules mostly even out the traffic on their way.
+        traffic::even(&mut layout);
+        if layout.steps == steps_before {
+            break;
+        }
+    }
     Ok(layout.changes())
 }
 

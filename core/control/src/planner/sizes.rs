@@ -4,43 +4,59 @@ use std::collections::BTreeSet;
 
 use corelane_core::limits::{BALANCE_TOLERANCE_BYTES_MIN, BALANCE_TOLERANCE_PARTS, PLAN_EXCHANGES_TRIED_MAX};
 
-use super::layout::Layout;
+use super::layout::{Holder, Layout, UNIT, times};
 use super::sweep;
 
-/// The mean bytes of the nodes, and the distance from it that a plan aims at.
+/// The mean [level](Holder::level) of the nodes, and the distance from it that a plan aims at.
 #[derive(Clone, Copy, Default)]
 struct Band {
     mean: u64,
     slack: u64,
+    is_trial: bool,
 }
 
 impl Band {
     fn of(layout: &Layout<'_>) -> Self {
         let mean = layout.mean(|node| layout.nodes[node].bytes);
-        Self { mean, slack: (mean / BALANCE_TOLERANCE_PARTS).max(BALANCE_TOLERANCE_BYTES_MIN) / 2 }
+        Self {
+            mean,
+            slack: (mean / BALANCE_TOLERANCE_PARTS).max(BALANCE_TOLERANCE_BYTES_MIN) / 2,
+            is_trial: layout.is_trial,
+        }
     }
 
     fn widest_distance(self, layout: &Layout<'_>) -> u64 {
-        layout.serving().map(|node| layout.nodes[node].bytes.abs_diff(self.mean)).max().unwrap_or_default()
+        layout.serving().map(|node| layout.nodes[node].level().abs_diff(self.mean)).max().unwrap_or_default()
     }
 
-    /// The most bytes that can move between nodes of these sizes, before one of them passes through the band.
-    fn within(self, from: u64, to: u64) -> u64 {
-        (from + self.slack).saturating_sub(self.mean).min((self.mean + self.slack).saturating_sub(to))
+    /// The most bytes that can move between these nodes, before one of them passes through the band.
+    fn within(self, from: &Holder, to: &Holder) -> u64 {
+        let slack = if self.is_trial { self.slack / 4 } else { self.slack };
+        let given = from.share((from.level() + slack).saturating_sub(self.mean));
+        given.min(to.share((self.mean + slack).saturating_sub(to.level())))
     }
 
     /// The same, if the move brings a node towards the band.
-    fn towards(self, from: u64, to: u64) -> u64 {
-        if self.excludes(from, to) && from > self.mean && to < self.mean { self.within(from, to) } else { 0 }
+    fn towards(self, from: &Holder, to: &Holder) -> u64 {
+        let is_across = from.level() > self.mean && to.level() < self.mean;
+        if is_across && self.excludes(from, to) { self.within(from, to) } else { 0 }
     }
 
     /// The most bytes whose move brings two nodes closer. Racks or large partitions can put the band out of reach.
-    fn closer(self, from: u64, to: u64) -> u64 {
-        if self.excludes(from, to) && from > to + self.slack { (from - to) / 4 * 3 } else { 0 }
+    fn closer(self, from: &Holder, to: &Holder) -> u64 {
+        let gap = from.level().saturating_sub(to.level());
+        if gap <= self.distance_min() || !self.excludes(from, to) {
+            return 0;
+        }
+        times(if self.is_trial { gap / 5 * 3 } else { gap / 4 * 3 }, 2 * UNIT, from.scale + to.scale)
     }
 
-    fn excludes(self, from: u64, to: u64) -> bool {
-        from > self.mean + self.slack || to + self.slack < self.mean
+    fn excludes(self, from: &Holder, to: &Holder) -> bool {
+        from.level() > self.mean + self.distance_min() || to.level() + self.distance_min() < self.mean
+    }
+
+    fn distance_min(self) -> u64 {
+        if self.is_trial { 2 * self.slack } else { self.slack }
     }
 }
 
@@ -50,10 +66,11 @@ pub(super) fn even_bytes(layout: &mut Layout<'_>) {
     partitions.retain(|partition| layout.given[*partition].bytes > 0);
     let mut pass = Pass { band, ..Pass::default() };
     layout.serving().for_each(|node| pass.insert(layout, node));
+    let widest = if layout.follows_trial { band.slack * 3 / 2 } else { 2 * band.slack };
     for may_pass_band in [false, true] {
         // The first passes change only what moves anyway, and so add no copy.
         for (may_copy, may_exchange) in [(false, true), (true, false), (true, true)] {
-            let tolerance = if layout.has_moved && !may_pass_band { band.slack } else { 2 * band.slack };
+            let tolerance = if layout.has_moved && !may_pass_band { band.slack } else { widest };
             if band.widest_distance(layout) <= tolerance {
                 return;
             }
@@ -95,7 +112,8 @@ struct Step {
 
 impl Pass {
     fn insert(&mut self, layout: &Layout<'_>, node: usize) {
-        let at = self.emptiest_first.partition_point(|other| layout.nodes[*other].bytes <= layout.nodes[node].bytes);
+        let at =
+            self.emptiest_first.partition_point(|other| layout.nodes[*other].level() <= layout.nodes[node].level());
         self.emptiest_first.insert(at, node);
     }
 
@@ -114,7 +132,7 @@ impl Pass {
 
     fn step(&mut self, layout: &mut Layout<'_>, partition: usize) -> bool {
         let steps = layout.sources(partition).filter_map(|from| self.find(layout, partition, from));
-        let Some(step) = steps.max_by_key(|step| layout.nodes[step.from].bytes) else { return false };
+        let Some(step) = steps.max_by_key(|step| layout.nodes[step.from].level()) else { return false };
         self.shift(layout, partition, step.from, step.to);
         step.exchanged.into_iter().for_each(|other| self.shift(layout, other, step.to, step.from));
         self.emptiest_first.retain(|node| *node != step.from && *node != step.to);
@@ -123,7 +141,8 @@ impl Pass {
     }
 
     fn bytes_max(&self, layout: &Layout<'_>, from: usize, to: usize) -> u64 {
-        let (from, to) = (layout.nodes[from].bytes, layout.nodes[to].bytes);
+        let from = &layout.nodes[from];
+        let to = &layout.nodes[to];
         if self.may_pass_band { self.band.closer(from, to) } else { self.band.towards(from, to) }
     }
 
@@ -136,7 +155,9 @@ impl Pass {
         let mut targets = emptier.filter(|to| self.allows(layout, partition, from, *to)).peekable();
         let emptiest = *targets.peek()?;
         let siblings = layout.siblings(partition, from);
-        let mut fitting = targets.take_while(|to| layout.given[partition].bytes <= self.bytes_max(layout, from, *to));
+        let fits = |to: &usize| layout.given[partition].bytes <= self.bytes_max(layout, from, *to);
+        // If it does not fit on the largest disks, it fits on no fuller ones.
+        let mut fitting = targets.take_while(|to| layout.nodes[*to].scale != UNIT || fits(to)).filter(fits);
         if let Some(to) = fitting.find(|to| layout.siblings(partition, *to) < siblings) {
             return Some(Step { from, to, exchanged: None });
         }
@@ -158,20 +179,22 @@ impl Pass {
 pub(super) fn even_counts(layout: &mut Layout<'_>) {
     let band = Band::of(layout);
     let mean = layout.mean(|node| layout.nodes[node].replicas);
-    let slack = mean / BALANCE_TOLERANCE_PARTS;
+    let shares = Vec::from_iter(layout.nodes.iter().map(|node| node.share(mean)));
+    let is_short = |&node: &usize| layout.nodes[node].replicas + shares[node] / BALANCE_TOLERANCE_PARTS < shares[node];
     let smallest_first = Vec::from_iter(layout.largest_first.iter().rev().copied());
-    let mut targets = Vec::from_iter(layout.serving().filter(|node| layout.nodes[*node].replicas + slack < mean));
+    let mut targets = Vec::from_iter(layout.serving().filter(is_short));
     sweep(&smallest_first, |partition| {
-        let count = |node: usize| layout.nodes[node].replicas;
-        targets.retain(|node| count(*node) < mean);
+        let count = |node: usize| layout.nodes[node].replicas * layout.nodes[node].scale;
+        targets.retain(|node| layout.nodes[*node].replicas < shares[*node]);
         let step = |from: usize| {
             let fits = |to: &usize| {
-                layout.given[partition].bytes <= band.within(layout.nodes[from].bytes, layout.nodes[*to].bytes)
+                layout.given[partition].bytes <= band.within(&layout.nodes[from], &layout.nodes[*to])
                     && layout.siblings(partition, *to) < layout.siblings(partition, from)
             };
             Some((from, layout.lowest(partition, from, targets.iter().copied().filter(fits), count)?))
         };
-        let steps = layout.sources(partition).filter(|from| count(*from) > mean).filter_map(step);
+        let steps =
+            layout.sources(partition).filter(|from| layout.nodes[*from].replicas > shares[*from]).filter_map(step);
         let best = steps.max_by_key(|(from, _)| count(*from));
         best.inspect(|(from, to)| layout.shift(partition, *from, *to)).is_some()
     });

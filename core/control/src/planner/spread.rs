@@ -1,4 +1,4 @@
-//! The rules that empty leaving nodes, add replicas, spread a partition over racks, and spread a topic over nodes.
+//! The rules that empty leaving nodes, relieve full ones, add replicas, and spread replicas over racks and nodes.
 
 use corelane_core::compact::CompactSort;
 
@@ -47,7 +47,11 @@ pub(super) fn grow(layout: &mut Layout<'_>, replicas: usize) -> Result<(), Refus
 fn target(layout: &Layout<'_>, partition: usize) -> Result<usize, Refusal> {
     let stay = layout.replicas[partition].iter().filter(|it| layout.nodes[**it].role != Role::Leaving);
     let neighbours = |to| stay.clone().filter(|other| layout.share_rack(**other, to)).count();
-    let cost = |to: &usize| (neighbours(*to), !layout.has_room(partition, *to), layout.load(partition, *to));
+    let cost = |&to: &usize| {
+        let faults =
+            [!layout.has_room(partition, to), !layout.nodes[to].has_rack, !layout.has_ample_room(partition, to)];
+        (neighbours(to), faults, layout.load(partition, to))
+    };
     match layout.serving().filter(|to| layout.takes(partition, *to)).min_by_key(cost) {
         None => Err(Refusal { partition, cause: Cause::TooFewNodes }),
         Some(to) if layout.has_room(partition, to) => Ok(to),
@@ -75,17 +79,37 @@ pub(super) fn over_racks(layout: &mut Layout<'_>) {
         let worst = crowded.filter(|it| it.0 > 0).max_by_key(|it| (it.0, layout.load(partition, it.1)));
         let Some((neighbours, from)) = worst else { return false };
         let is_better =
-            |to: &usize| layout.in_rack(partition, from, *to) < neighbours && layout.allows(partition, from, *to);
+            |to: &usize| layout.in_rack(partition, from, *to) < neighbours && layout.is_safe(partition, from, *to);
         let to = layout.serving().filter(is_better).min_by_key(|to| layout.load(partition, *to));
         to.inspect(|to| layout.shift(partition, from, *to)).is_some()
     });
 }
 
-/// Afterwards no node can give a replica to one that has two fewer of its topic.
+/// Takes replicas off the nodes whose disks are nearly full. It copies little more than it must.
+pub(super) fn relieve(layout: &mut Layout<'_>) {
+    let mut partitions = layout.largest_first.clone();
+    for may_exceed in [false, true] {
+        sweep(&partitions, |partition| {
+            let bytes = layout.given[partition].bytes;
+            let step = layout.sources(partition).find_map(|from| {
+                let excess_bytes = layout.nodes[from].bytes.saturating_sub(layout.nodes[from].bytes_max);
+                if bytes == 0 || excess_bytes == 0 || (bytes > excess_bytes && !may_exceed) {
+                    return None;
+                }
+                let targets = layout.serving().filter(|to| layout.is_safe(partition, from, *to));
+                Some((from, targets.min_by_key(|to| layout.load(partition, *to))?))
+            });
+            step.inspect(|(from, to)| layout.shift(partition, *from, *to)).is_some()
+        });
+        partitions.reverse();
+    }
+}
+
+/// Afterwards no node can give a replica to one that has two fewer of its topic, if their disks are equal.
 pub(super) fn each_topic(layout: &mut Layout<'_>) {
     for topic in 0..layout.topics.len() {
         let mut partitions = layout.topics[topic].largest_first.clone();
-        if partitions.iter().all(|it| layout.sources(*it).all(|node| layout.siblings(*it, node) < 2)) {
+        if partitions.iter().all(|it| layout.sources(*it).all(|node| layout.topics[topic].replicas.of(node) < 2)) {
             continue;
         }
         // The order of their indices moves partitions of the topic's usual size.
@@ -94,8 +118,10 @@ pub(super) fn each_topic(layout: &mut Layout<'_>) {
         let share = layout.mean(|node| counts[node]);
         // A node that went below its share would have to take other replicas. Only racks or full disks call for that.
         for kept in [share + 1, share, 0] {
-            let most = layout.serving().map(|node| counts[node]).max().unwrap_or_default();
-            let mut targets = Vec::from_iter(layout.serving().filter(|node| counts[*node] + 2 <= most));
+            let level = |node: usize, count: u64| count * layout.nodes[node].scale;
+            let most =
+                layout.serving().map(|node| level(node, counts[node].saturating_sub(1))).max().unwrap_or_default();
+            let mut targets = Vec::from_iter(layout.serving().filter(|node| level(*node, counts[*node] + 1) <= most));
             targets.compact_sort_by_key(|node| layout.nodes[*node].rack);
             let racks = Vec::from_iter(targets.chunk_by(|a, b| layout.share_rack(*a, *b)));
             sweep(&partitions, |partition| {
@@ -109,7 +135,7 @@ pub(super) fn each_topic(layout: &mut Layout<'_>) {
     }
 }
 
-/// Takes the replica from the node that has the most of the topic, if that keeps at least `kept`.
+/// Takes the replica from the node that has the most of the topic, if that keeps at least the level `kept`.
 fn best_move(
     layout: &Layout<'_>,
     partition: usize,
@@ -117,13 +143,17 @@ fn best_move(
     counts: &[u64],
     kept: u64,
 ) -> Option<(usize, usize)> {
-    let load = |node: usize| (counts[node], layout.nodes[node].bytes, layout.nodes[node].replicas);
+    let level = |node: usize, count: u64| count * layout.nodes[node].scale;
+    let load = |node: usize| (level(node, counts[node]), layout.nodes[node].level(), layout.nodes[node].replicas);
     let mut best: Option<(usize, usize)> = None;
-    for from in layout.sources(partition).filter(|from| counts[*from] > kept) {
+    for from in layout.sources(partition).filter(|from| counts[*from] > layout.nodes[*from].share(kept)) {
         if best.is_none_or(|(other, _)| load(from) > load(other)) {
             // One check rules out a whole rack. That is no gain for a single node.
             let open = racks.iter().filter(|rack| rack.len() == 1 || layout.keeps_racks(partition, from, rack[0]));
-            let lower = open.copied().flatten().copied().filter(|to| counts[*to] + 2 <= counts[from]);
+            let left = level(from, counts[from] - 1);
+            let added =
+                |to: usize| 1 + u64::from(layout.is_trial && layout.nodes[to].scale != layout.nodes[from].scale);
+            let lower = open.copied().flatten().copied().filter(|to| level(*to, counts[*to] + added(*to)) <= left);
             best = layout.lowest(partition, from, lower, load).map(|to| (from, to)).or(best);
         }
     }

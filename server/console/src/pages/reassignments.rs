@@ -5,17 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use askama::Template;
 use axum::response::Response;
 use corelane_client::{AdminRequest, Destination, admin};
+use corelane_control::health::{self, NodeReport, Operations};
 use corelane_core::base::NodeId;
 use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::messages::ListPartitionReassignmentsRequest;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use corelane_core::protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use corelane_core::protocol::messages::metadata_response::MetadataResponsePartition;
+use corelane_core::security::acl::Operation;
 use corelane_tokio_client::Client;
 use futures_util::future::{join_all, try_join};
 use tokio::time::timeout;
 
 use super::health::partitions::partition_page;
+use super::health::roster::Roster;
 use crate::context::Context;
 use crate::failure::{Result, check, needs};
 use crate::format::Size;
@@ -198,6 +201,22 @@ struct Fragment<'a> {
     rows: Vec<Row<'a>>,
     pager: Pager,
     total: Option<Progress>,
+    operations: Operations,
+}
+
+impl Fragment<'_> {
+    fn size(&self, bytes: &u64) -> Size {
+        Size((*bytes).try_into().ok())
+    }
+}
+
+/// Asks one broker. Kafka tells none, and neither does a broker whose settings the user may not read.
+async fn operations(client: &Client) -> Option<Operations> {
+    let roster = Roster::describe(client).await.ok()?;
+    roster.require(Operation::DESCRIBE_CONFIGS).ok()?;
+    let id = *roster.running().first()?;
+    let response = ask(client, AdminRequest::new(Destination::Node(id), health::request(id))).await.ok()?;
+    Some(NodeReport::of(&response)?.operations)
 }
 
 pub(super) async fn fragment(context: Context) -> Result<Response> {
@@ -210,5 +229,6 @@ pub(super) async fn fragment(context: Context) -> Result<Response> {
     rows.compact_sort_by_key(|row| row.awaited.is_empty());
     let total = Progress::sum(rows.iter().map(|row| row.progress));
     let pager = Pager::paginate(input, &mut rows)?;
-    layout::html(&Fragment { rows, pager, total })
+    let operations = timeout(GLANCE_TIME_MAX, operations(client)).await.ok().flatten().unwrap_or_default();
+    layout::html(&Fragment { rows, pager, total, operations })
 }

@@ -200,6 +200,9 @@ impl<S: Sys> PartitionLog<S> {
             self.acknowledge();
             self.traffic.add(|it| &it.messages_in, client_records);
             self.traffic.add(|it| &it.bytes_in, client_bytes);
+            if client_bytes > 0 {
+                self.traffic.partitions.add(self.key.index, client_bytes, 0, begun);
+            }
             self.load.note_write(bytes as u64);
         };
         let Err(error) = self.writer.append(position, batches, bytes, on_written).await else { return };

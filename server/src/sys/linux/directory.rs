@@ -67,6 +67,7 @@ fn reported_space(path: &Path) -> io::Result<DiskSpace> {
         return Ok(DiskSpace::UNKNOWN);
     }
     Ok(DiskSpace {
+        file_system: answer.f_fsid,
         total_bytes: answer.f_frsize.saturating_mul(answer.f_blocks),
         usable_bytes: answer.f_frsize.saturating_mul(answer.f_bavail).saturating_sub(pending_bytes),
     })

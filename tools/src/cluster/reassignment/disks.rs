@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use corelane_client::{Destination, admin};
-use corelane_control::planner::Room;
+use corelane_control::planner::disks::Disk;
+use corelane_control::planner::{Room, Space};
 use corelane_core::base::NodeId;
 use corelane_core::config::floor_bytes;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
@@ -17,14 +18,36 @@ pub(crate) struct StoredReplica {
     pub(crate) bytes: u64,
 }
 
+pub(crate) struct Directory {
+    pub(super) path: String,
+    /// The total and the usable bytes, if the broker knows them.
+    space: Option<(u64, u64)>,
+    works: bool,
+    is_cordoned: bool,
+}
+
+impl Directory {
+    pub(super) fn is_open(&self) -> bool {
+        self.works && !self.is_cordoned
+    }
+
+    /// `floor` is the broker's setting, which Kafka lacks.
+    pub(super) fn disk(&self, floor: Option<&str>) -> Disk {
+        let (total, usable) = self.space.unwrap_or((0, u64::MAX));
+        let mut room = Room::default();
+        room.add_disk(total, usable, floor.map_or(0, |value| floor_bytes(value, total)));
+        Disk { room: self.works.then_some(room), is_cordoned: self.is_cordoned }
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Disks {
     /// The future replicas of moves between the disks of a broker.
     pub(crate) copies: BTreeMap<(TopicPartition, i32), StoredReplica>,
     /// By partition and broker id.
     pub(crate) replicas: BTreeMap<(TopicPartition, i32), StoredReplica>,
-    /// For each broker that has answered, the total and the usable bytes of the disks that take replicas.
-    pub(crate) open: BTreeMap<NodeId, Vec<(i64, i64)>>,
+    /// For each broker that has answered.
+    pub(crate) directories: BTreeMap<NodeId, Vec<Directory>>,
 }
 
 impl Disks {
@@ -57,18 +80,22 @@ impl Disks {
                 }
             }
         }
-        let open = directories.iter().filter(|it| it.error_code.is_none() && !it.is_cordoned);
-        self.open.insert(node, open.map(|it| (it.total_bytes, it.usable_bytes)).collect());
+        let described = directories.iter().map(|it| Directory {
+            path: it.log_dir.to_string(),
+            space: it.total_bytes.try_into().ok().zip(it.usable_bytes.try_into().ok()),
+            works: it.error_code.is_none(),
+            is_cordoned: it.is_cordoned,
+        });
+        self.directories.insert(node, described.collect());
     }
 
-    /// `floor` is the broker's setting, which Kafka lacks. Returns `None` if a size is unknown.
-    pub(crate) fn room(&self, node: NodeId, floor: Option<&str>) -> Option<Room> {
+    /// For a broker that does not tell its room. Its size stays unknown, because directories may share a disk.
+    pub(super) fn room(&self, node: NodeId, floor: Option<&str>) -> Option<Room> {
         let mut room = Room::default();
-        for &(total, usable) in self.open.get(&node)? {
-            let (total, usable) = (total.try_into().ok()?, usable.try_into().ok()?);
-            room.add_disk(total, usable, floor.map_or(0, |value| floor_bytes(value, total)));
+        for directory in self.directories.get(&node)?.iter().filter(|it| it.is_open()) {
+            room.include(directory.disk(floor).room?);
         }
-        Some(room)
+        Some(Room { space: Space::default(), ..room })
     }
 
     /// The size of the partition's largest replica on these brokers.

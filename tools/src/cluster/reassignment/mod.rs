@@ -1,6 +1,7 @@
 //! Partition reassignment: lists replicas and ongoing reassignments, and starts or cancels reassignments.
 
 pub(crate) mod directories;
+mod disk_moves;
 pub(crate) mod disks;
 pub(crate) mod plan;
 pub(crate) mod throttle;

@@ -1,16 +1,17 @@
 //! Asks a cluster for what the [planner](corelane_control::planner) needs, and prints a plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_client::ErrorCode;
-use corelane_control::planner::{Change, Goal, Node, Partition, Role, plan};
+use corelane_control::health::{load_rows, size};
+use corelane_control::planner::{Change, Goal, Node, Partition, Role, Traffic, check_racks, plan};
 use corelane_core::base::NodeId;
 use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::config::FLOOR_SETTING;
 use corelane_core::metadata::operations::{NodeState, Operations};
 use serde::Serialize;
 
-use super::disks::Disks;
+use super::disks::{Directory, Disks};
 use super::moving;
 use crate::cluster::describe_registered_brokers;
 use crate::cluster::settings::{self, Settings};
@@ -24,17 +25,24 @@ pub(crate) struct Survey {
     pub(crate) nodes: Vec<Node>,
     pub(crate) names: Vec<TopicPartition>,
     pub(crate) partitions: Vec<Partition>,
-    disks: Disks,
+    pub(super) disks: Disks,
+    /// The setting of the floor, for each broker that has told its load.
+    pub(super) floors: BTreeMap<NodeId, String>,
+    traffic: BTreeMap<TopicPartition, Traffic>,
+    moving: BTreeSet<TopicPartition>,
 }
 
 /// A replica that moves.
 #[derive(Serialize)]
-struct Step<'a> {
-    topic: &'a str,
-    partition: i32,
-    from: i32,
-    to: i32,
-    bytes: u64,
+pub(crate) struct Step<'a> {
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) from: i32,
+    pub(super) to: i32,
+    pub(super) bytes: u64,
+    /// Only for a move between the disks of one broker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) to_log_dir: Option<&'a str>,
 }
 
 impl Survey {
@@ -44,12 +52,20 @@ impl Survey {
         let mut survey = Self::default();
         for broker in describe_registered_brokers(admin)?.brokers {
             let (id, rack) = (broker.broker_id, broker.rack.map(|rack| rack.to_string()));
-            let Some(open) = disks.open.get(&id) else {
+            let Some(directories) = disks.directories.get(&id) else {
                 survey.nodes.push(Node { rack, ..Node::unknown(id) });
                 continue;
             };
-            let role = if open.is_empty() { Role::Cordoned } else { Role::Active };
-            let room = disks.room(id, read_floor(admin, id)?.text(FLOOR_SETTING));
+            let role = if directories.iter().any(Directory::is_open) { Role::Active } else { Role::Cordoned };
+            let settings = read_load(admin, id)?;
+            let floor = settings.text(FLOOR_SETTING);
+            let mut rows = settings.texts(load_rows::KEY);
+            let told = rows.next().and_then(load_rows::read_room);
+            survey.floors.extend(told.map(|_| (id, floor.unwrap_or_default().to_owned())));
+            for (topic, index, part) in rows.flat_map(str::lines).filter_map(load_rows::read_traffic) {
+                survey.traffic.entry(TopicPartition::new(topic, index)).or_default().include(part);
+            }
+            let room = told.or_else(|| disks.room(id, floor));
             survey.nodes.push(Node { id, rack, role, is_running: true, room });
         }
         for (number, topic) in admin.topics(topics)?.into_iter().enumerate() {
@@ -64,12 +80,42 @@ impl Survey {
                 let bytes = disks.largest(&at, &numbers(&replicas));
                 replicas.iter().for_each(|id| survey.include(*id));
                 replicas.retain(|id| moving.get(&at).is_none_or(|it| !it.removing_replicas.contains(&id.0)));
-                survey.partitions.push(Partition { topic: number, replicas, bytes, is_fixed: false });
+                survey.partitions.push(Partition { topic: number, replicas, bytes, ..Partition::default() });
                 survey.names.push(at);
             }
         }
         survey.nodes.compact_sort_by_key(|node| node.id);
-        Ok(Self { disks, ..survey })
+        Ok(Self { disks, moving: moving.into_keys().collect_set(), ..survey })
+    }
+
+    /// A running broker that tells no traffic.
+    pub(crate) fn older_broker(&self) -> Option<NodeId> {
+        self.disks.directories.keys().copied().find(|id| !self.floors.contains_key(id))
+    }
+
+    /// Sees the partitions as the controller does. The roles must be set before.
+    pub(crate) fn follow_controller(&mut self, excluded: &BTreeSet<&str>) {
+        let has_traffic = self.older_broker().is_none();
+        let leaving = Vec::from_iter(self.nodes.iter().filter(|it| it.role == Role::Leaving).map(|it| it.id));
+        for (at, partition) in self.names.iter().zip(&mut self.partitions) {
+            let must_move = partition.replicas.iter().any(|id| leaving.contains(id));
+            partition.is_fixed = self.moving.contains(at) || (excluded.contains(at.topic.as_str()) && !must_move);
+            partition.traffic = self.traffic.get(at).copied().filter(|_| has_traffic).unwrap_or_default();
+        }
+    }
+
+    /// Counts the topics that lie on the disks, and that the user may not describe.
+    pub(crate) fn hidden_topics(&self, admin: &mut Admin) -> Result<usize, Failure> {
+        let unlisted = self.disks.replicas.keys().filter(|(at, _)| self.names.binary_search(at).is_err());
+        let names = Vec::from_iter(unlisted.map(|(at, _)| at.topic.clone()).collect_set());
+        if names.is_empty() {
+            return Ok(0);
+        }
+        Ok(admin
+            .topics(Some(&names))?
+            .iter()
+            .filter(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+            .count())
     }
 
     fn include(&mut self, id: NodeId) {
@@ -92,6 +138,9 @@ impl Survey {
     }
 
     pub(crate) fn plan(&self, goal: Goal) -> Result<Vec<Change>, Failure> {
+        if goal == Goal::Balance {
+            check_racks(&self.nodes).map_err(|missing| Failure::new(missing.to_string()))?;
+        }
         plan(&self.nodes, &self.partitions, goal).map_err(|refusal| {
             let cause = refusal.cause;
             Failure::new(format!("{} {cause}", self.names[refusal.partition])).remedy(cause.remedy())
@@ -119,28 +168,54 @@ impl Survey {
         let sources = before.replicas.iter().filter(|id| !change.replicas.contains(id));
         let pairs = sources.zip(change.replicas.iter().filter(|id| !before.replicas.contains(id)));
         let (topic, partition, bytes) = (at.topic.as_str(), at.partition, before.bytes);
-        pairs.map(|(from, to)| Step { topic, partition, from: from.0, to: to.0, bytes }).collect()
+        pairs.map(|(from, to)| Step { topic, partition, from: from.0, to: to.0, bytes, to_log_dir: None }).collect()
     }
 
-    pub(crate) fn print(&self, changes: &[Change], json: bool) -> Result<(), Failure> {
-        let mut steps: Vec<Step<'_>> = changes.iter().flat_map(|change| self.steps(change)).collect();
+    /// Tells the range of the brokers' traffic before and after the changes.
+    fn note_traffic(&self, changes: &[Change]) {
+        let range = |changes: &[Change]| {
+            let planned = changes.iter().map(|change| (change.partition, &change.replicas)).collect_map();
+            let serving = self.nodes.iter().filter(|node| matches!(node.role, Role::Active | Role::Cordoned));
+            let mut sums = serving.map(|node| (node.id, 0)).collect_map();
+            for (place, partition) in self.partitions.iter().enumerate() {
+                let leader = planned.get(&place).copied().unwrap_or(&partition.replicas).first();
+                if let Some(sum) = leader.and_then(|id| sums.get_mut(id)) {
+                    *sum += partition.traffic.sum();
+                }
+            }
+            let most = sums.values().max().filter(|most| **most > 0 && sums.len() > 1)?;
+            Some(format!("{}/s to {}/s", size(*sums.values().min()?), size(*most)))
+        };
+        if let Some((before, after)) = range(&[]).zip(range(changes)) {
+            note(format!("Each broker's client traffic, in and out, is {before}. With this plan it is {after}."));
+        }
+    }
+
+    /// `steps` are the moves between disks.
+    pub(crate) fn print<'a>(&'a self, changes: &[Change], mut steps: Vec<Step<'a>>, json: bool) -> Result<(), Failure> {
+        steps.extend(changes.iter().flat_map(|change| self.steps(change)));
         steps.compact_sort_by_key(|step| (step.topic, step.partition));
         if json {
             print_json(&steps)?;
         } else if !steps.is_empty() {
+            let has_disks = steps.iter().any(|step| step.to_log_dir.is_some());
+            let mut header = vec!["TOPIC", "PARTITION", "FROM", "TO", "SIZE"];
+            header.extend(has_disks.then_some("TO-LOG-DIR"));
             let cells = |step: &Step<'_>| {
                 let [partition, from, to] = [step.partition, step.from, step.to].map(|number| number.to_string());
-                vec![step.topic.to_owned(), partition, from, to, in_mib(step.bytes)]
+                let mut cells = vec![step.topic.to_owned(), partition, from, to, in_mib(step.bytes)];
+                cells.extend(has_disks.then(|| step.to_log_dir.unwrap_or("any").to_owned()));
+                cells
             };
             let rows: Vec<Vec<String>> = steps.iter().map(cells).collect();
-            table(&["TOPIC", "PARTITION", "FROM", "TO", "SIZE"], &[], &rows).iter().try_for_each(line)?;
+            table(&header, &[], &rows).iter().try_for_each(line)?;
         }
         let bytes = in_mib(steps.iter().map(|step| step.bytes).sum());
         note(match steps.len() {
             0 => "Nothing has to move.".to_owned(),
             count => format!("{} to move, {bytes} to copy.", counted(count, "replica")),
         });
-        for (id, _) in self.disks.open.iter().filter(|(_, open)| open.is_empty()) {
+        for (id, _) in self.disks.directories.iter().filter(|(_, all)| !all.iter().any(Directory::is_open)) {
             note(format!("Broker {id} gets no replica, because its directories are cordoned or offline."));
         }
         let narrowed = changes.iter().filter(|change| self.loses_rack(change)).count();
@@ -152,13 +227,14 @@ impl Survey {
         if reordered > 0 {
             note(format!("Only the leader changes for {}.", counted(reordered, "partition")));
         }
+        self.note_traffic(changes);
         Ok(())
     }
 }
 
 /// A user may move replicas without the right to read settings.
-fn read_floor(admin: &mut Admin, id: NodeId) -> Result<Settings, Failure> {
-    match settings::of_broker(admin, id, &[FLOOR_SETTING]) {
+fn read_load(admin: &mut Admin, id: NodeId) -> Result<Settings, Failure> {
+    match settings::of_broker(admin, id, &[FLOOR_SETTING, load_rows::KEY]) {
         Err(failure) if failure.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
             note(format!("Without DescribeConfigs on the cluster, the plan ignores {FLOOR_SETTING} of broker {id}."));
             Ok(Settings::default())

@@ -1,15 +1,18 @@
 //! `corelane cluster balance` and `corelane cluster remove`. They show a plan, ask the controller, and watch it work.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use corelane_client::ErrorCode;
+use corelane_client::{Destination, ErrorCode};
+use corelane_control::health::{self, NodeReport, PlanProgress};
 use corelane_control::planner::{Goal, Role};
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::MOVE_BYTES_PER_SECOND;
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, LACKED_ROOM, NodeState, Operations, RATE, STALL, STATE, node_key, removed_key,
+    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, Operations, RATE, STALL, STATE, UNKNOWN_NAME, node_key,
+    removed_key,
 };
 
 use super::moves::progress;
@@ -17,7 +20,7 @@ use super::operations;
 use crate::cluster::describe_registered_brokers;
 use crate::cluster::quorum::describe_quorum;
 use crate::cluster::reassignment::plan::{Survey, in_mib};
-use crate::support::admin::{Admin, TopicPartition};
+use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note};
 use crate::support::random::random_id;
@@ -60,7 +63,13 @@ struct Job {
 
 impl BalanceArguments {
     /// Removes the node `leaving`, or else balances the cluster.
-    pub(super) fn run(&self, admin: &mut Admin, leaving: Option<NodeId>, json: bool) -> Result<(), Failure> {
+    pub(super) fn run(
+        &self,
+        admin: &mut Admin,
+        leaving: Option<NodeId>,
+        excluded: &[String],
+        json: bool,
+    ) -> Result<(), Failure> {
         // The client learns of the other brokers, and a wrong address fails at once.
         admin.brokers()?;
         let settings = retry_through_outage(admin, &operations::read)?;
@@ -82,14 +91,23 @@ impl BalanceArguments {
         if rate.is_some() || !before.is_moving() {
             changes.push((RATE, rate.as_deref()));
         }
+        let mut excluded = excluded.iter().map(|name| name.trim()).collect_set();
+        let listed = Vec::from_iter(excluded.iter().copied()).join(",");
+        if !excluded.is_empty() {
+            changes.push((EXCLUDED, Some(&listed)));
+        } else if before.is_balancing() {
+            excluded = before.excluded_topics();
+        } else if before.get(EXCLUDED).is_some() {
+            changes.push((EXCLUDED, None));
+        }
         write(admin, &changes, true)?;
-        let (survey, planned) = job.show_plan(admin, before)?;
+        let has_copies = job.show_plan(admin, before, &excluded, self.dry_run)?;
         if before.is_moving()
             && let Ok(Some(copies)) = progress(admin)
         {
             note(format!("The plan leaves out the copies that have begun: {copies}."));
         }
-        if planned > 0 || before.is_moving() {
+        if has_copies || before.is_moving() {
             let rate = self.throttle.or(before.rate()).unwrap_or(MOVE_BYTES_PER_SECOND);
             let rate = if rate < 1 << 20 { format!("{rate} B") } else { in_mib(rate) };
             note(format!("The throttle is {rate}/s for each broker."));
@@ -105,7 +123,7 @@ impl BalanceArguments {
             return if job.is_done(admin, now)? { job.announce_end(now) } else { Err(failure) };
         }
         note("The controller carries this out, also after Ctrl-C. Repeat the command to watch it, or add --cancel.");
-        job.watch(admin, (!self.no_wait).then_some((&survey, planned)))
+        job.watch(admin, !self.no_wait)
     }
 }
 
@@ -184,26 +202,46 @@ impl Job {
         self.say(&format!("The {} is cancelled. Replicas that have moved stay where they are.", self.name))
     }
 
-    /// Prints the plan that the controller would make now. Returns the cluster, and the partitions to copy.
-    fn show_plan(&self, admin: &mut Admin, before: Operations<'_>) -> Result<(Survey, usize), Failure> {
+    /// Prints the plan that the controller would make now. Returns whether it may copy anything.
+    fn show_plan(
+        &self,
+        admin: &mut Admin,
+        before: Operations<'_>,
+        excluded: &BTreeSet<&str>,
+        is_dry_run: bool,
+    ) -> Result<bool, Failure> {
         let mut survey = retry_through_outage(admin, &|admin| Survey::take(admin, None))?;
+        if let hidden @ 1.. = retry_through_outage(admin, &|admin| survey.hidden_topics(admin))? {
+            let cause = format!("you lack the right Describe on {}", counted(hidden, "topic"));
+            if is_dry_run {
+                let failure = Failure::new(format!("the plan cannot be shown, because {cause}"));
+                return Err(failure.remedy("Ask for an ACL that allows Describe on all topics."));
+            }
+            note(format!("The plan cannot be shown, because {cause}. The controller moves those too."));
+            return Ok(true);
+        }
         survey.set_states(before);
         if let Some(id) = self.leaving {
             survey.set_role(id, Role::Leaving);
         }
         let goal = if self.leaving.is_none() || before.is_balancing() { Goal::Balance } else { Goal::Drain };
-        let changes = match survey.plan(goal) {
+        survey.follow_controller(excluded);
+        let planned = survey.plan(goal).and_then(|changes| {
+            Ok((if self.leaving.is_none() { survey.disk_moves(&changes, excluded)? } else { Vec::new() }, changes))
+        });
+        let (disk_moves, changes) = match planned {
             Err(failure) if self.is_running(before) => {
                 note(failure);
-                return Ok((survey, 0));
+                return Ok(false);
             }
             planned => planned?,
         };
-        if changes.is_empty() && self.is_running(before) && !self.json {
+        let has_copies = !disk_moves.is_empty() || changes.iter().any(|change| survey.is_copy(change));
+        if changes.is_empty() && !has_copies && self.is_running(before) && !self.json {
             // The survey counts the running copies as done.
-            return Ok((survey, 0));
+            return Ok(false);
         }
-        despite_closed_output(survey.print(&changes, self.json))?;
+        despite_closed_output(survey.print(&changes, disk_moves, self.json))?;
         if let Some(id) = self.leaving {
             if before.state(id) == NodeState::Maintenance {
                 note(format!("The removal ends the maintenance of node {id}, even if you cancel it."));
@@ -218,13 +256,14 @@ impl Job {
             }
         } else if let Some(node) = survey.nodes.iter().find(|node| node.role == Role::Down) {
             note(format!("Node {} is down or in maintenance. A balance waits for it, and plans anew.", node.id));
+        } else if let Some(id) = survey.older_broker() {
+            note(format!("Node {id} runs an older Corelane. Upgrade it for a balance by traffic and of all disks."));
         }
-        let planned = changes.iter().filter(|change| survey.is_copy(change)).count();
-        Ok((survey, planned))
+        Ok(has_copies)
     }
 
-    /// Waits for the end. Without a plan to report on, it waits only until a broker shows the job.
-    fn watch(&self, admin: &mut Admin, plan: Option<(&Survey, usize)>) -> Result<(), Failure> {
+    /// Waits for the end, or only until a broker shows the job.
+    fn watch(&self, admin: &mut Admin, awaits_end: bool) -> Result<(), Failure> {
         let lost = |failure: Failure| failure.remedy("The controller goes on. Repeat the command to watch it.");
         let (mut reported_at, mut reported_stall) = (Instant::now(), None::<String>);
         let (mut missing_since, mut patience) = (None::<Instant>, PROPAGATION_MAX);
@@ -235,7 +274,9 @@ impl Job {
                 return self.announce_end(now);
             }
             if self.is_running(now) {
-                let Some((survey, planned)) = plan else { return Ok(()) };
+                if !awaits_end {
+                    return Ok(());
+                }
                 missing_since = None;
                 patience = CANCELLED_AFTER;
                 if let Some(why) = now.get(STALL).filter(|why| reported_stall.as_deref() != Some(*why)) {
@@ -244,7 +285,7 @@ impl Job {
                 reported_stall = now.get(STALL).map(str::to_owned);
                 if reported_at.elapsed() >= REPORT_INTERVAL {
                     // A failover may cost one line.
-                    self.describe(admin, survey, planned).map_or(Ok(()), |text| self.say(&text))?;
+                    self.describe(admin).map_or(Ok(()), |text| self.say(&text))?;
                     reported_at = Instant::now();
                 }
             } else if missing_since.get_or_insert_with(Instant::now).elapsed() >= patience {
@@ -255,17 +296,21 @@ impl Job {
         }
     }
 
-    fn describe(&self, admin: &mut Admin, survey: &Survey, planned: usize) -> Result<String, Failure> {
-        let overall = if let Some(id) = self.leaving {
-            format!("Node {id} has {} left", counted(count_replicas(admin, id)?, "replica"))
-        } else if planned == 0 {
-            "No further copy is planned".to_owned()
-        } else {
-            let moved = count_moved(admin, survey)?;
-            format!("Moved {moved} of about {}", counted(planned.max(moved), "partition"))
+    fn describe(&self, admin: &mut Admin) -> Result<String, Failure> {
+        let copies = match read_progress(admin) {
+            Some(whole) => whole.to_string(),
+            // An older controller tells nothing of its plan.
+            None => progress(admin)?.map_or_else(|| "No copy is running.".to_owned(), |it| format!("Right now, {it}.")),
         };
-        Ok(progress(admin)?.map_or_else(|| format!("{overall}."), |copies| format!("{overall}; {copies}.")))
+        let Some(id) = self.leaving else { return Ok(copies) };
+        Ok(format!("Node {id} has {} left. {copies}", counted(count_replicas(admin, id)?, "replica")))
     }
+}
+
+fn read_progress(admin: &mut Admin) -> Option<PlanProgress> {
+    admin.brokers().ok()?.into_iter().find_map(|id| {
+        NodeReport::of(&admin.call(Destination::Node(id), health::request(id)).ok()?)?.operations.progress
+    })
 }
 
 /// A closed output would end the command with success, before its goal is reached.
@@ -278,19 +323,6 @@ fn count_replicas(admin: &mut Admin, id: NodeId) -> Result<usize, Failure> {
     Ok(topics.iter().flat_map(|topic| &topic.partitions).filter(|each| each.replica_nodes.contains(&id)).count())
 }
 
-/// Counts the partitions that have left a node since the survey.
-fn count_moved(admin: &mut Admin, survey: &Survey) -> Result<usize, Failure> {
-    let (before, mut moved) = (survey.names.iter().zip(&survey.partitions).collect_map(), 0);
-    for topic in admin.topics(None)? {
-        for each in &topic.partitions {
-            let at = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), each.partition_index.0);
-            let mut earlier = before.get(&at).into_iter().flat_map(|partition| &partition.replicas);
-            moved += usize::from(earlier.any(|id| !each.replica_nodes.contains(id)));
-        }
-    }
-    Ok(moved)
-}
-
 fn write(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), Failure> {
     if changes.is_empty() {
         return Ok(());
@@ -298,6 +330,10 @@ fn write(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: boo
     retry_through_outage(admin, &|admin| operations::write(admin, changes, validate_only)).map_err(|failure| {
         if failure.code() == Some(ErrorCode::UNSUPPORTED_VERSION) {
             return failure.remedy("Upgrade all controllers, or use `corelane cluster move`, which works with any.");
+        }
+        if failure.to_string().contains(UNKNOWN_NAME) {
+            let failure = Failure::new("the active controller runs an older Corelane, which cannot exclude topics");
+            return failure.remedy("Upgrade all nodes first.");
         }
         failure
     })

@@ -82,7 +82,7 @@ fn is_same(one: &str, other: &str) -> bool {
 fn read_disks(admin: &mut Admin, moves: &[DiskMove]) -> Result<Disks, Failure> {
     retry_for(OUTAGE_MAX, || {
         let disks = if moves.is_empty() { Disks::default() } else { Disks::read(admin)? };
-        match moves.iter().find(|each| !disks.open.contains_key(&NodeId(each.broker))) {
+        match moves.iter().find(|each| !disks.directories.contains_key(&NodeId(each.broker))) {
             Some(each) => Err(Failure::new(format!("broker {} does not answer", each.broker))
                 .remedy("Any throttle stays. `corelane cluster moves --wait` watches the moves again.")),
             None => Ok(disks),

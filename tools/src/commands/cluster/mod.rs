@@ -94,8 +94,11 @@ enum Action {
     /// A node goes only when the quorum and its partitions can spare it. For nodes of Kafka or an older Corelane, the
     /// command tells you when to restart each.
     Restart(RestartArguments),
-    /// Spread topics, bytes and leaders evenly over all brokers. Prints the plan first.
+    /// Spread traffic, topics, bytes and leaders evenly over all brokers and their disks. Prints the plan first.
     Balance {
+        /// Leave the replicas and the leaders of these topics alone. Their bytes and traffic still count.
+        #[arg(long, value_name = "TOPIC", value_delimiter = ',', conflicts_with = "cancel")]
+        exclude_topic: Vec<String>,
         #[command(flatten)]
         common: Common,
         #[command(flatten)]
@@ -185,9 +188,11 @@ impl Cluster {
             Action::Grow(arguments) => arguments.run(),
             Action::Maintenance(arguments) => arguments.run(),
             Action::Restart(arguments) => arguments.run(),
-            Action::Balance { common, arguments } => common.run(|admin, json| arguments.run(admin, None, json)),
+            Action::Balance { exclude_topic, common, arguments } => {
+                common.run(|admin, json| arguments.run(admin, None, exclude_topic, json))
+            }
             Action::Remove { node, common, arguments } => {
-                common.run(|admin, json| arguments.run(admin, Some(NodeId(*node)), json))
+                common.run(|admin, json| arguments.run(admin, Some(NodeId(*node)), &[], json))
             }
             Action::Elect { common, arguments } => common.run(|admin, json| elect(admin, arguments, json)),
             Action::Move { common, arguments } => common.run(|admin, json| move_replicas(admin, arguments, json)),

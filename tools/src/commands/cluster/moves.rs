@@ -113,7 +113,7 @@ pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: 
     let survey = survey(admin, arguments)?;
     let mut changes = survey.plan(if arguments.from.is_empty() { Goal::Balance } else { Goal::Drain })?;
     changes.retain(|change| survey.is_copy(change));
-    survey.print(&changes, json)?;
+    survey.print(&changes, Vec::new(), json)?;
     if arguments.dry_run {
         if !changes.is_empty() {
             note("Nothing was changed. Leave out --dry-run to carry this out.");

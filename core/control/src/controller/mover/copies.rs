@@ -9,13 +9,14 @@ use corelane_core::metadata::operations::NodeState;
 use corelane_core::metadata::{MetadataImage, Partition, Topic};
 
 use super::partitions;
-use super::sizes::{LogKey, Sizes};
+use super::progress::Work;
+use super::sizes::{Load, LogKey, Sizes};
 use super::stall::Stall;
 use crate::controller::changes::Changes;
-use crate::controller::partition_change::without;
+use crate::controller::partition_change::{Election, without};
 use crate::controller::placement::{can_lead, takes_replicas};
 use crate::controller::reassignment::{is_moving, revert, start};
-use crate::planner::{self, Goal, Node, Refusal, Role};
+use crate::planner::{self, Goal, Node, Refusal, Role, Traffic};
 
 /// A change of a plan. It is due while the partition has the replicas `from`.
 #[derive(Debug)]
@@ -23,6 +24,15 @@ pub(super) struct Planned {
     pub(super) key: LogKey,
     from: Vec<NodeId>,
     to: Vec<NodeId>,
+    /// Its new leader takes over at once, and not after all copies.
+    elects: bool,
+}
+
+impl Planned {
+    fn due_in<'a>(&self, image: &'a MetadataImage) -> Option<(&'a Topic, &'a Partition)> {
+        let topic = image.topic_by_id(self.key.0)?;
+        Some((topic, topic.partition(self.key.1).filter(|it| it.replicas == self.from && !is_moving(it))?))
+    }
 }
 
 /// Whether the free space of disks limits a plan.
@@ -66,9 +76,7 @@ impl<'a> Copies<'a> {
             obstacle: None,
         };
         for id in image.brokers.keys().chain(leaving).copied() {
-            let rack = image.broker(id).and_then(|broker| broker.rack.as_deref()).map(str::to_owned);
-            let is_running = image.broker(id).is_some_and(|broker| !broker.fenced);
-            copies.nodes.insert(id, Node { id, rack, role: role(image, id), is_running, room: sizes.room(id) });
+            copies.nodes.insert(id, Node { room: sizes.room(id), ..node(image, id) });
         }
         let any_leaves = |ids: &[NodeId]| ids.iter().any(|id| leaving.contains(id));
         for (topic, index, partition) in partitions(image) {
@@ -103,6 +111,35 @@ impl<'a> Copies<'a> {
         self.only = Some(keys);
     }
 
+    /// The reports of the nodes that run.
+    pub(super) fn loads(&self) -> impl Iterator<Item = &Load> {
+        self.nodes.values().filter(|node| node.is_running).filter_map(|node| self.sizes.load(node.id))
+    }
+
+    /// The copies that run, those that the plan has yet to start, and the moves between disks.
+    pub(super) fn work_left(&self, plan: &[Planned]) -> Work {
+        let mut left = Work { partitions: self.running as u64, bytes: self.missing_bytes };
+        for planned in plan {
+            let targets = planned.to.iter().filter(|id| !planned.from.contains(id)).count() as u64;
+            if let Some((_, partition)) = planned.due_in(self.image).filter(|_| targets > 0) {
+                left =
+                    left.plus(Work { partitions: 1, bytes: targets * self.sizes.of_partition(planned.key, partition) });
+            }
+        }
+        self.loads().fold(left, |left, load| left.plus(load.disk_work))
+    }
+
+    /// Empty if an older broker runs, whose partitions would look idle.
+    fn traffic(&self) -> BTreeMap<LogKey, Traffic> {
+        let mut sums = BTreeMap::<_, Traffic>::new();
+        if self.nodes.values().all(|node| !node.is_running || self.image.can_balance_load(node.id)) {
+            for (key, part) in self.loads().flat_map(|load| &load.traffic) {
+                sums.entry(*key).or_default().include(*part);
+            }
+        }
+        sums
+    }
+
     fn count(&mut self, key: LogKey, partition: &Partition, targets: &[NodeId]) {
         let bytes = self.sizes.of_partition(key, partition);
         self.running += 1;
@@ -114,6 +151,7 @@ impl<'a> Copies<'a> {
             self.missing_bytes = self.missing_bytes.saturating_add(missing_bytes);
             if let Some(room) = self.nodes.get_mut(id).and_then(|node| node.room.as_mut()) {
                 room.sum_bytes = room.sum_bytes.saturating_sub(missing_bytes);
+                room.space.used_bytes = room.space.used_bytes.saturating_add(missing_bytes);
             }
         }
     }
@@ -136,9 +174,13 @@ impl<'a> Copies<'a> {
     /// # Errors
     /// A leaving node cannot be emptied.
     pub(super) fn plan(&self, goal: Goal, free_space: FreeSpace) -> Result<Vec<Planned>, Stall> {
+        let traffic = self.traffic();
+        let excluded = self.image.operations().excluded_topics();
+        let leaves = |id: &NodeId| self.nodes.get(id).is_some_and(|node| node.role == Role::Leaving);
         let mut places = Vec::new();
         let mut layout = Vec::new();
         for (number, topic) in self.image.topics().enumerate() {
+            let is_excluded = excluded.contains(&*topic.name);
             for (index, partition) in topic.partitions() {
                 places.push((topic, index));
                 layout.push(planner::Partition {
@@ -146,20 +188,31 @@ impl<'a> Copies<'a> {
                     replicas: without(&partition.replicas, &partition.removing_replicas),
                     // Self-healing must not put even an empty replica on a full disk.
                     bytes: self.sizes.of_partition((topic.id, index), partition).max(u64::from(goal == Goal::Heal)),
+                    traffic: traffic.get(&(topic.id, index)).copied().unwrap_or_default(),
                     is_fixed: is_moving(partition)
+                        || (is_excluded && !partition.replicas.iter().any(leaves))
                         || self.only.as_ref().is_some_and(|it| !it.contains(&(topic.id, index))),
                 });
             }
         }
-        let given = |node: &Node| Node { room: node.room.filter(|_| free_space == FreeSpace::Respect), ..node.clone() };
+        let given = |node: &Node| {
+            let room = node.room.map(|room| if free_space == FreeSpace::Respect { room } else { room.unlimited() });
+            Node { room, ..node.clone() }
+        };
         let nodes: Vec<Node> = self.nodes.values().map(given).collect();
         let changes = planner::plan(&nodes, &layout, goal).map_err(|Refusal { partition, cause }| {
             let (topic, index) = places[partition];
             Stall::NoPlan { name: Arc::clone(&topic.name), index, cause }
         })?;
+        let elects = goal == Goal::Balance && planner::may_elect_first(&layout, &changes);
         let planned = changes.into_iter().map(|change| {
             let (topic, index) = places[change.partition];
-            Planned { key: (topic.id, index), from: layout[change.partition].replicas.clone(), to: change.replicas }
+            Planned {
+                key: (topic.id, index),
+                from: layout[change.partition].replicas.clone(),
+                to: change.replicas,
+                elects,
+            }
         });
         Ok(planned.collect())
     }
@@ -169,14 +222,11 @@ impl<'a> Copies<'a> {
     pub(super) fn start_due(&mut self, changes: &mut Changes<'_>, plan: &[Planned]) -> bool {
         let image = self.image;
         let mut is_blocked = false;
-        for Planned { key, from, to } in plan {
+        for planned @ Planned { key, from, to, elects } in plan {
             if changes.record_count() >= MOVE_STEP_RECORDS_MAX {
                 break;
             }
-            let Some(topic) = image.topic_by_id(key.0) else { continue };
-            let Some(partition) = topic.partition(key.1).filter(|it| it.replicas == *from && !is_moving(it)) else {
-                continue;
-            };
+            let Some((topic, partition)) = planned.due_in(image) else { continue };
             let targets = without(to, from);
             if !targets.is_empty() {
                 let is_busy = |id: &NodeId| self.load.get(id).is_some_and(|load| *load >= MOVES_OF_BROKER_MAX);
@@ -197,17 +247,31 @@ impl<'a> Copies<'a> {
             }
             let mut change = changes.begin(topic, key.1, partition);
             start(&mut change, to.clone());
+            if *elects && targets.is_empty() {
+                change.election = Election::Preferred;
+            }
             changes.finish(change);
         }
         is_blocked
     }
 }
 
+/// A node for the planner, without its room.
+pub(super) fn node(image: &MetadataImage, id: NodeId) -> Node {
+    let rack = image.broker(id).and_then(|broker| broker.rack.as_deref()).map(str::to_owned);
+    let is_running = image.broker(id).is_some_and(|broker| !broker.fenced);
+    Node { id, rack, role: role(image, id), is_running, room: None }
+}
+
 fn role(image: &MetadataImage, id: NodeId) -> Role {
     match (image.operations().state(id), image.broker(id)) {
         (NodeState::Leaving, _) => Role::Leaving,
-        (NodeState::Active, Some(broker)) if can_lead(broker) && image.knows_operations(id) => {
-            if takes_replicas(broker) { Role::Active } else { Role::Cordoned }
+        (NodeState::Active, Some(broker)) if can_lead(broker) && image.can_balance(id) => {
+            if takes_replicas(broker) {
+                Role::Active
+            } else {
+                Role::Cordoned
+            }
         }
         _ => Role::Down,
     }

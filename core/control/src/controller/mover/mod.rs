@@ -1,11 +1,13 @@
 //! Carries out a balance and the removal of nodes, as ordinary reassignments.
 //!
 //! The metadata hold only the [intent](corelane_core::metadata::operations). The plan is in memory, and the next
-//! controller makes its own from the replicas as they are then. The order is: copy, elect the preferred leaders, pass
-//! votes on, unregister. A dead node loses its vote first, because the quorum is short of a voter meanwhile.
+//! controller makes its own from the replicas as they are then. The order is: change leaders, copy, elect the remaining
+//! preferred leaders, let the brokers even out their disks, pass votes on, unregister. A dead node loses its vote
+//! first, because the quorum is short of a voter meanwhile.
 
 mod copies;
 pub mod healer;
+pub mod progress;
 pub mod sizes;
 mod stall;
 pub(super) mod votes;
@@ -16,14 +18,15 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, NodeId, PartitionIndex};
 use corelane_core::limits::{
     BALANCE_PLANS_MAX, MOVE_PATIENCE_MS, MOVE_PROGRESS_MS_MAX, MOVE_RETRY_MS, MOVE_STEP_RECORDS_MAX, REMOVED_IDS_MAX,
-    STALL_MS_MIN,
+    SIZE_REPORT_PAUSE_MS, STALL_MS_MIN,
 };
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, LACKED_ROOM, NodeState, RATE, STALL, record, removed_key,
+    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, RATE, STALL, record, removed_key,
 };
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, Partition, Topic};
 
 use self::copies::{Copies, FreeSpace, Planned, absence};
+use self::progress::{Answer, Work};
 use self::sizes::{LogKey, Sizes};
 use self::stall::Stall;
 pub use self::votes::VoterChange;
@@ -31,7 +34,7 @@ use super::changes::Changes;
 use super::partition_change::Election;
 use super::registration::unregister;
 use super::requests::Context;
-use crate::planner::Goal;
+use crate::planner::{self, Goal, MissingRack};
 use crate::quorum::Member;
 
 /// The state between two steps. If the records of a step are dropped, its state must be dropped too.
@@ -41,6 +44,8 @@ pub struct Mover {
     leaving: Vec<NodeId>,
     plan: Arc<Vec<Planned>>,
     planned_at: Option<Monotonic>,
+    /// The last step that saw a copy. Older reports show the disks as they were before it.
+    copying_at: Option<Monotonic>,
     /// Why the last attempt has given no plan.
     refusal: Option<Stall>,
     /// The plans that the balance may still make.
@@ -54,6 +59,8 @@ pub struct Mover {
     absent: Wait,
     lagging: Wait,
     stalled: Wait,
+    /// For the next reports of the brokers.
+    pub answer: Answer,
     /// The change that the caller must make after this step.
     pub voter_change: Option<VoterChange>,
     /// Why the last such change has failed.
@@ -76,7 +83,7 @@ impl Mover {
     #[must_use]
     pub fn is_needed(image: &MetadataImage) -> bool {
         let operations = image.operations();
-        operations.is_moving() || [RATE, STALL].iter().any(|name| operations.get(name).is_some())
+        operations.is_moving() || [EXCLUDED, RATE, STALL].iter().any(|name| operations.get(name).is_some())
     }
 
     /// Returns the next records. It visits all partitions, and may make a plan.
@@ -97,6 +104,9 @@ impl Mover {
         } else if operations.get(RATE).is_some() {
             changes.push(record(RATE, None));
         }
+        if balance.is_none() && operations.get(EXCLUDED).is_some() {
+            changes.push(record(EXCLUDED, None));
+        }
         let is_due = self.stalled.has_lasted(stall.is_some(), context.now, STALL_MS_MIN) || stall.is_none();
         if is_due && stall.as_deref() != operations.get(STALL) {
             changes.push(record(STALL, stall.as_deref()));
@@ -111,7 +121,12 @@ impl Mover {
         // A plan without a node that only restarts would leave the cluster uneven.
         let is_given_up = self.absent.has_lasted(absent.is_some(), now, MOVE_PATIENCE_MS);
         let awaited = absent.filter(|_| self.leaving.is_empty() || !is_given_up);
+        self.answer.progress.update(copies.work_left(&self.plan));
+        self.answer.are_disks_due = false;
         let is_blocked = copies.start_due(changes, &self.plan);
+        if copies.running > 0 {
+            self.copying_at = Some(now);
+        }
         if changes.record_count() > 0 {
             self.progress = None;
             return copies.obstacle.map_or(Ok(()), Err);
@@ -128,9 +143,25 @@ impl Mover {
         }
         self.plan = Arc::default();
         let goal = if self.plans_left > 0 && absent.is_none() { Goal::Balance } else { Goal::Drain };
-        if self.planned_at.is_none() || copies.is_draining || goal == Goal::Balance {
-            check_reports(image, sizes, now)?;
+        let needs_plan = self.planned_at.is_none() || copies.is_draining || goal == Goal::Balance;
+        let since = self.planned_at.and(self.copying_at);
+        if (needs_plan || self.leaving.is_empty()) && !has_reports(image, sizes, since, now)? {
+            return Ok(());
+        }
+        if needs_plan {
+            if goal == Goal::Balance {
+                check_racks(image)?;
+            }
             return self.make_plan(&copies, goal, now);
+        }
+        if self.leaving.is_empty() {
+            let Work { partitions, bytes } = self.answer.progress.left;
+            if partitions > 0 {
+                elect_preferred(changes, &copies, Arc::make_mut(&mut self.elected));
+                self.answer.are_disks_due = true;
+                return self.check_gain(partitions as usize, bytes, now);
+            }
+            self.lacks_room |= copies.loads().any(|load| load.lacks_disk_room);
         }
         let lagging = elect_preferred(changes, &copies, Arc::make_mut(&mut self.elected));
         let has_waited = self.lagging.has_lasted(lagging.is_some(), now, MOVE_PATIENCE_MS);
@@ -148,6 +179,10 @@ impl Mover {
             self.progress = None;
             return Err(obstacle);
         }
+        self.check_gain(running, missing_bytes, now)
+    }
+
+    fn check_gain(&mut self, running: usize, missing_bytes: u64, now: Monotonic) -> Result<(), Stall> {
         let unchanged = self.progress.filter(|(count, fewest, _)| *count == running && *fewest <= missing_bytes);
         let (_, fewest, since) = self.progress.insert(unchanged.unwrap_or((running, missing_bytes, now)));
         if now < since.plus_ms(MOVE_PROGRESS_MS_MAX) {
@@ -166,6 +201,7 @@ impl Mover {
         self.planned_at = Some(now);
         self.refusal = planned.as_ref().err().cloned();
         self.plan = Arc::new(planned?);
+        self.answer.progress.begin_plan(copies.work_left(&self.plan));
         self.elected = Arc::default();
         if goal == Goal::Balance {
             let is_even = self.plan.is_empty() && copies.running == 0;
@@ -212,20 +248,29 @@ pub(super) fn partitions(image: &MetadataImage) -> impl Iterator<Item = (&Topic,
     image.topics().flat_map(|topic| topic.partitions().map(move |(index, partition)| (&**topic, index, &**partition)))
 }
 
-fn check_reports(image: &MetadataImage, sizes: &Sizes, now: Monotonic) -> Result<(), Stall> {
-    let mut running = image.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.broker_id);
-    match running.find(|id| image.knows_operations(*id) && !sizes.is_recent(*id, now)) {
-        Some(id) => Err(Stall::NoSizes(id)),
-        None => Ok(()),
+pub(super) fn check_racks(image: &MetadataImage) -> Result<(), MissingRack> {
+    planner::check_racks(&Vec::from_iter(image.brokers.keys().map(|id| copies::node(image, *id))))
+}
+
+/// Whether all running brokers have measured their disks after `since`.
+fn has_reports(image: &MetadataImage, sizes: &Sizes, since: Option<Monotonic>, now: Monotonic) -> Result<bool, Stall> {
+    let mut are_new = true;
+    for id in image.brokers.values().filter(|it| !it.fenced && image.can_balance(it.broker_id)).map(|it| it.broker_id) {
+        if !sizes.is_recent(id, now) {
+            return Err(Stall::NoSizes(id));
+        }
+        are_new &= since.is_none_or(|since| sizes.is_newer(id, since.plus_ms(SIZE_REPORT_PAUSE_MS)));
     }
+    Ok(are_new)
 }
 
 /// Returns why a preferred leader that serves cannot be elected yet.
 fn elect_preferred(changes: &mut Changes<'_>, copies: &Copies<'_>, elected: &mut BTreeSet<LogKey>) -> Option<Stall> {
     let mut lagging = None;
+    let excluded = changes.image_before().operations().excluded_topics();
     for (topic, index, partition) in partitions(changes.image_before()) {
         let preferred = partition.replicas.first().filter(|id| partition.leader != Some(**id) && copies.serves(**id));
-        let Some(id) = preferred else { continue };
+        let Some(id) = preferred.filter(|_| !excluded.contains(&*topic.name)) else { continue };
         if !partition.isr.contains(id) {
             lagging = lagging.or(Some((&topic.name, index, id)));
         } else if changes.record_count() < MOVE_STEP_RECORDS_MAX && elected.insert((topic.id, index)) {

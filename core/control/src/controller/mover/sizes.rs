@@ -1,7 +1,9 @@
-//! The reports in which brokers tell the active controller the sizes of their logs, and their room for more.
+//! The reports in which brokers tell the active controller the sizes and the traffic of their logs, and their room.
 //!
 //! A controller may have neither a route nor a login to the brokers. So the brokers send, in the same way as their
-//! [log reports](crate::controller::log_reports). An entry without a topic has the room, and ends a report.
+//! [log reports](crate::controller::log_reports). Each entry has two numbers. Those without a topic describe the
+//! disks, and the room ends a report. Traffic has the complement of its partition's index. An older controller skips
+//! all but sizes and room, because it knows no such partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +15,42 @@ use corelane_core::metadata::{MetadataImage, Partition};
 use corelane_core::protocol::messages::FetchRequest;
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 
+use super::progress::{Answer, Work};
 use crate::controller::sessions::registered;
-use crate::planner::Room;
+use crate::planner::{Room, Traffic};
 
 pub type LogKey = (TopicId, PartitionIndex);
 
 const ROOM: LogKey = (Uuid::ZERO, PartitionIndex(0));
+const SPACE: LogKey = (Uuid::ZERO, PartitionIndex(1));
+const FLOOR_AND_FAILURE: LogKey = (Uuid::ZERO, PartitionIndex(2));
+const DISK_WORK: LogKey = (Uuid::ZERO, PartitionIndex(3));
+
+/// The parts of a report beside the sizes of logs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Load {
+    pub room: Room,
+    /// The part that this broker has served, also of partitions that have left it since.
+    pub traffic: Vec<(LogKey, Traffic)>,
+    /// The moves between its disks that the balance still needs.
+    pub disk_work: Work,
+    /// It cannot make all of those.
+    pub lacks_disk_room: bool,
+}
+
+impl From<Room> for Load {
+    fn from(room: Room) -> Self {
+        Self { room, ..Self::default() }
+    }
+}
+
+pub(super) fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+pub(super) fn unsigned(number: i64) -> u64 {
+    u64::try_from(number).unwrap_or_default()
+}
 
 /// Whether a Fetch carries sizes.
 #[must_use]
@@ -28,32 +60,41 @@ pub fn has_sizes(request: &FetchRequest) -> bool {
 
 /// The requests that carry one report, in their order.
 #[must_use]
-pub fn to_requests(id: NodeId, epoch: BrokerEpoch, mut logs: Vec<(LogKey, u64)>, room: Room) -> Vec<FetchRequest> {
-    logs.push((ROOM, room.sum_bytes));
-    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let entry = |&((topic_id, index), bytes): &(LogKey, u64)| {
+pub fn to_requests(id: NodeId, epoch: BrokerEpoch, logs: Vec<(LogKey, u64)>, load: Load) -> Vec<FetchRequest> {
+    let Load { room, traffic, disk_work, lacks_disk_room } = load;
+    let mut entries = Vec::from_iter(logs.into_iter().map(|(key, bytes)| (key, bytes, 0)));
+    for ((topic, index), rates) in traffic {
+        entries.push(((topic, PartitionIndex(!index.0)), rates.bytes_in, rates.bytes_out));
+    }
+    entries.extend([
+        (SPACE, room.space.total_bytes, room.space.used_bytes),
+        (FLOOR_AND_FAILURE, room.space.floor_bytes, lacks_disk_room.into()),
+        (DISK_WORK, disk_work.partitions, disk_work.bytes),
+        (ROOM, room.sum_bytes, room.disk_bytes),
+    ]);
+    let entry = |&((topic_id, index), first, second): &(LogKey, u64, u64)| {
         let partitions = vec![FetchPartition {
             partition: index.0,
-            fetch_offset: signed(bytes),
-            log_start_offset: if (topic_id, index) == ROOM { signed(room.disk_bytes) } else { -1 },
+            fetch_offset: signed(first),
+            log_start_offset: signed(second),
             ..Default::default()
         }];
         FetchTopic { topic_id, partitions, ..Default::default() }
     };
-    let requests = logs.chunks(LOG_REPORTS_AT_ONCE_MAX).zip(0..).map(|(logs, session_epoch)| FetchRequest {
+    let requests = entries.chunks(LOG_REPORTS_AT_ONCE_MAX).zip(0..).map(|(entries, session_epoch)| FetchRequest {
         replica_state: ReplicaState { replica_id: id.0, replica_epoch: epoch.0 },
         session_epoch,
-        topics: logs.iter().map(entry).collect(),
+        topics: entries.iter().map(entry).collect(),
         rack_id: FEATURE.into(),
         ..Default::default()
     });
     requests.collect()
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Report {
     logs: BTreeMap<LogKey, u64>,
-    room: Room,
+    load: Load,
     at: Monotonic,
 }
 
@@ -66,8 +107,16 @@ impl Sizes {
         self.0.get(&id).is_some_and(|report| now <= report.at.plus_ms(SIZE_REPORT_AGE_MS_MAX))
     }
 
+    pub(super) fn is_newer(&self, id: NodeId, time: Monotonic) -> bool {
+        self.0.get(&id).is_some_and(|report| report.at > time)
+    }
+
+    pub(super) fn load(&self, id: NodeId) -> Option<&Load> {
+        self.0.get(&id).map(|report| &report.load)
+    }
+
     pub(super) fn room(&self, id: NodeId) -> Option<Room> {
-        self.0.get(&id).map(|report| report.room)
+        self.0.get(&id).map(|report| report.load.room)
     }
 
     pub(super) fn of_replica(&self, key: LogKey, id: NodeId) -> u64 {
@@ -83,7 +132,8 @@ impl Sizes {
 #[derive(Debug, Default)]
 pub struct SizeReports {
     pub whole: Sizes,
-    begun: BTreeMap<NodeId, BTreeMap<LogKey, u64>>,
+    pub answer: Answer,
+    begun: BTreeMap<NodeId, Report>,
 }
 
 impl SizeReports {
@@ -95,23 +145,34 @@ impl SizeReports {
         }
         // The first requests of a report may have gone to the previous controller.
         let begun = self.begun.remove(&id);
-        let Some(mut logs) = (request.session_epoch == 0).then(BTreeMap::new).or(begun) else { return };
+        let Some(mut report) = (request.session_epoch == 0).then(Report::default).or(begun) else { return };
+        let partition = |key: LogKey| image.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
         for topic in &request.topics {
             for entry in &topic.partitions {
                 let key = (topic.topic_id, PartitionIndex(entry.partition));
-                let bytes = u64::try_from(entry.fetch_offset).unwrap_or_default();
+                let served = (topic.topic_id, PartitionIndex(!entry.partition));
+                let [first, second] = [entry.fetch_offset, entry.log_start_offset].map(unsigned);
+                let load = &mut report.load;
                 if key == ROOM {
-                    let disk_bytes = u64::try_from(entry.log_start_offset).unwrap_or(bytes);
-                    let room = Room { sum_bytes: bytes, disk_bytes };
-                    self.whole.0.insert(id, Arc::new(Report { logs, room, at: now }));
+                    load.room.sum_bytes = first;
+                    load.room.disk_bytes = u64::try_from(entry.log_start_offset).unwrap_or(first);
+                    self.whole.0.insert(id, Arc::new(Report { at: now, ..report }));
                     return;
-                }
-                let partition = image.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
-                if partition.is_some_and(|partition| partition.replicas.contains(&id)) {
-                    logs.insert(key, bytes.min(REPORTED_LOG_BYTES_MAX));
+                } else if key == SPACE {
+                    load.room.space.total_bytes = first;
+                    load.room.space.used_bytes = second;
+                } else if key == FLOOR_AND_FAILURE {
+                    load.room.space.floor_bytes = first;
+                    load.lacks_disk_room = second != 0;
+                } else if key == DISK_WORK {
+                    load.disk_work = Work { partitions: first, bytes: second };
+                } else if partition(key).is_some_and(|partition| partition.replicas.contains(&id)) {
+                    report.logs.insert(key, first.min(REPORTED_LOG_BYTES_MAX));
+                } else if partition(served).is_some() && load.traffic.len() < image.partition_count() {
+                    load.traffic.push((served, Traffic { bytes_in: first, bytes_out: second }));
                 }
             }
         }
-        self.begun.insert(id, logs);
+        self.begun.insert(id, report);
     }
 }

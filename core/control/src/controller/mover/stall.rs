@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex};
 
-use crate::planner::Cause;
+use crate::planner::{Cause, MissingRack};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Stall {
@@ -18,6 +18,8 @@ pub(super) enum Stall {
     NoSizes(NodeId),
     #[error("{name}-{index} {cause}. {}", .cause.remedy())]
     NoPlan { name: Arc<str>, index: PartitionIndex, cause: Cause },
+    #[error("The racks are incomplete: {0}.")]
+    MissingRack(#[from] MissingRack),
     #[error("{name}-{index} has no leader to copy from. Start its nodes, or see `corelane cluster elect --unclean`.")]
     NoLeader { name: Arc<str>, index: PartitionIndex },
     #[error(

@@ -110,7 +110,7 @@ impl Cluster {
                 let logs = partitions(image).filter(|(_, _, partition)| partition.isr.contains(&broker.broker_id));
                 let logs = logs.map(|(_, at, _)| ((TOPIC, at), if at.0 == 0 { LOG_BYTES } else { LOG_BYTES / 100 }));
                 let room = Room::of_one_disk(self.room_bytes);
-                for request in to_requests(broker.broker_id, broker.broker_epoch, logs.collect(), room) {
+                for request in to_requests(broker.broker_id, broker.broker_epoch, logs.collect(), room.into()) {
                     reports.add(image, &request, *now);
                 }
             }

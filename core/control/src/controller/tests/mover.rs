@@ -1,19 +1,22 @@
 //! Balances and removals, with brokers that copy at once.
 
-use corelane_core::base::{NodeId, Uuid};
+use corelane_core::base::{NodeId, PartitionIndex, Uuid};
 use corelane_core::limits::{LARGE_MOVE_WEIGHT, MOVES_OF_BROKER_MAX};
-use corelane_core::metadata::operations::{BALANCE, BALANCED, LACKED_ROOM, RATE, STALL, STATE, feature, node_key};
+use corelane_core::metadata::operations::{
+    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, RATE, STALL, STATE, feature, node_key,
+};
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
 
 use super::{TOPIC, World, directory, ids};
-use crate::controller::mover::sizes::{SizeReports, to_requests};
+use crate::controller::mover::progress::{Answer, Work};
+use crate::controller::mover::sizes::{Load, SizeReports, to_requests};
 use crate::controller::mover::{Mover, VoterChange, partitions};
 use crate::controller::placement::Placement;
 use crate::controller::registration::controller_record;
 use crate::controller::{ConfigAlteration, ConfigOperation, Context, alter_configs, check_voters};
-use crate::planner::Room;
+use crate::planner::{Room, Traffic};
 use crate::quorum::Member;
 
 const PARTITIONS: i32 = 12;
@@ -27,6 +30,8 @@ struct Cluster {
     members: Vec<Member>,
     room: Room,
     copied: usize,
+    /// The traffic and the disk work that node 1 reports.
+    load: Load,
 }
 
 impl Cluster {
@@ -40,7 +45,14 @@ impl Cluster {
             world.write(vec![broker.into(), controller.into()]);
         }
         let member = |id| Member { id: NodeId(id), directory_id: directory(id, 0), is_voter: id < 4, is_live: true };
-        Self { world, mover: Mover::default(), members: (1..=4).map(member).collect(), room: AMPLE, copied: 0 }
+        Self {
+            world,
+            mover: Mover::default(),
+            members: (1..=4).map(member).collect(),
+            room: AMPLE,
+            copied: 0,
+            load: Load::default(),
+        }
     }
 
     fn alter(&mut self, operations: Vec<(&str, ConfigOperation<'_>)>, incremental: bool) -> Result<(), String> {
@@ -65,6 +77,17 @@ impl Cluster {
         self.world.image.operations().get(name)
     }
 
+    fn load_of(&self, id: NodeId) -> Load {
+        if id == NodeId(1) { Load { room: self.room, ..self.load.clone() } } else { self.room.into() }
+    }
+
+    fn balance_without(&mut self, topics: &str) -> Result<(), String> {
+        self.alter(
+            vec![(BALANCE, ConfigOperation::Set(Some("b"))), (EXCLUDED, ConfigOperation::Set(Some(topics)))],
+            true,
+        )
+    }
+
     /// Each step takes a second.
     fn steps(&mut self, count: usize) {
         for _ in 0..count {
@@ -73,7 +96,8 @@ impl Cluster {
             for broker in image.brokers.values().filter(|broker| !broker.fenced) {
                 let logs = partitions(image).filter(|(_, _, partition)| partition.isr.contains(&broker.broker_id));
                 let logs = logs.map(|(_, index, _)| ((TOPIC, index), LOG_BYTES)).collect();
-                for request in to_requests(broker.broker_id, broker.broker_epoch, logs, self.room) {
+                for request in to_requests(broker.broker_id, broker.broker_epoch, logs, self.load_of(broker.broker_id))
+                {
                     reports.add(image, &request, *now);
                 }
             }
@@ -99,6 +123,11 @@ impl Cluster {
 
     /// Runs to the end. The controller fails in the step `failover`, of which the log keeps one record.
     fn finish(&mut self, failover: Option<usize>) {
+        self.run(failover);
+        assert!(!Mover::is_needed(&self.world.image), "{:?}", self.world.image.operations());
+    }
+
+    fn run(&mut self, failover: Option<usize>) {
         for step in 0..40 {
             self.world.kept = (failover == Some(step)).then_some(1);
             self.steps(1);
@@ -114,7 +143,6 @@ impl Cluster {
                 self.copied += 1;
             }
         }
-        assert!(!Mover::is_needed(&self.world.image), "{:?}", self.world.image.operations());
     }
 
     /// The replicas and the leaderships of each node.
@@ -256,4 +284,72 @@ fn impossible_operations_are_refused() {
     assert!(cluster.set(BALANCE, "b").unwrap_err().contains("broker 3 runs Kafka"));
     cluster.world.fence(3);
     assert!(cluster.set(BALANCE, "b").unwrap_err().contains("voter 3 runs Kafka"));
+}
+
+#[test]
+fn leaders_change_before_the_first_copy_ends() {
+    let mut cluster = Cluster::new();
+    let busy = Traffic { bytes_in: 0, bytes_out: 1 << 20 };
+    cluster.load.traffic = (8..PARTITIONS).map(|index| ((TOPIC, PartitionIndex(index)), busy)).collect();
+    cluster.set(BALANCE, "b").unwrap();
+    cluster.steps(2);
+    assert!(cluster.shares()[0].1 < 12 && !cluster.moving().is_empty(), "{:?}", cluster.shares());
+    cluster.finish(None);
+    let leaders = Vec::from_iter((8..PARTITIONS).filter_map(|index| cluster.world.partition(index).leader));
+    assert!(ids(&[1, 2, 3, 4]).iter().all(|id| leaders.contains(id)), "{leaders:?}");
+}
+
+#[test]
+fn the_progress_covers_waiting_copies_and_disks() {
+    let work = |partitions| Work { partitions, bytes: partitions * LOG_BYTES };
+    let mut cluster = Cluster::new();
+    cluster.load.disk_work = work(1);
+    cluster.set(BALANCE, "b").unwrap();
+    cluster.steps(3);
+    let answer = Answer::of(&cluster.mover.answer.to_response());
+    assert_eq!((cluster.moving().len(), answer.progress.left, answer.are_disks_due), (4, work(10), false));
+    cluster.run(None);
+    let answer = Answer::of(&cluster.mover.answer.to_response());
+    assert_eq!((answer.progress.percent(), answer.are_disks_due, cluster.get(BALANCED)), (90, true, None));
+    cluster.load = Load { lacks_disk_room: true, ..Load::default() };
+    cluster.finish(None);
+    assert_eq!(cluster.get(LACKED_ROOM), Some("true"));
+}
+
+#[test]
+fn an_excluded_topic_stays_unless_its_node_leaves() {
+    let mut cluster = Cluster::new();
+    let name = cluster.world.image.topic_by_id(TOPIC).unwrap().name.clone();
+    let before = cluster.shares();
+    assert!(cluster.balance_without("typo").unwrap_err().contains("no topic"));
+    assert!(cluster.set(EXCLUDED, &name).unwrap_err().contains("begins a balance"));
+    cluster.balance_without(&name).unwrap();
+    assert!(cluster.set(EXCLUDED, "other").unwrap_err().contains("--cancel"));
+    cluster.finish(Some(0));
+    assert_eq!((cluster.shares(), cluster.get(EXCLUDED)), (before, None));
+
+    cluster.balance_without(&name).unwrap();
+    cluster.remove(1).unwrap();
+    cluster.finish(None);
+    assert_eq!(cluster.shares()[0], (0, 0));
+
+    let mut older = cluster.world.broker(3).clone();
+    older.features.last_mut().unwrap().max_supported_version = 1;
+    cluster.world.write(vec![older.into()]);
+    assert!(cluster.balance_without(&name).unwrap_err().contains("would move the excluded topics"));
+}
+
+#[test]
+fn a_missing_rack_stalls_a_running_balance_and_refuses_a_new_one() {
+    let mut cluster = Cluster::new();
+    cluster.set(BALANCE, "b").unwrap();
+    for id in 1..=3 {
+        let mut broker = cluster.world.broker(id).clone();
+        broker.rack = Some(id.to_string().into());
+        cluster.world.write(vec![broker.into()]);
+    }
+    cluster.steps(5);
+    assert!(cluster.get(STALL).unwrap().contains("broker 4 has no rack") && cluster.moving().is_empty());
+    cluster.alter(vec![(BALANCE, ConfigOperation::Delete)], true).unwrap();
+    assert!(cluster.set(BALANCE, "c").unwrap_err().contains("broker 4 has no rack"));
 }

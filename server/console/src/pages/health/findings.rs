@@ -157,7 +157,8 @@ impl Summary {
             other => (unknown(other), Vec::new()),
         };
         self.figure("Reassignments", "/reassignments", value);
-        (!moving.is_empty()).then(|| Finding::of_moves(health, &moving))
+        let is_of_plan = self.facts.operations().is_some_and(|it| it.is_balancing || !it.leaving.is_empty());
+        (!moving.is_empty()).then(|| Finding::of_moves(health, &moving, is_of_plan))
     }
 
     /// Shows the fullest disk, because a sum would hide it.
@@ -199,11 +200,12 @@ impl Finding {
         }
     }
 
-    fn of_moves(health: &Health, moving: &[Reassignment<'_>]) -> Self {
+    fn of_moves(health: &Health, moving: &[Reassignment<'_>], is_of_plan: bool) -> Self {
         let (progress, mut awaited) = reassignments::summarize(moving, &health.directories);
         // The sizes of a sound broker may only be late.
         awaited.retain(|id| health.roster.state(*id).has_failed() || health.directories.contains_key(id));
         let cause = match (awaited.len(), progress) {
+            (0, _) if is_of_plan => "A balance or a removal copies a few partitions at a time.".to_owned(),
             (0, Some(it)) => format!("{} % copied, {} left.", it.percent(), it.left()),
             (0, None) => "The new replicas are not all in sync yet.".to_owned(),
             (1..=NAMED_BROKERS_MAX, _) => "Waiting for".to_owned(),

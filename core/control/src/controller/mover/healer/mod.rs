@@ -23,7 +23,7 @@ use self::guards::{is_absent, missed_brokers, only_absent, skip, voter_list};
 use self::obstacle::{Obstacle, Skip, Skipped};
 use super::copies::{Copies, FreeSpace};
 use super::sizes::Sizes;
-use super::{Wait, check_reports, partitions};
+use super::{Wait, has_reports, partitions};
 use crate::controller::changes::Changes;
 use crate::controller::diverged::{Diverged, holds_back, replaces};
 use crate::controller::reassignment::revert;
@@ -186,7 +186,7 @@ impl Healer {
             let mut copies = Copies::survey(changes, sizes, &[]);
             out.obstacles.extend(self.is_too_slow(&copies, now).then(|| Obstacle::TooSlow.to_string()));
             copies.replace_only(id, wanted.iter().map(|(topic, index)| (topic.id, *index)).collect_set());
-            match check_reports(image, sizes, now).and_then(|()| copies.plan(Goal::Heal, FreeSpace::Respect)) {
+            match has_reports(image, sizes, None, now).and_then(|_| copies.plan(Goal::Heal, FreeSpace::Respect)) {
                 Ok(plan) => {
                     let planned: BTreeSet<_> = plan.iter().map(|change| change.key).collect_set();
                     for (topic, index) in wanted.iter().filter(|it| !planned.contains(&(it.0.id, it.1))) {

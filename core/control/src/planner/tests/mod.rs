@@ -1,5 +1,8 @@
+mod load;
+
 use std::collections::BTreeSet;
 
+use corelane_core::limits::MOVE_MARGIN_BYTES;
 use corelane_core::test_support::Random;
 
 use super::*;
@@ -19,7 +22,7 @@ fn nodes(racks: &str) -> Vec<Node> {
 }
 
 fn partition(topic: usize, replicas: &[i32], bytes: u64) -> Partition {
-    Partition { topic, replicas: replicas.iter().copied().map(NodeId).collect(), bytes, is_fixed: false }
+    Partition { topic, replicas: replicas.iter().copied().map(NodeId).collect(), bytes, ..Partition::default() }
 }
 
 fn planned(nodes: &[Node], before: &[Partition], goal: Goal) -> Result<Vec<Partition>, Cause> {
@@ -115,6 +118,9 @@ fn every_plan_respects_roles_racks_and_free_space() {
         }
         let mut before = topics(random, 6);
         before.iter_mut().for_each(|it| it.is_fixed = random.once_in(20));
+        if seed % 5 == 1 {
+            load::skew(random, &mut before);
+        }
         let Ok(after) = planned(&nodes, &before, Goal::Balance) else { continue };
         accepted += 1;
         let node = |id: &NodeId| &nodes[id.0 as usize - 1];
@@ -153,10 +159,10 @@ fn a_replica_must_fit_on_one_disk_above_its_floor() {
     for floor_bytes in [0, 300 * MIB - MOVE_MARGIN_BYTES, u64::MAX] {
         room.add_disk(1_000 * MIB, 500 * MIB, floor_bytes);
     }
-    assert_eq!(room, Room { sum_bytes: 600 * MIB, disk_bytes: 400 * MIB });
+    assert_eq!((room.sum_bytes, room.disk_bytes), (600 * MIB, 400 * MIB));
     let mut nodes = nodes("...");
     nodes[0].role = Role::Leaving;
-    nodes[1].room = Some(room);
+    nodes[1].room = Some(Room { space: Space::default(), ..room });
     let on = |id, mib: u64| vec![partition(0, &[id], mib * MIB)];
     assert_eq!(planned(&nodes, &on(1, 400), Goal::Drain), Ok(on(2, 400)));
     assert_eq!(planned(&nodes, &on(1, 401), Goal::Drain), Ok(on(3, 401)));
