@@ -1,7 +1,8 @@
-"""One cluster's life with default timers, under idempotent and transactional load.
+"""A cluster's life with default timers, under idempotent and transactional load.
 
-Three nodes become five, balance, get a disk, restart, and lose a live voter and a dead one. The active controller is
-killed during each operation.
+Three equal nodes become five, balance, get a disk, restart, and lose a live voter and a dead one. A second cluster has
+racks, unequal disks, skewed traffic and topics of one replica, and heals itself. The active controller is killed during
+the operations.
 """
 
 import subprocess
@@ -11,6 +12,9 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
+from cluster.test_balancing_load import disks, traffic, used_percent  # noqa: F401
+from cluster.test_self_healing import AFTER, await_finding
+from cluster.test_self_healing import THROTTLE as HEALING_THROTTLE
 from harness.broker import Corelane
 from harness.connection import Connection
 from harness.drivers import Confluent
@@ -23,6 +27,13 @@ STORED = {"large": (24, 6_000), "medium": (12, 1_200), "small": (7, 100), "singl
 # The copies last long enough for a kill.
 THROTTLE = ("--throttle", "3MB")
 OPERATION_SECONDS_MAX = 300
+RACKS = dict(enumerate("abcabc", start=1))
+DISK_MIB = {1: [1200], 2: [1200], 3: [1200], 4: [500], 5: [1200], 6: [400, 800]}
+# A tenth of the partitions takes nine tenths of the bytes.
+HOT_PARTITIONS = 12
+HOT_BYTES = 8_100
+COLD_BYTES = 100
+LONE_PARTITIONS = 12
 
 
 class MachineWithFile(Machine):
@@ -125,6 +136,15 @@ def remove(cluster, directory, number):
     await_evenness(cluster)
 
 
+def store(cluster):
+    for name, (count, records) in STORED.items():
+        cluster.create_topic(name, *[[1, 2, 3]] * count)
+        cluster.run("perf", "producer", "--topic", name, "--num-records", records, "--record-size", 10_000)
+    stored = stored_records(cluster)
+    assert sum(map(len, stored.values())) == sum(records for _, records in STORED.values())
+    return stored
+
+
 def stored_records(cluster):
     places = [(name, index) for name, (count, _) in STORED.items() for index in range(count)]
     return {at: [hash(record.value) for record in Confluent().consume(cluster.address, *at)] for at in places}
@@ -140,11 +160,7 @@ def test_a_cluster_grows_restarts_and_shrinks(machines, work_on, tmp_path):
     third.join(first)
     first.await_voters(3)
     cluster = FormedCluster([first, second, third])
-    for name, (count, records) in STORED.items():
-        cluster.create_topic(name, *[[1, 2, 3]] * count)
-        cluster.run("perf", "producer", "--topic", name, "--num-records", records, "--record-size", 10_000)
-    stored = stored_records(cluster)
-    assert sum(map(len, stored.values())) == sum(records for _, records in STORED.values())
+    stored = store(cluster)
     work = work_on(cluster, 100)
     work.await_progress()
 
@@ -176,5 +192,133 @@ def test_a_cluster_grows_restarts_and_shrinks(machines, work_on, tmp_path):
     cluster.brokers[dead].kill()
     remove(cluster, tmp_path, dead)
     work.await_progress()
+    work.finish()
+    assert stored_records(cluster) == stored
+
+
+def replicas(cluster, topic=None):
+    return {at: each.replicas for at, each in partitions(cluster).items() if topic in (None, at[0])}
+
+
+def assert_refused(cluster, cause, *arguments):
+    def state():
+        return replicas(cluster), cluster.running()[0].voters(), cluster.run("configs", "describe", "--broker-defaults")
+
+    before = state()
+    done = subprocess.run(cluster.line("cluster", *arguments), capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and cause in done.stderr, done
+    assert state() == before
+
+
+def assert_racks_kept(cluster):
+    for at, nodes in replicas(cluster).items():
+        assert at[0] == "lone" or sorted(RACKS[it] for it in nodes) == ["a", "b", "c"], (at, nodes)
+
+
+def await_even_traffic(cluster, sizes):
+    def led():
+        now = partitions(cluster)
+        return [sum(size for at, size in enumerate(sizes) if now["t", at].leader_id == it) for it in cluster.brokers]
+
+    count = len(cluster.brokers)
+    until_equal(led, pytest.approx([sum(sizes) / count] * count, rel=0.15))
+
+
+def lone_records(cluster):
+    return [[hash(it.value) for it in Confluent().consume(cluster.address, "lone", at)] for at in range(LONE_PARTITIONS)]
+
+
+def empty_a_disk(cluster, number):
+    def logs():
+        return [path.name for path in machine.data_directories[0].iterdir() if path.is_dir()]
+
+    machine = cluster.brokers[number]
+    assert logs()
+    cordon = f"cordoned.log.dirs={machine.settings['log.dirs'].split(',')[0]}"
+    cluster.run("configs", "alter", "--broker", number, "--add-config", cordon)
+    until("the cordon counts", lambda: "TO-LOG-DIR" in cluster.run("cluster", "balance", "--dry-run"))
+    cluster.run("cluster", "balance")
+    until_equal(logs, [])
+
+
+def lose_for_good(cluster, number):
+    def topics_on_it():
+        return {name for (name, _), nodes in replicas(cluster).items() if number in nodes}
+
+    settings = f"{AFTER}=5000,{HEALING_THROTTLE}={10 << 20}"
+    cluster.run("configs", "alter", "--broker-defaults", "--add-config", settings)
+    cluster.brokers.pop(number).kill()
+    until("only the sole replicas are left on it", lambda: topics_on_it() == {"lone"}, OPERATION_SECONDS_MAX)
+    witness = cluster.running()[0]
+    await_finding(witness, "healing_blocked", "no leader")
+    assert number in witness.voters()
+
+
+@pytest.mark.alone
+@pytest.mark.full_only
+def test_an_uneven_cluster_balances_and_heals(machines, disks, work_on, tmp_path):  # noqa: F811
+    def add(number):
+        cluster.add(nodes[number])
+        nodes[number].data_directories = [path / "data" for path in paths[number]]
+
+    nodes = {number: machines.add({"broker.rack": rack}) for number, rack in RACKS.items()}
+    paths = {number: disks(nodes[number], *sizes) for number, sizes in DISK_MIB.items()}
+    for node in nodes.values():
+        node.cores = ["--shards", "2"]
+    cluster = FormedCluster([])
+    nodes[1].found()
+    add(1)
+    for number in (2, 3):
+        nodes[number].join(nodes[1])
+        add(number)
+    nodes[1].await_voters(3)
+    stored = store(cluster)
+    cluster.create_topic("lone", *[[1]] * LONE_PARTITIONS)
+    cluster.run("perf", "producer", "--topic", "lone", "--num-records", 1_200, "--record-size", 10_000)
+    lone = lone_records(cluster)
+    assert sum(map(len, lone)) == 1_200
+    cluster.create_topic("t", *[[1, 2, 3]] * 10 * HOT_PARTITIONS)
+    hot = [index for (_, index), each in replicas(cluster, "t").items() if each[0] == 1][:HOT_PARTITIONS]
+    sizes = [HOT_BYTES if index in hot else COLD_BYTES for index in range(10 * HOT_PARTITIONS)]
+    work = work_on(cluster, 20)
+    work.await_progress()
+    assert_refused(cluster, "broker", "remove", 3)
+
+    del nodes[6].settings["broker.rack"]
+    for number in (4, 5, 6):
+        nodes[number].join(nodes[1])
+        add(number)
+    assert_refused(cluster, "broker 6 has no rack", "balance")
+    nodes[6].stop()
+    nodes[6].settings["broker.rack"] = RACKS[6]
+    nodes[6].start()
+
+    with traffic(nodes[1], sizes) as await_rounds:
+        await_rounds(100)
+        excluded = replicas(cluster, "small")
+        operate(cluster, tmp_path, ["balance", "--exclude-topic", "small", *THROTTLE])
+        assert replicas(cluster, "small") == excluded
+        await_even_traffic(cluster, sizes)
+        await_rounds(100)
+        balanced = replicas(cluster)
+        cluster.run("cluster", "balance", "--exclude-topic", "small")
+        assert replicas(cluster) == balanced
+    used = {number: [round(used_percent(path), 1) for path in each] for number, each in paths.items()}
+    print("percent of each disk:", used)
+    assert sum(cluster.sizes(4).values()) < 0.7 * sum(cluster.sizes(1).values()), used
+    assert_racks_kept(cluster)
+    work.await_progress()
+
+    empty_a_disk(cluster, 6)
+    assert lone_records(cluster) == lone
+    work.await_progress()
+
+    lose_for_good(cluster, 2)
+    assert_racks_kept(cluster)
+    work.await_progress()
+    assert_refused(cluster, "the only replica of lone-", "remove", 2)
+    cluster.run("topics", "delete", "lone")
+    cluster.run("cluster", "remove", 2)
+    cluster.await_health()
     work.finish()
     assert stored_records(cluster) == stored
