@@ -24,7 +24,7 @@ def await_all_keys(jobs):
 
 
 def longest_pause(jobs, operation):
-    """The longest time between two jobs of one key."""
+    """The longest time between two jobs of one partition, and of one key."""
     left = jobs.unfinished()
     for _ in range(BACKLOG_PER_KEY // 10):
         jobs.produce(KEYS if min(left[key] for key in KEYS) < BACKLOG_PER_KEY else [], 10)
@@ -33,9 +33,12 @@ def longest_pause(jobs, operation):
     operation()
     for _ in range(5):
         await_all_keys(jobs)
-    runs = sorted(jobs.runs, key=lambda run: (run.key, run.began_at))
-    pairs = [(one, then) for one, then in pairwise(runs) if one.key == then.key and then.began_at > begun]
-    return round(max(then.began_at - max(begun, one.ended_at) for one, then in pairs), 2)
+    return longest_gap(jobs.runs, begun, PARTITIONS), longest_gap(jobs.runs, begun, len(KEYS))
+
+
+def longest_gap(runs, begun, modulus):
+    times = sorted((run.key % modulus, max(begun, run.began_at)) for run in runs)
+    return round(max(then - first for (one, first), (other, then) in pairwise(times) if one == other), 2)
 
 
 @pytest.mark.parametrize("library", SHARE_CLIENTS)
@@ -71,4 +74,4 @@ def test_no_operation_pauses_a_key_for_long(machines, library):
         pauses = {name: longest_pause(jobs, operation) for name, operation in operations.items()}
     print(f"{library}: {len(jobs.runs)} runs, pauses in seconds: {pauses}")
     assert not out_of_order(jobs.runs)[:3]
-    assert max(pauses.values()) <= PAUSE_SECONDS_MAX, pauses
+    assert max(of_key for _, of_key in pauses.values()) <= PAUSE_SECONDS_MAX, pauses
