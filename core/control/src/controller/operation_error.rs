@@ -51,6 +51,8 @@ pub(super) enum OperationError {
          ignore corelane.operation.*"
     )]
     RecordOfRemoval(String),
+    #[error("self-healing is rebuilding replicas; delete only corelane.self.healing.after.ms to cancel that")]
+    Rebuilding,
     #[error(
         "there is no broker {0}; `corelane cluster status` lists the nodes. A node that is only a controller leaves by \
          `corelane cluster quorum remove-controller --id {0}`"

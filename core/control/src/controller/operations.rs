@@ -47,6 +47,10 @@ pub(super) fn check_change(image: &MetadataImage, name: &str, value: Option<&str
         (None, None) if name.starts_with(REMOVED_PREFIX) && image.operations().get(name).is_some() => {
             Err(OperationError::RecordOfRemoval(quoted(name).to_owned()))
         }
+        // The guards of the running copies depend on it.
+        (None, None) if name == healing::REBUILDING && image.operations().rebuilding().is_some() => {
+            Err(OperationError::Rebuilding)
+        }
         (_, None) => Ok(()),
         _ => Err(OperationError::UnknownSetting(quoted(name).to_owned())),
     }

@@ -23,11 +23,13 @@ pub(super) fn drain(layout: &mut Layout<'_>) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Nobody watches these copies, so they leave as much space free as a balance does.
 pub(super) fn heal(layout: &mut Layout<'_>) {
     for partition in layout.largest_first.clone() {
         let from = layout.replicas[partition].iter().copied().find(|node| layout.nodes[*node].role == Role::Leaving);
         if let Some((from, to)) = from.zip(target(layout, partition).ok())
             && layout.keeps_racks(partition, from, to)
+            && layout.has_ample_room(partition, to)
         {
             layout.shift(partition, from, to);
         }

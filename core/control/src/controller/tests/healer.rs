@@ -26,7 +26,7 @@ struct Cluster {
     world: World,
     healer: Healer,
     members: Vec<Member>,
-    room_bytes: u64,
+    room: Room,
 }
 
 impl Cluster {
@@ -35,7 +35,7 @@ impl Cluster {
         world.start(5, false);
         world.add_partition(&[4, 3]);
         let members = vec![Member { id: VOTER, directory_id: directory(1, 100), is_voter: true, is_live: true }];
-        let mut cluster = Self { world, healer: Healer::default(), members, room_bytes: 1 << 40 };
+        let mut cluster = Self { world, healer: Healer::default(), members, room: Room::of_one_disk(1 << 40) };
         cluster.register_voter(VOTER, true);
         for id in 1..=5 {
             cluster.edit(id, |it| it.features.extend([operations::feature(), healing::feature()]));
@@ -109,8 +109,7 @@ impl Cluster {
             for broker in image.brokers.values().filter(|broker| !broker.fenced) {
                 let logs = partitions(image).filter(|(_, _, partition)| partition.isr.contains(&broker.broker_id));
                 let logs = logs.map(|(_, at, _)| ((TOPIC, at), if at.0 == 0 { LOG_BYTES } else { LOG_BYTES / 100 }));
-                let room = Room::of_one_disk(self.room_bytes);
-                for request in to_requests(broker.broker_id, broker.broker_epoch, logs.collect(), room.into()) {
+                for request in to_requests(broker.broker_id, broker.broker_epoch, logs.collect(), self.room.into()) {
                     reports.add(image, &request, *now);
                 }
             }
@@ -204,7 +203,7 @@ fn each_obstacle_stops_everything_and_is_named() {
         (|it| it.register_voter(VOTER, false), "A voter runs"),
         (|it| it.edit(5, |broker| broker.features.clear()), "Node 5 runs"),
         (|it| it.edit(2, |broker| broker.rack = None), "Node 2 has no rack"),
-        (|it| it.room_bytes = 0, "t-0 and 1 more: too little free space"),
+        (|it| it.room = Room::default(), "t-0 and 1 more: too little free space"),
     ];
     for (change, words) in cases {
         let mut cluster = Cluster::on();
@@ -217,7 +216,7 @@ fn each_obstacle_stops_everything_and_is_named() {
 
 #[test]
 fn a_partition_that_cannot_be_healed_holds_up_no_other() {
-    let mut cluster = Cluster { room_bytes: LOG_BYTES / 2, ..Cluster::on() };
+    let mut cluster = Cluster { room: Room::of_one_disk(LOG_BYTES / 2), ..Cluster::on() };
     for replicas in [&[3, 1][..], &[1, 2, 3, 4, 5]] {
         cluster.world.add_partition(replicas);
     }
@@ -228,6 +227,15 @@ fn a_partition_that_cannot_be_healed_holds_up_no_other() {
     for words in ["t-0: too little free space", "t-2: no leader", "t-3: no other broker"] {
         assert!(cluster.text(OBSTACLE).contains(words), "{}", cluster.text(OBSTACLE));
     }
+}
+
+#[test]
+fn no_disk_is_filled_beyond_its_warning() {
+    let mut cluster = Cluster { room: Room::default(), ..Cluster::on() };
+    cluster.room.add_disk(40 * LOG_BYTES, 9 * LOG_BYTES / 2, 0);
+    assert!(cluster.room.fits(LOG_BYTES));
+    cluster.world.fence(3);
+    assert_eq!(cluster.steps(ENOUGH_STEPS), [1]);
 }
 
 #[test]
@@ -324,6 +332,7 @@ fn a_removal_takes_the_copies_over() {
 #[test]
 fn turning_it_off_cancels_only_its_own_copies_and_leaves_no_setting() {
     let mut cluster = Cluster::copying();
+    assert!(cluster.alter("", healing::REBUILDING, None).is_err());
     cluster.alter("", AFTER_MS, None).unwrap();
     assert!(cluster.steps(3).is_empty() && cluster.has_3(0) && cluster.world.image.operations().0.is_empty());
     cluster.world.reassign(Some(&[1, 2, 4]));
