@@ -225,7 +225,8 @@ def await_even_traffic(cluster, sizes):
 
 
 def lone_records(cluster):
-    return [[hash(it.value) for it in Confluent().consume(cluster.address, "lone", at)] for at in range(LONE_PARTITIONS)]
+    logs = (Confluent().consume(cluster.address, "lone", index) for index in range(LONE_PARTITIONS))
+    return [[hash(record.value) for record in log] for log in logs]
 
 
 def empty_a_disk(cluster, number):
