@@ -52,6 +52,8 @@ check_other_voters() {
 
 start() {
     local racks port=9094
+    # Process 1 would miss the signal, and the deleted pod would run until its grace period ends.
+    trap 'exit 143' TERM
     export KAFKA_PROCESS_ROLES=broker
     export KAFKA_LISTENERS=CLIENT://:9092,INTERNAL://:9091
     export KAFKA_ADVERTISED_LISTENERS="CLIENT://$POD_HOST:9092,INTERNAL://$POD_HOST:9091"
