@@ -17,7 +17,7 @@ from harness.batch import small
 from harness.broker import Corelane, free_port
 from harness.monitoring import scraped
 from harness.session import Session
-from harness.share_queue import PATIENT_QUEUES, Queue, keyed
+from harness.share_queue import HOUR_MS, PATIENT_QUEUES, Queue, keyed
 from harness.share_session import ACCEPT
 from harness.waiting import until, until_equal
 from harness.web import served
@@ -165,13 +165,26 @@ def test_a_full_window_counts_only_while_it_stands_still(machines, health_of, fu
         queue.append(*[keyed("k" * 1000)] * 12)
         member = queue.member()
         (offset,) = member.hold()
-        # Longer than a window may stand still.
-        busy_until = time.monotonic() + (7 if full else 0)
-        while time.monotonic() < busy_until:
+
+        def stays_healthy(step):
+            # Longer than a window with short locks may stand still.
+            end = time.monotonic() + (7 if full else 0)
+            while time.monotonic() < end:
+                step()
+                assert not health.get("queue_window_full")
+
+        def take_next():
+            nonlocal offset
+            # The job keeps its long lock.
+            queue.configure(record_lock_duration_ms=HOUR_MS)
             assert member.acknowledge((offset, offset, ACCEPT)) == 0
             (offset,) = member.hold()
             member.fetch()
-            assert not health.get("queue_window_full")
+            queue.configure(record_lock_duration_ms=1000)
+
+        stays_healthy(member.fetch)
+        take_next()
+        stays_healthy(take_next)
         until("the window fills", lambda: member.fetch() and health.get("queue_window_full"))
         assert "share group jobs" in health.shows("queue_window_full", "warning")["cause"]
         health.exits_with(0)

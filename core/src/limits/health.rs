@@ -21,7 +21,7 @@ pub const REPORT_TEXT_BYTES_MAX: usize = 512;
 /// Removed nodes that a node's report lists.
 pub const REPORT_REMOVED_NODES_MAX: usize = 500;
 
-/// The full window of a queue is a finding once it has admitted no record for this long.
+/// The full window of a queue is a finding once it has admitted no record for this long, and for its lock duration.
 pub const FULL_WINDOW_WARNING_MS: u64 = 5_000;
 
 /// A limit is a finding once this share of it is taken.

@@ -73,9 +73,11 @@ impl<S: ShardSys> Shares<S> {
         let mut after = Bound::Unbounded;
         while let Some(entry) = self.entry_after(after) {
             after = Bound::Excluded(entry.key());
+            // A healthy worker may need the whole time of its lock.
+            let patience_ms = entry.group.settings.get().lock_ms.max(FULL_WINDOW_WARNING_MS);
             if let Some(active) = entry.active()
                 && active.machine.borrow().is_full(visible_end(&active))
-                && active.admitted.get().1.plus_ms(FULL_WINDOW_WARNING_MS) <= self.shard.sys.now()
+                && active.admitted.get().1.plus_ms(patience_ms) <= self.shard.sys.now()
             {
                 stuck.add(&entry.group.id);
             }
