@@ -143,11 +143,13 @@ fn add_certificate(id: NodeId, certificate: &Certificate, now: Timestamp, found:
     };
     let is_authority = certificate.authority_expires_seconds.is_some_and(|end| end < certificate.expires_seconds);
     let subject = if is_authority { "authority of the certificate" } else { "certificate" };
-    let severity = match certificate.days_left(now) {
-        0.. => Severity::Warning,
-        // Kafka's clients do not use HTTPS, and they may trust a renewed certificate of the authority.
-        _ if certificate.name == "https" || certificate.expires_seconds >= now.0 / 1_000 => Severity::Degraded,
-        _ => Severity::Unavailable,
+    let severity = if certificate.expires_seconds >= now.0 / 1_000 {
+        // The trust store of a healthy node may keep an expired authority beside its renewal.
+        Severity::Warning
+    } else if certificate.name == "https" {
+        Severity::Degraded
+    } else {
+        Severity::Unavailable
     };
     add(
         Kind::CertificateExpires,

@@ -261,7 +261,7 @@ fn replicas_may_share_a_rack_if_no_other_is_free_or_they_move() {
 fn an_expired_certificate_is_more_than_a_warning() {
     for (name, expires_seconds, authority, severity) in [
         ("SSL", 0, 0, Severity::Warning),
-        ("SSL", 0, -1, Severity::Degraded),
+        ("SSL", 0, -1, Severity::Warning),
         ("https", -1, 0, Severity::Degraded),
         ("SSL", -1, -2, Severity::Unavailable),
     ] {
