@@ -205,6 +205,7 @@ def test_an_expired_certificate_fails_the_check_over_another_listener(machines, 
     assert done.returncode == UNAVAILABLE and "not healthy (expired certificates: 1)" in done.stderr
 
 
+@pytest.mark.full_only
 def test_a_refused_log_shows_through_every_broker(machines, health_of):
     first = machines.add(PATIENT)
     second = machines.add(PATIENT | with_metrics())
