@@ -21,9 +21,6 @@ const LOOK_MS: u64 = 500;
 /// The only topic that these runs delete.
 pub(super) const BALLAST_TOPIC: &str = "ballast";
 
-/// A part of the name of each folder that a move between disks uses for a while.
-const MOVE_MARK: &str = ".move";
-
 /// The value at each offset of each partition.
 pub(super) type Left = BTreeMap<Partition, Vec<Option<Bytes>>>;
 
@@ -95,8 +92,7 @@ impl Cluster {
         if let Some(lacking) = out_of_sync(&image) {
             return Some(lacking);
         }
-        let mut names = self.nodes.iter().flat_map(|node| DIRECTORIES.map(|it| node.machine().names(it))).flatten();
-        if let Some(name) = names.find(|name| name.contains(MOVE_MARK)) {
+        if let Some(name) = self.nodes.iter().find_map(|node| left_by_move(node.machine())) {
             return Some(format!("a move between disks has left {name}"));
         }
         partitions(&image).find_map(|((name, index), is)| {
@@ -140,13 +136,21 @@ impl Cluster {
     }
 }
 
+/// Whether a folder is the copy or the retired source of a move between disks.
+fn is_of_move(name: &str) -> bool {
+    let id = name.rsplit_once(".move").and_then(|(_, rest)| rest.split_once('-'));
+    matches!(id, Some((digits, "future" | "stray")) if digits.len() == 28)
+}
+
+fn left_by_move(machine: &Machine) -> Option<String> {
+    DIRECTORIES.into_iter().flat_map(|it| machine.names(it)).find(|name| is_of_move(name))
+}
+
 /// The folders that were wrongly put aside. A crash can leave one without segments, which is no log.
 fn strays(machine: &Machine, has_crashed: bool) -> Vec<String> {
     let mut found = Vec::new();
     for directory in DIRECTORIES {
-        for name in
-            machine.names(directory).into_iter().filter(|name| name.ends_with("-stray") && !name.contains(MOVE_MARK))
-        {
+        for name in machine.names(directory).into_iter().filter(|name| name.ends_with("-stray") && !is_of_move(name)) {
             let has_segments = machine.names(format!("{directory}/{name}")).iter().any(|file| file.ends_with(".log"));
             if !name.starts_with(BALLAST_TOPIC) && (has_segments || !has_crashed) {
                 found.push(name);
@@ -184,5 +188,23 @@ mod tests {
         assert_eq!(strays(&machine, false).len(), 1);
         machine.put(format!("{folder}/00000000000000000000.log"), Some(Bytes::new()));
         assert_eq!(strays(&machine, true).len(), 1);
+    }
+
+    #[test]
+    fn a_move_excuses_only_its_own_folder_and_not_at_the_end() {
+        let simulation = Simulation::new(0);
+        let machine = simulation.machine("broker");
+        machine.make_directory("/data");
+        machine.make_directory("/data/corelane");
+        let digits = "a".repeat(28);
+        machine.make_directory(format!("/data/corelane/orders-0.aaaa{digits}-stray"));
+        machine.make_directory(format!("/data/corelane/orders.moved-0.aaaa{digits}-stray"));
+        machine.make_directory("/data/corelane/orders-0.move-stray");
+        assert_eq!(strays(&machine, false).len(), 3);
+        assert_eq!(left_by_move(&machine), None);
+        let retired = format!("orders-0.move{digits}-stray");
+        machine.make_directory(format!("/data/corelane/{retired}"));
+        assert_eq!(strays(&machine, false).len(), 3);
+        assert_eq!(left_by_move(&machine), Some(retired));
     }
 }
