@@ -95,6 +95,11 @@ def test_kafka_reassign_partitions(broker, disks, tmp_path, request, maker):
     tool = tmp_path / "kafka-reassign-partitions.sh"
     tool.symlink_to(Path(broker.binary).resolve())
     plan = [{"topic": "t", "partition": 0, "replicas": [1], "log_dirs": [str(disks[1])]}]
+    if maker == "ours":
+        (tmp_path / "plan").write_text(json.dumps({"version": 1, "partitions": [plan[0] | {"log_dirs": ["/none"]}]}))
+        status, output, problems = attempt("--execute", "--throttle", SLOW, "--replica-alter-log-dirs-throttle", SLOW)
+        assert status == 1 and "that is not in its log.dirs" in output + problems
+        assert "throttle limit was set" not in output and not is_throttled(broker)
     (tmp_path / "plan").write_text(json.dumps({"version": 1, "partitions": plan}))
     configure(broker, f"cordoned.log.dirs={disks[0]}")
     started = reassign("--execute", "--replica-alter-log-dirs-throttle", SLOW)

@@ -146,6 +146,25 @@ fn prepare_directories(admin: &mut Admin, plan: &Plan, disks: &Disks) -> Result<
     Ok(moves)
 }
 
+/// Sets the throttle, and starts the moves. After a refusal, only brokers with earlier moves keep the throttle.
+fn start_disk_moves(
+    admin: &mut Admin,
+    plan: &Plan,
+    disks: &Disks,
+    moves: &[DiskMove],
+    rate: Option<u64>,
+) -> Result<(), Failure> {
+    if rate.is_none() {
+        return directories::start(admin, moves);
+    }
+    let mut brokers = plan.directories().map(|(_, broker, _)| broker).collect_set();
+    throttle::limit_disks(admin, &brokers, rate)?;
+    for (_, busy) in disks.copies.keys() {
+        brokers.remove(busy);
+    }
+    directories::start(admin, moves).inspect_err(|_| drop(throttle::limit_disks(admin, &brokers, None)))
+}
+
 /// The moves in progress of the replicas for which a plan names a directory.
 fn running_moves(plan: &Plan, disks: &Disks) -> Vec<DiskMove> {
     let running = |(at, broker, _): (TopicPartition, i32, &str)| {
@@ -241,20 +260,21 @@ impl Reassign {
                  removed.",
             )?;
         }
+        // Order: a refused directory must leave no throttle.
+        start_disk_moves(admin, plan, &disks, &disk_moves, disk_rate)?;
         if let Some(rate) = rate {
             let moves = plan.partitions.iter().zip(&current.partitions).map(|(wanted, there)| Move {
                 partition: TopicPartition::new(&wanted.topic, wanted.partition),
                 from: there.replicas.clone(),
                 to: wanted.replicas.clone(),
             });
-            throttle::limit(admin, &moves.collect::<Vec<_>>(), rate)?;
+            throttle::limit(admin, &moves.collect::<Vec<_>>(), rate)
+                .inspect_err(|_| drop(directories::cancel(admin, &disk_moves)))?;
             line(format!("The inter-broker throttle limit was set to {rate} B/s"))?;
         }
         if let Some(rate) = disk_rate {
-            throttle::limit_disks(admin, &plan.directories().map(|(_, broker, _)| broker).collect_set(), disk_rate)?;
             line(format!("The replica-alter-dir throttle limit was set to {rate} B/s"))?;
         }
-        directories::start(admin, &disk_moves)?;
         let replicas = plan.partitions.iter().map(|assignment| Some(assignment.replicas.clone()));
         reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")
             .inspect_err(|_| drop(directories::cancel(admin, &disk_moves)))?;
