@@ -146,7 +146,7 @@ impl<S: Sys> LogWriter<S> {
             if let Err(error) = this.store_producer_snapshot(end, snapshot).await {
                 tracing::warn!(target: LOGGER, partition = %this.name, %error, "producer snapshot could not be written");
             }
-this.background_snapshots.update(|count| count - 1);
+            this.background_snapshots.update(|count| count - 1);
             this.request_sync();
         });
     }

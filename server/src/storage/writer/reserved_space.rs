@@ -61,8 +61,8 @@ impl<S: Sys> LogWriter<S> {
         Ok(())
     }
 
-    /// Writes batches into reserved space. With copy-on-write that still needs a free block, because the last one of the
-    /// log changes.
+    /// Writes batches into reserved space. With copy-on-write that still needs a free block, because the last one of
+    /// the log changes.
     pub(super) async fn write_reserved(&self, position: FilePosition, batches: &[StampedBatch]) -> io::Result<()> {
         let log = self.files.active_log();
         let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect();
