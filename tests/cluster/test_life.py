@@ -251,7 +251,7 @@ def lose_for_good(cluster, number):
     cluster.brokers.pop(number).kill()
     until("only the sole replicas are left on it", lambda: topics_on_it() == {"lone"}, OPERATION_SECONDS_MAX)
     witness = cluster.running()[0]
-    await_finding(witness, "healing_blocked", "no leader")
+    await_finding(witness, "healing", "no replica left that can be rebuilt")
     assert number in witness.voters()
 
 
