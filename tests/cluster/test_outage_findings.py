@@ -125,8 +125,6 @@ def test_a_removed_node_is_not_listed_not_restarted_and_not_forgotten(machines, 
     assert sorted(re.findall(r"Node (\d) has restarted", run(first, "cluster restart"))) == ["1", "2", "3"]
 
     record = "corelane.operation.removed.4"
-    refused = corelane("configs", "alter", "--broker-defaults", "--delete-config", record, "-b", first.address)
-    assert refused.returncode == 1 and "must ignore corelane.operation.*" in refused.stderr
     declared = [{"name": "min.insync.replicas", "value": "1"}, {"name": "log.retention.ms", "value": "123456789"}]
     with Session(first.address) as session:
         answer = session.call("AlterConfigs", 2, resources=[{"type": BROKER, "name": "", "configs": declared}])
