@@ -46,11 +46,6 @@ pub(super) enum OperationError {
     ExclusionsAlone,
     #[error("node {0} has been stopped for good already")]
     Removed(NodeId),
-    #[error(
-        "{0} keeps a removed node from returning, and cannot be deleted; a tool that deletes undeclared settings must \
-         ignore corelane.operation.*"
-    )]
-    RecordOfRemoval(String),
     #[error("self-healing is rebuilding replicas; delete only corelane.self.healing.after.ms to cancel that")]
     Rebuilding,
     #[error(

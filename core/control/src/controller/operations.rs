@@ -5,9 +5,7 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{BALANCE_ID_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
-use corelane_core::metadata::operations::{
-    BALANCE, EXCLUDED, NodeState, PREFIX, RATE, REMOVED_PREFIX, STATE, parse_node_key,
-};
+use corelane_core::metadata::operations::{BALANCE, EXCLUDED, NodeState, PREFIX, RATE, STATE, parse_node_key};
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, healing, quoted};
 use corelane_core::protocol::ApiError;
 use corelane_core::protocol::records::ConfigRecord;
@@ -44,9 +42,6 @@ pub(super) fn check_change(image: &MetadataImage, name: &str, value: Option<&str
             Err(OperationError::Removed(id))
         }
         (None, Some(_)) if [healing::AFTER_MS, healing::THROTTLE].contains(&name) => Ok(()),
-        (None, None) if name.starts_with(REMOVED_PREFIX) && image.operations().get(name).is_some() => {
-            Err(OperationError::RecordOfRemoval(quoted(name).to_owned()))
-        }
         // The guards of the running copies depend on it.
         (None, None) if name == healing::REBUILDING && image.operations().rebuilding().is_some() => {
             Err(OperationError::Rebuilding)
