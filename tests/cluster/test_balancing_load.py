@@ -24,6 +24,7 @@ from harness.web import served
 
 MIB = 1 << 20
 RECORD_BYTES = 16_384
+CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 BALANCE = ("cluster", "balance")
 
 
@@ -51,6 +52,7 @@ def disks(tmp_path):
 def create(through, topic, assignment, mib_each=0):
     admin = AdminClient({"bootstrap.servers": through.address})
     admin.create_topics([NewTopic(topic, len(assignment), replica_assignment=assignment)])[topic].result()
+    until_equal(lambda: len(layout(through, topic)), len(assignment))
     producer = Producer({"bootstrap.servers": through.address, "batch.size": 4 * RECORD_BYTES})
     for number in range(len(assignment) * mib_each * MIB // RECORD_BYTES):
         producer.produce(topic, bytes(RECORD_BYTES), partition=number % len(assignment))
@@ -165,6 +167,7 @@ def test_a_balance_follows_its_dry_run_shows_all_of_it_and_keeps_its_exclusions_
     options = ["-b", first.address, "--address", "127.0.0.1:0"]
     with served("console", *options, env={"CORELANE_CONSOLE_PASSWORD": PASSWORD}) as web, chromium() as browser:
         tab = Tab(browser, web.urls["console"]).log_in()
+        tab.open("/")
         tab.sees(whole)
         tab.open("/reassignments")
         tab.sees("Partitions moved0 of 8")
@@ -213,7 +216,11 @@ def test_a_balance_evens_the_disks_of_a_broker_and_empties_a_cordoned_one(machin
 
     node = machines.add()
     paths = disks(node, 100, 200)
-    node.flags = node.founding_flags() if is_member else []
+    if is_member:
+        node.flags = node.founding_flags()
+    else:
+        overrides = [f"--override={name}={value}" for name, value in node.settings.items()]
+        subprocess.run([*node.before, Corelane.binary, "format", "--cluster-id", CLUSTER_ID, *overrides], check=True)
     node.start()
     cordon(1)
     create(node, "t", [[node.node_id]] * 12, mib_each=2)

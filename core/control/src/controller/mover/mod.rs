@@ -44,8 +44,8 @@ pub struct Mover {
     leaving: Vec<NodeId>,
     plan: Arc<Vec<Planned>>,
     planned_at: Option<Monotonic>,
-    /// The last step that saw a copy. Older reports show the disks as they were before it.
-    copying_at: Option<Monotonic>,
+    /// The last step that saw a copy or a new operation. Older reports show the disks and their work before it.
+    changed_at: Option<Monotonic>,
     /// Why the last attempt has given no plan.
     refusal: Option<Stall>,
     /// The plans that the balance may still make.
@@ -94,6 +94,7 @@ impl Mover {
         if balance != self.balance.as_deref() || leaving != self.leaving {
             let plans_left = if balance.is_some() { BALANCE_PLANS_MAX } else { 0 };
             *self = Self { balance: balance.map(str::to_owned), leaving, plans_left, ..Self::default() };
+            self.changed_at = Some(context.now);
         }
         let mut changes = Changes::new(context);
         let mut stall = None;
@@ -125,7 +126,7 @@ impl Mover {
         self.answer.are_disks_due = false;
         let is_blocked = copies.start_due(changes, &self.plan);
         if copies.running > 0 {
-            self.copying_at = Some(now);
+            self.changed_at = Some(now);
         }
         if changes.record_count() > 0 {
             self.progress = None;
@@ -144,7 +145,7 @@ impl Mover {
         self.plan = Arc::default();
         let goal = if self.plans_left > 0 && absent.is_none() { Goal::Balance } else { Goal::Drain };
         let needs_plan = self.planned_at.is_none() || copies.is_draining || goal == Goal::Balance;
-        let since = self.planned_at.and(self.copying_at);
+        let since = self.planned_at.and(self.changed_at);
         if (needs_plan || self.leaving.is_empty()) && !has_reports(image, sizes, since, now)? {
             return Ok(());
         }

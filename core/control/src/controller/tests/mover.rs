@@ -343,13 +343,33 @@ fn an_excluded_topic_stays_unless_its_node_leaves() {
 fn a_missing_rack_stalls_a_running_balance_and_refuses_a_new_one() {
     let mut cluster = Cluster::new();
     cluster.set(BALANCE, "b").unwrap();
-    for id in 1..=3 {
+    for id in 1..=4 {
         let mut broker = cluster.world.broker(id).clone();
-        broker.rack = Some(id.to_string().into());
+        broker.rack = (id < 4).then(|| id.to_string().into());
         cluster.world.write(vec![broker.into()]);
     }
     cluster.steps(5);
     assert!(cluster.get(STALL).unwrap().contains("broker 4 has no rack") && cluster.moving().is_empty());
     cluster.alter(vec![(BALANCE, ConfigOperation::Delete)], true).unwrap();
     assert!(cluster.set(BALANCE, "c").unwrap_err().contains("broker 4 has no rack"));
+}
+
+/// Such a report may lack moves between disks, because the last balance has excluded their topics.
+#[test]
+fn a_balance_does_not_end_on_reports_from_before_it() {
+    let mut cluster = Cluster::new();
+    cluster.set(BALANCE, "b").unwrap();
+    cluster.finish(None);
+    let mut reports = SizeReports::default();
+    for broker in cluster.world.image.brokers.values() {
+        for request in to_requests(broker.broker_id, broker.broker_epoch, Vec::new(), AMPLE.into()) {
+            reports.add(&cluster.world.image, &request, cluster.world.now);
+        }
+    }
+    cluster.set(BALANCE, "c").unwrap();
+    let context = Context::new(&cluster.world.image, &cluster.world.config, cluster.world.now);
+    for _ in 0..3 {
+        assert_eq!(cluster.mover.step(&context, &cluster.members, &reports.whole), []);
+    }
+    cluster.finish(None);
 }
