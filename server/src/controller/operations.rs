@@ -67,6 +67,11 @@ impl<S: ShardSys> Controller<S> {
     }
 
     async fn move_on(&self, mover: &mut Mover) -> Result<(), StepError> {
+        if !self.shard.settings.config.takes_members() {
+            // A single node checks no sessions, so nothing else moves its clock.
+            let real = self.shard.sys.now();
+            self.clock.run_until(self.clock.now(real).plus_ms(MOVE_RETRY_MS), real);
+        }
         let before = mover.clone();
         let members = self.quorum.members();
         let sizes = self.sizes.borrow().whole.clone();
