@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import pytest
 
 from cluster.test_findings import BROKER, DEGRADED, UNAVAILABLE, report, run, status
-from cluster.test_forming import AUTHORIZER, corelane, write
+from cluster.test_forming import AUTHORIZER, write
 from cluster.test_forming_guards import create_on
 from cluster.test_restart import PATIENT, form, read_until, running, starts
 from console.browser import Tab, chromium

@@ -57,7 +57,7 @@ struct Leader {
 }
 
 impl Round {
-    /// `None` if these records need no drain. The id must differ from that of the last round, also of another controller.
+    /// `None` if these records need no drain. The id must differ from the last round's, also of another controller.
     pub fn before(image: &MetadataImage, records: &[MetadataRecord], random: &dyn Fn() -> u64) -> Option<Self> {
         let mut leaders = Vec::<Leader>::new();
         for (id, key) in records.iter().filter_map(|record| planned_move(image, record)).take(DRAIN_PARTITIONS_MAX) {

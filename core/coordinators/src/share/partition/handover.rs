@@ -77,7 +77,7 @@ impl SharePartition {
         self.order.as_ref()?;
         let mut locks = Vec::new();
         for (offsets, delivery) in self.window.all(Kind::Locked) {
-            // The worker of a settling record has finished. If the write fails, the job runs again before its successor.
+            // A settling record's worker has finished. If the write fails, the job runs again before its successor.
             let State::Acquired(lock) = delivery.state() else { continue };
             for offset in offsets.start.0..offsets.end.0 {
                 if locks.len() == HANDOVER_RECORDS_MAX {
