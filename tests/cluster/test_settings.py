@@ -36,5 +36,9 @@ def test_a_throttle_is_not_said_to_have_no_effect(patient_cluster):
             for setting in (*acting, idle):
                 resources = [resource(BROKER, "1", setting, value, operation=operation)]
                 assert session.call("IncrementalAlterConfigs", 1, resources=resources).results[0].error == 0
-    until("the idle setting is named", lambda: idle in broker.output_tail())
-    assert not any(setting in broker.output_tail() for setting in acting)
+
+    def warnings():
+        return "\n".join(line for line in broker.output_tail().splitlines() if "no effect" in line)
+
+    until("the idle setting is named", lambda: idle in warnings())
+    assert not any(setting in warnings() for setting in acting)
