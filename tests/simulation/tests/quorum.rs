@@ -93,6 +93,9 @@ async fn appoint(quorum: &Quorum, id: NodeId) {
         let leader = quorum.commit_change().await;
         quorum.caught_up(&quorum.voters()).await;
         if leader == id {
+            // Registrations may follow the change. A follower that lacks one cannot get the vote of the other.
+            let has_all = |voter: &NodeId| quorum.fetched_end(*voter) == quorum.synced_end(id);
+            quorum.until("the logs are equal", || quorum.voters_but(id).iter().all(has_all)).await;
             return quorum.heal();
         }
         quorum.stop(leader).await;
