@@ -19,8 +19,8 @@ use super::sessions::Sessions;
 use super::unclean;
 
 /// The election types of ElectLeaders.
-const PREFERRED: i8 = 0;
-const UNCLEAN: i8 = 1;
+pub const PREFERRED: i8 = 0;
+pub const UNCLEAN: i8 = 1;
 /// Answers as an unclean election does, and changes nothing. Kafka refuses this type.
 pub const UNCLEAN_DRY_RUN: i8 = 101;
 

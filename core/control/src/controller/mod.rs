@@ -49,7 +49,7 @@ pub use activation::{activation_records, controller_registration};
 pub use cluster_control::{ClusterControl, ElectionCounts};
 pub use configs::{ConfigAlteration, ConfigOperation, alter_configs, validate_new_topic};
 pub use disk_marks::{METADATA_DISK_FULL, floor_mark, readable_mark};
-pub use elections::UNCLEAN_DRY_RUN;
+pub use elections::{PREFERRED, UNCLEAN, UNCLEAN_DRY_RUN};
 pub use features::{FeatureUpdate, UpgradeType, controller_features, served_levels, update_features};
 pub use operations::check_voters;
 pub use queues::check_queue_voters;
