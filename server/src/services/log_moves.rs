@@ -37,6 +37,7 @@ pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) ->
     if start.directories.index_of(&log) == target {
         if let Some((id, _)) = pending {
             start.log_moves.end(id);
+            log.end_listing();
             tracing::info!(partition = %log.name, "move to another data directory cancelled");
         }
         return Ok(());
@@ -147,6 +148,7 @@ impl<S: ShardSys> Move<S> {
     }
 
     fn end(&self) {
+        self.log.end_listing();
         self.start.log_moves.end(self.id);
         self.shard.partitions.moves.end(self.id.key);
     }
@@ -195,9 +197,7 @@ impl<S: ShardSys> Move<S> {
     async fn copy_and_switch(&self, copy: &mut LogCopy<S>) -> Result<(), SwitchError> {
         copy.create_folder().await?;
         self.catch_up(copy).await?;
-        self.log.announce_directory(self.target);
-        let checkpoints = WriteCheckpoints(self.target, CheckpointScope::All);
-        self.shard.call(FIRST_SHARD, checkpoints).await.map_err(io::Error::other)?;
+        self.announce().await?;
         // Appends need not wait for the copy of the records that came meanwhile.
         copy.begin_pass().await?;
         while copy.step().await?.is_some() {}
@@ -209,6 +209,30 @@ impl<S: ShardSys> Move<S> {
         };
         let check = || self.check().map(drop);
         self.shard.sys.run_as(Class::Light, copy.switch(target, &check, &|| self.note_switched())).await
+    }
+
+    /// Gets the log into the target's checkpoints. A write lists all logs, so it serves the waiting moves too.
+    async fn announce(&self) -> io::Result<()> {
+        self.log.announce_directory(self.target);
+        if !self.log.is_listed_in(self.target) {
+            self.for_each_incoming(PartitionLog::begin_listing).await;
+            let checkpoints = WriteCheckpoints(self.target, CheckpointScope::All);
+            self.shard.call(FIRST_SHARD, checkpoints).await.map_err(io::Error::other)?;
+            self.for_each_incoming(PartitionLog::confirm_listing).await;
+        }
+        Ok(())
+    }
+
+    /// Visits the logs of this shard that are to move to the same target.
+    async fn for_each_incoming(&self, visit: fn(&PartitionLog<S>, usize)) {
+        for (key, _) in self.start.log_moves.list() {
+            self.shard.sys.pace_small_step().await;
+            if let Some(log) = self.shard.partitions.get(key)
+                && self.start.log_moves.pending(key).is_some_and(|(_, it)| it.target == self.target)
+            {
+                visit(&log, self.target);
+            }
+        }
     }
 
     /// Makes passes until little is left to copy, and little of the source is unsynced.

@@ -260,7 +260,7 @@ impl<S: Sys> PartitionLog<S> {
             topic: self.topic.clone(),
             index: self.key.index,
             directory: 0,
-            next_directory: self.moving.next_directory.get(),
+            next_directory: self.moving.listed_in(),
             recovery_point: self.writer.recovery_point(),
             log_start: machine.log_start(),
             high_watermark: machine.high_watermark(),

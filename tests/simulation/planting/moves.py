@@ -35,7 +35,7 @@ MISTAKES = {
     ),
     "5": Mistake(
         "the target's checkpoints lack the log",
-        [skipped(SERVICE, "self.log.announce_directory(self.target);")],
+        [skipped(SERVICE, "self.announce().await?;")],
         THERE_AND_BACK,
     ),
     "6": Mistake(
@@ -84,5 +84,11 @@ MISTAKES = {
         [Edit(SERVICE, "Err(SwitchError::InDoubt) => return None,",
               "Err(SwitchError::InDoubt) => if PLANTED { io::ErrorKind::Other.into() } else { return None },")],
         at_every_point("either_disk_fails"),
+    ),
+    "15": Mistake(
+        "a move trusts checkpoints with an older log start",
+        [before(f"{STORAGE}/moves/mod.rs", "self.moving.listing.get() == Some(",
+                "return self.moving.listing.get().is_some();")],
+        at_every_point("waiting_moves_share"),
     ),
 }

@@ -49,6 +49,7 @@ impl<S: Sys> PartitionLog<S> {
     ) -> Result<(), PassError> {
         let base = cleaned.segment.base;
         let kinds = cleaned.kinds();
+        self.end_listing();
         if let Err(error) = self.mark_complete(base, &kinds).await {
             for stage in [FileStage::Swap, FileStage::Cleaned] {
                 self.remove_copy(base, stage).await?;

@@ -284,6 +284,7 @@ impl<S: Sys> PartitionLog<S> {
             self.writer.note_reloaded(unsynced);
             self.write_failure.note_reopened();
             self.moving.is_copy_outdated.set(true);
+            self.end_listing();
             self.progressed();
             Ok(())
         })

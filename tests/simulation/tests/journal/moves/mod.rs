@@ -7,12 +7,12 @@ mod disks;
 
 use corelane_core::limits::{JOURNAL_CHECKPOINT_MS_MAX, JOURNAL_LARGE_WRITE_BYTES};
 use corelane_simulation::case::CrashAt;
-use corelane_simulation::disk::Crash;
+use corelane_simulation::disk::{Crash, FileFault};
 use corelane_simulation::machine::Simulation;
 use corelane_simulation::plans::DIRECT;
 
-use self::disks::{Absence, DISKS};
-use super::{LIMIT_MS, Node, ORDERS, SMALL_BYTES, STRICT, Scenario, Setting};
+use self::disks::{Absence, DISKS, request};
+use super::{LIMIT_MS, Node, ORDERS, PAYMENTS, SMALL_BYTES, STRICT, Scenario, Setting};
 use crate::chosen::{base_seed, every_nth_point, sample};
 
 const SMALL_SEGMENTS: Setting = ("internal.segment.bytes", "20000");
@@ -139,6 +139,36 @@ fn records_are_deleted_meanwhile() {
         };
         node.move_while(delete).await;
     });
+}
+
+#[test]
+fn waiting_moves_share_checkpoints_unless_records_are_deleted() {
+    for deletes in [false, true] {
+        survives(&[], &[LOST], async move |node: &Node| {
+            prepare(node).await;
+            let target = 1 - node.disk();
+            node.call(2, &request(PAYMENTS, DISKS[node.disk()])).await;
+            node.create(PAYMENTS, &[STRICT]).await;
+            let draft = format!("{}/recovery-point-offset-checkpoint.tmp", DISKS[target]);
+            node.machine.put(&draft, Some(Vec::new().into()));
+            node.machine.set_file_fault(&draft, Some(FileFault::Delay { ms: 3000 }));
+            node.machine.delay_syncs(50);
+            node.call(2, &request(PAYMENTS, DISKS[target])).await;
+            node.ask_for(target).await;
+            node.until("the offsets are gathered", || node.machine.file(&draft).is_some_and(|it| !it.is_empty())).await;
+            node.produce(ORDERS, 1, 100).await;
+            if deletes {
+                node.delete_all_but_the_last_record(ORDERS).await;
+            }
+            node.until("the second move begins", || node.has_folder("-future")).await;
+            let high_watermarks = format!("{}/replication-offset-checkpoint", DISKS[target]);
+            let shared = node.machine.file(&high_watermarks);
+            node.machine.delay_syncs(0);
+            node.begin_crash_points();
+            node.until("it ends", || node.is_only_on(target)).await;
+            assert_eq!(node.machine.file(&high_watermarks) != shared, deletes);
+        });
+    }
 }
 
 #[test]
