@@ -4,7 +4,6 @@
 use std::path::Path;
 
 use corelane_core::base::PartitionIndex;
-use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{PREFERRED_DIRECTORIES_MAX, TOPIC_NAME_BYTES_MAX};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::alter_replica_log_dirs_response::{
@@ -19,7 +18,6 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
-use crate::storage::files::checkpoints::Availability;
 use crate::storage::moves::table::MoveError;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -28,45 +26,44 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let allowed = services.security.access(request).cluster(Operation::ALTER);
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
-    let logs = if allowed.is_ok() { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
-    let positions = logs.iter().enumerate().map(|(at, log)| ((log.topic.as_str(), log.index.0), at)).collect_map();
     let mut refusal = None;
     let mut started = Partitions::default();
     let mut cancelled = Partitions::default();
     let mut outcome = async |topic: &str, index: PartitionIndex, target: usize| {
         let name = (topic.to_owned(), index);
         let key = catalog.topic_by_name(topic).map(|known| PartitionKey { topic: known.image.id, index });
-        let held = key.filter(|key| catalog.holds(*key)).zip(positions.get(&(topic, index.0)));
         let pending = key.and_then(|key| catalog.start.log_moves.pending(key));
         // The source of a move is often cordoned.
         let cancels = pending.is_some_and(|(_, it)| it.source == target);
         if directories.0[target].is_broken() && !cancels {
-            ErrorCode::KAFKA_STORAGE_ERROR
-        } else if directories.0[target].is_cordoned() && !cancels {
-            ErrorCode::INVALID_REPLICA_ASSIGNMENT
-        } else if let Some((key, position)) = held {
-            // An earlier request may have come while the log was being opened.
-            catalog.start.log_locations.take_preferred(&name);
-            if logs[*position].availability != Availability::Open {
-                return ErrorCode::KAFKA_STORAGE_ERROR;
-            }
-            if pending.is_none() && catalog.start.log_locations.get(key).directory == Some(target) {
-                return ErrorCode::NONE;
-            }
-            match shard.move_log(key, target, None).await {
+            return ErrorCode::KAFKA_STORAGE_ERROR;
+        }
+        if directories.0[target].is_cordoned() && !cancels {
+            return ErrorCode::INVALID_REPLICA_ASSIGNMENT;
+        }
+        if let Some(key) = key.filter(|key| catalog.holds(*key)) {
+            let stays = pending.is_none() && catalog.start.log_locations.get(key).directory == Some(target);
+            let answer = match shard.move_log(key, target, None).await {
+                Ok(()) if stays => Some(ErrorCode::NONE),
                 Ok(()) => {
                     let list = if cancels { &mut cancelled } else { &mut started };
                     list.add(topic, index.0);
-                    ErrorCode::NONE
+                    Some(ErrorCode::NONE)
                 }
-                Err(MoveError::NotHere) => ErrorCode::REPLICA_NOT_AVAILABLE,
-                Err(MoveError::Cordoned) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+                Err(MoveError::NotHere) => None,
+                Err(MoveError::Cordoned) => Some(ErrorCode::INVALID_REPLICA_ASSIGNMENT),
                 Err(error @ (MoveError::Offline | MoveError::NoRoom)) => {
                     refusal = Some((format!("{topic}-{index}"), target, error));
-                    ErrorCode::KAFKA_STORAGE_ERROR
+                    Some(ErrorCode::KAFKA_STORAGE_ERROR)
                 }
+            };
+            if let Some(code) = answer {
+                // An earlier request may have come while the log was being opened.
+                catalog.start.log_locations.take_preferred(&name);
+                return code;
             }
-        } else if !catalog.start.log_locations.prefer(name, directories.0[target].id) {
+        }
+        if !catalog.start.log_locations.prefer(name, directories.0[target].id) {
             ErrorCode::POLICY_VIOLATION
         } else if key.is_some_and(|key| catalog.has_partition(key)) {
             // As in Kafka. Its tool asks again until a reassignment has brought the replica.

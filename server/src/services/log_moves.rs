@@ -14,6 +14,7 @@ use super::checkpoint_writer::lower_entries;
 use crate::catalog::StartFacts;
 use crate::error_hints::WithRemedy;
 use crate::shard::calls::{MoveLog, RunMove, WriteCheckpoints};
+use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::CheckpointScope;
@@ -31,7 +32,14 @@ pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) ->
     let MoveLog(key, target, rate) = call;
     let start = Arc::clone(&shard.catalog().start);
     let directory = start.directories.0.get(target).filter(|it| it.has_partitions).ok_or(MoveError::Offline)?;
-    let space = directory.space(&shard.sys).await;
+    let found = shard.partitions.get(key);
+    let has_failed = shard.partitions.open_failure(key).is_some_and(|cause| cause != OpenFailure::Busy);
+    if found.as_ref().map_or(has_failed, |log| log.is_refused()) {
+        return Err(MoveError::Offline);
+    }
+    // A cancellation waits for no disk.
+    let is_elsewhere = found.is_some_and(|log| start.directories.index_of(&log) != target);
+    let space = if is_elsewhere { directory.space(&shard.sys).await } else { None };
     let log = shard.partitions.get(key).filter(|_| !shard.stopping.get()).ok_or(MoveError::NotHere)?;
     let pending = start.log_moves.pending(key);
     if start.directories.index_of(&log) == target {
