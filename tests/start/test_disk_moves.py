@@ -13,6 +13,7 @@ from harness.batch import Batch
 from harness.broker import Corelane
 from harness.disk_moves import ask_for, folders
 from harness.session import Session
+from harness.slow_disk import stalling
 from harness.topics import create_topic
 from harness.waiting import until, until_equal
 
@@ -229,3 +230,19 @@ def test_a_log_leaves_a_full_disk_and_fills_none(brokers, broker_kind, disks, sm
     configure(broker, f"corelane.log.dir.min.free.bytes={60 << 20}")
     await_logged(broker, "move to another data directory given up")
     assert folders(seen, "t") == [disks[1] / "t-0"] and has_records(broker, RECORDS + "more\n")
+
+
+@pytest.mark.full_only
+def test_a_hanging_target_holds_up_only_its_own_moves(brokers, broker_kind, disks, tmp_path):
+    disks.append(tmp_path / "disk3")
+    broker = start_with_records(brokers.create(broker_kind), disks)
+    ask_for(broker.address, disks[0], "u", range(2))
+    create_topic(broker, "u", 2)
+    with stalling(disks[1] / "recovery-point-offset-checkpoint.tmp") as has_tried:
+        assert ask_for(broker.address, disks[1], "t") == {0}
+        until("the move hangs", has_tried)
+        for disk, topic, index in [(1, "u", 0), (2, "t", 0), (2, "u", 1)]:
+            assert ask_for(broker.address, disks[disk], topic, [index]) == {0}
+        until_equal(lambda: folders(disks, "u"), [disks[0] / "u-0", disks[2] / "u-1"], seconds=20)
+    until_equal(lambda: folders(disks, "[tu]"), [disks[1] / "u-0", disks[2] / "t-0", disks[2] / "u-1"])
+    assert has_records(broker)

@@ -33,3 +33,6 @@ pub const LOG_MOVE_REST_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Time for which appends wait for the copy of that rest. The move is given up after it.
 pub const LOG_MOVE_HOLD_MS_MAX: u64 = 5_000;
+
+/// Time without a step after which a move lets those to other data directories pass.
+pub const LOG_MOVE_STALL_MS_MAX: u64 = 5_000;

@@ -26,6 +26,7 @@ use crate::storage::moves::switch::{SwitchError, Target};
 use crate::storage::moves::table::{LogMove, MoveError, MoveId};
 use crate::storage::{PartitionLog, State};
 use crate::sys::Class;
+use crate::task_sync::first_of;
 
 /// Serves [`Shard::move_log`] on the log's owner.
 pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) -> Result<(), MoveError> {
@@ -104,13 +105,32 @@ fn enqueue<S: ShardSys>(shard: &Rc<Shard<S>>, log: &PartitionLog<S>, target: usi
     let owner = shard.sys.shard();
     let new = LogMove { owner, source, target, rate, bytes, copied_bytes: 0, offsets, is_switched: false };
     if start.log_moves.add(log.key, new) {
-        let caller = Rc::clone(shard);
-        shard.sys.spawn_as(Class::Background, "log moves", async move {
-            while let Some((id, owner)) = start.log_moves.next() {
-                caller.sys.pace().await;
-                caller.call(owner, RunMove(id)).await;
-            }
-        });
+        run_queue(shard);
+    }
+}
+
+fn run_queue<S: ShardSys>(shard: &Rc<Shard<S>>) {
+    let caller = Rc::clone(shard);
+    let moves = Arc::clone(&shard.catalog().start.log_moves);
+    shard.sys.spawn_as(Class::Background, "log moves", async move {
+        while let Some((id, owner)) = moves.next() {
+            caller.sys.pace().await;
+            first_of(caller.call(owner, RunMove(id)), watch(&caller, id)).await;
+            moves.note_returned(id);
+        }
+    });
+}
+
+/// Lets other moves pass whenever this one hangs. Never returns.
+async fn watch<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
+    let start = Arc::clone(&shard.catalog().start);
+    loop {
+        shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
+        if let Some(target) = start.log_moves.note_idle(id, HOUSEKEEPING_INTERVAL_MS) {
+            tracing::warn!(to = %start.directories.0[target].path.display(),
+                "a move between data directories waits for a disk; moves to other directories go first");
+            run_queue(shard);
+        }
     }
 }
 
@@ -272,7 +292,7 @@ impl<S: ShardSys> Move<S> {
             if self.log.is_copy_outdated() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            let rate = rates.into_iter().flatten().min().unwrap_or(u64::MAX);
+            let rate = rates.into_iter().flatten().min().unwrap_or(u64::MAX) / self.start.log_moves.copying().max(1);
             let due = Monotonic(since.0 + bytes * 1_000_000_000 / rate.max(1));
             let now = self.shard.sys.now();
             if due <= now {

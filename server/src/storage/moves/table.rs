@@ -1,9 +1,12 @@
 //! The moves of a node. Each log has at most one, and they run one after the other.
+//!
+//! A move that hangs holds up only those with the same log or the same target.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use corelane_core::base::ShardId;
+use corelane_core::limits::LOG_MOVE_STALL_MS_MAX;
 
 use crate::storage::PartitionKey;
 
@@ -69,12 +72,35 @@ struct Table {
     last_number: u64,
     /// The sum of the remaining bytes, by target.
     incoming_bytes: Vec<u64>,
-    has_runner: bool,
+    /// At most one for each target. A cancelled move stays here until its task notices that.
+    running: Vec<Running>,
     /// The logs whose copies a crash has interrupted, with their targets.
     interrupted: Vec<(PartitionKey, usize)>,
 }
 
+#[derive(Debug)]
+struct Running {
+    id: MoveId,
+    target: usize,
+    /// The time since its last step.
+    idle_ms: u64,
+}
+
+impl Running {
+    fn hangs(&self) -> bool {
+        self.idle_ms >= LOG_MOVE_STALL_MS_MAX
+    }
+}
+
 impl Table {
+    fn may_begin(&self, key: PartitionKey, target: usize) -> bool {
+        self.running.iter().all(|it| it.hangs() && it.id.key != key && it.target != target)
+    }
+
+    fn find_running(&mut self, id: MoveId) -> Option<&mut Running> {
+        self.running.iter_mut().find(|it| it.id == id)
+    }
+
     fn remove(&mut self, key: PartitionKey) -> Option<LogMove> {
         let (number, removed) = self.moves.remove(&key)?;
         self.queue.remove(&number);
@@ -99,7 +125,7 @@ impl LogMoves {
         self.lock().incoming_bytes.get(target).copied().unwrap_or(0)
     }
 
-    /// Queues a move in place of any other of that log. True if the caller must start the task that takes the
+    /// Queues a move in place of any other of that log. True if the caller must start a task that takes the
     /// [`next`](Self::next) ones.
     pub(crate) fn add(&self, key: PartitionKey, new: LogMove) -> bool {
         let table = &mut *self.lock();
@@ -109,20 +135,48 @@ impl LogMoves {
         table.queue.insert(table.last_number, key);
         table.incoming_bytes.resize(table.incoming_bytes.len().max(new.target + 1), 0);
         table.incoming_bytes[new.target] += new.remaining_bytes();
-        !std::mem::replace(&mut table.has_runner, true)
+        table.may_begin(key, new.target)
     }
 
-    /// Takes the oldest move that has not begun. After `None`, the task must end.
+    /// Takes the oldest move that may begin. After `None`, the task must end.
     pub(crate) fn next(&self) -> Option<(MoveId, ShardId)> {
-        let mut table = self.lock();
-        table.has_runner = !table.queue.is_empty();
-        let (number, key) = table.queue.pop_first()?;
-        Some((MoveId { key, number }, table.moves[&key].1.owner))
+        let table = &mut *self.lock();
+        let (&number, &key) = table.queue.iter().find(|(_, key)| table.may_begin(**key, table.moves[*key].1.target))?;
+        table.queue.remove(&number);
+        let id = MoveId { key, number };
+        let LogMove { owner, target, .. } = table.moves[&key].1;
+        table.running.push(Running { id, target, idle_ms: 0 });
+        Some((id, owner))
+    }
+
+    /// Must follow each [`next`](Self::next).
+    pub(crate) fn note_returned(&self, id: MoveId) {
+        let running = &mut self.lock().running;
+        if let Some(place) = running.iter().position(|it| it.id == id) {
+            running.swap_remove(place);
+        }
+    }
+
+    /// Lets time pass for a running move. Returns its target if it has just begun to hang.
+    pub(crate) fn note_idle(&self, id: MoveId, ms: u64) -> Option<usize> {
+        let table = &mut *self.lock();
+        let running = table.find_running(id).filter(|it| !it.hangs())?;
+        running.idle_ms += ms;
+        running.hangs().then_some(running.target)
+    }
+
+    /// The number of moves that share the throttle. It exceeds 1 if a move goes on after a hang.
+    pub(crate) fn copying(&self) -> u64 {
+        self.lock().running.iter().filter(|it| !it.hangs()).count() as u64
     }
 
     /// Changes anything but the target, and returns the result. `None` if the move was cancelled or replaced.
+    /// It counts as a step of the move.
     pub(crate) fn update(&self, id: MoveId, change: &dyn Fn(&mut LogMove)) -> Option<LogMove> {
         let table = &mut *self.lock();
+        if let Some(running) = table.find_running(id) {
+            running.idle_ms = 0;
+        }
         let (_, found) = table.moves.get_mut(&id.key).filter(|(number, _)| *number == id.number)?;
         table.incoming_bytes[found.target] -= found.remaining_bytes();
         change(found);
