@@ -5,15 +5,18 @@
 
 import itertools
 import random
+import shutil
 import time
 
 import pytest
 
 from crash.work import Work
+from harness.batch import small
 from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.disk_moves import ask_for, folders
 from harness.links import NoLinks
+from harness.session import Session
 from harness.waiting import until, until_equal
 
 TOPICS = ("orders", "copies", "__consumer_offsets", "__transaction_state")
@@ -100,3 +103,24 @@ def test_nothing_acknowledged_is_lost(two_disks_each, work, full):
             cluster.await_equal_logs(topic, index)
     checkpoints = [root / "cleaner-offset-checkpoint" for it in cluster.running() for root in it.data_directories]
     until("a log was compacted", lambda: any(it.exists() and TOPICS[3] in it.read_text() for it in checkpoints))
+
+
+def test_a_retired_source_beside_a_log_in_the_middle_of_a_truncation(two_disks_each):
+    cluster = two_disks_each
+    source, target = cluster.brokers[3].data_directories
+    ask_for(cluster.brokers[3].address, target, "t")
+    cluster.create_topic("t", [1, 2, 3])
+    with Session(cluster.await_leader("t", 1).address) as session:
+        assert session.produce("t", small(b"kept")).error == 0
+    cluster.kill(3)
+    move_id = "move" + "0" * 28
+    shutil.copytree(target / "t-0", source / f"t-0.{move_id}-stray")
+    (target / "t-0" / f"corelane-{move_id}").touch()
+    for file in target.glob("t-0/0*"):
+        file.unlink()
+    cluster.start_broker(3)
+    assert "an interrupted move" not in cluster.brokers[3].log_path.read_text()
+    until("the log is back", lambda: any(b"kept" in it.read_bytes() for it in target.glob("t-0/*.log")))
+    cluster.await_isr("t", 1, 2, 3)
+    (aside,) = source.glob("t-0.*-stray/*.log")
+    assert b"kept" in aside.read_bytes() and move_id not in aside.parent.name

@@ -104,11 +104,15 @@ impl Leftovers<'_> {
         }
         // A crash can take the only segment of a source that is new, or is being truncated.
         let are_all_online = !catalog.start.directories.0.iter().any(LogDirectory::is_offline);
-        if found.is_empty() && are_all_online && self.retired().next().is_none() {
+        let is_committed = |copy: &&MoveFolder| copy.is_copy() && self.retired().any(|it| it.id() == copy.id());
+        let committed = self.folders.iter().map(|(_, folder)| *folder).find(is_committed);
+        // After its move, only a follower loses all segments that way.
+        let may_follow = self.topic.image.partition(self.key.index).is_some_and(|it| it.replicas.len() > 1);
+        let may_be_empty = committed.is_none() && (may_follow || self.retired().next().is_none());
+        if found.is_empty() && are_all_online && may_be_empty {
             found.extend(without_segments);
         }
-        let is_committed = |copy: &&MoveFolder| copy.is_copy() && self.retired().any(|it| it.id() == copy.id());
-        let live = match (found.pop(), self.folders.iter().map(|(_, folder)| *folder).find(is_committed)) {
+        let live = match (found.pop(), committed) {
             (Some(live), _) => live,
             (None, Some(copy)) => {
                 let live = copy.root.join(&name);
@@ -135,8 +139,11 @@ impl Leftovers<'_> {
             if folder.is_copy() {
                 catalog.start.log_moves.note_interrupted(self.key, *index);
                 warn_if_left(folder, folder.delete(sys).await);
-            } else {
+            } else if has_log(sys, &live, self.key).await.unwrap_or(false) {
                 warn_if_left(folder, folder.delete_with_mark(sys, &live).await);
+            } else {
+                let why = "a moved log has no segment, so the source of its move is kept";
+                warn_if_left(folder, put_aside(sys, &folder.root, &folder.name.name(), folder.name.clone(), why).await);
             }
         }
     }
