@@ -246,3 +246,9 @@ def test_a_hanging_target_holds_up_only_its_own_moves(brokers, broker_kind, disk
         until_equal(lambda: folders(disks, "u"), [disks[0] / "u-0", disks[2] / "u-1"], seconds=20)
     until_equal(lambda: folders(disks, "[tu]"), [disks[1] / "u-0", disks[2] / "t-0", disks[2] / "u-1"])
     assert has_records(broker)
+
+
+def test_cluster_move_restores_the_rate_of_the_broker(broker, disks):
+    configure(broker, f"{RATE}={SLOW}")
+    corelane(broker, "cluster", "move", "--broker", 1, "--to-dir", disks[1], "--throttle", 1 << 30)
+    assert str(SLOW) in corelane(broker, "configs", "describe", "--broker", 1)

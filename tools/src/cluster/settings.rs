@@ -55,6 +55,11 @@ impl Settings {
         self.find(name).filter(|setting| OF_BROKER.contains(&setting.config_source))?.value.as_deref()
     }
 
+    /// The same, if it was set at run time.
+    pub(crate) fn dynamic_broker_text(&self, name: &str) -> Option<&str> {
+        self.find(name).filter(|setting| setting.config_source == OF_BROKER[0])?.value.as_deref()
+    }
+
     /// The number, if the topic does not inherit it.
     pub(crate) fn own_number(&self, name: &str) -> Option<usize> {
         self.find(name).filter(|setting| setting.config_source == OF_TOPIC).and_then(|_| self.number(name))

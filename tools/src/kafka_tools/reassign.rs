@@ -15,7 +15,7 @@ use super::{Bootstrap, BootstrapOrControllers};
 use crate::cluster::reassignment::directories::{self, DiskMove, name_directory};
 use crate::cluster::reassignment::disks::Disks;
 use crate::cluster::reassignment::plan::Survey;
-use crate::cluster::reassignment::throttle::{self, Move};
+use crate::cluster::reassignment::throttle::{self, Move, ReplacedRates};
 use crate::cluster::reassignment::{self, moving};
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, numbers};
 use crate::support::arguments::read_text;
@@ -146,23 +146,14 @@ fn prepare_directories(admin: &mut Admin, plan: &Plan, disks: &Disks) -> Result<
     Ok(moves)
 }
 
-/// Sets the throttle, and starts the moves. After a refusal, only brokers with earlier moves keep the throttle.
-fn start_disk_moves(
-    admin: &mut Admin,
-    plan: &Plan,
-    disks: &Disks,
-    moves: &[DiskMove],
-    rate: Option<u64>,
-) -> Result<(), Failure> {
-    if rate.is_none() {
-        return directories::start(admin, moves);
+fn limit_replication(admin: &mut Admin, plan: &Plan, current: &Plan, rate: u64) -> Result<(), Failure> {
+    let mut moves = Vec::new();
+    for (wanted, there) in plan.partitions.iter().zip(&current.partitions) {
+        let partition = TopicPartition::new(&wanted.topic, wanted.partition);
+        moves.push(Move { partition, from: there.replicas.clone(), to: wanted.replicas.clone() });
     }
-    let mut brokers = plan.directories().map(|(_, broker, _)| broker).collect_set();
-    throttle::limit_disks(admin, &brokers, rate)?;
-    for (_, busy) in disks.copies.keys() {
-        brokers.remove(busy);
-    }
-    directories::start(admin, moves).inspect_err(|_| drop(throttle::limit_disks(admin, &brokers, None)))
+    throttle::limit(admin, &moves, rate)?;
+    line(format!("The inter-broker throttle limit was set to {rate} B/s"))
 }
 
 /// The moves in progress of the replicas for which a plan names a directory.
@@ -260,24 +251,29 @@ impl Reassign {
                  removed.",
             )?;
         }
-        // Order: a refused directory must leave no throttle.
-        start_disk_moves(admin, plan, &disks, &disk_moves, disk_rate)?;
-        if let Some(rate) = rate {
-            let moves = plan.partitions.iter().zip(&current.partitions).map(|(wanted, there)| Move {
-                partition: TopicPartition::new(&wanted.topic, wanted.partition),
-                from: there.replicas.clone(),
-                to: wanted.replicas.clone(),
-            });
-            throttle::limit(admin, &moves.collect::<Vec<_>>(), rate)
-                .inspect_err(|_| drop(directories::cancel(admin, &disk_moves)))?;
-            line(format!("The inter-broker throttle limit was set to {rate} B/s"))?;
+        let mut rates = ReplacedRates::default();
+        let mut begun = 0;
+        let mut start = || -> Result<(), Failure> {
+            for broker in plan.directories().map(|(_, broker, _)| broker).collect_set() {
+                rates.replace(admin, broker, disk_rate)?;
+            }
+            // Order: a refused directory must leave no throttle between brokers.
+            directories::start(admin, &disk_moves)?;
+            begun = disk_moves.len();
+            if let Some(rate) = rate {
+                limit_replication(admin, plan, &current, rate)?;
+            }
+            if let Some(rate) = disk_rate {
+                line(format!("The replica-alter-dir throttle limit was set to {rate} B/s"))?;
+            }
+            let replicas = plan.partitions.iter().map(|assignment| Some(assignment.replicas.clone()));
+            reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")
+        };
+        if let Err(failure) = start() {
+            drop(directories::cancel(admin, &disk_moves[..begun]));
+            let _refusal_matters_more = rates.restore(admin);
+            return Err(failure);
         }
-        if let Some(rate) = disk_rate {
-            line(format!("The replica-alter-dir throttle limit was set to {rate} B/s"))?;
-        }
-        let replicas = plan.partitions.iter().map(|assignment| Some(assignment.replicas.clone()));
-        reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")
-            .inspect_err(|_| drop(directories::cancel(admin, &disk_moves)))?;
         let (plural, names) = names(&partitions);
         line(format!("Successfully started partition reassignment{plural} for {names}"))?;
         disk_moves.iter().try_for_each(|DiskMove { at, broker, to, .. }| {

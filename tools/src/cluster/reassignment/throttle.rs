@@ -10,12 +10,13 @@ use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::ConfigResourceKind as Kind;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
+use crate::cluster::settings;
 use crate::cluster::topics::check_settings;
 use crate::support::admin::{Admin, TopicPartition};
 use crate::support::failure::Failure;
 
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+pub(crate) const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const REPLICAS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// The move of one partition.
@@ -46,9 +47,26 @@ pub(crate) fn limit(admin: &mut Admin, moves: &[Move], bytes_per_second: u64) ->
     set_rates(admin, &brokers, &RATES.map(|name| (name, Some(bytes_per_second.to_string()))))
 }
 
-/// Sets or removes the throttle of moves between the disks of these brokers.
-pub(crate) fn limit_disks(admin: &mut Admin, brokers: &BTreeSet<i32>, rate: Option<u64>) -> Result<(), Failure> {
-    set_rates(admin, brokers, &[(LOG_DIR_RATE, rate.map(|rate| rate.to_string()))])
+/// The rates of moves between disks that a command has replaced, by broker.
+#[derive(Default)]
+pub(crate) struct ReplacedRates(pub(crate) Vec<(i32, Option<String>)>);
+
+impl ReplacedRates {
+    /// Throttles the moves between the disks of a broker. `None` changes nothing.
+    pub(crate) fn replace(&mut self, admin: &mut Admin, broker: i32, rate: Option<u64>) -> Result<(), Failure> {
+        let Some(rate) = rate else { return Ok(()) };
+        let before = settings::of_broker(admin, NodeId(broker), &[LOG_DIR_RATE])?;
+        self.0.push((broker, before.dynamic_broker_text(LOG_DIR_RATE).map(str::to_owned)));
+        set_disk_rate(admin, broker, Some(rate.to_string()))
+    }
+
+    pub(crate) fn restore(&self, admin: &mut Admin) -> Result<(), Failure> {
+        self.0.iter().try_for_each(|(broker, rate)| set_disk_rate(admin, *broker, rate.clone()))
+    }
+}
+
+fn set_disk_rate(admin: &mut Admin, broker: i32, rate: Option<String>) -> Result<(), Failure> {
+    alter(admin, Destination::Node(NodeId(broker)), Kind::BROKER, &broker.to_string(), &[(LOG_DIR_RATE, rate)])
 }
 
 /// The topics that list throttled replicas.

@@ -5,13 +5,12 @@ use std::time::Instant;
 
 use corelane_client::{Destination, admin};
 use corelane_core::base::NodeId;
-use corelane_core::compact::CompactCollect;
 
 use super::moves::{MoveArguments, Moving, OUTAGE_MAX, POLL_INTERVAL, REPORT_INTERVAL, print_moves, retry_for};
 use crate::cluster::reassignment::directories::{self, DiskMove};
 use crate::cluster::reassignment::disks::Disks;
 use crate::cluster::reassignment::plan::in_mib;
-use crate::cluster::reassignment::throttle;
+use crate::cluster::reassignment::throttle::{LOG_DIR_RATE, ReplacedRates};
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note};
@@ -33,17 +32,20 @@ pub(super) fn run(
         note("Nothing was changed. Leave out --dry-run to carry this out.");
         return Ok(());
     }
-    let throttled = arguments.throttle.map(|_| broker).into_iter().collect_set();
-    throttle::limit_disks(admin, &throttled, arguments.throttle)?;
+    let mut rates = ReplacedRates::default();
+    rates.replace(admin, broker, arguments.throttle)?;
     let started = directories::start(admin, &moves);
     if started.is_ok() {
         note("`corelane cluster moves` shows the moves. With --wait or --cancel, it also takes a throttle away.");
+        if let Some((_, Some(rate))) = rates.0.first() {
+            note(format!("Broker {broker} had {LOG_DIR_RATE}={rate}. After --no-wait or Ctrl-C, set it again."));
+        }
         if arguments.no_wait {
             return Ok(());
         }
         wait(admin, &moves)?;
     }
-    throttle::limit_disks(admin, &throttled, None)?;
+    rates.restore(admin)?;
     started?;
     check_arrival(admin, &moves)?;
     line("Everything is where it should be.")
