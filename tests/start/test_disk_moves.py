@@ -252,3 +252,30 @@ def test_cluster_move_restores_the_rate_of_the_broker(broker, disks):
     configure(broker, f"{RATE}={SLOW}")
     corelane(broker, "cluster", "move", "--broker", 1, "--to-dir", disks[1], "--throttle", 1 << 30)
     assert str(SLOW) in corelane(broker, "configs", "describe", "--broker", 1)
+
+
+def test_an_impossible_plan_changes_nothing(broker, disks, tmp_path):
+    tool = tmp_path / "kafka-reassign-partitions.sh"
+    tool.symlink_to(Path(broker.binary).resolve())
+    ask_for(broker.address, disks[0], "u", range(2))
+    create_topic(broker, "u", 2)
+    configure(broker, f"{RATE}={SLOW}")
+    assert ask_for(broker.address, disks[1], "t") == {0}
+    await_copy(disks[1])
+    before = folders(disks, "[tu]")
+    possible = [{"topic": topic, "partition": 0, "replicas": [1], "log_dirs": [str(disks[1])]} for topic in "tu"]
+    mistakes = {
+        "not in its log.dirs": {"log_dirs": ["/none"]},
+        "no such partition": {"partition": 2},
+        "names a broker twice": {"replicas": [1, 1]},
+        "cannot be empty": {"replicas": []},
+    }
+    for cause, mistake in mistakes.items():
+        plan = [*possible, {"topic": "u", "partition": 1, "replicas": [1]} | mistake]
+        (tmp_path / "plan").write_text(json.dumps({"version": 1, "partitions": plan}))
+        options = ("--reassignment-json-file", tmp_path / "plan", "--replica-alter-log-dirs-throttle", SLOW + 1)
+        status, output, problems = run(broker, "--execute", *options, program=tool)
+        assert status == 1 and cause in output + problems
+        assert json.loads(corelane(broker, "cluster", "moves", "--json"))["topic"] == "t"
+        assert str(SLOW) in corelane(broker, "configs", "describe", "--broker", 1)
+        assert folders(disks, "[tu]") == before

@@ -142,6 +142,7 @@ fn prepare_directories(admin: &mut Admin, plan: &Plan, disks: &Disks) -> Result<
             }
         }
     }
+    directories::check(admin, disks, &moves)?;
     arriving.iter().try_for_each(|(at, broker, to)| name_directory(admin, at, *broker, to))?;
     Ok(moves)
 }
@@ -239,6 +240,7 @@ impl Reassign {
         }
         let partitions = plan_partitions(plan);
         let (current, disks) = current(admin, &partitions)?;
+        Self::check_replicas(plan, &current)?;
         let disk_moves = prepare_directories(admin, plan, &disks)?;
         line("Current partition replica assignment\n")?;
         write_json(&current)?;
@@ -270,7 +272,7 @@ impl Reassign {
             reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")
         };
         if let Err(failure) = start() {
-            drop(directories::cancel(admin, &disk_moves[..begun]));
+            directories::undo(admin, &disk_moves[..begun]);
             let _refusal_matters_more = rates.restore(admin);
             return Err(failure);
         }
@@ -279,6 +281,26 @@ impl Reassign {
         disk_moves.iter().try_for_each(|DiskMove { at, broker, to, .. }| {
             line(format!("Successfully started moving log directory to {to} for replica {at} with broker {broker} "))
         })
+    }
+
+    /// The controller would refuse only the wrong partitions, and move the others.
+    fn check_replicas(plan: &Plan, current: &Plan) -> Result<(), Failure> {
+        for (PartitionAssignment { topic, partition, replicas, .. }, there) in
+            plan.partitions.iter().zip(&current.partitions)
+        {
+            let why = if there.replicas.is_empty() {
+                "there is no such partition"
+            } else if replicas.is_empty() {
+                "its list of replicas cannot be empty"
+            } else if (1..replicas.len()).any(|place| replicas[..place].contains(&replicas[place])) {
+                "its list of replicas names a broker twice"
+            } else {
+                continue;
+            };
+            line(format!("Error: Error reassigning partition(s):\n{topic}-{partition}: {why}"))?;
+            return Err(Failure::new(format!("{topic}-{partition}: {why}")).remedy("Correct the plan."));
+        }
+        Ok(())
     }
 
     fn verify(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {

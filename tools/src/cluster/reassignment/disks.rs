@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use corelane_client::{Destination, admin};
+use corelane_client::{Destination, ErrorCode, admin};
 use corelane_control::planner::disks::Disk;
 use corelane_control::planner::{Room, Space};
 use corelane_core::base::NodeId;
@@ -29,6 +29,18 @@ pub(crate) struct Directory {
 impl Directory {
     pub(super) fn is_open(&self) -> bool {
         self.works && !self.is_cordoned
+    }
+
+    /// The error with which its broker would refuse moves of so many bytes.
+    pub(super) fn answer_to_moves(&self, bytes: u64, floor: Option<&str>) -> ErrorCode {
+        let (total, usable) = self.space.unwrap_or((0, u64::MAX));
+        if self.is_cordoned {
+            ErrorCode::INVALID_REPLICA_ASSIGNMENT
+        } else if !self.works || usable.saturating_sub(floor.map_or(0, |value| floor_bytes(value, total))) < bytes {
+            ErrorCode::KAFKA_STORAGE_ERROR
+        } else {
+            ErrorCode::NONE
+        }
     }
 
     /// `floor` is the broker's setting, which Kafka lacks.

@@ -1,13 +1,12 @@
 //! The part of `corelane cluster move` and `moves` for moves between the disks of one broker.
 
-use std::path::Path;
 use std::time::Instant;
 
 use corelane_client::{Destination, admin};
 use corelane_core::base::NodeId;
 
 use super::moves::{MoveArguments, Moving, OUTAGE_MAX, POLL_INTERVAL, REPORT_INTERVAL, print_moves, retry_for};
-use crate::cluster::reassignment::directories::{self, DiskMove};
+use crate::cluster::reassignment::directories::{self, DiskMove, is_same};
 use crate::cluster::reassignment::disks::Disks;
 use crate::cluster::reassignment::plan::in_mib;
 use crate::cluster::reassignment::throttle::{LOG_DIR_RATE, ReplacedRates};
@@ -73,11 +72,8 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments, broker: i32, to: &str) -> 
             && from.is_none_or(|from| is_same(&each.from, from))
             && (arguments.topic.is_empty() || arguments.topic.contains(&each.at.topic))
     });
+    directories::check(admin, &disks, &moves)?;
     Ok(moves)
-}
-
-fn is_same(one: &str, other: &str) -> bool {
-    Path::new(one) == Path::new(other)
 }
 
 /// Reads the disks once all brokers of these moves answer.
