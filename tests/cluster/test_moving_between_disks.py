@@ -4,14 +4,18 @@
 """
 
 import itertools
+import json
 import random
+import re
 import shutil
+import subprocess
 import time
 
 import pytest
 
 from crash.work import Work
 from harness.batch import small
+from harness.broker import Corelane
 from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.disk_moves import ask_for, folders
@@ -124,3 +128,26 @@ def test_a_retired_source_beside_a_log_in_the_middle_of_a_truncation(two_disks_e
     cluster.await_isr("t", 1, 2, 3)
     (aside,) = source.glob("t-0.*-stray/*.log")
     assert b"kept" in aside.read_bytes() and move_id not in aside.parent.name
+
+
+@pytest.mark.full_only
+def test_an_additional_plan_keeps_running_reassignments_throttled(two_disks_each, tmp_path):
+    def execute(index, replicas):
+        plan = tmp_path / "plan"
+        plan.write_text(json.dumps({"partitions": [{"topic": "t", "partition": index, "replicas": replicas}]}))
+        line = [tool, *where, "--execute", "--additional", "--throttle", "1", "--reassignment-json-file", plan]
+        return subprocess.run(line, capture_output=True, text=True, check=False, timeout=60)
+
+    cluster = two_disks_each
+    where = ["--bootstrap-server", cluster.brokers[1].address]
+    tool = tmp_path / "kafka-reassign-partitions.sh"
+    tool.symlink_to(Corelane.binary.resolve())
+    cluster.create_topic("t", [1], [1])
+    with Session(cluster.await_leader("t", 1).address) as session:
+        for _ in range(20):
+            assert session.produce("t", small(bytes(900_000))).error == 0
+    for index, throttled in [(0, "0:2"), (0, "0:2"), (1, "0:2,1:2")]:
+        assert execute(index, [2]).returncode == 0
+        cluster.settle()
+        line = [Corelane.binary, "configs", "describe", "--topic", "t", *where]
+        assert re.search(rf"follower\S+replicas\W+{throttled}\s", subprocess.check_output(line, text=True))

@@ -147,11 +147,20 @@ fn prepare_directories(admin: &mut Admin, plan: &Plan, disks: &Disks) -> Result<
     Ok(moves)
 }
 
+/// As in Kafka, the throttle covers the running reassignments too, because it replaces the lists of their topics.
 fn limit_replication(admin: &mut Admin, plan: &Plan, current: &Plan, rate: u64) -> Result<(), Failure> {
+    let running = moving(admin)?;
     let mut moves = Vec::new();
+    for (partition, each) in &running {
+        moves.push(Move::running(partition.clone(), each));
+    }
     for (wanted, there) in plan.partitions.iter().zip(&current.partitions) {
         let partition = TopicPartition::new(&wanted.topic, wanted.partition);
-        moves.push(Move { partition, from: there.replicas.clone(), to: wanted.replicas.clone() });
+        let from = match running.get(&partition) {
+            Some(each) => Move::running(partition.clone(), each).from,
+            None => there.replicas.clone(),
+        };
+        moves.push(Move { partition, from, to: wanted.replicas.clone() });
     }
     throttle::limit(admin, &moves, rate)?;
     line(format!("The inter-broker throttle limit was set to {rate} B/s"))

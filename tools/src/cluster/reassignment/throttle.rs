@@ -9,6 +9,7 @@ use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::ConfigResourceKind as Kind;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use corelane_core::protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 
 use crate::cluster::settings;
 use crate::cluster::topics::check_settings;
@@ -27,6 +28,13 @@ pub(crate) struct Move {
     pub(crate) from: Vec<i32>,
     /// The target replicas.
     pub(crate) to: Vec<i32>,
+}
+
+impl Move {
+    pub(crate) fn running(partition: TopicPartition, each: &OngoingPartitionReassignment) -> Self {
+        let without = |ids: &[i32]| each.replicas.iter().copied().filter(|id| !ids.contains(id)).collect();
+        Self { partition, from: without(&each.adding_replicas), to: without(&each.removing_replicas) }
+    }
 }
 
 /// Throttles these moves on each broker and in each direction.

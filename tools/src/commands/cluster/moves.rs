@@ -261,12 +261,7 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
     if arguments.wait {
         let mut watched = Vec::new();
         for (partition, each) in moving(admin)? {
-            let without = |ids: &[i32]| each.replicas.iter().copied().filter(|id| !ids.contains(id)).collect();
-            watched.push(Move {
-                partition,
-                from: without(&each.adding_replicas),
-                to: without(&each.removing_replicas),
-            });
+            watched.push(Move::running(partition, &each));
         }
         wait(admin)?;
         disk_moves::wait(admin, &between_disks)?;
