@@ -151,3 +151,15 @@ def test_an_additional_plan_keeps_running_reassignments_throttled(two_disks_each
         cluster.settle()
         line = [Corelane.binary, "configs", "describe", "--topic", "t", *where]
         assert re.search(rf"follower\S+replicas\W+{throttled}\s", subprocess.check_output(line, text=True))
+
+
+@pytest.mark.full_only
+def test_the_list_of_moves_does_not_wait_for_a_hanging_broker(two_disks_each):
+    cluster = two_disks_each
+    cluster.pause(3)
+    line = [Corelane.binary, "cluster", "moves", "--bootstrap-server", cluster.brokers[1].address]
+    done = subprocess.run(line, capture_output=True, text=True, check=True, timeout=15)
+    assert done.stdout == "Nothing is being moved.\n"
+    # A fenced broker is not asked.
+    assert "Broker 3 does not answer" in done.stderr or 3 not in cluster.unfenced()
+    cluster.resume(3)

@@ -65,8 +65,14 @@ pub(crate) struct Disks {
 impl Disks {
     /// Leaves out a broker that cannot be reached. The controller may not have fenced it yet.
     pub(crate) fn read(admin: &mut Admin) -> Result<Self, Failure> {
+        let brokers = admin.brokers()?;
+        Self::read_from(admin, brokers)
+    }
+
+    /// The same for some of the brokers.
+    pub(crate) fn read_from(admin: &mut Admin, brokers: Vec<NodeId>) -> Result<Self, Failure> {
         let mut disks = Self::default();
-        for node in admin.brokers()? {
+        for node in brokers {
             match admin.run(admin::describe_log_dirs(Destination::Node(node), None)) {
                 Ok(response) if response.error_code.is_none() => disks.add(node, &response.results),
                 Ok(response) => {

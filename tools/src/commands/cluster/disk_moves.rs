@@ -58,7 +58,7 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments, broker: i32, to: &str) -> 
     if !arguments.topic.is_empty() {
         admin.partitions_of(&arguments.topic)?;
     }
-    let disks = Disks::read(admin)?;
+    let disks = Disks::read_from(admin, vec![NodeId(broker)])?;
     let known = admin.run(admin::describe_log_dirs(Destination::Node(NodeId(broker)), Some(Vec::new())))?.results;
     let from = arguments.from_dir.as_deref();
     if let Some(path) = from.into_iter().chain([to]).find(|path| !known.iter().any(|it| is_same(&it.log_dir, path))) {
@@ -79,7 +79,9 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments, broker: i32, to: &str) -> 
 /// Reads the disks once all brokers of these moves answer.
 fn read_disks(admin: &mut Admin, moves: &[DiskMove]) -> Result<Disks, Failure> {
     retry_for(OUTAGE_MAX, || {
-        let disks = if moves.is_empty() { Disks::default() } else { Disks::read(admin)? };
+        let mut brokers = admin.brokers()?;
+        brokers.retain(|id| moves.iter().any(|each| each.broker == id.0));
+        let disks = Disks::read_from(admin, brokers)?;
         match moves.iter().find(|each| !disks.directories.contains_key(&NodeId(each.broker))) {
             Some(each) => Err(Failure::new(format!("broker {} does not answer", each.broker))
                 .remedy("Any throttle stays. `corelane cluster moves --wait` watches the moves again.")),

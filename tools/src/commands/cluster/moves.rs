@@ -1,5 +1,6 @@
 //! `corelane cluster move` and `corelane cluster moves`: plan, execute and monitor reassignments.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use corelane_control::planner::{Change, Goal, Role};
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::operations::Operations;
+use corelane_core::protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use serde::Serialize;
 
 use super::{disk_moves, operations};
@@ -27,6 +29,8 @@ pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The time that brokers get to learn of the last move.
 const PROPAGATION_MAX: Duration = Duration::from_secs(10);
+/// The time for a broker to answer a small request, before a list of moves leaves it out.
+const PROBE_TIMEOUT_MS: u64 = 2_000;
 const NAMED_MAX: usize = 10;
 
 /// Arguments of `corelane cluster move`.
@@ -257,7 +261,8 @@ fn survey(admin: &mut Admin, arguments: &MoveArguments) -> Result<Survey, Failur
 
 /// Prints the moves in progress, waits for them, or cancels them.
 pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -> Result<(), Failure> {
-    let between_disks = DiskMove::running(&Disks::read(admin)?);
+    let disks = read_disks(admin, arguments)?;
+    let between_disks = DiskMove::running(&disks);
     if arguments.wait {
         let mut watched = Vec::new();
         for (partition, each) in moving(admin)? {
@@ -269,7 +274,7 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
         disk_moves::check_arrival(admin, &between_disks)?;
         return check_arrival(admin, &watched, &|_, _| false);
     }
-    let mut moving = fetch_progress(admin)?;
+    let mut moving = with_progress(moving(admin)?, &disks);
     if arguments.cancel {
         // Kafka and older brokers show no operations, and run none.
         let settings = operations::read(admin).unwrap_or_default();
@@ -295,6 +300,22 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
     print_moves(moving, json)
 }
 
+/// `--wait` and `--cancel` give a slow broker its full time, because they go on to remove its throttle.
+fn read_disks(admin: &mut Admin, arguments: &MovesArguments) -> Result<Disks, Failure> {
+    let brokers = admin.brokers()?;
+    let mut asked = Vec::new();
+    for id in &brokers {
+        if arguments.wait || arguments.cancel || admin.within(PROBE_TIMEOUT_MS, |admin| admin.answers(*id)) {
+            asked.push(*id);
+        }
+    }
+    let disks = Disks::read_from(admin, asked)?;
+    for id in brokers.iter().filter(|id| !disks.directories.contains_key(id)) {
+        note(format!("Broker {id} does not answer, so any moves between its disks are left out."));
+    }
+    Ok(disks)
+}
+
 pub(super) fn print_moves(moving: Vec<Moving>, json: bool) -> Result<(), Failure> {
     if json {
         return print_json(moving);
@@ -315,9 +336,7 @@ pub(super) fn print_moves(moving: Vec<Moving>, json: bool) -> Result<(), Failure
     table(&["TOPIC", "PARTITION", "FROM", "TO", "COPIED"], &[], &rows).iter().try_for_each(line)
 }
 
-fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
-    let moving = moving(admin)?;
-    let disks = if moving.is_empty() { Disks::default() } else { Disks::read(admin)? };
+fn with_progress(moving: BTreeMap<TopicPartition, OngoingPartitionReassignment>, disks: &Disks) -> Vec<Moving> {
     let progress = moving.into_iter().map(|(at, each)| {
         let there: Vec<i32> = each.replicas.iter().copied().filter(|id| !each.adding_replicas.contains(id)).collect();
         let size = disks.largest(&at, &there);
@@ -332,12 +351,14 @@ fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
             log_dirs: None,
         }
     });
-    Ok(progress.collect())
+    progress.collect()
 }
 
 /// Sums up the moves in progress. Returns `None` if there are none.
 pub(super) fn progress(admin: &mut Admin) -> Result<Option<Progress>, Failure> {
-    let moving = fetch_progress(admin)?;
+    let moving = moving(admin)?;
+    let disks = if moving.is_empty() { Disks::default() } else { Disks::read(admin)? };
+    let moving = with_progress(moving, &disks);
     let sum = |bytes: fn(&Moving) -> u64| moving.iter().map(bytes).sum();
     let (copied_bytes, bytes) = (sum(|each| each.copied_bytes), sum(|each| each.bytes));
     Ok((!moving.is_empty()).then_some(Progress { partitions: moving.len(), copied_bytes, bytes }))
