@@ -156,6 +156,8 @@ def test_a_full_disk_gets_neither_new_partitions_nor_rebuilt_replicas(cluster_of
     cluster.kill(2)
     await_finding(first, "healing_blocked", "too little free space")
     assert replicas(first) == {1: 6, 2: 6}
+    assert "being rebuilt" not in str(report(first)["findings"])
+    run(first, "cluster", "moves", "--cancel")
     disk.free()
     until_equal(lambda: replicas(first), {1: 6, 3: 6})
 

@@ -14,7 +14,9 @@ pub const AFTER_MS: &str = "corelane.self.healing.after.ms";
 /// Bytes a second at which each broker receives these copies.
 pub const THROTTLE: &str = "corelane.self.healing.throttled.rate";
 
-/// The node whose replicas are being rebuilt. Brokers report their sizes and throttle their copies meanwhile.
+/// Set while some replica only needs a broker with room, or its turn.
+pub const PLANNING: &str = "corelane.operation.healing.planning";
+/// The node whose replicas are being rebuilt. Brokers throttle their copies meanwhile.
 pub const REBUILDING: &str = "corelane.operation.healing.rebuilding";
 /// The ids of the voters, which the image lacks otherwise.
 pub const VOTERS: &str = "corelane.operation.healing.voters";
@@ -54,6 +56,12 @@ impl Operations<'_> {
     #[must_use]
     pub fn rebuilding(self) -> Option<NodeId> {
         self.get(REBUILDING)?.parse().ok().map(NodeId)
+    }
+
+    /// Whether brokers must report their sizes and their room for self-healing.
+    #[must_use]
+    pub fn healing_needs_sizes(self) -> bool {
+        self.get(PLANNING).is_some() || self.rebuilding().is_some()
     }
 
     #[must_use]

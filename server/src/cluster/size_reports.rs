@@ -28,7 +28,7 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
         let published = quorum.published.next();
         let image = quorum.committed();
         of_disks.follow(&shard, &image).await;
-        if !image.operations().is_moving() && image.operations().rebuilding().is_none() {
+        if !image.operations().is_moving() && !image.operations().healing_needs_sizes() {
             publish(None);
             published.await;
             continue;

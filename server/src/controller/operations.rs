@@ -53,7 +53,7 @@ impl<S: ShardSys> Controller<S> {
             if !Mover::is_needed(&image) {
                 mover = Mover::default();
                 self.sizes.borrow_mut().answer = mover.answer;
-                if image.operations().rebuilding().is_none() {
+                if !image.operations().healing_needs_sizes() {
                     self.sizes.take();
                 }
             } else if let Err(error) = self.move_on(&mut mover).await {

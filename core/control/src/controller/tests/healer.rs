@@ -239,6 +239,26 @@ fn no_disk_is_filled_beyond_its_warning() {
 }
 
 #[test]
+fn a_wait_for_room_neither_throttles_nor_claims_the_moves_of_an_operator() {
+    let mut cluster = Cluster { room: Room::of_one_disk(LOG_BYTES / 2), ..Cluster::on() };
+    cluster.world.fence(3);
+    assert_eq!(cluster.steps(ENOUGH_STEPS), [1]);
+    cluster.catch_up(1);
+    assert!(cluster.steps(2).is_empty() && cluster.text(OBSTACLE).contains("t-0: too little free space"));
+    assert_eq!((cluster.world.image.operations().healing_rate(), cluster.text(STATUS)), (None, ""));
+    assert!(cluster.world.image.operations().healing_needs_sizes());
+
+    cluster.world.reassign(Some(&[1, 2, 4]));
+    assert!(cluster.steps(2) == [0] && cluster.text(OBSTACLE).contains("An operator is moving"));
+    cluster.world.reassign(None);
+    cluster.room = Room::of_one_disk(2 * LOG_BYTES);
+    assert!(cluster.steps(1).is_empty() && cluster.world.image.operations().healing_rate().is_some());
+    assert_eq!(cluster.steps(1), [0]);
+    cluster.catch_up(0);
+    assert!(cluster.steps(2).is_empty() && !cluster.world.image.operations().healing_needs_sizes());
+}
+
+#[test]
 fn no_rack_is_given_up() {
     let mut cluster = Cluster::on();
     for (id, rack) in (1..).zip(["a", "b", "c", "a", "b"]) {

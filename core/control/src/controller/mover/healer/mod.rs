@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{MOVE_PATIENCE_MS, MOVE_PROGRESS_MS_MAX, MOVE_STEP_RECORDS_MAX, STALL_MS_MIN};
-use corelane_core::metadata::healing::{DIVERGED, DONE, DUE, OBSTACLE, REBUILDING, STAGE, STATUS, VOTERS};
+use corelane_core::metadata::healing::{DIVERGED, DONE, DUE, OBSTACLE, PLANNING, REBUILDING, STAGE, STATUS, VOTERS};
 use corelane_core::metadata::operations::{NodeState, node_key, record};
 use corelane_core::metadata::{MetadataImage, MetadataRecord};
 
@@ -46,6 +46,7 @@ pub struct Healer {
 /// The state that a step stores.
 #[derive(Default)]
 struct Outcome {
+    is_planning: bool,
     rebuilding: Option<NodeId>,
     status: Option<String>,
     obstacles: Vec<String>,
@@ -56,7 +57,7 @@ impl Healer {
     #[must_use]
     pub fn is_needed(image: &MetadataImage) -> bool {
         let operations = image.operations();
-        operations.healing_after_ms().is_some() || [VOTERS, REBUILDING].iter().any(|it| operations.get(it).is_some())
+        operations.healing_after_ms().is_some() || operations.get(VOTERS).is_some() || operations.healing_needs_sizes()
     }
 
     /// Returns the next records. It visits all partitions, and may make a plan.
@@ -105,7 +106,8 @@ impl Healer {
         changes.into_records()
     }
 
-    fn store(&mut self, changes: &mut Changes<'_>, Outcome { rebuilding, status, obstacles }: Outcome) {
+    fn store(&mut self, changes: &mut Changes<'_>, Outcome { is_planning, rebuilding, status, obstacles }: Outcome) {
+        set(changes, PLANNING, is_planning.then_some("true"));
         set(changes, REBUILDING, rebuilding.map(|id| id.to_string()).as_deref());
         let copying = rebuilding.map(|id| format!("The replicas of node {id} are being rebuilt on other brokers."));
         set(changes, STATUS, copying.or(status).as_deref());
@@ -180,11 +182,13 @@ impl Healer {
                 None => wanted.push((topic, index)),
             }
         }
-        out.rebuilding = out.rebuilding.or((!wanted.is_empty()).then_some(id));
-        // The throttle and the reports of sizes begin with that setting, so it precedes the first copy.
-        if image.operations().rebuilding() == Some(id) {
+        out.is_planning = !wanted.is_empty();
+        // The throttle begins with that setting, so it precedes the first copy.
+        let is_throttled = image.operations().rebuilding() == Some(id);
+        if out.is_planning || is_throttled {
             let mut copies = Copies::survey(changes, sizes, &[]);
-            out.obstacles.extend(self.is_too_slow(&copies, now).then(|| Obstacle::TooSlow.to_string()));
+            let is_too_slow = self.is_too_slow(&copies, now) && out.rebuilding.is_some();
+            out.obstacles.extend(is_too_slow.then(|| Obstacle::TooSlow.to_string()));
             copies.replace_only(id, wanted.iter().map(|(topic, index)| (topic.id, *index)).collect_set());
             match has_reports(image, sizes, None, now).and_then(|_| copies.plan(Goal::Heal, FreeSpace::Respect)) {
                 Ok(plan) => {
@@ -192,7 +196,8 @@ impl Healer {
                     for (topic, index) in wanted.iter().filter(|it| !planned.contains(&(it.0.id, it.1))) {
                         skipped.add(Skip::NoRoom, &topic.name, *index);
                     }
-                    if self.failed_at.is_none_or(|at| now >= at.plus_ms(MOVE_PATIENCE_MS)) {
+                    out.rebuilding = out.rebuilding.or((!plan.is_empty()).then_some(id));
+                    if is_throttled && self.failed_at.is_none_or(|at| now >= at.plus_ms(MOVE_PATIENCE_MS)) {
                         copies.start_due(changes, &plan);
                     }
                 }
