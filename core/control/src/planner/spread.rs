@@ -27,13 +27,18 @@ pub(super) fn drain(layout: &mut Layout<'_>) -> Result<(), Refusal> {
 pub(super) fn heal(layout: &mut Layout<'_>) {
     for partition in layout.largest_first.clone() {
         let from = layout.replicas[partition].iter().copied().find(|node| layout.nodes[*node].role == Role::Leaving);
-        if let Some((from, to)) = from.zip(target(layout, partition).ok())
-            && layout.keeps_racks(partition, from, to)
-            && layout.has_ample_room(partition, to)
-        {
+        let Some(from) = from else { continue };
+        if let Some(to) = least_crowded(layout, partition, from, &|to| layout.is_safe(partition, from, to)) {
             layout.shift(partition, from, to);
         }
     }
+}
+
+/// The allowed node whose rack has the fewest other replicas of the partition.
+fn least_crowded(layout: &Layout<'_>, partition: usize, from: usize, allows: &dyn Fn(usize) -> bool) -> Option<usize> {
+    layout.serving().filter(|to| allows(*to)).min_by_key(|&to| {
+        (layout.in_rack(partition, from, to), !layout.has_ample_room(partition, to), layout.load(partition, to))
+    })
 }
 
 pub(super) fn grow(layout: &mut Layout<'_>, replicas: usize) -> Result<(), Refusal> {

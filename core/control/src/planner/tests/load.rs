@@ -157,3 +157,15 @@ fn the_disks_of_a_broker_are_evened_or_emptied() {
     both[1].room = disk(100, 0);
     assert_eq!(disks::plan(&both, &logs), DiskPlan { moves: Vec::new(), lacks_room: true });
 }
+
+#[test]
+fn healing_passes_over_a_full_rack_only_if_that_gives_up_none() {
+    let mut nodes = nodes("aabac");
+    nodes[0].role = Role::Leaving;
+    let before = [partition(0, &[1, 2, 3], MIB)];
+    assert_eq!(planned(&nodes, &before, Goal::Heal), Ok(vec![partition(0, &[5, 2, 3], MIB)]));
+    nodes[4].room = disk(1_000, 950 * MIB);
+    assert_eq!(planned(&nodes, &before, Goal::Heal), Ok(vec![partition(0, &[4, 2, 3], MIB)]));
+    nodes[0].rack = Some("c".to_owned());
+    assert_eq!(plan(&nodes, &before, Goal::Heal), Ok(Vec::new()));
+}
