@@ -52,7 +52,7 @@ pub(super) struct Holder {
     /// How much a replica or a byte counts here. Disks of half the size double it.
     pub(super) scale: u64,
     bytes_before: u64,
-    /// Only a removal or growth may put more here.
+    /// Only a removal, growth or a further rack may put more here.
     pub(super) bytes_max: u64,
     pub(super) bytes: u64,
     pub(super) replicas: u64,
@@ -238,10 +238,21 @@ impl<'a> Layout<'a> {
 
     /// Whether the node stays well below the warning of a full disk.
     pub(super) fn has_ample_room(&self, partition: usize, node: usize) -> bool {
+        self.stays_within(partition, node, self.nodes[node].bytes_max)
+    }
+
+    /// A further rack is worth a disk that stays just below the warning.
+    pub(super) fn has_room_for_rack(&self, partition: usize, node: usize) -> bool {
+        let holder = &self.nodes[node];
+        let bytes_max = holder.room.space.replica_bytes_below_warning(holder.bytes_before);
+        self.stays_within(partition, node, bytes_max.max(holder.bytes_max))
+    }
+
+    fn stays_within(&self, partition: usize, node: usize, bytes_max: u64) -> bool {
         let holder = &self.nodes[node];
         let bytes = self.given[partition].bytes;
         let margin_bytes = if self.is_trial { holder.room.space.margin_bytes() / 4 } else { 0 };
-        holder.bytes + bytes + margin_bytes <= holder.bytes_max && self.has_room(partition, node)
+        holder.bytes + bytes + margin_bytes <= bytes_max && self.has_room(partition, node)
     }
 
     /// Whether the move adds no copy, because it redirects or takes back one of this plan.

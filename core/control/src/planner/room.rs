@@ -74,6 +74,20 @@ impl Space {
         self.total_bytes / 100 * BALANCE_DISK_MARGIN_PERCENT
     }
 
+    /// The used bytes from which the health report warns.
+    fn warning_bytes(self) -> u64 {
+        self.near_floor_bytes().min(self.total_bytes / 100 * DISK_WARNING_PERCENT)
+    }
+
+    fn near_floor_bytes(self) -> u64 {
+        self.total_bytes.saturating_sub(self.floor_bytes.saturating_mul(2))
+    }
+
+    /// The most bytes of replicas that leave a margin to the warning, on a node that has `bytes` now.
+    pub(super) fn replica_bytes_below_warning(self, bytes: u64) -> u64 {
+        bytes.saturating_add(self.warning_bytes()).saturating_sub(self.used_bytes.saturating_add(self.margin_bytes()))
+    }
+
     /// The most bytes of replicas that a balance leaves on a node that has `bytes` now. It is lower than that only if
     /// the health report warns of the disks.
     pub(super) fn replica_bytes_max(self, bytes: u64, cluster: Self) -> u64 {
@@ -84,9 +98,8 @@ impl Space {
         let usual_percent = (cluster.used_bytes / (cluster.total_bytes / 100).max(1)).min(100);
         let percent =
             (usual_percent + BALANCE_DISK_MARGIN_PERCENT).clamp(BALANCE_DISK_PERCENT_MAX, DISK_WARNING_PERCENT);
-        let near_floor = self.total_bytes.saturating_sub(self.floor_bytes.saturating_mul(2));
-        let ceiling = (percent_bytes * percent).min(near_floor.saturating_sub(self.margin_bytes()));
-        if self.used_bytes >= near_floor.min(percent_bytes * DISK_WARNING_PERCENT) {
+        let ceiling = (percent_bytes * percent).min(self.near_floor_bytes().saturating_sub(self.margin_bytes()));
+        if self.used_bytes >= self.warning_bytes() {
             return bytes.saturating_sub(self.used_bytes - ceiling);
         }
         bytes.saturating_add(ceiling.saturating_sub(self.used_bytes))

@@ -85,9 +85,13 @@ pub(super) fn over_racks(layout: &mut Layout<'_>) {
         let crowded = layout.sources(partition).map(|from| (layout.in_rack(partition, from, from), from));
         let worst = crowded.filter(|it| it.0 > 0).max_by_key(|it| (it.0, layout.load(partition, it.1)));
         let Some((neighbours, from)) = worst else { return false };
-        let is_better =
-            |to: &usize| layout.in_rack(partition, from, *to) < neighbours && layout.is_safe(partition, from, *to);
-        let to = layout.serving().filter(is_better).min_by_key(|to| layout.load(partition, *to));
+        let is_better = |to: usize| {
+            layout.in_rack(partition, from, to) < neighbours
+                && layout.keeps_racks(partition, from, to)
+                && layout.takes(partition, to)
+                && layout.has_room_for_rack(partition, to)
+        };
+        let to = least_crowded(layout, partition, from, &is_better);
         to.inspect(|to| layout.shift(partition, from, *to)).is_some()
     });
 }

@@ -169,3 +169,22 @@ fn healing_passes_over_a_full_rack_only_if_that_gives_up_none() {
     nodes[0].rack = Some("c".to_owned());
     assert_eq!(plan(&nodes, &before, Goal::Heal), Ok(Vec::new()));
 }
+
+#[test]
+fn a_further_rack_is_worth_a_disk_just_below_the_warning() {
+    let nodes = nodes("aab");
+    let sizes = [10_000, 10_000, 1_000];
+    for (count, expected) in [(85, 85), (95, 88)] {
+        let before = vec![partition(0, &[1, 2], 10 * MIB); count];
+        let after = planned(&with_disks(&nodes, &sizes, &before), &before, Goal::Balance).unwrap();
+        assert_eq!(bytes_on(&nodes[2], &after), expected * 10 * MIB);
+        assert_eq!(plan(&with_disks(&nodes, &sizes, &after), &after, Goal::Balance), Ok(Vec::new()));
+    }
+}
+
+#[test]
+fn a_full_disk_is_not_relieved_at_the_cost_of_a_rack() {
+    let before = vec![partition(0, &[1, 3], 10 * MIB); 95];
+    let nodes = with_disks(&nodes("aab"), &[10_000, 10_000, 1_000], &before);
+    assert_eq!(bytes_on(&nodes[2], &planned(&nodes, &before, Goal::Balance).unwrap()), 950 * MIB);
+}
