@@ -204,6 +204,22 @@ def test_a_small_disk_gets_its_share_and_is_relieved_when_it_is_full(machines, d
     assert 70 < used_percent(paths[3]) <= 81
 
 
+@pytest.mark.full_only
+def test_a_full_broker_gets_no_empty_partitions(machines, disks):
+    first = machines.add(STEADY)
+    second = machines.add(STEADY)
+    paths = [disks(node, 100)[0] for node in (first, second)]
+    first.found()
+    shutil.copy(first.directory / "join.key", first.join_file)
+    second.join(first)
+    create(first, "t", [[1]] * 4)
+    (paths[1] / "other").write_bytes(bytes(shutil.disk_usage(paths[1]).free - 500_000))
+    until("the disk is reported", lambda: "is full" in status(first))
+    assert dry_run(first) == []
+    assert "lacks the free space for its share" in run(first, *BALANCE, status=1)
+    assert shares(first) == {1: (4, 4)}
+
+
 @pytest.mark.parametrize("is_member", [False, pytest.param(True, marks=pytest.mark.full_only)])
 def test_a_balance_evens_the_disks_of_a_broker_and_empties_a_cordoned_one(machines, disks, is_member):
     def cordon(*indexes):

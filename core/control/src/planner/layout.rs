@@ -252,7 +252,9 @@ impl<'a> Layout<'a> {
         let holder = &self.nodes[node];
         let bytes = self.given[partition].bytes;
         let margin_bytes = if self.is_trial { holder.room.space.margin_bytes() / 4 } else { 0 };
-        holder.bytes + bytes + margin_bytes <= bytes_max && self.has_room(partition, node)
+        // A disk without any room pauses even the copy of an empty log.
+        holder.bytes + bytes + margin_bytes <= bytes_max
+            && (holder.room.fits(bytes.max(1)) || self.had(partition, node))
     }
 
     /// Whether the move adds no copy, because it redirects or takes back one of this plan.

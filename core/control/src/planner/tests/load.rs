@@ -188,3 +188,13 @@ fn a_full_disk_is_not_relieved_at_the_cost_of_a_rack() {
     let nodes = with_disks(&nodes("aab"), &[10_000, 10_000, 1_000], &before);
     assert_eq!(bytes_on(&nodes[2], &planned(&nodes, &before, Goal::Balance).unwrap()), 950 * MIB);
 }
+
+#[test]
+fn a_full_disk_gets_no_empty_replica() {
+    let before = vec![partition(0, &[1], 0); 12];
+    let mut nodes = with_disks(&nodes("..."), &[1_000; 3], &before);
+    nodes[2].room = disk(1_000, 999 * MIB);
+    assert_eq!(led_by(&nodes[2], &planned(&nodes, &before, Goal::Balance).unwrap()), 0);
+    nodes[0].role = Role::Leaving;
+    assert_eq!(led_by(&nodes[1], &planned(&nodes, &before, Goal::Drain).unwrap()), 12);
+}
