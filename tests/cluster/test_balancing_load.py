@@ -268,6 +268,20 @@ def test_a_balance_evens_the_disks_of_a_broker_and_empties_a_cordoned_one(machin
     assert folders(paths) == [12, 0]
 
 
+def test_nothing_is_copied_between_directories_of_one_file_system(machines, disks):
+    node = machines.add()
+    [path] = disks(node, 100)
+    first = node.settings["log.dirs"]
+    node.settings["log.dirs"] = f"{first},{first}2"
+    node.found()
+    alter = ("configs", "alter", "--broker", node.node_id)
+    run(node, *alter, "--add-config", f"cordoned.log.dirs={first}2")
+    create(node, "t", [[node.node_id]] * 6, mib_each=1)
+    run(node, *alter, "--delete-config", "cordoned.log.dirs")
+    assert "Nothing has to move" in run(node, *BALANCE)
+    assert folders([path]) == [6]
+
+
 def test_a_missing_rack_or_right_is_named(machines):
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     settings = {**STEADY, "authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}

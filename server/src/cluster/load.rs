@@ -13,7 +13,6 @@ use crate::shard::calls::PartitionTraffic;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::files::checkpoints::CheckpointOffsets;
-use crate::sys::DiskSpace;
 use crate::task_sync::collect_paced;
 
 pub(crate) async fn traffic_of_shard<S: ShardSys>(shard: &Shard<S>) -> Vec<(PartitionKey, Traffic)> {
@@ -45,7 +44,6 @@ pub(super) async fn traffic<S: ShardSys>(shard: &Shard<S>) -> Vec<(LogKey, Traff
 pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffsets]) -> (Vec<Disk>, Room) {
     let catalog = shard.catalog();
     let mut disks = vec![Disk::default(); catalog.start.directories.0.len()];
-    let mut working = Vec::new();
     for (index, directory) in catalog.start.directories.of_partitions().filter(|(_, it)| !it.is_broken()) {
         let Some(space) = directory.space(&shard.sys).await else { continue };
         let mut room = Room::default();
@@ -53,23 +51,24 @@ pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffse
         if directory.is_failing() || directory.is_cordoned() || directory.pauses_copies() {
             room = room.closed();
         }
-        disks[index] = Disk { room: Some(room), is_cordoned: directory.is_cordoned() };
-        working.push((index, space, room));
+        // Quotas can give the directories of one file system sizes of their own.
+        let file_system = if space.file_system == 0 { 0 } else { space.file_system ^ space.total_bytes.reverse_bits() };
+        disks[index] = Disk { room: Some(room), is_cordoned: directory.is_cordoned(), file_system };
     }
     let has_open_disk = disks.iter().any(Disk::is_open);
     let mut sum = Room::default();
     let mut counted = Vec::new();
     for is_cordoned in [false, true] {
-        for &(index, space, room) in working.iter().filter(|it| disks[it.0].is_cordoned == is_cordoned) {
-            let DiskSpace { file_system, total_bytes, .. } = space;
-            if file_system != 0 && counted.contains(&(file_system, total_bytes)) {
+        for (index, disk) in disks.iter().enumerate() {
+            let Some(room) = disk.room.filter(|_| disk.is_cordoned == is_cordoned) else { continue };
+            if disk.file_system != 0 && counted.contains(&disk.file_system) {
                 continue;
             }
             if is_cordoned && has_open_disk {
                 sum.space.used_bytes += logs.iter().filter(|it| it.directory == index).map(|it| it.bytes).sum::<u64>();
             } else {
                 sum.include(room);
-                counted.push((file_system, total_bytes));
+                counted.push(disk.file_system);
             }
         }
     }
@@ -81,7 +80,11 @@ pub(crate) async fn rows<S: ShardSys>(shard: &Shard<S>) -> Vec<String> {
     let catalog = shard.catalog();
     let has_cordon = catalog.start.directories.0.iter().any(|directory| directory.is_cordoned());
     let logs = if has_cordon { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
-    let mut rows = vec![load_rows::write_room(disks(shard, &logs).await.1)];
+    let (measured, room) = disks(shard, &logs).await;
+    let mut rows = vec![load_rows::write_room(room)];
+    for (index, _) in catalog.start.directories.of_partitions() {
+        load_rows::append_file_system(&mut rows[0], measured[index].file_system);
+    }
     for partitions in traffic(shard).await.chunks(TRAFFIC_ROW_PARTITIONS_MAX) {
         shard.sys.pace().await;
         let lines = partitions.iter().filter_map(|&((topic, index), traffic)| {

@@ -9,6 +9,8 @@ pub struct Disk {
     /// `None` if it has failed, or is not for partitions.
     pub room: Option<Room>,
     pub is_cordoned: bool,
+    /// Any number that the directories on one file system share, or 0 if that is unknown.
+    pub file_system: u64,
 }
 
 impl Disk {
@@ -40,13 +42,14 @@ pub fn plan(disks: &[Disk], logs: &[Log]) -> DiskPlan {
     if disks.len() < 2 || !disks.iter().any(Disk::is_open) {
         return DiskPlan::default();
     }
-    let nodes = Vec::from_iter(disks.iter().zip(0..).map(|(disk, index)| {
-        let role = disk.room.map_or(Role::Down, |_| if disk.is_cordoned { Role::Leaving } else { Role::Active });
-        Node { role, room: disk.room, ..Node::unknown(NodeId(index)) }
+    let nodes = Vec::from_iter(disks.iter().enumerate().map(|(index, disk)| {
+        let room = disk.room.filter(|_| representative(disks, index) == index);
+        let role = room.map_or(Role::Down, |_| if disk.is_cordoned { Role::Leaving } else { Role::Active });
+        Node { role, room, ..Node::unknown(NodeId(index as i32)) }
     }));
     let partitions = Vec::from_iter(logs.iter().enumerate().map(|(topic, &Log { disk, bytes, is_fixed })| Partition {
         topic,
-        replicas: vec![NodeId(disk as i32)],
+        replicas: vec![NodeId(representative(disks, disk) as i32)],
         bytes,
         is_fixed,
         ..Partition::default()
@@ -54,4 +57,11 @@ pub fn plan(disks: &[Disk], logs: &[Log]) -> DiskPlan {
     let changes = super::plan(&nodes, &partitions, Goal::Balance);
     let moves = changes.iter().flatten().map(|change| (change.partition, change.replicas[0].0 as usize)).collect();
     DiskPlan { moves, lacks_room: changes.is_err() }
+}
+
+/// One open directory stands for all on its file system, because a copy between them would gain nothing.
+fn representative(disks: &[Disk], index: usize) -> usize {
+    let Some(own) = disks.get(index).filter(|it| it.is_open() && it.file_system != 0) else { return index };
+    let takes_logs = |disk: &Disk| !disk.is_cordoned && disk.room.is_some_and(|room| room.fits(1));
+    disks.iter().position(|disk| disk.file_system == own.file_system && takes_logs(disk)).unwrap_or(index)
 }

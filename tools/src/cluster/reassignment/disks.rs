@@ -24,6 +24,8 @@ pub(crate) struct Directory {
     space: Option<(u64, u64)>,
     works: bool,
     is_cordoned: bool,
+    /// As in [`Disk`]. DescribeLogDirs does not tell it.
+    pub(super) file_system: u64,
 }
 
 impl Directory {
@@ -48,7 +50,7 @@ impl Directory {
         let (total, usable) = self.space.unwrap_or((0, u64::MAX));
         let mut room = Room::default();
         room.add_disk(total, usable, floor.map_or(0, |value| floor_bytes(value, total)));
-        Disk { room: self.works.then_some(room), is_cordoned: self.is_cordoned }
+        Disk { room: self.works.then_some(room), is_cordoned: self.is_cordoned, file_system: self.file_system }
     }
 }
 
@@ -103,6 +105,7 @@ impl Disks {
             space: it.total_bytes.try_into().ok().zip(it.usable_bytes.try_into().ok()),
             works: it.error_code.is_none(),
             is_cordoned: it.is_cordoned,
+            file_system: 0,
         });
         self.directories.insert(node, described.collect());
     }

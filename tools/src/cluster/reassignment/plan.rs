@@ -48,11 +48,12 @@ pub(crate) struct Step<'a> {
 impl Survey {
     /// Covers the named topics, or all. A partition that is being moved counts where it will be.
     pub(crate) fn take(admin: &mut Admin, topics: Option<&[String]>) -> Result<Self, Failure> {
-        let (disks, moving) = (Disks::read(admin)?, moving(admin)?);
+        let mut disks = Disks::read(admin)?;
+        let moving = moving(admin)?;
         let mut survey = Self::default();
         for broker in describe_registered_brokers(admin)?.brokers {
             let (id, rack) = (broker.broker_id, broker.rack.map(|rack| rack.to_string()));
-            let Some(directories) = disks.directories.get(&id) else {
+            let Some(directories) = disks.directories.get_mut(&id) else {
                 survey.nodes.push(Node { rack, ..Node::unknown(id) });
                 continue;
             };
@@ -60,7 +61,11 @@ impl Survey {
             let settings = read_load(admin, id)?;
             let floor = settings.text(FLOOR_SETTING);
             let mut rows = settings.texts(load_rows::KEY);
-            let told = rows.next().and_then(load_rows::read_room);
+            let of_disks = rows.next().unwrap_or_default();
+            for (index, directory) in directories.iter_mut().enumerate() {
+                directory.file_system = load_rows::read_file_system(of_disks, index);
+            }
+            let told = load_rows::read_room(of_disks);
             survey.floors.extend(told.map(|_| (id, floor.unwrap_or_default().to_owned())));
             for (topic, index, part) in rows.flat_map(str::lines).filter_map(load_rows::read_traffic) {
                 survey.traffic.entry(TopicPartition::new(topic, index)).or_default().include(part);

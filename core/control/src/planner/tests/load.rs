@@ -150,7 +150,7 @@ fn a_node_without_a_rack_prevents_a_balance_and_is_the_last_choice_of_a_removal(
 fn the_disks_of_a_broker_are_evened_or_emptied() {
     let mut logs = [Log { disk: 0, bytes: 10 * MIB, is_fixed: false }; 12];
     logs[0].is_fixed = true;
-    let mut both = [disk(200, 120 * MIB), disk(600, 0)].map(|room| Disk { room, is_cordoned: false });
+    let mut both = [disk(200, 120 * MIB), disk(600, 0)].map(|room| Disk { room, ..Disk::default() });
     assert_eq!(disks::plan(&both, &logs).moves.len(), 9);
     both[0].is_cordoned = true;
     assert_eq!(disks::plan(&both, &logs).moves, Vec::from_iter((1..12).map(|log| (log, 1))));
@@ -197,4 +197,14 @@ fn a_full_disk_gets_no_empty_replica() {
     assert_eq!(led_by(&nodes[2], &planned(&nodes, &before, Goal::Balance).unwrap()), 0);
     nodes[0].role = Role::Leaving;
     assert_eq!(led_by(&nodes[1], &planned(&nodes, &before, Goal::Drain).unwrap()), 12);
+}
+
+#[test]
+fn directories_on_one_file_system_count_as_one_disk() {
+    let logs = [Log { disk: 1, bytes: 10 * MIB, is_fixed: false }; 12];
+    let shared = Disk { room: disk(600, 120 * MIB), is_cordoned: false, file_system: 7 };
+    let targets = |all: &[Disk]| Vec::from_iter(disks::plan(all, &logs).moves.into_iter().map(|it| it.1));
+    assert!(targets(&[shared, shared]).is_empty());
+    assert_eq!(targets(&[shared, shared, Disk { room: disk(600, 0), file_system: 8, ..shared }]), [2; 6]);
+    assert_eq!(targets(&[shared, Disk { is_cordoned: true, ..shared }]), [0; 12]);
 }
