@@ -71,14 +71,26 @@ impl<'a> Placement<'a> {
         let rank = |it: &BrokerRegistration| (self.full_brokers.contains(&it.broker_id), is_out(it));
         let best = usable.iter().filter(|it| !it.fenced).map(|it| rank(it)).min().unwrap_or_default();
         let (preferred, mut reserve): (Brokers<'a>, Brokers<'a>) = usable.into_iter().partition(|it| rank(it) <= best);
-        if preferred.iter().filter(|it| !it.fenced).count() >= replicas {
+        let is_tolerant = replicas >= TOLERANT_REPLICAS_MIN;
+        let mut racks = preferred.iter().map(|it| it.rack.as_deref()).collect_set();
+        let mut running = preferred.iter().filter(|it| !it.fenced).count();
+        let mut admitted: Brokers<'a> = Vec::new();
+        loop {
+            let are_too_few = preferred.len() + admitted.len() < replicas;
             // A rack that is left out would still be missing when its broker is back.
-            let racks = preferred.iter().map(|it| it.rack.as_deref()).collect_set();
-            let lacks_rack = replicas >= TOLERANT_REPLICAS_MIN && racks.len() < replicas;
-            reserve.retain(|it| lacks_rack && !racks.contains(&it.rack.as_deref()));
-            reserve.truncate(1);
+            let lacks_rack = is_tolerant && admitted.is_empty() && racks.len() < replicas;
+            let needed = reserve.iter().copied().enumerate().filter_map(|(at, it)| {
+                let is_new_rack = !racks.contains(&it.rack.as_deref());
+                let fills_rack = lacks_rack && is_new_rack;
+                let is_needed = are_too_few || fills_rack || (running < replicas && !it.fenced);
+                is_needed.then_some((!fills_rack, it.fenced, rank(it), !is_new_rack, at))
+            });
+            let Some((.., at)) = needed.min() else { return (preferred, admitted) };
+            let broker = reserve.remove(at);
+            racks.insert(broker.rack.as_deref());
+            running += usize::from(!broker.fenced);
+            admitted.push(broker);
         }
-        (preferred, reserve)
     }
 
     /// Creates partition `index` with a manual assignment. `replicas` is the replica count of the topic's other
@@ -375,7 +387,11 @@ mod tests {
         for (racks, full, replicas, holders, leaders) in [
             (b"aaaa", &[][..], 3, "134", "134"),
             (b"abcd", &[3], 2, "14", "14"),
-            (b"aaaa", &[3], 3, "1234", "14"),
+            (b"aaaa", &[3], 3, "124", "14"),
+            (b"abca", &[3], 3, "124", "14"),
+            (b"aabc", &[3], 3, "134", "14"),
+            (b"abcd", &[3, 4], 2, "12", "1"),
+            (b"aaaa", &[3], 4, "1234", "14"),
             (b"aaaa", &[1, 3, 4], 1, "2", "2"),
             (b"aaaa", &[1, 2, 3, 4], 1, "134", "134"),
             (b"abcc", &[], 3, "1234", "134"),
