@@ -18,7 +18,7 @@ from harness.broker import Corelane, free_port
 from harness.monitoring import scraped
 from harness.session import Session
 from harness.share_queue import HOUR_MS, PATIENT_QUEUES, Queue, keyed
-from harness.share_session import ACCEPT
+from harness.share_session import ACCEPT, RENEW
 from harness.waiting import until, until_equal
 from harness.web import served
 from security.certificates import Authority
@@ -180,9 +180,16 @@ def test_a_full_window_counts_only_while_it_stands_still(machines, health_of, fu
             member.fetch()
             queue.configure(record_lock_duration_ms=1000)
 
+        def renew():
+            queue.configure(record_lock_duration_ms=HOUR_MS)
+            assert member.acknowledge((offset, offset, RENEW), is_renewal=True) == 0
+            member.fetch()
+            queue.configure(record_lock_duration_ms=1000)
+
         stays_healthy(member.fetch)
         take_next()
         stays_healthy(take_next)
+        stays_healthy(renew)
         until("the window fills", lambda: member.fetch() and health.get("queue_window_full"))
         assert "share group jobs" in health.shows("queue_window_full", "warning")["cause"]
         health.exits_with(0)

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use corelane_coordinators::share::partition::{Acknowledged, AcknowledgementBatch, Ending};
+use corelane_coordinators::share::partition::{AcknowledgeType, Acknowledged, AcknowledgementBatch, Ending};
 use corelane_coordinators::share::session::{Session, SessionId};
 use corelane_coordinators::share::settings::DeliverySettings;
 use corelane_coordinators::share::state::CoordinatorKeys;
@@ -124,6 +124,9 @@ impl<S: ShardSys> Shares<S> {
         };
         let (member, slot) = (&feed.session.key.member, WriteSlot::default());
         let acknowledged = active.machine.borrow_mut().acknowledge(member, batches, self.shard.sys.now())?;
+        if acknowledged.counts[AcknowledgeType::Renew as usize] > 0 {
+            active.admitted.set((active.admitted.get().0, self.shard.sys.recent()));
+        }
         if acknowledged.awaits_write {
             active.awaiting.borrow_mut().push(Rc::clone(&slot));
         } else {

@@ -113,7 +113,7 @@ pub(super) struct Active<S: Sys> {
     pub(super) leader_epoch: Cell<LeaderEpoch>,
     pub(super) machine: RefCell<SharePartition>,
     pub(super) charge: Charge,
-    /// The end of the window, and the time at which it got there.
+    /// The end of the window, and the time at which it got there or a worker last renewed a lock.
     pub(super) admitted: Cell<(Offset, Monotonic)>,
     /// The acknowledgements that the next write stores.
     pub(super) awaiting: RefCell<Vec<WriteSlot>>,
