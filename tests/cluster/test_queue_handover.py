@@ -20,7 +20,9 @@ from harness.waiting import until
 @pytest.fixture
 def cluster(cluster_toolbox, tmp_path, request):
     settings = PATIENT_QUEUES | STATE_ON_BOTH | {"share.coordinator.state.topic.min.isr": 1}
-    cluster = Jobs(tmp_path, ["corelane", "corelane"], cluster_toolbox, controller="corelane", settings=settings)
+    kinds = ["corelane"] * getattr(request, "param", 2)
+    settings["share.coordinator.state.topic.replication.factor"] = len(kinds)
+    cluster = Jobs(tmp_path, kinds, cluster_toolbox, controller="corelane", settings=settings)
     request.addfinalizer(cluster.end)
     cluster.controller.settings |= PATIENT_QUEUES
     return cluster
@@ -51,8 +53,9 @@ def gets_only_a_new_key(cluster, broker, offset):
         assert acquired(member.fetch(max_wait_ms=500)) == []
 
 
-def move(cluster, *replicas):
-    topics = [{"name": "jobs", "partitions": [{"index": 0, "replicas": list(replicas)}]}]
+def move(cluster, *replicas, topic="jobs", partitions=1):
+    moves = [{"index": index, "replicas": list(replicas)} for index in range(partitions)]
+    topics = [{"name": topic, "partitions": moves}]
     assert cluster.change("AlterPartitionReassignments", 0, topics=topics).topics[0].partitions[0].error == 0
 
 
@@ -116,6 +119,22 @@ def test_a_late_acknowledgement_frees_the_key_and_a_crash_of_the_next_leader_loc
         cluster.kill(2)
     cluster.await_leader("jobs", 1)
     gets_only_a_new_key(cluster, 1, 3)
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("cluster", [3], indirect=True)
+def test_a_handover_outlasts_the_absence_of_its_coordinator(cluster):
+    begin(cluster)
+    move(cluster, 3, topic=STATE_TOPIC)
+    cluster.await_leader(STATE_TOPIC, 3)
+    with cluster.member("first") as first, cluster.member("next", 2) as member:
+        assert finish(first) == [0]
+        cluster.brokers[3].stop()
+        cluster.elect("jobs", 2, 1)
+        assert member.gets_nothing()
+        until("the first calls fail", lambda: "waits for its coordinator" in cluster.brokers[2].output_tail(1000))
+        cluster.start_broker(3)
+        assert finish(member) == [1]
 
 
 def test_a_group_without_workers_is_handed_over_too(cluster):

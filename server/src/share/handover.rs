@@ -17,11 +17,11 @@ use corelane_coordinators::share::state::Handover;
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic};
 use corelane_core::limits::{
     DRAIN_HOLD_MS, DRAIN_MS_MAX, DRAIN_PERIOD_MS, HANDOVER_HELD_POLL_MS, HANDOVER_IDLE_MS,
-    HANDOVER_IDLE_PARTITIONS_MAX, HANDOVER_POLL_MS_MIN,
+    HANDOVER_IDLE_PARTITIONS_MAX, HANDOVER_POLL_MS_MIN, SHARE_PARTITION_RETRY_MS,
 };
 use corelane_core::protocol::ErrorCode;
 
-use super::persistence::state_partition;
+use super::persistence::{for_client, state_partition};
 use super::state::{Active, Entry};
 use super::{Shares, error_of};
 use crate::logging::Printable;
@@ -147,11 +147,19 @@ impl<S: ShardSys> Shares<S> {
         }
         let partition = state_partition(entry.partition);
         let stored = self.coordinator.write(&entry.group.id, entry.group.keys, partition, handover.to_write()).await;
+        let result = stored.err().map_or(ErrorCode::NONE, |error| for_client(error).code);
         tracing::debug!(
             group = %Printable::name(&entry.group.id), topic = %partition.topic, index = %partition.index,
-            held = handover.held.len(), result = %stored.err().map_or(ErrorCode::NONE, |error| error.code),
-            "handover of a share partition"
+            held = handover.held.len(), %result, "handover of a share partition"
         );
+        if result == ErrorCode::COORDINATOR_NOT_AVAILABLE {
+            let sys = &self.shard.sys;
+            sys.sleep_until(sys.now().plus_ms(SHARE_PARTITION_RETRY_MS)).await;
+            if let Some(dropped) = &mut *entry.dropped.borrow_mut() {
+                // Another attempt is of use until the next leader's takeover has ended.
+                dropped.is_sent &= dropped.at.plus_ms(entry.group.settings.get().takeover_ms) <= sys.now();
+            }
+        }
     }
 
     /// An acknowledgement has come too late to be stored. It still shows that its worker has finished.
