@@ -137,6 +137,19 @@ def test_a_handover_outlasts_the_absence_of_its_coordinator(cluster):
         assert finish(member) == [1]
 
 
+@pytest.mark.full_only
+def test_one_check_of_the_timer_elects_more_leaders_than_one_decision_takes(cluster):
+    count = 1010
+    timer = {"auto.leader.rebalance.enable": "true", "leader.imbalance.check.interval.seconds": 30}
+    cluster.controller.settings |= timer
+    begin(cluster)
+    assignments = [{"index": index, "broker_ids": [1, 2]} for index in range(count)]
+    assert cluster.change("CreateTopics", 7, topics=[{"name": "many", "assignments": assignments}]).topics[0].error == 0
+    move(cluster, 2, 1, topic="many", partitions=count)
+    until("the first leader moves", lambda: cluster.partition("many").leader_id == 2, 60)
+    until("the last leader moves", lambda: cluster.partition("many", count - 1).leader_id == 2, 15)
+
+
 def test_a_group_without_workers_is_handed_over_too(cluster):
     begin(cluster)
     with cluster.member("first") as first:

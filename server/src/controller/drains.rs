@@ -29,19 +29,21 @@ impl<S: ShardSys> Controller<S> {
         self.round.take();
     }
 
-    /// Holds the preferred elections of the timer in the queue. A later tick repeats those that come meanwhile.
+    /// Holds the preferred elections of the timer in the queue. Of the lists that come meanwhile, the last one follows.
     pub(super) fn elect_after_drain(self: &Rc<Self>, partitions: Vec<TopicPartitions>) {
-        if partitions.is_empty() || self.is_electing.replace(true) {
+        if partitions.is_empty() || self.next_elections.replace(Some(partitions)).is_some() {
             return;
         }
         let this = Rc::clone(self);
-        let request = ElectLeadersRequest { topic_partitions: Some(partitions), ..Default::default() };
         self.shard.sys.spawn("preferred elections", async move {
             let version = *ApiKey::ElectLeaders.versions().end();
-            if let Err(error) = this.decide(Request::ElectLeaders(request), version, Sender::OwnProcess).await {
-                tracing::debug!(target: loggers::CONTROLLER, %error, "preferred elections wait for the next check");
+            while let Some(partitions) = this.next_elections.replace(Some(Vec::new())).filter(|it| !it.is_empty()) {
+                let request = ElectLeadersRequest { topic_partitions: Some(partitions), ..Default::default() };
+                if let Err(error) = this.decide(Request::ElectLeaders(request), version, Sender::OwnProcess).await {
+                    tracing::debug!(target: loggers::CONTROLLER, %error, "preferred elections wait for the next check");
+                }
             }
-            this.is_electing.set(false);
+            this.next_elections.take();
         });
     }
 }

@@ -22,7 +22,7 @@ pub(crate) mod pacing;
 mod timers;
 mod turns;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic};
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{LOG_REPORT_PAUSE_MS_MIN, UNCLEAN_ELECTION_WAIT_MS_MAX};
 use corelane_core::metadata::{ConfigOverrides, MetadataImage};
+use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
 use corelane_core::protocol::messages::{BrokerRegistrationRequest, ElectLeadersRequest};
 
 use self::admin_queue::{AdminQueue, Precedence};
@@ -64,8 +65,8 @@ pub(crate) struct Controller<S: ShardSys> {
     queue: AdminQueue,
     /// The drains that the queue waits for.
     round: RefCell<Round>,
-    /// Preferred elections of the timer are in the queue.
-    is_electing: Cell<bool>,
+    /// Preferred elections of the timer that wait for earlier ones. `None` while none are in the queue.
+    next_elections: RefCell<Option<Vec<TopicPartitions>>>,
     /// Held by the decision that may change `cluster` and the proposed image.
     turn: Mutex,
 }
@@ -126,7 +127,7 @@ impl<S: ShardSys> Controller<S> {
             clock: SessionClock::stopped_at(context.now),
             queue: AdminQueue::default(),
             round: RefCell::default(),
-            is_electing: Cell::new(false),
+            next_elections: RefCell::new(None),
             turn: Mutex::default(),
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
