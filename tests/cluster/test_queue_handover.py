@@ -150,6 +150,32 @@ def test_one_check_of_the_timer_elects_more_leaders_than_one_decision_takes(clus
     until("the last leader moves", lambda: cluster.partition("many", count - 1).leader_id == 2, 15)
 
 
+@pytest.mark.full_only
+@pytest.mark.alone
+def test_a_drain_holds_up_no_other_change_of_an_isr(cluster):
+    # Some of them share a shard with the queue.
+    others = 6
+    begin(cluster)
+    move(cluster, 1)
+    cluster.create_topic("other", *[[1]] * others)
+    append(cluster, 1, range(400))
+    with cluster.member("slow") as slow:
+        held = list(slow.hold(200))
+
+        def is_in_sync():
+            # Each acknowledgement keeps the drain going, and fails once it is over.
+            offset = held.pop()
+            have_grown = all(len(cluster.partition("other", index).isr) == 2 for index in range(others))
+            assert slow.acknowledge((offset, offset, ACCEPT)) == 0
+            return have_grown
+
+        move(cluster, 2)
+        until("the deliveries stop", slow.gets_nothing)
+        move(cluster, 1, 2, topic="other", partitions=others)
+        until("the other ISRs grow", is_in_sync)
+        cluster.await_leader("jobs", 2)
+
+
 def test_a_group_without_workers_is_handed_over_too(cluster):
     begin(cluster)
     with cluster.member("first") as first:

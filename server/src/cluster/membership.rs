@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use corelane_control::controller::drains::given_up_by;
 use corelane_core::base::{BrokerEpoch, Uuid};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::CONTROLLER_TIMEOUT_MS;
@@ -18,7 +17,7 @@ use corelane_core::protocol::messages::{
 };
 
 use super::controllers::ControllerChannel;
-use super::drains;
+use super::drains::Departures;
 use super::forwarding::Forwarding;
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
@@ -52,6 +51,7 @@ pub(crate) struct Cluster<S: ShardSys> {
     /// For changes of in-sync replicas, which producers wait for.
     alter_partition: ControllerChannel<S>,
     isr_changes: IsrChanges,
+    departures: Departures,
     /// For blocks of producer ids, which new producers wait for.
     pub(super) producer_ids: ControllerChannel<S>,
     pub(super) creations: TopicCreations,
@@ -80,6 +80,7 @@ impl<S: ShardSys> Cluster<S> {
             heartbeats: channel(),
             alter_partition: channel(),
             isr_changes: IsrChanges::default(),
+            departures: Departures::default(),
             producer_ids: channel(),
             creations: TopicCreations::default(),
         })
@@ -89,11 +90,11 @@ impl<S: ShardSys> Cluster<S> {
     pub(crate) async fn alter_partition(
         &self,
         shard: &Shard<S>,
-        request: AlterPartitionRequest,
+        mut request: AlterPartitionRequest,
     ) -> Changed<AlterPartitionResponse> {
-        let given_up = given_up_by(&shard.catalog().image, &request);
-        if !given_up.is_empty() {
-            drains::run(shard, drains::of(given_up)).await;
+        self.departures.withhold(shard, &mut request).await;
+        if request.topics.is_empty() {
+            return Ok(AlterPartitionResponse::default());
         }
         let send = async |request: &AlterPartitionRequest| {
             self.alter_partition.decide(shard, request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await

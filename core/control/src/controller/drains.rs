@@ -6,7 +6,7 @@
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
 use corelane_core::config::queues::has_order;
-use corelane_core::limits::{DRAIN_MS_MAX, DRAIN_PARTITIONS_MAX, DRAIN_STALL_MS};
+use corelane_core::limits::{DRAIN_MS_MAX, DRAIN_PARTITIONS_MAX, DRAIN_PERIOD_MS, DRAIN_STALL_MS};
 use corelane_core::metadata::{MetadataImage, MetadataRecord};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
@@ -39,6 +39,12 @@ impl Progress {
             self.stalls_at = now.plus_ms(DRAIN_STALL_MS);
         }
         locks == 0 || now >= self.stalls_at.min(self.deadline)
+    }
+
+    /// Whether it is too old to stand for a drain that is wanted now.
+    #[must_use]
+    pub fn is_abandoned(&self, now: Monotonic) -> bool {
+        now >= self.deadline.plus_ms(DRAIN_PERIOD_MS - DRAIN_MS_MAX)
     }
 }
 
