@@ -11,8 +11,8 @@ from cluster.test_share_waits import STATE_ON_BOTH, Jobs
 from harness.broker import ApacheKafka, Corelane
 from harness.errors import NOT_LEADER_OR_FOLLOWER
 from harness.session import Session
-from harness.share_queue import PATIENT_QUEUES, Queue, keyed
-from harness.share_session import ACCEPT, ShareSession, acquired, all_as, offsets
+from harness.share_queue import PATIENT_QUEUES, Queue, at_least, keyed
+from harness.share_session import ACCEPT, ShareSession, acquired, all_as, offsets, rows
 from harness.share_state import STATE_TOPIC
 from harness.waiting import until
 
@@ -174,6 +174,21 @@ def test_a_drain_holds_up_no_other_change_of_an_isr(cluster):
         move(cluster, 1, 2, topic="other", partitions=others)
         until("the other ISRs grow", is_in_sync)
         cluster.await_leader("jobs", 2)
+
+
+@pytest.mark.full_only
+@pytest.mark.alone
+def test_a_worker_that_learns_of_the_election_before_the_new_leader_is_not_sent_back(cluster):
+    begin(cluster)
+    cluster.links.delay(2, 0.08)
+    with cluster.member("m") as old, cluster.member("m", 2) as new, ThreadPoolExecutor() as pool:
+        assert finish(old) + finish(old) == [0, 1]
+        elected = pool.submit(cluster.elect, "jobs", 2, 1)
+        assert [row.error for row in rows(old.fetch(max_wait_ms=20_000))] == [NOT_LEADER_OR_FOLLOWER]
+        assert [row.error for row in rows(new.fetch())] == [0]
+        elected.result()
+    with cluster.member("outdated") as outdated, at_least(300):
+        assert [(row.error, row.leader.id) for row in rows(outdated.fetch())] == [(NOT_LEADER_OR_FOLLOWER, 2)]
 
 
 def test_a_group_without_workers_is_handed_over_too(cluster):

@@ -38,4 +38,11 @@ pub const HANDOVER_IDLE_PARTITIONS_MAX: usize = 10_000;
 /// Time between two looks of such a partition at its leader epoch.
 pub const HANDOVER_IDLE_POLL_MS: u64 = 1_000;
 
+/// A fetch of an ordered group waits this long for its broker to learn that it leads, and looks at this interval.
+pub const EARLY_FETCH_WAIT_MS: u64 = 300;
+pub const EARLY_FETCH_STEP_MS: u64 = 10;
+
+/// A session waits in vain only once in this time on a shard, because its other partitions wait too.
+pub const EARLY_FETCH_PERIOD_MS: u64 = 3_000;
+
 const _: () = assert!(2 * (DRAIN_MS_MAX + DRAIN_HOLD_MS) <= DRAIN_PERIOD_MS);

@@ -9,7 +9,7 @@ use corelane_coordinators::share::session::{Session, SessionId};
 use corelane_coordinators::share::settings::DeliverySettings;
 use corelane_coordinators::share::state::CoordinatorKeys;
 use corelane_core::base::Monotonic;
-use corelane_core::limits::SHARE_PARTITIONS_MAX;
+use corelane_core::limits::{EARLY_FETCH_PERIOD_MS, EARLY_FETCH_STEP_MS, EARLY_FETCH_WAIT_MS, SHARE_PARTITIONS_MAX};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 
 use super::state::{Entry, Feed, Group, Phase, WriteSlot};
@@ -46,6 +46,9 @@ impl<S: ShardSys> Shares<S> {
         }
         for partition in added {
             pacer.spawning_step().await;
+            if self.may_be_early(&feed, partition) {
+                Box::pin(self.await_leadership(&feed, partition)).await;
+            }
             errors.added.extend(self.subscribe(&feed, partition).err().map(|error| (partition, error)));
         }
         drop(changing);
@@ -54,6 +57,30 @@ impl<S: ShardSys> Shares<S> {
             errors.acknowledgements.extend(self.confirm(begun).await.err().map(|error| (partition, error)));
         }
         errors
+    }
+
+    /// Whether the member of an ordered group may have learned of an election before this broker.
+    fn may_be_early(&self, feed: &Feed, partition: PartitionKey) -> bool {
+        self.shard.partitions.take_due_role(partition);
+        feed.group.settings.get().is_ordered
+            && !feed.partitions.borrow().subscribed.contains(&partition)
+            && self.led_log(partition).is_err_and(|code| code == ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    }
+
+    /// An error would send franz-go back to the old leader. It would also leave this broker alone for seconds, because
+    /// its back-off still counts the failures at this broker's last stop.
+    async fn await_leadership(&self, feed: &Feed, partition: PartitionKey) {
+        let sys = &self.shard.sys;
+        let now = sys.now();
+        let since = feed.early_since.get().filter(|since| now < since.plus_ms(EARLY_FETCH_PERIOD_MS)).unwrap_or(now);
+        feed.early_since.set(Some(since));
+        while sys.now() < since.plus_ms(EARLY_FETCH_WAIT_MS) && !self.shard.stopping.get() {
+            sys.sleep_until(sys.now().plus_ms(EARLY_FETCH_STEP_MS)).await;
+            if !self.may_be_early(feed, partition) {
+                feed.early_since.set(None);
+                return;
+            }
+        }
     }
 
     async fn refuse_changes(&self, changes: SessionChanges) -> ChangeErrors {
@@ -82,6 +109,7 @@ impl<S: ShardSys> Shares<S> {
             partitions: RefCell::default(),
             is_measuring: Cell::new(false),
             changing: Mutex::default(),
+            early_since: Cell::new(None),
         });
         feeds.insert(feed.session.id, Rc::clone(&feed));
         Some(feed)

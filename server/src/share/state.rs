@@ -43,6 +43,8 @@ pub(super) struct Feed {
     pub(super) is_measuring: Cell<bool>,
     /// Its changes take turns, and follow each other in the order of their arrival. So does its end.
     pub(super) changing: Mutex,
+    /// The beginning of its last wait for a leadership, unless that has come.
+    pub(super) early_since: Cell<Option<Monotonic>>,
 }
 
 #[derive(Default)]
