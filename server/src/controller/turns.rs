@@ -109,16 +109,21 @@ impl<S: ShardSys> Controller<S> {
         new_job: &NewJob<'_, S>,
     ) -> Changed<Proposed> {
         let mut was_quick = false;
+        let mut drained = 0;
         for attempt in 0..DECISION_ATTEMPTS_MAX {
             // During a large reassignment, some partition changes during every draft. So a quick one is repeated in
             // its turn.
-            let early_turn = if was_quick { Some(self.turn.lock().await) } else { None };
+            let mut early_turn = if was_quick { Some(self.turn.lock().await) } else { None };
             let begun = self.shard.sys.now();
             let (basis, (records, outcome)) = self.draft(permit, new_job(self)).await?;
             was_quick = self.shard.sys.now() < begun.plus_ms(DRAFT_IN_TURN_MS_MAX);
-            if attempt == 0
+            // Replicas may have caught up during the first drain, so that the next draft moves further leaders.
+            if attempt <= 1
                 && let Some(round) = Round::before(&basis.image, &records, &|| self.shard.sys.random())
+                && round.partition_count() > drained
             {
+                drained = round.partition_count();
+                early_turn = None;
                 self.drain(round, deadline).await;
             }
             let turn = match early_turn {

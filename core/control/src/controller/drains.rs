@@ -75,6 +75,11 @@ impl Round {
         (!leaders.is_empty() && has_order(image)).then(|| Self { id: (random() >> 33) as i32 | 1, leaders })
     }
 
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.leaders.iter().map(|leader| leader.partitions.len()).sum()
+    }
+
     /// A leader that has not answered counts with many.
     #[must_use]
     pub fn locks(&self) -> u64 {
