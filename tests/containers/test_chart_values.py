@@ -43,6 +43,8 @@ def test_default_cluster_id_never_changes(helm):
         ({"config": {"num": {"partitions": 3}}}, "'/config/num'"),
         ({"config": {"listeners": "PLAINTEXT://:9092"}}, "config has listeners"),
         ({"config": {"log.dirs": "/tmp"}}, "config has log.dirs"),
+        ({"config": {"corelane.self.healing.after.ms": 60_000}}, "no effect in a file"),
+        ({"resources": {"limits": {"memory": "512m"}}}, "Write Mi or Gi"),
         ({"racks": {"names": ["a", "b", "c"]}}, "racks.enabled=true"),
         ({"racks": {"enabled": True, "names": ["a"]}}, "1 entries for 3 nodes"),
         ({"external": {"type": "Ingress"}}, "'NodePort', 'LoadBalancer'"),

@@ -16,6 +16,19 @@
   {{- end }}
 {{- end }}
 
+{{- range $key, $_ := .Values.config }}
+  {{- if hasPrefix "corelane.self.healing." $key }}
+    {{- fail (printf "config has %s, which has no effect in a file. Set it with: corelane configs alter --broker-defaults" $key) }}
+  {{- end }}
+{{- end }}
+
+{{- range $kind := list "limits" "requests" }}
+  {{- $memory := get ($.Values.resources | default dict) $kind | default dict | dig "memory" "" | toString }}
+  {{- if hasSuffix "m" $memory }}
+    {{- fail (printf "resources.%s.memory is %s, and m means a thousandth of a byte. Write Mi or Gi." $kind $memory) }}
+  {{- end }}
+{{- end }}
+
 {{- with .Values.racks.names }}
   {{- if not $.Values.racks.enabled }}
     {{- fail "racks.names has no effect without racks.enabled=true." }}
