@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use corelane_client::{Destination, ErrorCode, admin};
 use corelane_core::compact::CompactCollect;
-use corelane_core::config::DEAD_LETTER_TOPIC;
-use corelane_core::metadata::ConfigResourceKind;
+use corelane_core::config::{BROKER, DEAD_LETTER_TOPIC, find};
+use corelane_core::metadata::{ConfigResourceKind, operations};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::ListConfigResourcesRequest;
 use serde::Serialize;
@@ -357,6 +357,13 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
         Entity::AllBrokers => line("Completed updating default config for brokers in the cluster."),
         entity => line(format!("Completed updating config for {entity}.")),
     }?;
+    // Brokers store any name, as Kafka does for its plugins.
+    for name in additions.keys() {
+        let is_ours = name.starts_with("corelane.") && !name.starts_with(operations::PREFIX);
+        if is_ours && matches!(entity, Entity::AllBrokers | Entity::Broker(_)) && find(BROKER, name).is_none() {
+            note(format!("This version knows no setting {}. Check its spelling.", quoted(name)));
+        }
+    }
     if let (Entity::Group(group), Some(reset)) = (entity, additions.get("share.auto.offset.reset")) {
         note_stored_starts(admin, group, reset);
     }
