@@ -5,6 +5,7 @@ racks, unequal disks, skewed traffic and topics of one replica, and heals itself
 the operations.
 """
 
+import shutil
 import subprocess
 import threading
 from collections import Counter
@@ -268,6 +269,7 @@ def test_an_uneven_cluster_balances_and_heals(machines, disks, work_on, tmp_path
         node.cores = ["--shards", "2"]
     cluster = FormedCluster([])
     nodes[1].found()
+    shutil.copy(nodes[1].directory / "join.key", nodes[1].join_file)
     add(1)
     for number in (2, 3):
         nodes[number].join(nodes[1])
