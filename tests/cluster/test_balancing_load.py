@@ -220,6 +220,21 @@ def test_a_full_broker_gets_no_empty_partitions(machines, disks):
     assert shares(first) == {1: (4, 4)}
 
 
+@pytest.mark.full_only
+def test_a_balance_that_spares_a_disk_succeeds_in_a_healthy_cluster(machines, disks):
+    first = machines.add(STEADY)
+    second = machines.add(STEADY)
+    paths = [disks(node, 400)[0] for node in (first, second)]
+    (paths[1] / "other").write_bytes(bytes(328 * MIB))
+    first.found()
+    shutil.copy(first.directory / "join.key", first.join_file)
+    second.join(first)
+    create(first, "t", [[1]] * 4, mib_each=1)
+    assert "disk" not in status(first)
+    assert "its disks would become too full" in run(first, *BALANCE)
+    assert shares(first) == {1: (4, 4)}
+
+
 @pytest.mark.parametrize("is_member", [False, pytest.param(True, marks=pytest.mark.full_only)])
 def test_a_balance_evens_the_disks_of_a_broker_and_empties_a_cordoned_one(machines, disks, is_member):
     def cordon(*indexes):

@@ -21,6 +21,8 @@ pub const BALANCED: &str = "corelane.operation.balanced";
 pub const EXCLUDED: &str = "corelane.operation.excluded.topics";
 /// Set if that balance would have moved more, had all brokers had room.
 pub const LACKED_ROOM: &str = "corelane.operation.lacked.room";
+/// Set instead if the copies would have fitted, but have left some disk fuller than a balance allows.
+pub const SPARED_DISKS: &str = "corelane.operation.spared.disks";
 /// Bytes a second at which each broker receives the copies of a balance or a removal.
 pub const RATE: &str = "corelane.operation.rate";
 /// Why a balance or a removal waits, and the remedy.

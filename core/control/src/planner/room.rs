@@ -59,7 +59,13 @@ impl Room {
     /// Disks of the same size whose free space limits no plan.
     #[must_use]
     pub fn unlimited(self) -> Self {
-        Self { space: Space { total_bytes: self.space.total_bytes, ..Space::default() }, ..Self::of_one_disk(u64::MAX) }
+        Self { sum_bytes: u64::MAX, disk_bytes: u64::MAX, ..self.without_ceiling() }
+    }
+
+    /// The same free space, all of which a balance may use.
+    #[must_use]
+    pub fn without_ceiling(self) -> Self {
+        Self { space: Space { total_bytes: self.space.total_bytes, ..Space::default() }, ..self }
     }
 }
 

@@ -11,8 +11,8 @@ use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::MOVE_BYTES_PER_SECOND;
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, Operations, RATE, STALL, STATE, UNKNOWN_NAME, node_key,
-    removed_key,
+    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, Operations, RATE, SPARED_DISKS, STALL, STATE, UNKNOWN_NAME,
+    node_key, removed_key,
 };
 
 use super::moves::progress;
@@ -172,7 +172,14 @@ impl Job {
                 Err(Failure::new("the balance has ended, but a broker lacks the free space for its share")
                     .remedy("`corelane cluster log-dirs` shows the disks. Make room, and repeat the command."))
             }
-            None => self.say("The cluster is balanced."),
+            None => {
+                if operations.get(SPARED_DISKS).is_some() {
+                    note(
+                        "A broker has less than its share, because its disks would become too full. `corelane cluster log-dirs` shows them.",
+                    );
+                }
+                self.say("The cluster is balanced.")
+            }
         }
     }
 

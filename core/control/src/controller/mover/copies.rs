@@ -39,6 +39,8 @@ impl Planned {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FreeSpace {
     Respect,
+    /// Fills disks beyond the ceiling of a balance.
+    UseAll,
     Ignore,
 }
 
@@ -196,7 +198,11 @@ impl<'a> Copies<'a> {
             }
         }
         let given = |node: &Node| {
-            let room = node.room.map(|room| if free_space == FreeSpace::Respect { room } else { room.unlimited() });
+            let room = node.room.map(|room| match free_space {
+                FreeSpace::Respect => room,
+                FreeSpace::UseAll => room.without_ceiling(),
+                FreeSpace::Ignore => room.unlimited(),
+            });
             Node { room, ..node.clone() }
         };
         let nodes: Vec<Node> = self.nodes.values().map(given).collect();

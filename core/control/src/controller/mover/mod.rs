@@ -21,7 +21,7 @@ use corelane_core::limits::{
     SIZE_REPORT_PAUSE_MS, STALL_MS_MIN,
 };
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, RATE, STALL, record, removed_key,
+    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, RATE, SPARED_DISKS, STALL, record, removed_key,
 };
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, Partition, Topic};
 
@@ -50,8 +50,8 @@ pub struct Mover {
     refusal: Option<Stall>,
     /// The plans that the balance may still make.
     plans_left: usize,
-    /// Free space has limited the last of them.
-    lacks_room: bool,
+    /// [`LACKED_ROOM`] or [`SPARED_DISKS`], if free space has limited the last of them.
+    shortfall: Option<&'static str>,
     /// The running copies, their fewest missing bytes, and when those were reached.
     progress: Option<(usize, u64, Monotonic)>,
     /// Each preferred leader is elected once, because one with a full disk hands over again.
@@ -162,7 +162,9 @@ impl Mover {
                 self.answer.are_disks_due = true;
                 return self.check_gain(partitions as usize, bytes, now);
             }
-            self.lacks_room |= copies.loads().any(|load| load.lacks_disk_room);
+            if copies.loads().any(|load| load.lacks_disk_room) {
+                self.shortfall = Some(LACKED_ROOM);
+            }
         }
         let lagging = elect_preferred(changes, &copies, Arc::make_mut(&mut self.elected));
         let has_waited = self.lagging.has_lasted(lagging.is_some(), now, MOVE_PATIENCE_MS);
@@ -207,8 +209,9 @@ impl Mover {
         if goal == Goal::Balance {
             let is_even = self.plan.is_empty() && copies.running == 0;
             self.plans_left = if is_even { 0 } else { self.plans_left - 1 };
-            self.lacks_room = self.plans_left == 0
-                && copies.plan(goal, FreeSpace::Ignore).is_ok_and(|ideal| ideal.len() > self.plan.len());
+            let steps = |free_space| copies.plan(goal, free_space).map_or(0, |plan| plan.len());
+            let ideal = (self.plans_left == 0).then(|| steps(FreeSpace::Ignore)).filter(|it| *it > self.plan.len());
+            self.shortfall = ideal.map(|it| if steps(FreeSpace::UseAll) < it { LACKED_ROOM } else { SPARED_DISKS });
         }
         Ok(())
     }
@@ -216,7 +219,9 @@ impl Mover {
     fn finish(&mut self, changes: &mut Changes<'_>, members: &[Member]) -> Result<(), Stall> {
         let Context { image, config, .. } = changes.context();
         if self.leaving.is_empty() {
-            changes.push(record(LACKED_ROOM, self.lacks_room.then_some("true")));
+            for name in [LACKED_ROOM, SPARED_DISKS] {
+                changes.push(record(name, (self.shortfall == Some(name)).then_some("true")));
+            }
             changes.push(record(BALANCED, self.balance.as_deref()));
             changes.push(record(BALANCE, None));
             return Ok(());
