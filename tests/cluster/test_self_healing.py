@@ -1,16 +1,18 @@
 """Are the replicas of a lost node rebuilt once the operator allows it, and only where that is safe?"""
 
 import pytest
-
 from cluster.test_balancing import active, fill, run, shares
 from cluster.test_findings import report
 from cluster.test_forming import await_output
 from cluster.test_sole_replicas import produce, values
+from console.browser import Tab, chromium
+from console.site import PASSWORD
 from harness.batch import small
 from harness.cluster import Cluster
 from harness.machine import SmallDisk
 from harness.session import Session
 from harness.waiting import NotYet, until, until_equal
+from harness.web import served
 
 AFTER = "corelane.self.healing.after.ms"
 THROTTLE = "corelane.self.healing.throttled.rate"
@@ -161,6 +163,21 @@ def test_a_full_disk_gets_neither_new_partitions_nor_rebuilt_replicas(cluster_of
     run(first, "cluster", "moves", "--cancel")
     disk.free()
     until_equal(lambda: replicas(first), {1: 6, 3: 6})
+
+
+@pytest.mark.full_only
+def test_the_console_names_the_throttle_of_self_healing(machines):
+    first, *_, last = machines.form(4, SMALL_FETCHES)
+    fill(last)
+    configure(last, f"{AFTER}=1000,{THROTTLE}=1")
+    first.kill()
+    until("copies begin", lambda: sum(replicas(last).values()) > 36)
+    options = ["-b", last.address, "--address", "127.0.0.1:0"]
+    with served("console", *options, env={"CORELANE_CONSOLE_PASSWORD": PASSWORD}) as web, chromium() as browser:
+        tab = Tab(browser, web.urls["console"]).log_in()
+        tab.open("/reassignments")
+        tab.sees("are being rebuilt on other brokers. These figures cover only the running copies.")
+        tab.sees(THROTTLE)
 
 
 def test_new_partitions_avoid_a_node_in_maintenance(cluster_of):
