@@ -27,13 +27,15 @@ from harness.waiting import NotYet, until, until_equal
 STORED = {"large": (24, 6_000), "medium": (12, 1_200), "small": (7, 100), "single": (1, 200)}
 # The copies last long enough for a kill.
 THROTTLE = ("--throttle", "3MB")
+BALANCE = ("balance", "--exclude-topic", "small")
 OPERATION_SECONDS_MAX = 300
 RACKS = dict(enumerate("abcabc", start=1))
 DISK_MIB = {1: [1200], 2: [1200], 3: [1200], 4: [500], 5: [1200], 6: [400, 800]}
-# A tenth of the partitions takes nine tenths of the bytes.
+# A tenth of the partitions takes nine tenths of the bytes. They dwarf those of the other clients, which a balance
+# weighs too.
 HOT_PARTITIONS = 12
-HOT_BYTES = 8_100
-COLD_BYTES = 100
+HOT_BYTES = 40_500
+COLD_BYTES = 500
 LONE_PARTITIONS = 12
 
 
@@ -225,6 +227,26 @@ def await_even_traffic(cluster, sizes):
     until_equal(led, pytest.approx([sum(sizes) / count] * count, rel=0.15))
 
 
+def balance_skewed_traffic(cluster):
+    # The bytes that filled the topics would outweigh this traffic for minutes. A restart forgets them.
+    for machine in cluster.brokers.values():
+        machine.stop()
+        machine.start()
+        cluster.await_health()
+    cluster.run("cluster", "elect")
+    by_leader = sorted((each[0], index) for (_, index), each in replicas(cluster, "t").items())
+    hot = {index for _, index in by_leader[:HOT_PARTITIONS]}
+    sizes = [HOT_BYTES if index in hot else COLD_BYTES for index in range(len(by_leader))]
+    with traffic(cluster.brokers[1], sizes) as await_rounds:
+        await_rounds(100)
+        print(cluster.run("cluster", *BALANCE))
+        await_even_traffic(cluster, sizes)
+        await_rounds(20)
+        balanced = replicas(cluster)
+        print(cluster.run("cluster", *BALANCE))
+        assert replicas(cluster) == balanced
+
+
 def lone_records(cluster):
     logs = (Confluent().consume(cluster.address, "lone", index) for index in range(LONE_PARTITIONS))
     return [[hash(record.value) for record in log] for log in logs]
@@ -281,8 +303,6 @@ def test_an_uneven_cluster_balances_and_heals(machines, disks, work_on, tmp_path
     lone = lone_records(cluster)
     assert sum(map(len, lone)) == 1_200
     cluster.create_topic("t", *[[1, 2, 3]] * 10 * HOT_PARTITIONS)
-    hot = [index for (_, index), each in replicas(cluster, "t").items() if each[0] == 1][:HOT_PARTITIONS]
-    sizes = [HOT_BYTES if index in hot else COLD_BYTES for index in range(10 * HOT_PARTITIONS)]
     work = work_on(cluster, 20)
     work.await_progress()
     assert_refused(cluster, "broker", "remove", 3)
@@ -296,16 +316,10 @@ def test_an_uneven_cluster_balances_and_heals(machines, disks, work_on, tmp_path
     nodes[6].settings["broker.rack"] = RACKS[6]
     nodes[6].start()
 
-    with traffic(nodes[1], sizes) as await_rounds:
-        await_rounds(100)
-        excluded = replicas(cluster, "small")
-        operate(cluster, tmp_path, ["balance", "--exclude-topic", "small", *THROTTLE])
-        assert replicas(cluster, "small") == excluded
-        await_even_traffic(cluster, sizes)
-        await_rounds(100)
-        balanced = replicas(cluster)
-        cluster.run("cluster", "balance", "--exclude-topic", "small")
-        assert replicas(cluster) == balanced
+    excluded = replicas(cluster, "small")
+    operate(cluster, tmp_path, [*BALANCE, *THROTTLE])
+    balance_skewed_traffic(cluster)
+    assert replicas(cluster, "small") == excluded
     used = {number: [round(used_percent(path), 1) for path in each] for number, each in paths.items()}
     print("percent of each disk:", used)
     assert sum(cluster.sizes(4).values()) < 0.7 * sum(cluster.sizes(1).values()), used
