@@ -1,6 +1,5 @@
 //! The reasons for which a replay stops, and the account of what its user let it skip.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use super::record::Place;
@@ -8,7 +7,7 @@ use crate::failure::{Failure, Result};
 use crate::limits::replay::SKIPS_MAX;
 
 /// The kinds of things that can be skipped.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flaw {
     TooLarge,
     /// In practice a null key for a compacted topic.
@@ -50,7 +49,7 @@ pub(crate) struct Skips {
     pub(crate) unreadable_parts: i64,
     pub(crate) listed: Vec<(Place, Failure)>,
     allowed_once: Option<(Flaw, Place)>,
-    allowed: BTreeSet<Flaw>,
+    allowed: Vec<Flaw>,
 }
 
 impl Skips {
@@ -58,7 +57,7 @@ impl Skips {
         match skip {
             Skip::Nothing => {}
             Skip::One => self.allowed_once = Some(obstacle),
-            Skip::AllAlike => self.allowed.extend([obstacle.0]),
+            Skip::AllAlike => self.allowed.push(obstacle.0),
         }
     }
 

@@ -178,14 +178,14 @@ fn check_arrival(
     moves: &[Move],
     must_leave: &dyn Fn(&TopicPartition, i32) -> bool,
 ) -> Result<(), Failure> {
-    let targets = moves.iter().map(|each| (&each.partition, each.to.iter().collect_set())).collect_map();
+    let targets = moves.iter().map(|each| (&each.partition, each.to.iter().copied().collect_set())).collect_map();
     retry_for(PROPAGATION_MAX, || {
         let mut wrong = Vec::new();
         for topic in admin.topics(None)? {
             for each in &topic.partitions {
                 let at = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), each.partition_index.0);
                 let replicas = numbers(&each.replica_nodes);
-                let is_elsewhere = targets.get(&at).is_some_and(|to| *to != replicas.iter().collect_set());
+                let is_elsewhere = targets.get(&at).is_some_and(|to| *to != replicas.iter().copied().collect_set());
                 if is_elsewhere || replicas.iter().any(|id| must_leave(&at, *id)) {
                     wrong.push(format!("{at} is on {}", listed(replicas)));
                 }
