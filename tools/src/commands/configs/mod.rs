@@ -9,7 +9,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use corelane_client::{Destination, ErrorCode, admin};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::{BROKER, DEAD_LETTER_TOPIC, find};
-use corelane_core::metadata::{ConfigResourceKind, operations};
+use corelane_core::metadata::{ConfigResourceKind, healing, operations};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::ListConfigResourcesRequest;
 use serde::Serialize;
@@ -359,8 +359,9 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
     }?;
     // Brokers store any name, as Kafka does for its plugins.
     for name in additions.keys() {
-        let is_ours = name.starts_with("corelane.") && !name.starts_with(operations::PREFIX);
-        if is_ours && matches!(entity, Entity::AllBrokers | Entity::Broker(_)) && find(BROKER, name).is_none() {
+        let is_checked = name.starts_with(operations::PREFIX) || name.starts_with(healing::PREFIX);
+        let is_unknown = name.starts_with("corelane.") && !is_checked && find(BROKER, name).is_none();
+        if is_unknown && matches!(entity, Entity::AllBrokers | Entity::Broker(_)) {
             note(format!("This version knows no setting {}. Check its spelling.", quoted(name)));
         }
     }
