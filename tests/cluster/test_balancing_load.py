@@ -230,7 +230,8 @@ def test_a_balance_that_spares_a_disk_succeeds_in_a_healthy_cluster(machines, di
     shutil.copy(first.directory / "join.key", first.join_file)
     second.join(first)
     create(first, "t", [[1]] * 4, mib_each=1)
-    assert "disk" not in status(first)
+    findings = json.loads(run(first, "cluster", "status", "--json"))["findings"]
+    assert not [it for it in findings if it["kind"].startswith("disk")]
     assert "its disks would become too full" in run(first, *BALANCE)
     assert shares(first) == {1: (4, 4)}
 
