@@ -38,6 +38,10 @@ class Case:
         return not (self.needs_metrics or self.needs_second_directory)
 
 
+def moving(rate: str | None) -> Case:
+    return Case(UNLIMITED, partial(records.disk_move, rate), records.MOVED_BYTES, needs_second_directory=True)
+
+
 def producing(
     pace: float, shape: Shape, prepare: Callable[..., AbstractContextManager[records.Step]] = records.produce_and_fetch
 ) -> Case:
@@ -62,7 +66,8 @@ CASES = {
     "topics": Case(1, control.topics),
     "deletion": Case(ONCE, records.deletion),
     "compaction": Case(ONCE, records.compaction, settings={"log.cleaner.backoff.ms": "50"}),
-    "disk-move": Case(UNLIMITED, records.disk_move, records.MOVED_BYTES, needs_second_directory=True),
+    "disk-move": moving(None),
+    "throttled-move": moving(str(50 << 20)),
     "rebalance": Case(2, control.rebalance),
     "scrape": Case(1, control.scrape, needs_metrics=True),
     "monitoring": Case(2, control.monitoring),

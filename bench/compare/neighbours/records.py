@@ -175,7 +175,8 @@ def two_directories(cluster: Cluster) -> list[Path]:
 
 
 @contextmanager
-def disk_move(cluster: Cluster, topic: str) -> Iterator[Step]:
+def disk_move(rate: str | None, cluster: Cluster, topic: str) -> Iterator[Step]:
+    configure(cluster, BROKER_RESOURCE, "", "replica.alter.log.dirs.io.max.bytes.per.second", rate)
     disks = two_directories(cluster)
 
     def step() -> None:
