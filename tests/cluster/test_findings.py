@@ -121,8 +121,8 @@ def test_scripts_get_the_lines_of_the_last_release(machines, released_program):
     def words(text):
         without_lags = re.sub(r"(away|follows|fetched) +\d+", r"\1", text)
         # The indented advice below a finding is for people, and may be reworded.
-        # The release also advises a removal here, which the only replica of `lost` would prevent.
-        advice = r"  \S| +corelane cluster remove 3"
+        # The release also advises a removal and an unclean election. Both fail, as `lost` has no other replica.
+        advice = r"  \S| +corelane cluster (remove 3|elect --unclean)"
         return [line.split() for line in without_lags.splitlines() if line and not re.match(advice, line)]
 
     def differences():
