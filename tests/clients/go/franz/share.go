@@ -84,6 +84,10 @@ func openShareConsumer(asked lines.Request, step shareStep) (consumer *shareCons
 	options := reach(asked, kgo.ShareGroup(step.Group), kgo.ConsumeTopics(step.Topics...),
 		kgo.ShareMaxRecords(step.RecordsMax), kgo.ShareAckCallback(consumer.onAcknowledged),
 		kgo.FetchMaxWait(time.Duration(step.WaitMs)*time.Millisecond), kgo.MetadataMinAge(250*time.Millisecond))
+	// Java's back-off. After a rolling restart, the default spends 1.75 s on three closed connections.
+	options = append(options, kgo.RetryBackoffFn(func(failures int) time.Duration {
+		return min(50*time.Millisecond<<min(failures, 5), time.Second)
+	}))
 	if step.RecordLimit {
 		options = append(options, kgo.ShareMaxRecordsStrict())
 	}
