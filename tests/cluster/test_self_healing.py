@@ -1,6 +1,7 @@
 """Are the replicas of a lost node rebuilt once the operator allows it, and only where that is safe?"""
 
 import pytest
+
 from cluster.test_balancing import active, fill, run, shares
 from cluster.test_findings import report
 from cluster.test_forming import await_output
