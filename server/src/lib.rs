@@ -21,6 +21,7 @@ mod outbox;
 mod pattern_jobs;
 mod quorum;
 mod quota;
+mod remote_metadata;
 mod replication;
 mod request;
 mod security;

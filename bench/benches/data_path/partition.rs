@@ -63,6 +63,7 @@ fn empty_partition() -> Partition {
         producer_expiration_ms: 86_400_000,
         producers_max: 10_000,
         verifies_transactions: false,
+        tiering: None,
     };
     let recovered = Recovered {
         segments: vec![Segment::new(Offset(0), NOW)],

@@ -107,6 +107,8 @@ pub struct BrokerConfig {
     pub log_dirs: Vec<String>,
     /// The metadata log was found in `log_dir`, so `metadata.log.dir` does not apply.
     pub keeps_metadata_in_log_dir: bool,
+    /// `None` if tiered storage is off (`remote.log.storage.system.enable`).
+    pub remote: Option<super::RemoteConfig>,
 
     // Topics.
     /// Default partition count of a new topic (`num.partitions`).
@@ -508,6 +510,7 @@ impl Reader {
             fetch_max_bytes: self.bytes("fetch.max.bytes"),
             fetch_sessions_max: self.bytes("max.incremental.fetch.session.cache.slots"),
             producer_id_expiration_ms: self.number(PRODUCER_ID_EXPIRATION),
+            remote: None,
             verifies_transactions: self.flag(TRANSACTION_VERIFICATION),
             connection_limits: ConnectionLimits::default(),
             quota_window: self.quota_window("quota.window.num", "quota.window.size.seconds"),

@@ -5,6 +5,7 @@ use super::definition::{Effect, InvalidUpdate, find, nearest, normalize};
 use super::topic_table::TOPIC;
 use crate::log::{CompactionRules, RetentionRules};
 use crate::record::{AppendRules, Codec, Compression, CompressionRule, TimestampType};
+use crate::remote::TieringRules;
 use std::collections::BTreeMap;
 
 /// The overrides of one topic, by name.
@@ -118,8 +119,16 @@ pub struct TopicConfig {
     pub compaction_lag_max_ms: i64,
     /// Milliseconds that compaction keeps tombstones (`delete.retention.ms`).
     pub delete_retention_ms: i64,
-    /// Older records are in tiered storage (`remote.storage.enable`). Only Apache Kafka can have set this.
+
+    // Tiered storage.
+    /// Older records are in the remote store (`remote.storage.enable`).
     pub is_tiered: bool,
+    /// Bytes that stay on the local disk; −2 is the same as `retention_bytes` (`local.retention.bytes`).
+    pub local_retention_bytes: i64,
+    /// The same for their age (`local.retention.ms`).
+    pub local_retention_ms: i64,
+    /// No more segments are uploaded (`remote.log.copy.disable`).
+    pub is_copy_disabled: bool,
 }
 
 impl TopicConfig {
@@ -163,6 +172,9 @@ impl TopicConfig {
             compaction_lag_max_ms: long("max.compaction.lag.ms"),
             delete_retention_ms: long("delete.retention.ms"),
             is_tiered: text("remote.storage.enable").eq_ignore_ascii_case("true"),
+            local_retention_bytes: long("local.retention.bytes"),
+            local_retention_ms: long("local.retention.ms"),
+            is_copy_disabled: text("remote.log.copy.disable").eq_ignore_ascii_case("true"),
         }
     }
 
@@ -187,6 +199,19 @@ impl TopicConfig {
             compression: self.compression,
             compacted: self.cleanup_compact,
         }
+    }
+
+    /// `None` unless the topic is tiered. As with Kafka, a compacted one never is.
+    #[must_use]
+    pub fn tiering_rules(&self) -> Option<TieringRules> {
+        let local = |local: i64, total: i64| if local == -2 { total } else { local };
+        let local_retention = RetentionRules {
+            deletes: true,
+            bytes_max: u64::try_from(local(self.local_retention_bytes, self.retention_bytes)).ok(),
+            age_max_ms: Some(local(self.local_retention_ms, self.retention_ms)).filter(|age_ms| *age_ms >= 0),
+        };
+        let rules = TieringRules { local_retention, copies: !self.is_copy_disabled };
+        (self.is_tiered && !self.cleanup_compact).then_some(rules)
     }
 
     #[must_use]

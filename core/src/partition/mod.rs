@@ -26,6 +26,7 @@ mod replica;
 mod stored_start;
 #[cfg(test)]
 mod tests;
+mod tiers;
 mod verification;
 
 pub use self::durability::SyncTarget;
@@ -47,6 +48,7 @@ use crate::log::retention::{Expired, LogEnds, RetainedSegment, RetentionRules};
 use crate::log::roll::{ActiveSegment, IncomingBatch, RollRules};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::record::{EndMarker, StampedBatch, ValidBatch};
+use crate::remote::TieringRules;
 
 /// The topic settings that apply to the log.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,6 +67,8 @@ pub struct LogSettings {
     pub flush_ms: i64,
     /// Which segments need not be kept.
     pub retention: RetentionRules,
+    /// Set if older segments move to the remote store. `retention` then covers both tiers.
+    pub tiering: Option<TieringRules>,
     /// Milliseconds that the files of a segment stay after it was deleted (`file.delete.delay.ms`).
     pub file_delete_delay_ms: u64,
     /// Set if `cleanup.policy` contains `compact`. The log may then have gaps in its offsets.
@@ -171,6 +175,8 @@ pub struct Partition {
     /// Records below it are on as many replicas as the cluster wants; `None` if this is the only replica.
     replicated: Option<Offset>,
     log_start: Offset,
+    /// Local segments below it are gone, or about to go.
+    local_start: Offset,
     stored_start: StoredStart,
     /// Ascending by base offset, the last one active; never empty.
     segments: Vec<Segment>,
@@ -223,11 +229,12 @@ impl Partition {
         let active = segments.last().expect("a log has at least one segment");
         let written = Mark { offset: log_end, segment: active.base, bytes: active.bytes };
         assert!(log_start <= log_end, "a log starts before it ends");
+        let local_start = segments.first().map_or(log_start, |first| first.base);
         // Only the durable offset is known, not its position, so no bytes of the active segment count as durable.
         let durable = if durable >= log_end {
             written
         } else {
-            Mark { offset: durable.max(log_start), segment: active.base, bytes: 0 }
+            Mark { offset: durable.max(log_start).max(local_start), segment: active.base, bytes: 0 }
         };
         if let Leadership::Ours(epoch) = leadership {
             epochs.assign(epoch, log_end);
@@ -237,6 +244,7 @@ impl Partition {
             leadership,
             replicated: None,
             log_start,
+            local_start,
             stored_start: StoredStart::new(log_start),
             segments,
             index,
@@ -264,11 +272,11 @@ impl Partition {
     /// files.
     pub fn go_on_from(&mut self, before: &Self) {
         self.set_settings(before.settings.clone());
-        let first = self.log_start;
-        self.log_start = before.log_start.clamp(first, self.log_end);
+        let first = self.local_start();
+        self.log_start = before.log_start.clamp(self.log_start, self.log_end);
         self.stored_start = before.stored_start.at_most(self.log_start);
         self.epochs.advance_to(self.log_start);
-        self.replicated = before.replicated.map(|replicated| replicated.clamp(self.log_start, self.log_end));
+        self.replicated = before.replicated.map(|replicated| replicated.clamp(self.local_start(), self.log_end));
         if (first..=self.written.offset).contains(&before.durable.offset) {
             self.durable = before.durable;
         }
@@ -282,6 +290,7 @@ impl Partition {
     pub fn set_settings(&mut self, settings: LogSettings) {
         self.producers.set_limit(settings.producers_max);
         self.settings = settings;
+        self.join_starts_unless_tiered();
     }
 
     /// Settings in force.
@@ -546,12 +555,12 @@ impl Partition {
         self.epochs.advance_to(self.log_start);
     }
 
-    /// The oldest segment, if it lies wholly below the log's start and no sync is concerned with it any more. Its files
+    /// The oldest segment, if it lies wholly below the local start and no sync is concerned with it any more. Its files
     /// are removed before [`forget`](Self::forget) is called, so that a failure in between leaves no gap in the log.
     #[must_use]
     pub fn removable(&self) -> Option<Offset> {
         let [oldest, next, ..] = self.segments.as_slice() else { return None };
-        (next.base <= self.log_start && oldest.base < self.durable_segment()).then_some(oldest.base)
+        (next.base <= self.local_start() && oldest.base < self.durable_segment()).then_some(oldest.base)
     }
 
     /// The files of the segment at `base`, which was [`removable`](Self::removable), are gone.
@@ -630,7 +639,7 @@ impl Partition {
     ///
     /// # Errors
     /// OFFSET_OUT_OF_RANGE below the log's start and beyond its end; between the high watermark and the end there is
-    /// simply nothing yet.
+    /// simply nothing yet. OFFSET_MOVED_TO_TIERED_STORAGE for a record that [is remote](Self::is_remote).
     pub fn locate(&self, offset: Offset) -> Result<Option<Extent>, ErrorCode> {
         self.check_range(offset)?;
         if offset >= self.high_watermark() {
@@ -641,7 +650,10 @@ impl Partition {
     }
 
     fn check_range(&self, offset: Offset) -> Result<(), ErrorCode> {
-        if offset < self.log_start || offset > self.log_end { Err(ErrorCode::OFFSET_OUT_OF_RANGE) } else { Ok(()) }
+        if offset < self.log_start || offset > self.log_end {
+            return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+        }
+        if offset < self.local_start { Err(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE) } else { Ok(()) }
     }
 
     /// The next segment after `offset` that has visible records. A reader whose offset lies in a gap continues there.

@@ -20,6 +20,7 @@ fn settings(flush_messages: i64) -> LogSettings {
         producer_expiration_ms: 86_400_000,
         producers_max: 10_000,
         verifies_transactions: false,
+        tiering: None,
     }
 }
 

@@ -56,8 +56,6 @@ pub(crate) struct TopicSettings {
     pub(crate) throttled: ThrottledReplicas,
     /// `cleanup.policy` includes `delete`.
     pub(crate) deletes: bool,
-    /// Apache Kafka keeps its older records in tiered storage (`remote.storage.enable`).
-    pub(crate) is_tiered: bool,
 }
 
 /// Versions by API key.
@@ -317,7 +315,6 @@ impl TopicSettings {
             append: Arc::new(config.append_rules()),
             log: log_settings(&config, broker),
             deletes: config.cleanup_delete,
-            is_tiered: config.is_tiered,
         }
     }
 }
@@ -344,6 +341,7 @@ pub(crate) fn log_settings(config: &TopicConfig, broker: &BrokerConfig) -> LogSe
         flush_messages: config.flush_messages,
         flush_ms: config.flush_ms,
         retention: config.retention_rules(),
+        tiering: config.tiering_rules(),
         file_delete_delay_ms: config.file_delete_delay_ms,
         compaction: config.compaction_rules(),
         producer_expiration_ms: broker.producer_id_expiration_ms,

@@ -5,6 +5,7 @@ pub(crate) mod latency;
 pub mod load;
 pub(crate) mod partition_rates;
 pub mod recent;
+pub mod remote;
 pub mod requests;
 pub mod share;
 pub mod time_use;
@@ -40,6 +41,7 @@ pub(crate) struct Counters {
     pub(crate) dead_letters: RefCell<DeadLetterCounts>,
     /// Bytes that were copied in memory: of large frames that outgrew their buffer, and of small records in responses.
     pub(crate) copied_bytes: Cell<u64>,
+    pub(crate) remote: Rc<remote::RemoteCounters>,
     pub(crate) time_use: TimeUse,
     window: recent::Window,
 }

@@ -46,6 +46,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         open_files: Rc::clone(&shard.open_files),
         tail_cache: Rc::clone(&shard.tail_cache),
         due_logs: Rc::default(),
+        remote_tier: None,
         // The metadata log has no producer transactions.
         verify_with_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),
         on_progress: None,

@@ -96,6 +96,10 @@ pub(super) fn serve<S: ShardSys>(
         },
         AwaitLogs(AwaitLogs(keys)) => shard.partitions.count_failed_openings(&keys).await,
 
+        GetRemoteHistory(call) => services.node().remote_metadata.history(call.0, call.1).await,
+        AppendRemoteRecords(call) => services.node().remote_metadata.append(call.0).await,
+        SampleRemoteSegments(_) => services.node().remote_metadata.sample().await,
+
         ChangeShareFeed(ChangeShareFeed(session, changes)) => services.shares.change_feed(session, *changes).await,
         AcquireShared(AcquireShared(session, allowance)) => services.shares.acquire(session, allowance).await,
         MeasureShared(MeasureShared(session, bytes_min)) => services.shares.measure(session, bytes_min).await,

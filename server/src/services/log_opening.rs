@@ -251,7 +251,7 @@ impl<S: ShardSys> Services<S> {
         // Order: the next choice counts this log.
         self.shard.directories[index].add_log();
         let opened = match location.refusal {
-            _ if topic.settings.is_tiered => Err(unusable::tiered_storage()),
+            _ if self.shard.lacks_tiering_for(topic) => Err(unusable::tiered_storage()),
             Some(refusal) => Err(unusable_log(refusal)),
             None if start.directories.0[index].is_offline() => {
                 Err(unusable_log("all data directories are offline; repair one, and start the broker again"))
@@ -362,6 +362,7 @@ impl<S: ShardSys> Services<S> {
             write_batcher: Rc::clone(&self.shard.write_batcher),
             credit: self.shard.directories[directory_index].credit(directory, self.shard.sys.shards()),
             open_files: Rc::clone(&self.shard.open_files),
+            remote_tier: self.shard.remote_tier.clone(),
             tail_cache: Rc::clone(&self.shard.tail_cache),
             due_logs: Rc::clone(&self.shard.partitions.due_logs),
             verify_with_coordinator,

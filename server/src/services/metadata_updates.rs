@@ -252,9 +252,7 @@ impl<S: ShardSys> Services<S> {
         for topic in topics {
             self.shard.sys.pace_small_step().await;
             let Some(known) = before.topic_by_id(topic.image.id) else { continue };
-            let is_tiered = topic.settings.is_tiered;
-            if Arc::ptr_eq(&known.settings, &topic.settings) || (known.settings.log == topic.settings.log && !is_tiered)
-            {
+            if Arc::ptr_eq(&known.settings, &topic.settings) || known.settings.log == topic.settings.log {
                 continue;
             }
             for (index, _) in topic.image.partitions() {
@@ -267,7 +265,7 @@ impl<S: ShardSys> Services<S> {
     }
 
     pub(super) fn apply_topic_settings(&self, catalog: &Catalog, topic: &Topic, log: &Rc<PartitionLog<S>>) {
-        if topic.settings.is_tiered {
+        if self.shard.lacks_tiering_for(topic) {
             log.refuse(&unusable::tiered_storage());
             self.give_up_roles(log);
             catalog.start.refused_logs.add(log.key);

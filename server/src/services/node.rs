@@ -9,6 +9,7 @@ use corelane_core::limits::BROKER_CONNECTIONS_RESERVE;
 use super::checkpoint_writer::CheckpointWriter;
 use crate::metrics::queries::Phase;
 use crate::quota::state::ConnectionQuotas;
+use crate::remote_metadata::RemoteMetadata;
 use crate::request::peer::Origin;
 use crate::security::Security;
 use crate::security::key_renewal::KeyRenewal;
@@ -20,6 +21,7 @@ pub(crate) struct NodeServices<S: ShardSys> {
     pub(crate) key_renewal: Rc<KeyRenewal<S>>,
     pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
     pub(crate) connection_counts: ConnectionsPerShard,
+    pub(crate) remote_metadata: Rc<RemoteMetadata<S>>,
     pub(crate) phase: Cell<Phase>,
 }
 
@@ -33,6 +35,7 @@ impl<S: ShardSys> NodeServices<S> {
                 counts: RefCell::new(vec![0; shard.sys.shards().into()]),
                 limit: shard.settings.config.shard_connections_max(),
             },
+            remote_metadata: RemoteMetadata::new(shard),
             phase: Cell::default(),
         }
     }

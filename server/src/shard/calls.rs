@@ -68,10 +68,12 @@ use crate::storage::files::checkpoints::{CheckpointOffsets, CheckpointScope, Log
 use crate::storage::moves::table::{MoveError, MoveId};
 use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
+use crate::storage::remote::{Freshness, HistoryResult, MetadataUnavailable, SampledSegment};
 use crate::storage::transactions::marker_requests::Unposted;
 use crate::storage::transactions::producers::ActiveProducer;
 use crate::sys::Class;
 use crate::task_sync::Slot;
+use corelane_core::remote::records::RemoteRecord;
 
 /// Names a call among those of the shard that made it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -183,6 +185,13 @@ calls! { <File>
     Producers(Vec<PartitionKey>, Arc<Account>) -> Vec<Option<Vec<ActiveProducer>>>;
     /// Waits for those of these logs that are being opened. Returns the number of logs that are not open then.
     AwaitLogs(Vec<PartitionKey>) -> usize;
+
+    /// Returns the remote segments of a partition. This call and the next two go to shard 0.
+    GetRemoteHistory(PartitionKey, Freshness) -> HistoryResult;
+    /// Appends records of one partition to the remote metadata topic, and reads them back.
+    AppendRemoteRecords(Vec<RemoteRecord>) -> HistoryResult;
+    /// Returns a few finished copies, if the cluster has any.
+    SampleRemoteSegments -> Result<Vec<SampledSegment>, MetadataUnavailable>;
 
     /// Changes the partitions of a share session, and stores its acknowledgements.
     ChangeShareFeed(Arc<Session>, Box<SessionChanges>) -> ChangeErrors;

@@ -27,7 +27,7 @@ use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, Mail, MoveLog, Repl
 use self::errors::Changed;
 use self::listener_view::ListenerView;
 use self::partitions::Partitions;
-use crate::catalog::{Catalog, StartFacts};
+use crate::catalog::{Catalog, StartFacts, Topic};
 use crate::counters::Counters;
 use crate::inter_node::peers::Address;
 use crate::outbox::Outbox;
@@ -42,6 +42,7 @@ use crate::storage::files::open_files::OpenFiles;
 use crate::storage::journal::Journal;
 use crate::storage::moves::table::MoveError;
 use crate::storage::read::tail_cache::TailCache;
+use crate::storage::remote::RemoteTier;
 use crate::sys::Sys;
 use crate::task_sync::{GroupCommit, all_of};
 
@@ -72,6 +73,8 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
+    /// `None` if tiered storage is off.
+    pub(crate) remote_tier: Option<Rc<RemoteTier<S>>>,
     /// Bounds the memory of responses that are not sent yet.
     pub(crate) response_budget: ResponseBudget,
     /// The node stops, so nothing new begins.
@@ -87,10 +90,13 @@ impl<S: ShardSys> Shard<S> {
     pub(crate) fn new(sys: S, settings: Arc<Settings>) -> Rc<Self> {
         let outbox = Outbox::new(sys.clone());
         let fetch_bytes_max = settings.answer_memory_bytes_max / usize::from(sys.shards());
+        let counters = Counters::default();
+        let remote = settings.config.remote.as_ref();
         Rc::new(Self {
+            remote_tier: remote.map(|it| RemoteTier::new(&sys, Arc::clone(&it.store), Rc::clone(&counters.remote))),
             calls: Calls::new(sys.clone(), Rc::clone(&outbox)),
             outbox,
-            counters: Counters::default(),
+            counters,
             catalog: RefCell::new(Rc::new(no_metadata(&settings, Arc::default(), sys.shards()))),
             committed: RefCell::default(),
             partitions: Partitions::default(),
@@ -223,6 +229,11 @@ impl<S: ShardSys> Shard<S> {
     /// The cluster as a client sees it.
     pub(crate) fn view(&self, origin: Origin) -> ListenerView<'_, S> {
         ListenerView::new(self, origin)
+    }
+
+    /// Whether the topic is tiered, and this broker has tiered storage off.
+    pub(crate) fn lacks_tiering_for(&self, topic: &Topic) -> bool {
+        topic.settings.log.tiering.is_some() && self.remote_tier.is_none()
     }
 
     /// A single node with one disk has nothing to balance.

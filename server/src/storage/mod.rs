@@ -83,6 +83,7 @@ pub(crate) mod journal;
 pub(crate) mod moves;
 pub(crate) mod read;
 pub(crate) mod recovery;
+pub(crate) mod remote;
 pub(crate) mod report;
 mod sync;
 pub(crate) mod transactions;
@@ -113,6 +114,7 @@ use self::housekeeping::DueLogs;
 use self::moves::MoveState;
 use self::read::tail::Tail;
 use self::read::watches::Watches;
+use self::remote::RemoteLog;
 use self::transactions::markers_in_progress::MarkersInProgress;
 use self::transactions::verification::PendingVerifications;
 use self::writer::LogWriter;
@@ -190,6 +192,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     segment_lock: SegmentLock,
     cleaning: CleaningState,
     moving: MoveState,
+    /// Set on a broker with tiered storage, whether or not the topic is tiered now.
+    pub(crate) remote: Option<Box<RemoteLog<S>>>,
 
     tail: Tail,
     watches: Watches,

@@ -26,12 +26,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Monotonic, ShardId, Timestamp};
-use corelane_core::config::TrustStore;
+use corelane_core::config::{StoreConfig, TrustStore};
 use corelane_core::limits::{BLOCK_BYTES, EXACT_RECEIVE_BYTES_MIN, RESUME_FREE_BYTES};
 use corelane_core::log::blocks::{Block, bytes_of_mut, zeros};
+use corelane_core::remote::store::{StoreCall, StoreError};
 
 pub use self::scheduler::{Class, Flow};
 use self::scheduler::{Scheduler, Turn};
@@ -484,6 +486,16 @@ pub trait Sys: Clone + Sized + 'static {
     /// # Errors
     /// The last attempt has failed.
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static;
+
+    /// Calls the object store of tiered storage, off the shard. Every call ends: it fails once it makes no progress.
+    ///
+    /// After a success, a write or a deletion survives a loss of power. After an error, a dropped future or the end of
+    /// the process, it may still take effect at any time. An object is never seen in part.
+    fn call_store(
+        &self,
+        store: &Arc<StoreConfig>,
+        call: StoreCall<Self::File>,
+    ) -> impl Future<Output = Result<Bytes, StoreError>> + 'static;
 
     /// Reads a whole small file; `None` if there is none.
     fn read_file(&self, path: PathBuf) -> impl Future<Output = io::Result<Option<Bytes>>> {

@@ -161,6 +161,15 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         super::linux::give_way
     }
 
+    fn call_store(
+        &self,
+        _: &std::sync::Arc<corelane_core::config::StoreConfig>,
+        _: corelane_core::remote::store::StoreCall<Self::File>,
+    ) -> impl Future<Output = Result<Bytes, corelane_core::remote::store::StoreError>> + 'static {
+        use corelane_core::remote::store::{StoreError, StoreFault};
+        std::future::ready(Err(StoreError::new(StoreFault::Unavailable, "no store")))
+    }
+
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
         map_both!(&self.runtime, runtime => runtime.shard.download(request))
     }

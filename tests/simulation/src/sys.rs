@@ -314,6 +314,15 @@ impl Sys for SimulatedSys {
         }
     }
 
+    fn call_store(
+        &self,
+        _: &std::sync::Arc<corelane_core::config::StoreConfig>,
+        _: corelane_core::remote::store::StoreCall<Self::File>,
+    ) -> impl Future<Output = Result<Bytes, corelane_core::remote::store::StoreError>> + 'static {
+        use corelane_core::remote::store::{StoreError, StoreFault};
+        std::future::ready(Err(StoreError::new(StoreFault::Unavailable, "no store")))
+    }
+
     fn download(&self, _: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
         ready(Err(io::ErrorKind::HostUnreachable.into()))
     }

@@ -306,6 +306,7 @@ mod tests {
             producer_expiration_ms: i64::MAX,
             producers_max: 10_000,
             verifies_transactions: false,
+            tiering: None,
         };
         let options = OpenOptions {
             root,
@@ -328,6 +329,7 @@ mod tests {
             open_files: OpenFiles::new(Default::default(), 1),
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             due_logs: Rc::default(),
+            remote_tier: None,
             verify_with_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             on_progress: None,
         };

@@ -318,7 +318,10 @@ impl<S: Sys> Recovery<'_, S> {
             durable = recovery_point.min(log_end);
             unsynced = left_by_crash(all_files(&self.segments, &with_transaction_index, &snapshots), durable);
         }
-        let log_start = self.segments.first().map_or(Offset(0), |segment| segment.base);
+        let local_start = self.segments.first().map_or(Offset(0), |segment| segment.base);
+        // The epochs of a tiered log also cover its remote records, and are trimmed only after its start has risen.
+        let first_epoch = self.epochs.entries().first().filter(|_| self.settings.tiering.is_some());
+        let log_start = first_epoch.map_or(local_start, |first| first.start_offset.min(local_start));
         let Self { segments, producers, epochs, epochs_in_file, transaction_indexes, .. } = self;
         let recovered = Recovered { segments, index, log_start, log_end, durable, producers, epochs };
         let active = active_segment(&recovered);

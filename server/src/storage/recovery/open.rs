@@ -41,6 +41,7 @@ use crate::storage::moves::MoveState;
 use crate::storage::read::tail::Tail;
 use crate::storage::read::tail_cache::TailCache;
 use crate::storage::read::watches::Watches;
+use crate::storage::remote::{RemoteLog, RemoteTier};
 use crate::storage::transactions::index::TransactionIndexes;
 use crate::storage::transactions::markers_in_progress::MarkersInProgress;
 use crate::storage::transactions::producers::ProducerSnapshots;
@@ -81,6 +82,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) open_files: Rc<OpenFiles<S>>,
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) due_logs: Rc<DueLogs>,
+    pub(crate) remote_tier: Option<Rc<RemoteTier<S>>>,
     pub(crate) verify_with_coordinator: VerifyWithCoordinator,
     /// Set if the high watermark depends on other replicas.
     pub(crate) on_progress: Option<OnProgress<S>>,
@@ -139,7 +141,7 @@ pub(crate) fn open<'a, S: Sys>(
         if is_replica {
             // Until the leader or the followers say more, only this much is known to be on other replicas.
             let known = checkpoints.high_watermark(topic, key.index);
-            machine.set_replicated(known.min(machine.log_end()).max(machine.log_start()));
+            machine.set_replicated(known.min(machine.log_end()).max(machine.local_start()));
         }
         reserve.write(|| leader_epoch_file.update(sys, &directory, machine.epochs().clone())).await?;
         // A checkpoint beyond the log belongs to another topic that had this name.
@@ -203,6 +205,7 @@ pub(crate) fn open<'a, S: Sys>(
             segment_lock: SegmentLock::default(),
             cleaning: CleaningState::new(cleaned_to, sys.now()),
             moving: MoveState::default(),
+            remote: options.remote_tier.map(RemoteLog::new),
             tail: Tail::new(options.tail_cache),
             watches: Watches::default(),
             has_min_isr: Cell::new(true),
@@ -247,12 +250,12 @@ impl<S: Sys> PartitionLog<S> {
     #[inline(never)]
     pub(in crate::storage) fn reload(&self) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            let (settings, durable, log_start) = {
+            let (settings, durable, local_start) = {
                 let machine = self.machine.borrow();
-                (machine.settings().clone(), machine.durable(), machine.log_start())
+                (machine.settings().clone(), machine.durable(), machine.local_start())
             };
             // Everything written is in the page cache or on the device, as after a kill on the same boot.
-            let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
+            let scope = CrashScope::new(PreviousRun::SameBoot, durable, local_start, None);
             let read_files =
                 || self.files.retry_opening(|| recover(&self.sys, self.files.directory(), &settings, scope));
             let log = match self.reserve().write(read_files).await {

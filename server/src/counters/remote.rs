@@ -1,0 +1,81 @@
+//! The counters of tiered storage on one shard. The health report and the metrics need no call to the store.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use corelane_core::base::Monotonic;
+use corelane_core::replication::PartitionKey;
+
+/// A failure that has not ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failing {
+    pub since: Monotonic,
+    /// That of the latest attempt.
+    pub cause: String,
+}
+
+/// The state of one tiered partition. Only its leader has sizes and lags.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemotePartitionState {
+    pub remote_bytes: u64,
+    pub remote_segments: u64,
+    /// Ended segments that have no copy yet.
+    pub copy_lag_bytes: u64,
+    pub copy_lag_segments: u64,
+    /// Since when the oldest of them could have been copied.
+    pub copy_due_since: Option<Monotonic>,
+    /// Remote segments whose deletion is due.
+    pub delete_lag_bytes: u64,
+    pub delete_lag_segments: u64,
+    /// Segments with records that an unclean election has left aside.
+    pub diverged_segments: u64,
+    /// A needed object is absent or damaged; the text says which.
+    pub missing: Option<String>,
+}
+
+/// Totals since the start, for one topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RemoteTotals {
+    pub copy_requests: u64,
+    pub copy_errors: u64,
+    pub copied_bytes: u64,
+    pub fetch_requests: u64,
+    pub fetch_errors: u64,
+    pub fetched_bytes: u64,
+    pub delete_requests: u64,
+    pub delete_errors: u64,
+    pub follower_installs: u64,
+    pub follower_install_errors: u64,
+}
+
+/// The counters of one shard.
+#[derive(Default)]
+pub(crate) struct RemoteCounters {
+    /// Reads and writes count apart, because a store that is full or read-only still answers reads.
+    pub(crate) reads_failing: RefCell<Option<Failing>>,
+    pub(crate) writes_failing: RefCell<Option<Failing>>,
+    /// Only shard 0 reads and writes the metadata topic.
+    pub(crate) metadata_failing: RefCell<Option<Failing>>,
+    /// The tiering service removes the entries of logs that are gone.
+    pub(crate) partitions: RefCell<BTreeMap<PartitionKey, RemotePartitionState>>,
+    /// By topic name; likewise.
+    pub(crate) totals: RefCell<BTreeMap<String, RemoteTotals>>,
+}
+
+impl RemoteCounters {
+    pub(crate) fn count(&self, topic: &str, change: impl FnOnce(&mut RemoteTotals)) {
+        change(self.totals.borrow_mut().entry(topic.to_owned()).or_default());
+    }
+
+    pub(crate) fn set(&self, partition: PartitionKey, change: impl FnOnce(&mut RemotePartitionState)) {
+        change(self.partitions.borrow_mut().entry(partition).or_default());
+    }
+}
+
+/// Notes the result of an attempt. Returns true if that begins or ends a failure.
+pub(crate) fn note_attempt(failing: &RefCell<Option<Failing>>, now: Monotonic, cause: Option<String>) -> bool {
+    let before = failing.take();
+    let has_changed = before.is_some() != cause.is_some();
+    failing.replace(cause.map(|cause| Failing { since: before.map_or(now, |it| it.since), cause }));
+    has_changed
+}

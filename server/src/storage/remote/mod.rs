@@ -1,0 +1,140 @@
+//! The remote part of a tiered log: its history, and the objects of its segments.
+
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use corelane_core::config::StoreConfig;
+use corelane_core::limits::{REMOTE_INDEXES_BYTES_MAX, REMOTE_MANIFEST_BYTES_MAX};
+use corelane_core::remote::history::RemoteHistory;
+use corelane_core::remote::manifest::{InvalidObject, Manifest, SegmentIndexes};
+use corelane_core::remote::objects::ObjectKeys;
+use corelane_core::remote::segment::RemoteSegment;
+use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+
+use super::{PartitionKey, PartitionLog};
+use crate::counters::remote::{RemoteCounters, note_attempt};
+use crate::sys::Sys;
+use crate::task_sync::LocalBoxFuture;
+
+/// How new a partition's history must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// It has every record that was acknowledged this many milliseconds before the call.
+    WithinMs(u64),
+    /// It has every record that was acknowledged before the call.
+    Current,
+}
+
+/// The reason why the metadata topic cannot be read or written now.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct MetadataUnavailable(pub String);
+
+pub(crate) type HistoryResult = Result<RemoteHistory, MetadataUnavailable>;
+
+/// A remote segment with its topic's name and its partition.
+pub(crate) type SampledSegment = (String, PartitionKey, Arc<RemoteSegment>);
+
+/// A remote segment with its topic's name and its partition.
+pub(crate) type SampledSegment = (String, PartitionKey, Arc<RemoteSegment>);
+
+/// Asks the shard that reads the metadata topic.
+pub(crate) type LoadHistory = Box<dyn Fn(PartitionKey, Freshness) -> LocalBoxFuture<'static, HistoryResult>>;
+
+/// The object store, as the logs of one shard use it. Only a broker with tiered storage has one.
+pub(crate) struct RemoteTier<S: Sys> {
+    sys: S,
+    pub(crate) store: Arc<StoreConfig>,
+    pub(crate) counters: Rc<RemoteCounters>,
+    /// The services set it, because they are built on the shard.
+    pub(crate) load_history: OnceCell<LoadHistory>,
+}
+
+impl<S: Sys> RemoteTier<S> {
+    pub(crate) fn new(sys: &S, store: Arc<StoreConfig>, counters: Rc<RemoteCounters>) -> Rc<Self> {
+        Rc::new(Self { sys: sys.clone(), store, counters, load_history: OnceCell::new() })
+    }
+
+    /// Calls the store, and notes whether it works.
+    pub(crate) fn call(&self, call: StoreCall<S::File>) -> LocalBoxFuture<'_, Result<Bytes, StoreError>> {
+        Box::pin(async move {
+            let is_read = matches!(call, StoreCall::Get { .. });
+            let result = self.sys.call_store(&self.store, call).await;
+            let cause = match result.as_ref().map_err(|error| (error.fault, error)) {
+                Err((StoreFault::Denied | StoreFault::NoBucket | StoreFault::Unavailable, error)) => Some(error),
+                Err((StoreFault::LocalFile, _)) => return result,
+                _ => None,
+            };
+            self.note_store(is_read, cause);
+            result
+        })
+    }
+
+    /// Notes the failure of a read or a write, or its success.
+    pub(crate) fn note_store(&self, is_read: bool, cause: Option<&StoreError>) {
+        let failing = if is_read { &self.counters.reads_failing } else { &self.counters.writes_failing };
+        let calls = if is_read { "reads from" } else { "writes to" };
+        match (note_attempt(failing, self.sys.now(), cause.map(ToString::to_string)), cause) {
+            (true, Some(error)) => tracing::warn!(%error, "{calls} the remote store fail; they are tried again"),
+            (true, None) => tracing::info!("{calls} the remote store work again"),
+            (false, _) => {}
+        }
+    }
+
+    pub(crate) async fn manifest(&self, keys: &ObjectKeys) -> Result<Manifest, StoreError> {
+        let call = StoreCall::Get { key: keys.manifest.clone(), range: None, bytes_max: REMOTE_MANIFEST_BYTES_MAX };
+        Manifest::parse(&self.call(call).await?).map_err(|error| damaged(&keys.manifest, &error))
+    }
+
+    pub(crate) async fn indexes(&self, keys: &ObjectKeys, manifest: &Manifest) -> Result<SegmentIndexes, StoreError> {
+        let call = StoreCall::Get { key: keys.indexes.clone(), range: None, bytes_max: REMOTE_INDEXES_BYTES_MAX };
+        manifest.split_indexes(&self.call(call).await?).map_err(|error| damaged(&keys.indexes, &error))
+    }
+}
+
+pub(crate) fn damaged(key: &str, error: &InvalidObject) -> StoreError {
+    StoreError::new(StoreFault::Damaged, format!("the object {key} is corrupt: {error}"))
+}
+
+/// The remote state of one log.
+pub(crate) struct RemoteLog<S: Sys> {
+    pub(crate) tier: Rc<RemoteTier<S>>,
+    /// `None` until the metadata topic has been read.
+    history: RefCell<Option<RemoteHistory>>,
+}
+
+impl<S: Sys> RemoteLog<S> {
+    pub(in crate::storage) fn new(tier: Rc<RemoteTier<S>>) -> Box<Self> {
+        Box::new(Self { tier, history: RefCell::default() })
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// The remote segments as last loaded.
+    pub(crate) fn remote_history(&self) -> Option<RemoteHistory> {
+        self.remote.as_ref()?.history.borrow().clone()
+    }
+
+    /// Loads the remote segments from the metadata topic.
+    pub(crate) async fn load_remote_history(&self, freshness: Freshness) -> HistoryResult {
+        let load = self.remote.as_ref().and_then(|remote| remote.tier.load_history.get());
+        let load = load.ok_or_else(|| MetadataUnavailable("tiered storage is off on this broker".to_owned()))?;
+        Ok(self.note_remote_history(load(self.key, freshness).await?))
+    }
+
+    /// Keeps `history` unless a newer one has overtaken it. Returns the one that is kept.
+    pub(crate) fn note_remote_history(&self, history: RemoteHistory) -> RemoteHistory {
+        let Some(remote) = &self.remote else { return history };
+        let mut known = remote.history.borrow_mut();
+        let newest = known.take().filter(|known| known.version() > history.version()).unwrap_or(history);
+        known.insert(newest).clone()
+    }
+}
+
+impl<S: Sys> RemoteTier<S> {
+    pub(crate) fn keys(&self, topic: &str, partition: PartitionKey, segment: &RemoteSegment) -> ObjectKeys {
+        ObjectKeys::of(&self.store.key_prefix, topic, partition, segment)
+    }
+}
