@@ -37,9 +37,6 @@ pub(crate) type HistoryResult = Result<RemoteHistory, MetadataUnavailable>;
 /// A remote segment with its topic's name and its partition.
 pub(crate) type SampledSegment = (String, PartitionKey, Arc<RemoteSegment>);
 
-/// A remote segment with its topic's name and its partition.
-pub(crate) type SampledSegment = (String, PartitionKey, Arc<RemoteSegment>);
-
 /// Asks the shard that reads the metadata topic.
 pub(crate) type LoadHistory = Box<dyn Fn(PartitionKey, Freshness) -> LocalBoxFuture<'static, HistoryResult>>;
 
