@@ -75,7 +75,7 @@ pub use offset_reset::OffsetReset;
 pub use properties::{Setting, SettingSource, parse_override, parse_properties};
 pub use providers::{ConfigProviders, ProviderInput};
 pub use remote::{MetadataTopicConfig, RemoteConfig};
-pub use remote_store::{StoreBackend, StoreConfig};
+pub use remote_store::{AccessKeys, CredentialSource, S3Config, StoreBackend, StoreConfig};
 pub use resolution::{PUBLIC_TEXTS, Resolution};
 pub use roles::NodeKind;
 pub use sasl::SaslConfig;

@@ -1,0 +1,51 @@
+//! The object store of tiered storage: its threads, buffers, connections and timeouts.
+
+/// Calls of each kind that a node has begun or queued. One more fails at once.
+pub const STORE_CALLS_MAX: usize = 4_096;
+
+/// Reads that run at once.
+pub const STORE_READS_MAX: usize = 32;
+
+/// Small writes and deletions that run at once.
+pub const STORE_WRITES_MAX: usize = 8;
+
+/// Segments that are uploaded at once.
+pub const STORE_UPLOADS_MAX: usize = 4;
+
+/// Size of a part of an upload to a bucket. S3 needs at least 5 MiB, and a segment of 2 GiB has 256.
+pub const STORE_PART_BYTES: usize = 8 * 1024 * 1024;
+
+/// Parts that a node holds in memory.
+pub const STORE_PARTS_MAX: usize = 4;
+
+/// An upload reads, verifies and sends this much, and then obeys its pace.
+pub const STORE_STEP_BYTES: usize = 256 * 1024;
+
+/// Threads for each kind of blocking work: reads of a directory store, its writes, and local files.
+pub const STORE_THREADS_MAX: usize = 4;
+
+/// Time to look up the store's name, connect, and shake hands.
+pub const STORE_CONNECT_MS_MAX: u64 = 5_000;
+
+/// A request fails after this time without a byte in either direction, and so does a read of a directory.
+pub const STORE_SILENCE_MS_MAX: u64 = 20_000;
+
+/// Time for a write or a sync in a directory, and for a store to join the parts of an upload.
+pub const STORE_SYNC_MS_MAX: u64 = 120_000;
+
+/// A request is repeated this often. Longer waits are the caller's, where the simulator sees them.
+pub const STORE_RETRIES_MAX: usize = 2;
+
+/// No request is repeated after this time.
+pub const STORE_RETRY_MS_MAX: u64 = 10_000;
+
+/// An unused connection is closed after this time, before S3 closes it.
+pub const STORE_IDLE_MS_MAX: u64 = 15_000;
+
+/// Size of a response that is no object: an error, credentials, or a page of a listing.
+pub const STORE_DOCUMENT_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// A file with credentials is read again after this time.
+pub const STORE_CREDENTIALS_AGE_MS_MAX: u64 = 1_000;
+
+const _: () = assert!(STORE_PART_BYTES.is_multiple_of(STORE_STEP_BYTES) && STORE_UPLOADS_MAX <= STORE_PARTS_MAX);
