@@ -109,7 +109,7 @@ impl StoreConfig {
     pub fn parse(
         plugin: &BTreeMap<String, String>,
         credentials: Option<&str>,
-    ) -> Result<(Self, Vec<(String, String)>), (String, String)> {
+    ) -> Result<(Self, Vec<Remark>), Remark> {
         let given = Given(plugin);
         let credentials = credentials.map(str::trim).filter(|source| !source.is_empty());
         let is_s3 = given.names_s3()?;

@@ -1,0 +1,1 @@
+//! The object store of tiered storage: a directory, or a bucket with S3's API.
