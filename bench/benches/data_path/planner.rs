@@ -11,7 +11,7 @@ const PARTITIONS: usize = 100_000;
 fn cluster(holders: usize, topics: usize) -> (Vec<Node>, Vec<Partition>) {
     let id = |index: usize| NodeId(index as i32);
     let rack = |index: usize| Some(format!("{}", index % 3));
-    let node = |index| Node { id: id(index), rack: rack(index), role: Role::Active, is_running: true, room: None };
+    let node = |index| Node { rack: rack(index), role: Role::Active, is_running: true, ..Node::unknown(id(index)) };
     let partition = |index: usize| Partition {
         topic: index * topics / PARTITIONS,
         replicas: (index..index + 3).map(|it| id(it % holders)).collect(),

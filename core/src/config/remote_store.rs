@@ -106,10 +106,7 @@ impl StoreConfig {
     ///
     /// # Errors
     /// The first setting that is wrong or missing, and a message with the remedy.
-    pub fn parse(
-        plugin: &BTreeMap<String, String>,
-        credentials: Option<&str>,
-    ) -> Result<(Self, Vec<Remark>), Remark> {
+    pub fn parse(plugin: &BTreeMap<String, String>, credentials: Option<&str>) -> Result<(Self, Vec<Remark>), Remark> {
         let given = Given(plugin);
         let credentials = credentials.map(str::trim).filter(|source| !source.is_empty());
         let is_s3 = given.names_s3()?;

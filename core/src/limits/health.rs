@@ -34,6 +34,18 @@ pub const PRODUCERS_WARNING_BYTES: usize = 1024 * 1024 * 1024;
 /// A broker's clock is a finding once it differs by this much from the others.
 pub const CLOCK_WARNING_MS: i64 = 30_000;
 
+/// Failing calls to the remote store are a finding after this time.
+pub const REMOTE_STORE_WARNING_MS: u64 = 60_000;
+
+/// The same for the topic that lists the remote segments. An election interrupts it for a shorter time.
+pub const REMOTE_METADATA_WARNING_MS: u64 = 15_000;
+
+/// A failure of the store is forgotten if no call has followed it for this long.
+pub const REMOTE_FAILURE_AGE_MS_MAX: u64 = 300_000;
+
+/// A segment is a finding once it has waited this long for its upload.
+pub const REMOTE_COPY_WARNING_MS: u64 = 600_000;
+
 /// The share of a limit, rounded down.
 #[must_use]
 pub fn percent(used: usize, limit: usize) -> u64 {

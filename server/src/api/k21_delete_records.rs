@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use corelane_control::controller::tiering;
 use corelane_core::base::{Offset, PartitionIndex};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{DELETE_RECORDS_RETRY_MS, DELETE_RECORDS_TRIES_MAX};
@@ -86,6 +87,7 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
     if is_internal_topic(name) {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
+    tiering::check_deletion(&catalog.image, name).map_err(|error| error.code)?;
     // A topic that is only compacted keeps the last record of each key. A topic without any policy keeps everything
     // until a client deletes it.
     if !topic.settings.deletes && topic.settings.log.compaction.is_some() {

@@ -178,6 +178,7 @@ fn registration<S: ShardSys>(
         settings.config.takes_members().then(operations::feature),
         settings.config.takes_members().then(healing::feature),
         Some(queues::feature()),
+        controller::tiering::announced_feature(&settings.config),
     ];
     let features = cluster_features().into_iter().chain(announced.into_iter().flatten()).map(|feature| Feature {
         name: feature.name,

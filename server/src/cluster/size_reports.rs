@@ -13,6 +13,7 @@ use super::disk_balance::DiskBalance;
 use super::load;
 use super::membership::Cluster;
 use crate::replication::throttling::is_copy;
+use crate::shard::calls::RemoteReadsFail;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::files::checkpoints::CheckpointOffsets;
@@ -45,6 +46,7 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
                 traffic: load::traffic(&shard).await,
                 disk_work: of_disks.work,
                 lacks_disk_room: of_disks.lacks_room,
+                is_remote_failing: is_remote_failing(&shard).await,
             };
             for request in to_requests(node, cluster.broker_epoch(), sizes, load) {
                 let answer = match channel.decide(&shard, &request, CONTROLLER_TIMEOUT_MS, |it| it.error_code).await {
@@ -61,6 +63,15 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
         let pause_ms = SIZE_REPORT_PAUSE_MS + image.partition_count() as u64 / OPERATION_PARTITIONS_PER_MS;
         shard.sys.sleep_until(shard.sys.now().plus_ms(pause_ms)).await;
     }
+}
+
+async fn is_remote_failing<S: ShardSys>(shard: &Shard<S>) -> bool {
+    for to in shard.all_shards().filter(|_| shard.settings.config.remote.is_some()) {
+        if shard.call(to, RemoteReadsFail).await {
+            return true;
+        }
+    }
+    false
 }
 
 /// The room of other disks does not help such a copy.

@@ -2,8 +2,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::AddAssign;
 
 use corelane_core::base::Monotonic;
+use corelane_core::limits::REMOTE_FAILURE_AGE_MS_MAX;
 use corelane_core::replication::PartitionKey;
 
 /// A failure that has not ended.
@@ -12,6 +14,14 @@ pub struct Failing {
     pub since: Monotonic,
     /// That of the latest attempt.
     pub cause: String,
+    pub latest: Monotonic,
+}
+
+impl Failing {
+    /// Only a call can end a failure, and its reader or its topic may be gone.
+    pub(crate) fn holds(&self, now: Monotonic) -> bool {
+        now < self.latest.plus_ms(REMOTE_FAILURE_AGE_MS_MAX)
+    }
 }
 
 /// The state of one tiered partition. Only its leader has sizes and lags.
@@ -48,6 +58,29 @@ pub struct RemoteTotals {
     pub follower_install_errors: u64,
 }
 
+impl AddAssign for RemoteTotals {
+    fn add_assign(&mut self, other: Self) {
+        self.copy_requests += other.copy_requests;
+        self.copy_errors += other.copy_errors;
+        self.copied_bytes += other.copied_bytes;
+        self.fetch_requests += other.fetch_requests;
+        self.fetch_errors += other.fetch_errors;
+        self.fetched_bytes += other.fetched_bytes;
+        self.delete_requests += other.delete_requests;
+        self.delete_errors += other.delete_errors;
+        self.follower_installs += other.follower_installs;
+        self.follower_install_errors += other.follower_install_errors;
+    }
+}
+
+/// A copy of one shard's counters, for the metrics.
+#[derive(Clone, Debug)]
+pub struct RemoteReport {
+    pub all: RemoteTotals,
+    pub topics: BTreeMap<String, RemoteTotals>,
+    pub partitions: BTreeMap<PartitionKey, RemotePartitionState>,
+}
+
 /// The counters of one shard.
 #[derive(Default)]
 pub(crate) struct RemoteCounters {
@@ -60,11 +93,25 @@ pub(crate) struct RemoteCounters {
     pub(crate) partitions: RefCell<BTreeMap<PartitionKey, RemotePartitionState>>,
     /// By topic name; likewise.
     pub(crate) totals: RefCell<BTreeMap<String, RemoteTotals>>,
+    /// It includes the topics that are gone, so it never falls.
+    all: RefCell<RemoteTotals>,
 }
 
 impl RemoteCounters {
     pub(crate) fn count(&self, topic: &str, change: impl FnOnce(&mut RemoteTotals)) {
-        change(self.totals.borrow_mut().entry(topic.to_owned()).or_default());
+        let mut added = RemoteTotals::default();
+        change(&mut added);
+        *self.totals.borrow_mut().entry(topic.to_owned()).or_default() += added;
+        *self.all.borrow_mut() += added;
+    }
+
+    pub(crate) fn report(&self) -> RemoteReport {
+        let partitions = self.partitions.borrow().clone();
+        RemoteReport { all: *self.all.borrow(), topics: self.totals.borrow().clone(), partitions }
+    }
+
+    pub(crate) fn are_reads_failing(&self, now: Monotonic) -> bool {
+        self.reads_failing.borrow().as_ref().is_some_and(|it| it.holds(now)) || self.metadata_failing.borrow().is_some()
     }
 
     pub(crate) fn set(&self, partition: PartitionKey, change: impl FnOnce(&mut RemotePartitionState)) {
@@ -76,6 +123,7 @@ impl RemoteCounters {
 pub(crate) fn note_attempt(failing: &RefCell<Option<Failing>>, now: Monotonic, cause: Option<String>) -> bool {
     let before = failing.take();
     let has_changed = before.is_some() != cause.is_some();
-    failing.replace(cause.map(|cause| Failing { since: before.map_or(now, |it| it.since), cause }));
+    let since = before.filter(|it| it.holds(now)).map_or(now, |it| it.since);
+    failing.replace(cause.map(|cause| Failing { since, cause, latest: now }));
     has_changed
 }

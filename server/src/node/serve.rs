@@ -154,6 +154,7 @@ pub(super) fn serve<S: ShardSys>(
         RecentRates(_) => shard.counters.rates(&shard.sys),
         PartitionTraffic(_) => cluster::load::traffic_of_shard(shard).await,
         MeasureUsage(_) => Box::new(node_report::usage(services, connections.count()).await),
+        RemoteReadsFail(_) => shard.counters.remote.are_reads_failing(shard.sys.now()),
         FetchingFollowers(_) => connections.services.leading.fetching_followers().await,
         LogStats(_) => log_stats(&connections),
         StopServing(_) => {

@@ -317,6 +317,8 @@ calls! { <File>
     PartitionTraffic -> Vec<(PartitionKey, Traffic)>;
     /// Returns how close the shard is to its limits.
     MeasureUsage -> Box<Usage>;
+    /// Whether the shard cannot read the remote store, or the list of remote segments.
+    RemoteReadsFail -> bool;
     /// Returns the brokers that have fetched a partition that the shard leads.
     FetchingFollowers -> BTreeSet<NodeId>;
     /// Logs the shard's statistics.

@@ -7,6 +7,7 @@ use corelane_core::base::{NodeId, Uuid};
 use corelane_core::limits::PERIODIC_ELECTIONS_MAX;
 use corelane_core::metadata::operations::NodeState;
 use corelane_core::metadata::{BrokerRegistration, MetadataImage, Partition, is_internal_topic};
+use corelane_core::remote::METADATA_TOPIC;
 
 use super::changes::Changes;
 use super::directories::is_online;
@@ -50,8 +51,8 @@ pub(super) fn hand_over(changes: &mut Changes<'_>, sessions: &Sessions, leader: 
             && !context.suspects.contains(&id)
             && image.operations().state(id) != NodeState::Maintenance
     };
-    // Coordinators may write below the floor.
-    for topic in image.topics().filter(|topic| !is_internal_topic(&topic.name)) {
+    // Coordinators may write below the floor, and so may the uploads that free space.
+    for topic in image.topics().filter(|topic| !is_internal_topic(&topic.name) && *topic.name != *METADATA_TOPIC) {
         for (index, partition) in topic.partitions().filter(|(_, partition)| partition.leader == Some(leader)) {
             if changes.record_count() >= PERIODIC_ELECTIONS_MAX {
                 return;

@@ -39,6 +39,7 @@ mod scram;
 mod sessions;
 mod share_state_topic;
 mod suspects;
+pub mod tiering;
 mod tokens;
 mod topics;
 mod totals;

@@ -14,6 +14,8 @@ use corelane_core::metadata::operations::NodeState;
 use corelane_core::metadata::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use corelane_core::protocol::{ApiError, ErrorCode};
 
+use super::tiering::{self, LacksTiering, can_tier};
+
 type Brokers<'a> = Vec<&'a BrokerRegistration>;
 
 /// With the usual `min.insync.replicas`, a partition with so many replicas works without one of them.
@@ -22,11 +24,17 @@ const TOLERANT_REPLICAS_MIN: usize = 3;
 pub(super) struct Placement<'a> {
     image: &'a MetadataImage,
     full_brokers: &'a [NodeId],
+    /// `None` for a new topic, which is tiered only if all brokers allow that.
+    topic: Option<&'a str>,
 }
 
 impl<'a> Placement<'a> {
     pub(super) fn new(image: &'a MetadataImage) -> Self {
-        Self { image, full_brokers: &[] }
+        Self { image, full_brokers: &[], topic: None }
+    }
+
+    pub(super) fn of_topic(self, topic: &'a str) -> Self {
+        Self { topic: Some(topic), ..self }
     }
 
     pub(super) fn avoiding(self, full_brokers: &'a [NodeId]) -> Self {
@@ -42,7 +50,12 @@ impl<'a> Placement<'a> {
         let all_fenced = || refuse("All brokers are currently fenced, or have all their log directories cordoned.");
         let leaving = self.image.operations().nodes_in(NodeState::Leaving);
         let staying = self.image.brokers.values().map(|broker| &**broker).filter(|it| !leaving.contains(&it.broker_id));
-        let usable: Vec<&BrokerRegistration> = staying.filter(|broker| takes_replicas(broker)).collect();
+        let is_tiered = self.topic.is_some_and(|topic| tiering::is_tiered(self.image, topic));
+        let (usable, unable): (Brokers<'a>, Brokers<'a>) =
+            staying.filter(|broker| takes_replicas(broker)).partition(|broker| !is_tiered || can_tier(broker));
+        if let Some(broker) = unable.first().filter(|_| replicas > usable.len()) {
+            return Err(refuse(&format!("The topic is tiered. {}", LacksTiering(broker.broker_id))));
+        }
         if let Some(id) = leaving.first().filter(|_| replicas > usable.len()) {
             return Err(refuse(&format!("Only {} broker(s) take replicas; broker {id} is leaving.", usable.len())));
         }
@@ -119,6 +132,9 @@ impl<'a> Placement<'a> {
                  {replicas} replica(s)",
                 nodes.len()
             ));
+        }
+        if let Some(topic) = self.topic {
+            tiering::check_replicas(self.image, topic, &nodes)?;
         }
         self.new_partition(nodes).ok_or_else(|| {
             refuse(format!(

@@ -24,6 +24,7 @@ use super::changes::Changes;
 use super::log_reports::are_compared;
 use super::partition_change::{Election, PartitionChange, without};
 use super::requests::Context;
+use super::tiering;
 
 type PartitionError = (ErrorCode, Option<KafkaString>);
 
@@ -79,6 +80,8 @@ fn alter_one(
     if let Some(target) = wanted.replicas {
         let target: Vec<NodeId> = target.into_iter().map(NodeId).collect();
         check_target(changes.image_before(), &target)?;
+        tiering::check_replicas(changes.image_before(), &topic.name, &without(&target, &partition.replicas))
+            .map_err(|error| partition_error(error.code, error.message))?;
         let factor = without(&partition.replicas, &partition.removing_replicas).len();
         if !may_change_factor && factor != target.len() {
             let message = format!("The replication factor is changed from {factor} to {}", target.len());

@@ -93,10 +93,11 @@ fn check_token(image: &MetadataImage, token: &DelegationTokenRecord, percent: us
     check(("delegation tokens of this owner", OWNER_TOKENS_BYTES_MAX), owned_bytes + bytes, percent)
 }
 
-/// Groups and transactions need their topics even in a full cluster.
+/// Groups, transactions and uploads need their topics even in a full cluster.
 fn creates_only_internal_topics(records: &[MetadataRecord]) -> bool {
+    let is_needed = |name: &str| is_internal_topic(name) || name == corelane_core::remote::METADATA_TOPIC;
     matches!(records.first(), Some(MetadataRecord::Topic(_)))
-        && !records.iter().any(|record| matches!(record, MetadataRecord::Topic(it) if !is_internal_topic(&it.name)))
+        && !records.iter().any(|record| matches!(record, MetadataRecord::Topic(it) if !is_needed(&it.name)))
 }
 
 #[cfg(test)]

@@ -48,6 +48,7 @@ pub(super) struct Holder {
     pub(super) has_rack: bool,
     pub(super) role: Role,
     pub(super) is_running: bool,
+    lacks_tiering: bool,
     room: Room,
     /// How much a replica or a byte counts here. Disks of half the size double it.
     pub(super) scale: u64,
@@ -66,6 +67,7 @@ impl Holder {
             has_rack: node.rack.is_some(),
             role: node.role,
             is_running: node.is_running,
+            lacks_tiering: node.lacks_tiering,
             room: node.room.unwrap_or(Room::of_one_disk(u64::MAX)),
             scale: UNIT,
             bytes_before: 0,
@@ -228,6 +230,11 @@ impl<'a> Layout<'a> {
     }
 
     pub(super) fn takes(&self, partition: usize, node: usize) -> bool {
+        self.is_open(partition, node) && !(self.nodes[node].lacks_tiering && self.given[partition].is_tiered)
+    }
+
+    /// Whether the node would take the partition if that were not tiered.
+    pub(super) fn is_open(&self, partition: usize, node: usize) -> bool {
         self.nodes[node].role == Role::Active && !self.replicas[partition].contains(&node)
     }
 

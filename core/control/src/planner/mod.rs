@@ -35,6 +35,8 @@ pub struct Node {
     pub role: Role,
     /// A leaving node that runs waits for the others of its rack. A dead one cannot, because they may be gone too.
     pub is_running: bool,
+    /// It takes no replica of a tiered topic.
+    pub lacks_tiering: bool,
     /// `None` sets no limit.
     pub room: Option<Room>,
 }
@@ -43,7 +45,7 @@ impl Node {
     /// A node that has replicas, but is not registered.
     #[must_use]
     pub fn unknown(id: NodeId) -> Self {
-        Self { id, rack: None, role: Role::Down, is_running: false, room: None }
+        Self { id, rack: None, role: Role::Down, is_running: false, lacks_tiering: false, room: None }
     }
 }
 
@@ -69,6 +71,7 @@ pub struct Partition {
     pub traffic: Traffic,
     /// It counts, but the plan does not change it.
     pub is_fixed: bool,
+    pub is_tiered: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +106,7 @@ pub struct Refusal {
 pub enum Cause {
     TooFewNodes,
     NoRoom,
+    NoTiering(NodeId),
     RackIsAway { source: NodeId, absent: NodeId },
 }
 
@@ -112,6 +116,7 @@ impl Cause {
         match self {
             Self::TooFewNodes => "Start or join another broker, end a cordon, or give the topic fewer replicas.",
             Self::NoRoom => "Add a disk or a broker, or free some space.",
+            Self::NoTiering(_) => "Start this release there with remote.log.storage.system.enable=true.",
             Self::RackIsAway { .. } => "Bring the absent broker back, or remove it first.",
         }
     }
@@ -122,6 +127,7 @@ impl fmt::Display for Cause {
         match self {
             Self::TooFewNodes => f.write_str("has no other broker to go to"),
             Self::NoRoom => f.write_str("does not fit into the free space of any disk that may take it"),
+            Self::NoTiering(id) => write!(f, "is tiered, and cannot go to broker {id}, which has no tiered storage"),
             Self::RackIsAway { source, absent } => {
                 write!(f, "on broker {source} would leave its rack while {absent} is away")
             }

@@ -60,7 +60,11 @@ fn target(layout: &Layout<'_>, partition: usize) -> Result<usize, Refusal> {
         (neighbours(to), faults, layout.load(partition, to))
     };
     match layout.serving().filter(|to| layout.takes(partition, *to)).min_by_key(cost) {
-        None => Err(Refusal { partition, cause: Cause::TooFewNodes }),
+        None => {
+            let unable = layout.serving().find(|to| layout.is_open(partition, *to));
+            let cause = unable.map_or(Cause::TooFewNodes, |to| Cause::NoTiering(layout.nodes[to].id));
+            Err(Refusal { partition, cause })
+        }
         Some(to) if layout.has_room(partition, to) => Ok(to),
         Some(_) => Err(Refusal { partition, cause: Cause::NoRoom }),
     }

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use corelane_client::ErrorCode;
+use corelane_client::{Destination, ErrorCode};
+use corelane_control::controller::tiering::{self, BROKER_SETTING, TOPIC_SETTING};
 use corelane_control::health::{load_rows, size};
 use corelane_control::planner::{Change, Goal, Node, Partition, Role, Traffic, check_racks, plan};
 use corelane_core::base::NodeId;
@@ -71,7 +72,8 @@ impl Survey {
                 survey.traffic.entry(TopicPartition::new(topic, index)).or_default().include(part);
             }
             let room = told.or_else(|| disks.room(id, floor));
-            survey.nodes.push(Node { id, rack, role, is_running: true, room });
+            let lacks_tiering = settings.text(BROKER_SETTING).is_some_and(|value| !tiering::is_on(value));
+            survey.nodes.push(Node { id, rack, role, is_running: true, lacks_tiering, room });
         }
         for (number, topic) in admin.topics(topics)?.into_iter().enumerate() {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -90,7 +92,27 @@ impl Survey {
             }
         }
         survey.nodes.compact_sort_by_key(|node| node.id);
+        survey.mark_tiered(admin)?;
         Ok(Self { disks, moving: moving.into_keys().collect_set(), ..survey })
+    }
+
+    /// Tiering limits a plan only if some brokers have it, and others do not.
+    fn mark_tiered(&mut self, admin: &mut Admin) -> Result<(), Failure> {
+        let has = |lacks_tiering| self.nodes.iter().any(|it| it.is_running && it.lacks_tiering == lacks_tiering);
+        if !(has(true) && has(false)) {
+            return Ok(());
+        }
+        let names = self.names.iter().map(|at| at.topic.as_str()).collect_set();
+        let described = match settings::of_topics(admin, Destination::Any, names.into_iter(), &[TOPIC_SETTING]) {
+            // The controller still refuses a wrong move.
+            Err(failure) if failure.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => return Ok(()),
+            described => described?,
+        };
+        for (at, partition) in self.names.iter().zip(&mut self.partitions) {
+            let value = described.get(at.topic.as_str()).and_then(|topic| topic.text(TOPIC_SETTING));
+            partition.is_tiered = value.is_some_and(tiering::is_on);
+        }
+        Ok(())
     }
 
     /// A running broker that tells no traffic.
@@ -239,7 +261,7 @@ impl Survey {
 
 /// A user may move replicas without the right to read settings.
 fn read_load(admin: &mut Admin, id: NodeId) -> Result<Settings, Failure> {
-    match settings::of_broker(admin, id, &[FLOOR_SETTING, load_rows::KEY]) {
+    match settings::of_broker(admin, id, &[FLOOR_SETTING, BROKER_SETTING, load_rows::KEY]) {
         Err(failure) if failure.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
             note(format!("Without DescribeConfigs on the cluster, the plan ignores {FLOOR_SETTING} of broker {id}."));
             Ok(Settings::default())

@@ -29,6 +29,7 @@ use super::operation_error::OperationError;
 use super::operations::{cancellations, check_change, is_operation};
 use super::queues::check_brokers;
 use super::share_state_topic::check_topic_setting;
+use super::tiering;
 use super::topics::{Decision, repeated, too_many_records};
 
 /// Topic settings that only tune tiered storage, which our controller keeps off. No broker acts on them, so a cluster
@@ -186,6 +187,9 @@ fn alter(
             _ => validate_topic_configs(broker, &all).map_err(|error| error.to_string()),
         };
         checked.map_err(invalid_config)?;
+        if resource.kind == ConfigResourceKind::TOPIC {
+            tiering::check_change(image, broker, &resource.name, present, &all)?;
+        }
     }
     // Kafka validates the settings first, so an invalid one is the error even if the topic does not exist.
     check_existence(image, resource, broker.node_id)?;

@@ -16,6 +16,7 @@ use crate::controller::changes::Changes;
 use crate::controller::partition_change::{Election, without};
 use crate::controller::placement::{can_lead, takes_replicas};
 use crate::controller::reassignment::{is_moving, revert, start};
+use crate::controller::tiering::{LacksTiering, is_tiered, lacks_tiering};
 use crate::planner::{self, Goal, Node, Refusal, Role, Traffic};
 
 /// A change of a plan. It is due while the partition has the replicas `from`.
@@ -60,6 +61,8 @@ pub(super) struct Copies<'a> {
     pub(super) is_draining: bool,
     /// Why some copy cannot go on.
     pub(super) obstacle: Option<Stall>,
+    /// The likely cause, if the copies gain nothing. It is no obstacle, because only their start needs the store.
+    pub(super) remote_failure: Option<Stall>,
 }
 
 impl<'a> Copies<'a> {
@@ -76,6 +79,7 @@ impl<'a> Copies<'a> {
             missing_bytes: 0,
             is_draining: false,
             obstacle: None,
+            remote_failure: None,
         };
         for id in image.brokers.keys().chain(leaving).copied() {
             copies.nodes.insert(id, Node { room: sizes.room(id), ..node(image, id) });
@@ -91,6 +95,10 @@ impl<'a> Copies<'a> {
             }
             if copies.obstacle.is_none() {
                 copies.obstacle = copies.obstacle_of(topic, index, partition);
+            }
+            let fails = |id: &&NodeId| sizes.load(**id).is_some_and(|load| load.is_remote_failing);
+            if let Some(id) = partition.adding_replicas.iter().find(fails).filter(|_| is_tiered(image, &topic.name)) {
+                copies.remote_failure = Some(Stall::RemoteStore(*id));
             }
             copies.count((topic.id, index), partition, &partition.adding_replicas);
         }
@@ -168,6 +176,9 @@ impl<'a> Copies<'a> {
             if self.image.broker(id).is_none_or(|broker| broker.fenced) {
                 return Some(absence(self.image, id));
             }
+            if lacks_tiering(self.image, id) && is_tiered(self.image, name) {
+                return Some(Stall::NoTiering { name: Arc::clone(name), index, why: LacksTiering(id) });
+            }
             (offline.contains(&id) || self.sizes.room(id).is_some_and(|room| room.sum_bytes == 0))
                 .then(|| Stall::UnusableDisk { name: Arc::clone(name), index, id })
         })
@@ -183,6 +194,7 @@ impl<'a> Copies<'a> {
         let mut layout = Vec::new();
         for (number, topic) in self.image.topics().enumerate() {
             let is_excluded = excluded.contains(&*topic.name);
+            let is_tiered = is_tiered(self.image, &topic.name);
             for (index, partition) in topic.partitions() {
                 places.push((topic, index));
                 layout.push(planner::Partition {
@@ -194,6 +206,7 @@ impl<'a> Copies<'a> {
                     is_fixed: is_moving(partition)
                         || (is_excluded && !partition.replicas.iter().any(leaves))
                         || self.only.as_ref().is_some_and(|it| !it.contains(&(topic.id, index))),
+                    is_tiered,
                 });
             }
         }
@@ -240,7 +253,11 @@ impl<'a> Copies<'a> {
                     continue;
                 }
                 let bytes = self.sizes.of_partition(*key, partition);
-                let takes = |node: &Node| node.role == Role::Active && node.room.is_some_and(|it| it.fits(bytes));
+                let takes = |node: &Node| {
+                    node.role == Role::Active
+                        && node.room.is_some_and(|it| it.fits(bytes))
+                        && !(node.lacks_tiering && is_tiered(image, &topic.name))
+                };
                 if !targets.iter().all(|id| self.nodes.get(id).is_some_and(takes)) {
                     is_blocked = true;
                     continue;
@@ -266,7 +283,7 @@ impl<'a> Copies<'a> {
 pub(super) fn node(image: &MetadataImage, id: NodeId) -> Node {
     let rack = image.broker(id).and_then(|broker| broker.rack.as_deref()).map(str::to_owned);
     let is_running = image.broker(id).is_some_and(|broker| !broker.fenced);
-    Node { id, rack, role: role(image, id), is_running, room: None }
+    Node { id, rack, role: role(image, id), is_running, lacks_tiering: lacks_tiering(image, id), room: None }
 }
 
 fn role(image: &MetadataImage, id: NodeId) -> Role {

@@ -177,12 +177,12 @@ impl Mover {
     }
 
     fn watch(&mut self, copies: Copies<'_>, now: Monotonic) -> Result<(), Stall> {
-        let Copies { running, missing_bytes, obstacle, .. } = copies;
+        let Copies { running, missing_bytes, obstacle, remote_failure, .. } = copies;
         if let Some(obstacle) = obstacle {
             self.progress = None;
             return Err(obstacle);
         }
-        self.check_gain(running, missing_bytes, now)
+        self.check_gain(running, missing_bytes, now).map_err(|too_slow| remote_failure.unwrap_or(too_slow))
     }
 
     fn check_gain(&mut self, running: usize, missing_bytes: u64, now: Monotonic) -> Result<(), Stall> {

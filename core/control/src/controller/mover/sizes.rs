@@ -25,6 +25,7 @@ const ROOM: LogKey = (Uuid::ZERO, PartitionIndex(0));
 const SPACE: LogKey = (Uuid::ZERO, PartitionIndex(1));
 const FLOOR_AND_FAILURE: LogKey = (Uuid::ZERO, PartitionIndex(2));
 const DISK_WORK: LogKey = (Uuid::ZERO, PartitionIndex(3));
+const REMOTE_FAILURE: LogKey = (Uuid::ZERO, PartitionIndex(4));
 
 /// The parts of a report beside the sizes of logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +37,8 @@ pub struct Load {
     pub disk_work: Work,
     /// It cannot make all of those.
     pub lacks_disk_room: bool,
+    /// It cannot read the remote store, or the list of remote segments.
+    pub is_remote_failing: bool,
 }
 
 impl From<Room> for Load {
@@ -61,11 +64,12 @@ pub fn has_sizes(request: &FetchRequest) -> bool {
 /// The requests that carry one report, in their order.
 #[must_use]
 pub fn to_requests(id: NodeId, epoch: BrokerEpoch, logs: Vec<(LogKey, u64)>, load: Load) -> Vec<FetchRequest> {
-    let Load { room, traffic, disk_work, lacks_disk_room } = load;
+    let Load { room, traffic, disk_work, lacks_disk_room, is_remote_failing } = load;
     let mut entries = Vec::from_iter(logs.into_iter().map(|(key, bytes)| (key, bytes, 0)));
     for ((topic, index), rates) in traffic {
         entries.push(((topic, PartitionIndex(!index.0)), rates.bytes_in, rates.bytes_out));
     }
+    entries.extend(is_remote_failing.then_some((REMOTE_FAILURE, 0, 0)));
     entries.extend([
         (SPACE, room.space.total_bytes, room.space.used_bytes),
         (FLOOR_AND_FAILURE, room.space.floor_bytes, lacks_disk_room.into()),
@@ -164,6 +168,8 @@ impl SizeReports {
                 } else if key == FLOOR_AND_FAILURE {
                     load.room.space.floor_bytes = first;
                     load.lacks_disk_room = second != 0;
+                } else if key == REMOTE_FAILURE {
+                    load.is_remote_failing = true;
                 } else if key == DISK_WORK {
                     load.disk_work = Work { partitions: first, bytes: second };
                 } else if partition(key).is_some_and(|partition| partition.replicas.contains(&id)) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex};
 
+use crate::controller::tiering::LacksTiering;
 use crate::planner::{Cause, MissingRack};
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -32,6 +33,13 @@ pub(super) enum Stall {
          throttles with `corelane cluster status`."
     )]
     TooSlow,
+    #[error("{name}-{index} is tiered. {why}")]
+    NoTiering { name: Arc<str>, index: PartitionIndex, why: LacksTiering },
+    #[error(
+        "Node {0} cannot read the remote store or its list of segments, which a new replica of a tiered topic needs. \
+         `corelane cluster status` tells why."
+    )]
+    RemoteStore(NodeId),
     #[error("Node {id} is to lead {name}-{index}, and is not in sync. `corelane cluster status` tells why.")]
     NotInSync { name: Arc<str>, index: PartitionIndex, id: NodeId },
     #[error(

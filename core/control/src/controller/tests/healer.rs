@@ -380,3 +380,14 @@ fn settings_that_would_not_act_are_refused() {
     cluster.members.push(Member { id: NodeId(101), directory_id: directory(2, 100), is_voter: true, is_live: true });
     assert!(cluster.alter("", AFTER_MS, Some("5000")).unwrap_err().contains("voter 101 runs Kafka"));
 }
+
+#[test]
+fn a_tiered_replica_is_rebuilt_only_on_a_broker_with_tiering() {
+    let mut cluster = Cluster::on();
+    cluster.world.set("remote.storage.enable", "true");
+    cluster.world.fence(3);
+    assert!(cluster.steps(2 * ENOUGH_STEPS).is_empty() && cluster.text(OBSTACLE).contains("it is tiered"));
+    cluster.world.set_tiering(5, true);
+    assert_eq!(cluster.steps(ENOUGH_STEPS), [0, 1]);
+    assert!((0..2).all(|index| cluster.world.partition(index).adding_replicas == [NodeId(5)]));
+}

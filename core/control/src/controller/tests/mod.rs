@@ -8,6 +8,7 @@ mod history;
 mod maintenance;
 mod mover;
 mod partitions;
+mod tiering;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, Uuid};
 use corelane_core::config::{BrokerConfig, ControllerConfig};

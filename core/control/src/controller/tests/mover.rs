@@ -32,6 +32,8 @@ struct Cluster {
     copied: usize,
     /// The traffic and the disk work that node 1 reports.
     load: Load,
+    /// The other nodes cannot read the remote store.
+    is_remote_failing: bool,
 }
 
 impl Cluster {
@@ -52,6 +54,7 @@ impl Cluster {
             room: AMPLE,
             copied: 0,
             load: Load::default(),
+            is_remote_failing: false,
         }
     }
 
@@ -78,7 +81,11 @@ impl Cluster {
     }
 
     fn load_of(&self, id: NodeId) -> Load {
-        if id == NodeId(1) { Load { room: self.room, ..self.load.clone() } } else { self.room.into() }
+        if id == NodeId(1) {
+            Load { room: self.room, ..self.load.clone() }
+        } else {
+            Load { is_remote_failing: self.is_remote_failing, ..self.room.into() }
+        }
     }
 
     fn balance_without(&mut self, topics: &str) -> Result<(), String> {
@@ -239,6 +246,24 @@ fn each_stall_has_its_cause() {
     assert!(stall(&mut cluster, 5).contains("on node 4 is full"));
     cluster.world.fence(4);
     assert!(stall(&mut cluster, 5).contains("Node 4 is down"));
+}
+
+#[test]
+fn tiered_replicas_wait_for_a_broker_that_reads_the_store() {
+    let mut cluster = Cluster::new();
+    cluster.world.set("remote.storage.enable", "true");
+    cluster.remove(1).unwrap();
+    cluster.steps(5);
+    assert!(cluster.get(STALL).unwrap().contains("cannot go to broker 4") && cluster.moving().is_empty());
+    cluster.world.set_tiering(4, true);
+    cluster.is_remote_failing = true;
+    cluster.steps(45);
+    assert!(cluster.get(STALL).unwrap().contains("Node 4 cannot read the remote store"));
+    cluster.world.set_tiering(4, false);
+    cluster.steps(5);
+    assert!(cluster.get(STALL).unwrap().contains("Broker 4 has tiered storage off"));
+    cluster.world.set_tiering(4, true);
+    cluster.finish(None);
 }
 
 #[test]

@@ -20,6 +20,7 @@ use corelane_protocol::records::RemoveTopicRecord;
 use super::min_isr::clear_elr_records;
 use super::placement::Placement;
 use super::share_state_topic::check_topic_setting;
+use super::tiering;
 
 // Clients match Kafka's error texts ("already exists"), so ours begin with the same words.
 const DUPLICATE_NAME: &str = "Duplicate topic name.";
@@ -230,11 +231,11 @@ pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> D
                 refuse_deletion(topic, ErrorCode::INVALID_REQUEST, "Duplicate topic id.")
             }
             (Some(name), _) => match image.topic(name) {
-                Some(found) => deletion(found, &named_too),
+                Some(found) => deletion(image, found, &named_too),
                 None => refuse_deletion(topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC),
             },
             (None, id) => match image.topic_by_id(id) {
-                Some(found) => deletion(found, &named_too),
+                Some(found) => deletion(image, found, &named_too),
                 None => refuse_deletion(topic, ErrorCode::UNKNOWN_TOPIC_ID, "This server does not host this topic ID."),
             },
         };
@@ -277,11 +278,11 @@ fn refuse_deletion(topic: &TopicToDelete<'_>, kind: ErrorCode, message: &str) ->
     TopicDeletion { name, id: topic.id, outcome: Err(ApiError::new(kind, message)) }
 }
 
-fn deletion(topic: &Topic, named_too: &BTreeSet<TopicId>) -> TopicDeletion {
+fn deletion(image: &MetadataImage, topic: &Topic, named_too: &BTreeSet<TopicId>) -> TopicDeletion {
     let outcome = if named_too.contains(&topic.id) {
         Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the request names this topic by its name and by its id"))
     } else {
-        Ok(())
+        tiering::check_deletion(image, &topic.name)
     };
     TopicDeletion { name: Some(topic.name.to_string()), id: topic.id, outcome }
 }
@@ -308,6 +309,7 @@ fn create_topic(
     let configs = check_configs(&topic.configs, validate_configs)?;
     for (name, value) in &configs {
         check_topic_setting(topic.name, name, value)?;
+        tiering::check_setting(image, topic.name, name, value)?;
     }
     let partitions = assign_replicas(image, full_brokers, topic, defaults, random)?;
 
@@ -424,6 +426,7 @@ fn grow_topic(
             return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, message));
         }
     };
+    tiering::check_growth(wanted.name)?;
     if added > records_left {
         let message = format!(
             "{added} more partitions are too many for one request; at most {METADATA_CHANGE_RECORDS_MAX} are possible"
@@ -431,7 +434,7 @@ fn grow_topic(
         return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message));
     }
     let replicas = topic.partitions().next().map_or(1, |(_, partition)| partition.replicas.len());
-    let placement = Placement::new(image);
+    let placement = Placement::new(image).of_topic(wanted.name);
     let partitions = match &wanted.assignments {
         None => placement.avoiding(full_brokers).choose(added, replicas, random())?,
         Some(assignments) if assignments.len() != added => {

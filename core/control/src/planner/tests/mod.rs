@@ -16,6 +16,7 @@ fn nodes(racks: &str) -> Vec<Node> {
         rack: (rack != '.').then(|| rack.to_string()),
         role: Role::Active,
         is_running: true,
+        lacks_tiering: false,
         room: None,
     };
     (1..).zip(racks.chars()).map(node).collect()
@@ -215,4 +216,23 @@ fn a_cluster_within_a_tenth_of_even_stays() {
     let split = |count| Vec::from_iter((0..200).map(|it| partition(it, &[if it < count { 1 } else { 2 }], MIB)));
     assert_eq!(plan(&nodes(".."), &split(110), Goal::Balance), Ok(Vec::new()));
     assert_eq!(plan(&nodes(".."), &split(111), Goal::Balance).unwrap().len(), 6);
+}
+
+#[test]
+fn a_node_without_tiering_gets_no_tiered_replica() {
+    let mut nodes = nodes("...");
+    nodes[2].lacks_tiering = true;
+    let tiered = vec![Partition { is_tiered: true, ..partition(0, &[1], MIB) }; 6];
+    let before = [tiered, vec![partition(1, &[1], MIB); 6]].concat();
+    let topics_on_last = |nodes: &[Node], goal| {
+        let after = planned(nodes, &before, goal)?;
+        let held = after.iter().filter(|it| it.replicas.contains(&NodeId(3)));
+        Ok([0, 1].map(|topic| held.clone().any(|it| it.topic == topic)))
+    };
+    assert_eq!(topics_on_last(&nodes, Goal::Balance), Ok([false, true]));
+    assert_eq!(topics_on_last(&nodes, Goal::Grow(2)), Ok([false, true]));
+    assert_eq!(topics_on_last(&nodes, Goal::Grow(3)), Err(Cause::NoTiering(NodeId(3))));
+    nodes[0].role = Role::Leaving;
+    assert_eq!(topics_on_last(&nodes, Goal::Drain), Ok([false, true]));
+    assert_eq!(topics_on_last(&nodes, Goal::Heal), Ok([false, true]));
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use corelane_client::Destination;
 use corelane_coordinators::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_coordinators::transaction::TRANSACTION_TOPIC_NAME;
+use corelane_core::remote::METADATA_TOPIC;
 
 use super::replicas::Topics;
 use super::{REPLICAS, Step, some_of};
@@ -98,9 +99,10 @@ pub(super) fn restore(admin: &mut Admin, topics: &Topics, cluster: &Settings) ->
     Ok(Some(Step::Changed(format!("Restored {MIN_ISR} of {}.", some_of(due.iter().map(|note| note.topic))))))
 }
 
-/// Raises the cluster's minimum, and those that were stored on the logs of transactions and of share state.
+/// Raises the cluster's minimum, and those that were stored on the logs of transactions, share state and uploads.
 pub(super) fn raise(admin: &mut Admin, topics: &Topics, cluster: &Settings) -> Result<Option<Step>, Failure> {
-    let internal = topics.names().filter(|name| [TRANSACTION_TOPIC_NAME, SHARE_STATE_TOPIC_NAME].contains(name));
+    let internal =
+        topics.names().filter(|name| [TRANSACTION_TOPIC_NAME, SHARE_STATE_TOPIC_NAME, METADATA_TOPIC].contains(name));
     let described = settings::of_topics(admin, Destination::Any, internal, &[MIN_ISR])?;
     let low = described.iter().find(|(_, topic)| topic.own_number(MIN_ISR).is_some_and(|own| own < IN_SYNC));
     let raised = if let Some((name, _)) = low {

@@ -8,6 +8,7 @@ use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::operations::Operations;
 use corelane_core::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use corelane_core::remote::METADATA_TOPIC;
 
 use super::checks::check_settings;
 use super::nodes::Nodes;
@@ -67,11 +68,11 @@ impl Topics {
         self.await_all("in-sync replicas", |name| self.is_grown(name))
     }
 
-    /// The partitions with too few replicas. Internal topics come first, and alone, because all groups and transactions
-    /// depend on them.
+    /// The partitions with too few replicas. Internal topics come first, and alone, because all groups, transactions
+    /// and tiered topics depend on them.
     fn lacking(&self) -> (Vec<(&str, &MetadataResponsePartition)>, usize) {
         let of_kind = |is_internal: bool| {
-            let topics = self.0.iter().filter(|(_, topic)| topic.is_internal == is_internal);
+            let topics = self.0.iter().filter(|(name, it)| (it.is_internal || *name == METADATA_TOPIC) == is_internal);
             let all = topics.flat_map(|(name, topic)| topic.partitions.iter().map(|it| (name.as_str(), it)));
             all.filter(|(_, partition)| partition.replica_nodes.len() < REPLICAS).collect::<Vec<_>>()
         };

@@ -16,6 +16,7 @@ use crate::controller::mover::partitions;
 use crate::controller::operation_error::OperationError;
 use crate::controller::placement::{can_lead, takes_replicas};
 use crate::controller::reassignment::is_moving;
+use crate::controller::tiering::{is_tiered, lacks_tiering};
 use crate::quorum::Member;
 
 /// Returns the record that must follow `records` if they turn self-healing on.
@@ -100,17 +101,28 @@ pub(super) fn only_absent(
 }
 
 /// Why the replica on `absent` must stay. Only the planner knows the free space.
-pub(super) fn skip(image: &MetadataImage, partition: &Partition, absent: NodeId, has_diverged: bool) -> Option<Skip> {
+pub(super) fn skip(
+    image: &MetadataImage,
+    topic: &str,
+    partition: &Partition,
+    absent: NodeId,
+    has_diverged: bool,
+) -> Option<Skip> {
     let rack = |id: NodeId| image.broker(id).and_then(|broker| broker.rack.as_deref());
     let neighbours = |id: NodeId| {
         let own = rack(id);
         partition.replicas.iter().filter(|other| own.is_some() && **other != absent && rack(**other) == own).count()
     };
-    let able = image.brokers.values().filter(|it| can_lead(it) && takes_replicas(it)).map(|it| it.broker_id);
-    match able.filter(|id| !partition.replicas.contains(id)).map(neighbours).min() {
+    let open = || {
+        let serving = image.brokers.values().filter(|it| can_lead(it) && takes_replicas(it));
+        serving.map(|it| it.broker_id).filter(|id| !partition.replicas.contains(id))
+    };
+    let is_tiered = is_tiered(image, topic);
+    match open().filter(|id| !(is_tiered && lacks_tiering(image, *id))).map(neighbours).min() {
         _ if partition.leader.is_none() => Some(Skip::NoLeader),
         _ if has_diverged => Some(Skip::Diverged),
         _ if is_moving(partition) => Some(Skip::Moving),
+        None if open().next().is_some() => Some(Skip::NoTiering),
         None => Some(Skip::NoBroker),
         Some(fewest) => (fewest > neighbours(absent)).then_some(Skip::NoRack),
     }

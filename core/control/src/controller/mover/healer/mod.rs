@@ -176,7 +176,7 @@ impl Healer {
         let mut skipped = Skipped::default();
         let mut wanted = Vec::new();
         for (topic, index, partition) in partitions(image).filter(|it| it.2.replicas.contains(&id)) {
-            match skip(image, partition, id, diverged.contains((topic.id, index))) {
+            match skip(image, &topic.name, partition, id, diverged.contains((topic.id, index))) {
                 Some(Skip::Moving) if replaces(partition, id) => {}
                 Some(why) => skipped.add(why, &topic.name, index),
                 None => wanted.push((topic, index)),
@@ -188,7 +188,8 @@ impl Healer {
         if out.is_planning || is_throttled {
             let mut copies = Copies::survey(changes, sizes, &[]);
             let is_too_slow = self.is_too_slow(&copies, now) && out.rebuilding.is_some();
-            out.obstacles.extend(is_too_slow.then(|| Obstacle::TooSlow.to_string()));
+            let remote_failure = copies.remote_failure.as_ref().map(ToString::to_string);
+            out.obstacles.extend(is_too_slow.then(|| remote_failure.unwrap_or_else(|| Obstacle::TooSlow.to_string())));
             copies.replace_only(id, wanted.iter().map(|(topic, index)| (topic.id, *index)).collect_set());
             match has_reports(image, sizes, None, now).and_then(|_| copies.plan(Goal::Heal, FreeSpace::Respect)) {
                 Ok(plan) => {

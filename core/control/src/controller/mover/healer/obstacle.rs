@@ -38,6 +38,8 @@ pub(super) enum Skip {
     Moving,
     #[error("no other broker takes a replica. Let one join, or end a cordon.")]
     NoBroker,
+    #[error("it is tiered, and no other broker has tiered storage. Set remote.log.storage.system.enable=true on one.")]
+    NoTiering,
     #[error("a new replica would crowd another rack. Let a broker join the rack of the absent node.")]
     NoRack,
     #[error(
