@@ -127,6 +127,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not write records to a dead-letter topic"
 
+      - alert: RemoteStorageFails
+        expr: corelane_health_findings{kind=~"remote_.*", severity="degraded"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $labels.kind }}; `corelane cluster status` names the cause"
+
       - alert: DiskIsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(corelane_sync_seconds_bucket[5m]))) > 1
         for: 10m

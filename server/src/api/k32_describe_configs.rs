@@ -141,6 +141,11 @@ async fn report_row<S: ShardSys>(shard: &Shard<S>, access: &Access<'_>) -> Descr
     {
         affected.names.retain(|name| access.lists(kind, name));
     }
+    if let Some(remote) = &mut report.usage.remote {
+        // DescribeLogDirs names all topics to a user with that right.
+        let shows_errors = access.cluster(Operation::DESCRIBE).is_ok();
+        remote.redact(&|name| access.lists(ResourceType::TOPIC, name), shows_errors);
+    }
     unlisted_row(REPORT_KEY.into(), report.into_text())
 }
 

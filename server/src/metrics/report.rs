@@ -11,6 +11,7 @@ use hdrhistogram::Histogram;
 use crate::catalog::Catalog;
 use crate::counters::DeadLetterCounts;
 use crate::counters::clients::ClientShares;
+use crate::counters::remote::RemoteReport;
 use crate::counters::requests::{RequestCount, RequestTimes};
 use crate::counters::share::ShareReport;
 use crate::counters::time_use::ShardTime;
@@ -47,6 +48,8 @@ pub struct ShardReport {
     pub waiting_fetches: usize,
     pub share: ShareReport,
     pub dead_letters: DeadLetterCounts,
+    /// `None` if tiered storage is off.
+    pub remote: Option<RemoteReport>,
     /// The ISR changes that its leaders have made.
     pub isr_changes: IsrChanges,
     /// The partitions whose logs it has.

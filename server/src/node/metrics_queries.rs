@@ -197,6 +197,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         fetch_sessions: services.fetches.sessions.borrow().len(),
         waiting_fetches: services.fetches.subscriptions.in_use(),
         dead_letters: *shard.counters.dead_letters.borrow(),
+        remote: shard.remote_tier.as_ref().map(|tier| tier.counters.report()),
         isr_changes: services.leading.isr_changes.get(),
         partitions,
         unopened: shard.partitions.unopened().into_iter().collect(),

@@ -7,7 +7,7 @@ use corelane_control::health::{Blocked, Certificate, Disk, NodeReport, Operation
 use corelane_core::config::queues;
 use corelane_core::limits::{PRODUCER_ENTRY_BYTES, PRODUCERS_WARNING_BYTES, percent};
 
-use super::Services;
+use super::{Services, remote_report};
 use crate::settings::program_version;
 use crate::shard::calls::{MeasureUsage, RecentRates};
 use crate::shard::partitions::OpenFailure;
@@ -108,6 +108,7 @@ pub(crate) async fn usage<S: ShardSys>(services: &Services<S>, connections: usiz
     let most_producers = producers.iter().copied().fold(0, usize::max);
     Usage {
         blocked: Box::pin(blocked(services)).await,
+        remote: remote_report::collect(shard),
         groups_percent: coordination.groups.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
         transactions_percent: coordination.transactions.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
         producers_percent: percent(most_producers, catalog.broker.partition_producers_max()),

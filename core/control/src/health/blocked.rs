@@ -41,7 +41,16 @@ impl Affected {
         }
     }
 
-    fn merge(&mut self, other: &Self) {
+    /// The end of a sentence, as in ", in topics a, b".
+    pub(super) fn place(&self, noun: &str) -> String {
+        match self.names.len() {
+            0 => String::new(),
+            FINDING_NAMES_MAX => format!(", at least in {}", named(noun, &self.names)),
+            _ => format!(", in {}", named(noun, &self.names)),
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
         self.partitions = self.partitions.saturating_add(other.partitions);
         for name in &other.names {
             self.add_name(name);
@@ -114,11 +123,7 @@ pub(super) fn add_findings(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Fi
             continue;
         }
         let count = counted(usize::try_from(sum.partitions).unwrap_or(usize::MAX), "partition");
-        let names = match sum.names.len() {
-            0 => String::new(),
-            FINDING_NAMES_MAX => format!(", at least in {}", named(rule.noun, &sum.names)),
-            _ => format!(", in {}", named(rule.noun, &sum.names)),
-        };
+        let names = sum.place(rule.noun);
         let cause = format!("{} That happens on {}{names}.", rule.cause, named("broker", &leaders));
         let title = format!("{count} {}", rule.state);
         found.push(Finding::new(rule.kind, &leaders, &title, &cause, rule.remedy, rule.arguments));

@@ -63,6 +63,9 @@ kinds! {
     VoterAway "voter_away" Degraded,
     DiskFailed "disk_failed" Degraded,
     DiskFull "disk_full" Degraded,
+    RemoteStoreFailing "remote_store_failing" Degraded,
+    RemoteMetadataUnavailable "remote_metadata_unavailable" Degraded,
+    RemoteSegmentMissing "remote_segment_missing" Degraded,
     PartitionsOutOfSync "partitions_out_of_sync" Degraded,
     TransactionsHanging "transactions_hanging" Warning,
     QueueWindowFull "queue_window_full" Warning,
@@ -70,6 +73,8 @@ kinds! {
     QueueSettingsIgnored "queue_settings_ignored" Warning,
     ClockSkew "clock_skew" Warning,
     DiskLow "disk_low" Warning,
+    RemoteCopyBehind "remote_copy_behind" Warning,
+    RemoteHistoryDiverged "remote_history_diverged" Warning,
     LimitNear "limit_near" Warning,
     ManyProducers "many_producers" Warning,
     BrokerCordoned "broker_cordoned" Warning,
@@ -87,6 +92,14 @@ kinds! {
     Restarting "restarting" Warning,
     Leaving "leaving" Warning,
     Balancing "balancing" Warning,
+}
+
+impl Kind {
+    /// Whether only a broker with tiered storage can cause it.
+    #[must_use]
+    pub fn needs_tiering(self) -> bool {
+        self.name().starts_with("remote_")
+    }
 }
 
 /// The texts are plain, and may contain names and paths with any character.

@@ -10,7 +10,7 @@ use corelane_core::limits::{CERTIFICATE_WARNING_DAYS, DISK_WARNING_PERCENT};
 use super::finding::{counted, named, size};
 use super::{
     Broker, BrokerState, Certificate, Disk, Facts, FailedRestart, Finding, Kind, Operations, Quorum, Severity, absence,
-    blocked, clocks, partitions,
+    blocked, clocks, partitions, remote,
 };
 
 /// The smallest quorum that survives the loss of a voter.
@@ -20,9 +20,11 @@ const VOTERS: usize = 3;
 #[must_use]
 pub fn findings(facts: &Facts) -> Vec<Finding> {
     let (nodes, mut found) = (facts.nodes(), Vec::new());
+    let stalled = remote::stalled_uploaders(&nodes);
     for (&id, node) in &nodes {
+        let stalled = if remote::of(node).is_some() { &stalled[..] } else { &[] };
         found.extend(of_broker(facts, id, node));
-        found.extend(node.disks.iter().filter_map(|disk| of_disk(id, disk)));
+        found.extend(node.disks.iter().filter_map(|disk| of_disk(id, disk, stalled)));
         found.extend(of_cordons(id, node));
         for certificate in node.report.iter().flat_map(|report| &report.certificates) {
             add_certificate(id, certificate, facts.now, &mut found);
@@ -33,6 +35,7 @@ pub fn findings(facts: &Facts) -> Vec<Finding> {
     }
     clocks::add_findings(&nodes, &mut found);
     blocked::add_findings(&nodes, &mut found);
+    remote::add_findings(&nodes, &mut found);
     let unlisted = facts.partitions.lacked().into_iter().filter(|id| !facts.brokers.contains_key(id));
     found.extend(unlisted.map(|id| of_down_broker(facts, id)));
     let brokers = nodes.values().filter(|node| !node.is_unregistered).count();
@@ -84,7 +87,8 @@ fn of_down_broker(facts: &Facts, id: NodeId) -> Finding {
     Finding::new(Kind::BrokerDown, &[id], &format!("Broker {id} is down"), &cause, &remedy, &command)
 }
 
-fn of_disk(id: NodeId, disk: &Disk) -> Option<Finding> {
+/// `stalled` are the brokers whose uploads do not free this disk.
+fn of_disk(id: NodeId, disk: &Disk, stalled: &[NodeId]) -> Option<Finding> {
     let finding = |kind, state: &str, cause: &str, remedy: &str| {
         let title = format!("The data directory {} of broker {id} {state}", disk.path);
         Some(Finding::new(kind, &[id], &title, cause, remedy, &format!("cluster log-dirs --broker-list {id}")))
@@ -96,6 +100,14 @@ fn of_disk(id: NodeId, disk: &Disk) -> Option<Finding> {
     }
     let free = format!("{} of {} are free", size(disk.usable_bytes?), size(disk.total_bytes?));
     let remedy = "Delete topics, lower their retention, or enlarge the disk. This shows the size of each partition:";
+    let finding = |kind, state: &str, cause: &str, remedy: &str| {
+        if stalled.is_empty() {
+            return finding(kind, state, cause, remedy);
+        }
+        let brokers = named("broker", stalled);
+        let cause = format!("{cause} Uploads have stalled on {brokers}, so tiered topics keep their local segments.");
+        finding(kind, state, &cause, &format!("Repair the uploads first. If that is not enough: {remedy}"))
+    };
     if disk.is_full() {
         let cause =
             format!("{free}, so it refuses producers. Its minimum free disk space is {}.", size(disk.floor_bytes));

@@ -70,6 +70,10 @@ fn own(facts: &mut Facts) -> &mut NodeReport {
     first(facts).report.as_mut().unwrap()
 }
 
+fn remote(facts: &mut Facts) -> &mut Remote {
+    own(facts).usage.remote.get_or_insert_default()
+}
+
 fn add_in_racks(facts: &mut Facts, racks: [&str; 3], replicas: usize) {
     for (id, rack) in ALL.into_iter().zip(racks) {
         facts.partitions.set_rack(id, Some(rack).filter(|rack| !rack.is_empty()));
@@ -90,6 +94,13 @@ fn each_fault_gives_one_finding() {
         (|it| own(it).usage.blocked.below_min_isr.add("t"), "1 partition below min.insync.replicas"),
         (|it| own(it).usage.blocked.offline_logs.add("t"), "cannot use its log"),
         (|it| own(it).usage.blocked.full_windows.add("g"), "window of a queue"),
+        (|it| remote(it).writes = Some(Outage::new(60_000, "denied")), "Writes to the remote store fail on broker 1"),
+        (|it| remote(it).reads = Some(Outage::new(60_000, "denied")), "Reads from the remote store"),
+        (|it| remote(it).metadata = Some(Outage::new(15_000, "no leader")), "remote segments is unavailable"),
+        (|it| remote(it).is_metadata_expiring = true, "finite retention"),
+        (|it| remote(it).add_missing("t", "gone"), "1 partition with a missing or corrupt remote segment"),
+        (|it| remote(it).behind.add("t"), "overdue uploads"),
+        (|it| remote(it).diverged.add("t"), "left aside"),
         (|it| own(it).operations.failed_restart = Some(FailedRestart::default()), "restart has failed"),
         (|it| it.hanging_transactions.push(HangingTransaction::default()), "1 open transaction"),
         (|it| first(it).state = BrokerState::Silent, "Broker 1 does not answer"),
@@ -295,4 +306,54 @@ fn extreme_numbers_do_not_overflow() {
     assert_eq!([0, 1, u64::MAX].map(|total| percent(Some(total), Some(5))), [None, Some(0), Some(99)]);
     assert_eq!([0, 1536, u64::MAX].map(size), ["0 B", "1.5 KiB", "16777215.9 TiB"]);
     assert!(Certificate { expires_seconds: i64::MIN, ..Certificate::default() }.days_left(Timestamp(i64::MAX)) < 0);
+}
+
+#[test]
+fn a_short_outage_of_the_store_is_no_finding_and_the_longest_of_the_shards_counts() {
+    let shard = |ms, cause| {
+        let remote = Remote { reads: Some(Outage::new(ms, cause)), ..Remote::default() };
+        Usage { remote: Some(remote), ..Usage::default() }
+    };
+    let mut facts = sound();
+    own(&mut facts).usage = Usage::default().with(&shard(59_999, "slow"));
+    remote(&mut facts).metadata = Some(Outage::new(14_999, "no leader"));
+    assert_eq!(findings(&facts), []);
+    own(&mut facts).usage = shard(61_000, "denied").with(&shard(5, "slow")).with(&Usage::default());
+    let cause = findings(&facts).remove(0).cause;
+    assert!(cause.contains("for 61 s") && cause.ends_with("The error is: denied."), "{cause}");
+}
+
+#[test]
+fn the_full_disk_of_a_tiering_broker_names_the_stalled_uploads_of_another() {
+    let mut facts = sound();
+    let leader = facts.brokers.get_mut(&NodeId(2)).unwrap().report.as_mut().unwrap();
+    leader.usage.remote.get_or_insert_default().behind.add("t");
+    for (usable_bytes, kind) in [(GIB, Kind::DiskLow), (0, Kind::DiskFull)] {
+        first(&mut facts).disks[0].usable_bytes = Some(usable_bytes);
+        for has_tiering in [false, true] {
+            own(&mut facts).usage.remote = has_tiering.then(Remote::default);
+            let finding = findings(&facts).into_iter().find(|it| it.kind == kind).unwrap();
+            assert_eq!(finding.cause.contains("Uploads have stalled on broker 2"), has_tiering, "{finding:?}");
+        }
+    }
+}
+
+#[test]
+fn the_remote_state_is_small_and_hides_topics() {
+    let outage = Some(Outage::new(1, &"secret\u{1}\"é".repeat(10_000)));
+    let mut state = Remote { reads: outage.clone(), writes: outage.clone(), metadata: outage, ..Remote::default() };
+    for topic in (0..1_000).map(|number| format!("secret{number:243}")) {
+        state.add_missing(&topic, &topic.repeat(9));
+        state.behind.add(&topic);
+        state.diverged.add(&topic);
+    }
+    let mut report = sound_report(NodeId(1));
+    report.usage.remote = Some(state);
+    let text = report.clone().into_text();
+    assert!(text.as_ref().is_some_and(|text| text.len() < 8_000));
+    assert_eq!(NodeReport::of(&response(text)).as_ref(), Some(&report));
+    report.usage.remote.as_mut().unwrap().redact(&|_| false, false);
+    assert!(!report.into_text().unwrap().contains("secret"));
+    let older = NodeReport::of(&response(Some(r#"{"usage":{"descriptors":1}}"#.to_owned())));
+    assert_eq!(older.unwrap().usage.remote, None);
 }

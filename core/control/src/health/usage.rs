@@ -6,7 +6,7 @@ use corelane_core::limits::LIMIT_WARNING_PERCENT;
 
 use super::finding::size;
 use super::json::json_struct;
-use super::{Blocked, Finding, Kind};
+use super::{Blocked, Finding, Kind, Remote};
 
 json_struct! {
     /// Each share is that of the fullest coordinator, partition, shard or kind of metadata.
@@ -22,6 +22,7 @@ json_struct! {
         producer_bytes: u64,
         producer_warning_bytes: Option<u64>,
         blocked: Blocked,
+        remote: Option<Remote>,
     }
 }
 
@@ -29,7 +30,12 @@ impl Usage {
     /// Adds that of another shard.
     #[must_use]
     pub fn with(self, other: &Self) -> Self {
+        let mut remote = self.remote;
+        if let Some(other) = &other.remote {
+            remote.get_or_insert_default().merge(other);
+        }
         Self {
+            remote,
             groups_percent: self.groups_percent.max(other.groups_percent),
             transactions_percent: self.transactions_percent.max(other.transactions_percent),
             producers_percent: self.producers_percent.max(other.producers_percent),

@@ -14,6 +14,7 @@ mod partitions;
 mod positions;
 mod process;
 mod recent;
+mod remote;
 mod requests;
 mod scrape;
 mod shards;
@@ -94,6 +95,7 @@ fn write(dialect: Dialect, reports: &Reports, broker_state: u8) -> String {
     time_use::write(&mut page, &reports.shards);
     cluster::write(&mut page, reports);
     let topics = traffic::write(&mut page, reports);
+    remote::write(&mut page, &reports.shards);
     let partitions = partitions::write(&mut page, reports);
     let groups = groups::write(&mut page, reports);
     let waits = share_fetch::write_waits(&mut page, &reports.shards);

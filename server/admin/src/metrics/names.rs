@@ -75,6 +75,29 @@ metrics! {
         REPLICATION_IN: Counter "replicationbytesin_total" | "replicationbytesinpersec", "Bytes fetched from leaders.";
         REPLICATION_OUT: Counter "replicationbytesout_total" | "replicationbytesoutpersec",
             "Bytes of records sent to followers.";
+        REMOTE_COPY_REQUESTS: Counter "remotecopyrequests_total" | "remotecopyrequestspersec",
+            "Attempts to upload a segment.";
+        REMOTE_COPY_ERRORS: Counter "remotecopyerrors_total" | "remotecopyerrorspersec", "Uploads that failed.";
+        REMOTE_COPY_BYTES: Counter "remotecopybytes_total" | "remotecopybytespersec", "Bytes of uploaded segments.";
+        REMOTE_FETCH_REQUESTS: Counter "remotefetchrequests_total" | "remotefetchrequestspersec",
+            "Downloads from the remote store.";
+        REMOTE_FETCH_ERRORS: Counter "remotefetcherrors_total" | "remotefetcherrorspersec", "Downloads that failed.";
+        REMOTE_FETCH_BYTES: Counter "remotefetchbytes_total" | "remotefetchbytespersec",
+            "Bytes downloaded from the remote store.";
+        REMOTE_DELETE_REQUESTS: Counter "remotedeleterequests_total" | "remotedeleterequestspersec",
+            "Attempts to delete a remote segment.";
+        REMOTE_DELETE_ERRORS: Counter "remotedeleteerrors_total" | "remotedeleteerrorspersec",
+            "Deletions of remote segments that failed.";
+        REMOTE_INSTALLS: Counter "buildremotelogauxstaterequests_total" | "buildremotelogauxstaterequestspersec",
+            "Attempts of followers to begin their log after the remote segments.";
+        REMOTE_INSTALL_ERRORS: Counter "buildremotelogauxstateerrors_total" | "buildremotelogauxstateerrorspersec",
+            "Attempts of followers to begin after the remote segments that failed.";
+        REMOTE_BYTES: Gauge "remotelogsizebytes", "Bytes of the remote segments of partitions led here.";
+        REMOTE_SEGMENTS: Gauge "remotelogmetadatacount", "Remote segments of partitions led here.";
+        REMOTE_COPY_LAG_BYTES: Gauge "remotecopylagbytes", "Bytes of ended segments that are not uploaded yet.";
+        REMOTE_COPY_LAG_SEGMENTS: Gauge "remotecopylagsegments", "Ended segments that are not uploaded yet.";
+        REMOTE_DELETE_LAG_BYTES: Gauge "remotedeletelagbytes", "Bytes of remote segments whose deletion is due.";
+        REMOTE_DELETE_LAG_SEGMENTS: Gauge "remotedeletelagsegments", "Remote segments whose deletion is due.";
     }
     ["kafka_server_replicamanager_"] {
         LEADER_COUNT: Gauge "leadercount", "Partitions that this broker leads.";
@@ -113,7 +136,7 @@ metrics! {
             "Times that a replica out of sync became the leader.";
     }
     ["kafka_log_log_"] {
-        LOG_SIZE: Gauge "size", "Bytes of a log.";
+        LOG_SIZE: Gauge "size", "Bytes of a log on the local disk.";
         LOG_START: Gauge "logstartoffset", "First offset of a log.";
         LOG_END: Gauge "logendoffset", "The offset behind the last record of a log.";
         LOG_SEGMENTS: Gauge "numlogsegments", "Segments of a log.";

@@ -1,0 +1,52 @@
+//! The state of tiered storage on one shard, for the health report. It makes no call to the store.
+
+use std::cell::RefCell;
+
+use corelane_control::controller::tiering::any_tiered_topic;
+use corelane_control::health::{Outage, Remote};
+use corelane_core::limits::REMOTE_COPY_WARNING_MS;
+use corelane_core::remote::METADATA_TOPIC;
+
+use crate::catalog::Catalog;
+use crate::counters::remote::Failing;
+use crate::shard::{Shard, ShardSys};
+
+/// `None` if tiered storage is off.
+pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
+    let counters = &shard.remote_tier.as_ref()?.counters;
+    let catalog = shard.catalog();
+    let now = shard.sys.now();
+    let outage = |it: &Failing| Outage::new(now.since_ns(it.since) / 1_000_000, &it.cause);
+    let of_store =
+        |failing: &RefCell<Option<Failing>>| failing.borrow().as_ref().filter(|it| it.holds(now)).map(outage);
+    let mut remote = Remote {
+        reads: of_store(&counters.reads_failing),
+        writes: of_store(&counters.writes_failing),
+        metadata: counters.metadata_failing.borrow().as_ref().map(outage),
+        is_metadata_expiring: is_metadata_expiring(&catalog),
+        ..Remote::default()
+    };
+    for (key, state) in &*counters.partitions.borrow() {
+        let is_behind = state.copy_due_since.is_some_and(|since| now >= since.plus_ms(REMOTE_COPY_WARNING_MS));
+        let is_affected = is_behind || state.missing.is_some() || state.diverged_segments > 0;
+        let Some(topic) = is_affected.then(|| catalog.image.topic_by_id(key.topic)).flatten() else { continue };
+        if let Some(object) = &state.missing {
+            remote.add_missing(&topic.name, object);
+        }
+        if is_behind {
+            remote.behind.add(&topic.name);
+        }
+        if state.diverged_segments > 0 {
+            remote.diverged.add(&topic.name);
+        }
+    }
+    Some(remote)
+}
+
+/// Kafka creates the topic without `retention.bytes`, so a broker's default can apply.
+fn is_metadata_expiring(catalog: &Catalog) -> bool {
+    let Some(topic) = catalog.topic_by_name(METADATA_TOPIC) else { return false };
+    let retention = topic.settings.log.retention;
+    let is_finite = retention.deletes && (retention.bytes_max.is_some() || retention.age_max_ms.is_some());
+    (is_finite || topic.settings.log.compaction.is_some()) && any_tiered_topic(&catalog.image).is_some()
+}
