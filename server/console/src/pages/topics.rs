@@ -1,16 +1,19 @@
 //! Topics and their partitions: list, create, grow, empty and delete.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use axum::response::Response;
 use corelane_client::{AdminRequest, Destination, admin};
+use corelane_control::controller::tiering::{self, TOPIC_SETTING};
 use corelane_core::base::NodeId;
 use corelane_core::compact::{CompactCollect, CompactSort};
+use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::messages::DeleteTopicsRequest;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::remote::METADATA_TOPIC;
 use corelane_tokio_client::Client;
 use futures_util::future::{join, join_all};
 use tokio::sync::OnceCell;
@@ -44,6 +47,8 @@ struct Row {
     moving: usize,
     replicas: usize,
     size: Size,
+    /// The size leaves its remote segments out.
+    is_tiered: bool,
     records: Count,
 }
 
@@ -55,6 +60,7 @@ impl Row {
             moving: reassignments.among([&topic]).len(),
             replicas: partitions().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0),
             size: Size(None),
+            is_tiered: false,
             records: Count(None),
             topic,
         }
@@ -64,6 +70,7 @@ impl Row {
 pub(super) async fn list(context: Context) -> Result<Response> {
     let Context { client, input, .. } = &context;
     let mut topics = Topic::all(client).await?;
+    let has_tiering = topics.iter().any(|topic| topic.name.raw() == METADATA_TOPIC);
     topics.retain(|topic| input.admits(topic.name.raw()));
     let reassignments = Reassignments::explaining(client, &topics).await;
     let mut rows: Vec<_> = topics.into_iter().map(|topic| Row::new(topic, &reassignments)).collect();
@@ -82,7 +89,9 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let pager = Pager::paginate(input, &mut rows)?;
     let shown: Vec<_> = rows.iter().map(|row| &row.topic).collect();
     let (sizes, ranges) = join(sizes(), ranges(client, &shown)).await;
+    let tiered = if has_tiering { tiered(client, &shown).await } else { BTreeSet::new() };
     for (row, (starts, ends)) in rows.iter_mut().zip(ranges) {
+        row.is_tiered = tiered.contains(&row.topic.name);
         let records = |&index: &i32| Some(ends.of(index).ok()? - starts.of(index).ok()?);
         row.records = Count(row.topic.partitions.keys().map(records).sum());
         let sizes = sizes.as_ref().ok().filter(|_| row.topic.offline() == 0);
@@ -102,6 +111,16 @@ async fn sizes(client: &Client) -> Result<BTreeMap<Text, i64>> {
         }
     }
     Ok(sizes)
+}
+
+/// The names of the tiered topics, as far as the user may read their settings.
+async fn tiered(client: &Client, topics: &[&Topic]) -> BTreeSet<Text> {
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.raw()));
+    let described =
+        client.run(admin::describe_configs(ConfigResourceKind::TOPIC, &names, Some(&[TOPIC_SETTING]))).await;
+    let mut results = described.map(|response| response.results).unwrap_or_default();
+    results.retain(|it| it.configs.iter().any(|row| row.value.as_deref().is_some_and(tiering::is_on)));
+    results.iter().map(|it| Text::new(&it.resource_name)).collect_set()
 }
 
 /// The start offsets and the end offsets of each topic.
