@@ -1,29 +1,7 @@
 //! Chooses a record's partition: by the hash of its key, as every Kafka client does, or sticky if it has no key.
 
 use corelane_core::base::PartitionIndex;
-
-/// The 32-bit murmur2 hash with Kafka's seed, on which all clients agree.
-#[must_use]
-pub fn murmur2(key: &[u8]) -> u32 {
-    const SEED: u32 = 0x9747_b28c;
-    const M: u32 = 0x5bd1_e995;
-    let mut hash = SEED ^ (key.len() as u32);
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        let mut k = word.iter().rev().fold(0, |k, &byte| (k << 8) | u32::from(byte));
-        k = k.wrapping_mul(M);
-        k ^= k >> 24;
-        hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
-    }
-    let tail = words.remainder();
-    if !tail.is_empty() {
-        hash ^= tail.iter().rev().fold(0, |k, &byte| (k << 8) | u32::from(byte));
-        hash = hash.wrapping_mul(M);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
-    hash ^ (hash >> 15)
-}
+pub use corelane_core::record::key_hash::murmur2;
 
 /// The partition among `count` that records with `key` go to.
 #[must_use]

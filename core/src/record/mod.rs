@@ -14,6 +14,7 @@ pub mod codec;
 pub mod control;
 pub mod fuzz;
 pub mod header;
+pub mod key_hash;
 pub mod legacy;
 mod opened;
 pub mod records;
