@@ -4,6 +4,7 @@
 //! durable.** The records are those of Kafka's topic `__remote_log_metadata`, and the objects are those of Aiven's
 //! plugin, so Kafka can share a cluster and a bucket with us.
 
+mod chunks;
 pub mod history;
 pub mod manifest;
 pub mod objects;
