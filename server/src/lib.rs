@@ -34,6 +34,7 @@ mod storage;
 mod subscription;
 pub mod sys;
 mod task_sync;
+mod tiering;
 pub mod tls;
 mod transport;
 

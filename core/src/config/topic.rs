@@ -201,7 +201,8 @@ impl TopicConfig {
         }
     }
 
-    /// `None` unless the topic is tiered. As with Kafka, a compacted one never is.
+    /// `None` unless the topic is tiered. A later `log.cleanup.policy=compact` of the brokers does not end that, because
+    /// it would drop the remote records.
     #[must_use]
     pub fn tiering_rules(&self) -> Option<TieringRules> {
         let local = |local: i64, total: i64| if local == -2 { total } else { local };
@@ -211,7 +212,7 @@ impl TopicConfig {
             age_max_ms: Some(local(self.local_retention_ms, self.retention_ms)).filter(|age_ms| *age_ms >= 0),
         };
         let rules = TieringRules { local_retention, copies: !self.is_copy_disabled };
-        (self.is_tiered && !self.cleanup_compact).then_some(rules)
+        self.is_tiered.then_some(rules)
     }
 
     #[must_use]
@@ -226,7 +227,7 @@ impl TopicConfig {
     /// How the log is compacted, if it is.
     #[must_use]
     pub fn compaction_rules(&self) -> Option<CompactionRules> {
-        self.cleanup_compact.then_some(CompactionRules {
+        (self.cleanup_compact && !self.is_tiered).then_some(CompactionRules {
             dirty_ratio_min: self.dirty_ratio_min,
             lag_min_ms: self.compaction_lag_min_ms,
             lag_max_ms: self.compaction_lag_max_ms,

@@ -5,3 +5,27 @@ pub const REMOTE_MANIFEST_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Size of an `.indexes` object: two indexes of 10 MiB by default, and a snapshot of very many producers.
 pub const REMOTE_INDEXES_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// Uploads of one shard at the same time.
+pub const REMOTE_UPLOADS_MAX: usize = 2;
+
+/// Logs of one shard and data directory whose retention runs at the same time.
+pub const REMOTE_VISITS_MAX: usize = 16;
+
+/// Segments of one partition that are deleted in one step. They share their appends to the metadata topic.
+pub const REMOTE_DELETIONS_MAX: usize = 64;
+
+/// Copies that a replica looks for in the store in one round, beyond those whose local segments are due to go.
+pub const REMOTE_EARLY_CONFIRMATIONS_MAX: usize = 8;
+
+/// Age from which an unfinished copy counts as abandoned. Its objects could still arrive before.
+pub const REMOTE_UNFINISHED_COPY_MS_MAX: i64 = 3_600_000;
+
+/// The pace of a node's uploads without a quota, unless twice its produce rate is more.
+pub const REMOTE_UPLOAD_BYTES_PER_SECOND_MIN: u64 = 32 * 1024 * 1024;
+
+/// Time after which a shard that uploads works that pace out again.
+pub const REMOTE_PACE_INTERVAL_MS: u64 = 2_000;
+
+/// Remote segments of one partition up to which its retention is decided on the shard.
+pub const REMOTE_INLINE_SEGMENTS_MAX: usize = 200;

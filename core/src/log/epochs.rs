@@ -86,6 +86,15 @@ impl LeaderEpochs {
         Some(self.entries.get(above.checked_sub(1)?)?.epoch)
     }
 
+    /// The epochs of the offsets from `start` to before `end`. None begins below `start`.
+    #[must_use]
+    pub fn within(&self, start: Offset, end: Offset) -> Vec<EpochEntry> {
+        let mut part = self.clone();
+        part.advance_to(start);
+        part.truncate_to(end);
+        part.entries
+    }
+
     /// Removes the epochs that begin at or after `log_end`. Returns whether anything changed.
     pub fn truncate_to(&mut self, log_end: Offset) -> bool {
         let before = self.entries.len();

@@ -578,7 +578,9 @@ impl Partition {
         let segments: Vec<RetainedSegment> =
             self.segments.iter().map(|segment| self.retained(segment, modified, now)).collect();
         let ends = LogEnds { log_start: self.log_start, high_watermark: self.high_watermark(), log_end };
-        self.settings.retention.decide(&segments, &ends, now)
+        // The leader of a tiered log decides for both tiers, and raises the log start.
+        let deletes = self.settings.retention.deletes && self.settings.tiering.is_none();
+        RetentionRules { deletes, ..self.settings.retention }.decide(&segments, &ends, now)
     }
 
     fn retained(&self, segment: &Segment, modified: &BTreeMap<Offset, Timestamp>, now: Timestamp) -> RetainedSegment {

@@ -2,8 +2,12 @@
 //!
 //! Records from the log start to the *local start* are only in the remote store. Without tiering the two are equal.
 
-use super::Partition;
-use crate::base::Offset;
+use std::collections::BTreeMap;
+
+use super::{Partition, Segment};
+use crate::base::{Offset, Timestamp};
+use crate::log::retention::{Expired, LogEnds, RetainedSegment};
+use crate::remote::expiry::{Amount, TieredLog};
 use crate::remote::history::Lineage;
 
 impl Partition {
@@ -31,6 +35,75 @@ impl Partition {
     #[must_use]
     pub fn lineage(&self) -> Lineage<'_> {
         Lineage { epochs: &self.epochs, end: self.written.offset }
+    }
+
+    /// Whether the leader epochs reach back to the log's start. Copies could not be told from those of another history
+    /// otherwise.
+    #[must_use]
+    pub fn has_all_epochs(&self) -> bool {
+        self.epochs.entries().first().map_or(self.log_end, |first| first.start_offset) <= self.log_start
+    }
+
+    /// The ended segments that have records from `copied_to` on, with their ends, if the topic is copied.
+    fn uncopied(&self, copied_to: Offset) -> impl Iterator<Item = (Segment, Offset)> {
+        let copies = self.settings.tiering.is_some_and(|rules| rules.copies);
+        let first = self.segments.partition_point(|segment| segment.base <= copied_to).saturating_sub(1);
+        let segments = self.segments.iter().skip(first).filter(move |_| copies);
+        segments.clone().zip(segments.skip(1)).map(|(segment, next)| (*segment, next.base))
+    }
+
+    /// The segment to upload next, and its end. It is synced, and all its transactions are decided.
+    #[must_use]
+    pub fn next_copy(&self, copied_to: Offset) -> Option<(Segment, Offset)> {
+        let (segment, end) = self.uncopied(copied_to).next()?;
+        let is_ready = end <= self.last_stable_offset() && segment.base < self.durable_segment();
+        (is_ready && self.has_all_epochs()).then_some((segment, end))
+    }
+
+    /// The ended segments without a copy.
+    #[must_use]
+    pub fn copy_lag(&self, copied_to: Offset) -> Amount {
+        let mut lag = Amount::default();
+        self.uncopied(copied_to).for_each(|(segment, _)| lag.add(segment.bytes));
+        lag
+    }
+
+    /// The base offset of the local segment that has `offset`.
+    #[must_use]
+    pub fn segment_start_at(&self, offset: Offset) -> Offset {
+        let index = self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1);
+        self.segments.get(index).map_or(offset, |segment| segment.base)
+    }
+
+    fn ends(&self) -> LogEnds {
+        LogEnds { log_start: self.log_start, high_watermark: self.high_watermark(), log_end: self.written.offset }
+    }
+
+    /// The segments that `local.retention.*` would remove if they had a copy. Those with a future timestamp age by the
+    /// time of their file (KAFKA-20609).
+    #[must_use]
+    pub fn locally_expired(&self, file_times: &BTreeMap<Offset, Timestamp>, now: Timestamp) -> Option<Expired> {
+        let rules = self.settings.tiering.filter(|rules| rules.copies)?;
+        let dated = |segment: &Segment| {
+            let retained = self.retained(segment, file_times, now);
+            let file_time = file_times.get(&segment.base).copied();
+            RetainedSegment { largest_timestamp: file_time.unwrap_or(retained.largest_timestamp), ..retained }
+        };
+        let segments: Vec<RetainedSegment> = self.segments.iter().map(dated).collect();
+        rules.local_retention.decide(&segments, &self.ends(), now)
+    }
+
+    /// The state from which a leader decides the total retention; `None` unless the topic is tiered.
+    #[must_use]
+    pub fn tiered_log(&self, file_times: &BTreeMap<Offset, Timestamp>, now: Timestamp) -> Option<TieredLog> {
+        self.settings.tiering.map(|_| TieredLog {
+            leader_epoch: self.leader_epoch(),
+            epochs: self.epochs.clone(),
+            ends: self.ends(),
+            local_start: self.local_start(),
+            segments: self.segments.iter().map(|segment| self.retained(segment, file_times, now)).collect(),
+            retention: self.settings.retention,
+        })
     }
 
     /// Without tiering, the log begins with its local records.

@@ -56,6 +56,8 @@ pub struct RemoteHistory {
     starts: SharedMap<Uuid, Offset>,
     /// No segment has had more offsets, which bounds the search for overlapping ones.
     span_max: i64,
+    /// The highest end of a finished copy whose deletion has begun.
+    deleted_to: Offset,
     /// The number of records that have changed it.
     version: u64,
 }
@@ -82,6 +84,10 @@ impl RemoteHistory {
             },
         };
         self.version += 1;
+        let was_finished = self.get(segment.id).is_some_and(|known| known.state == SegmentState::CopyFinished);
+        if was_finished && segment.state == SegmentState::DeletionStarted {
+            self.deleted_to = self.deleted_to.max(segment.end);
+        }
         if segment.state == SegmentState::DeletionFinished {
             self.starts.remove_cow(&segment.id);
             self.segments.remove_cow(&(segment.start, segment.id));
@@ -91,6 +97,12 @@ impl RemoteHistory {
             self.segments.insert_cow((segment.start, segment.id), Arc::new(segment));
         }
         true
+    }
+
+    /// A leader has deleted copies up to here.
+    #[must_use]
+    pub fn deleted_to(&self) -> Offset {
+        self.deleted_to
     }
 
     /// Rises with each change.
@@ -126,12 +138,15 @@ impl RemoteHistory {
         from.map(|(_, segment)| segment).filter(|segment| segment.state == SegmentState::CopyFinished)
     }
 
-    /// The copy that has the log's record at `offset`. Of several, it is the one that reaches furthest.
+    /// A copy that has the log's record at `offset`.
     #[must_use]
     pub fn find(&self, offset: Offset, lineage: Lineage<'_>) -> Option<Readable> {
-        let around = self.finished_from(offset).take_while(|it| it.start <= offset).filter(|it| it.end > offset);
-        let (end, segment) = around.map(|it| (lineage.shared_end(it), it)).max_by_key(|(end, _)| *end)?;
-        (end > offset).then(|| Readable { segment: Arc::clone(segment), end })
+        let lowest = (Offset(offset.0.saturating_sub(self.span_max)), Uuid::ZERO);
+        let highest = (offset, Uuid([u8::MAX; 16]));
+        let before = self.segments.range((Bound::Included(lowest), Bound::Included(highest))).rev();
+        let around = before.map(|(_, it)| it).filter(|it| it.state == SegmentState::CopyFinished && it.end > offset);
+        let (end, segment) = around.map(|it| (lineage.shared_end(it), it)).find(|(end, _)| *end > offset)?;
+        Some(Readable { segment: Arc::clone(segment), end })
     }
 
     /// The copies that have the log's records from `offset` on, each once, up to the first gap.

@@ -5,7 +5,10 @@
 //! plugin, so Kafka can share a cluster and a bucket with us.
 
 mod chunks;
+pub mod expiry;
 pub mod history;
+#[cfg(test)]
+mod log_tests;
 pub mod manifest;
 pub mod objects;
 pub mod records;

@@ -68,6 +68,8 @@ pub struct StartFacts {
     pub(crate) log_locations: Arc<LogLocations>,
     pub(crate) log_moves: Arc<LogMoves>,
     pub(crate) recorded_loads: RecordedLoads,
+    /// The pace that the uploads of all shards share.
+    pub(crate) upload_pace: corelane_core::remote::store::UploadPace,
     pub(crate) cluster_id: String,
     /// A secret for hashes of keys that clients choose.
     pub(crate) hash_key: u64,

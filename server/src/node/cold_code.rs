@@ -10,8 +10,10 @@ use super::serve::{ServeCall, serve_control};
 use super::{Ready, StartError, lead};
 use crate::api::{handle_as_broker, handle_as_controller};
 use crate::connection::table::Connections;
+use crate::replication::roles::Leading;
 use crate::services::ColdHandlers;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
+use crate::tiering;
 
 type Task<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 type Lead<S> =
@@ -22,6 +24,7 @@ pub struct ColdCode<S: ShardSys> {
     pub(super) handlers: ColdHandlers<S>,
     pub(super) serve_control: ServeCall<S>,
     pub(super) lead: Lead<S>,
+    pub(super) start_tiering: fn(&Rc<Shard<S>>, &Rc<Leading<S>>),
 }
 
 impl<S: ShardSys> Default for ColdCode<S> {
@@ -32,6 +35,7 @@ impl<S: ShardSys> Default for ColdCode<S> {
                 handle_as_controller: handle_as_controller::<S, true>,
             },
             serve_control,
+            start_tiering: tiering::start,
             lead: |connections, stop, ready| Box::pin(lead(connections, stop, ready)),
         }
     }

@@ -145,6 +145,7 @@ pub async fn run<S: ShardSys>(
         sys.spawn_as(Class::Background, "retention", housekeeping::retain(Rc::clone(&services), directory));
         sys.spawn_as(Class::Background, "cleaner", housekeeping::clean(Rc::clone(&services), directory));
     }
+    (cold.start_tiering)(&shard, &services.leading);
     sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
     if sys.shard() != FIRST_SHARD {
         exit.take().await;
@@ -173,6 +174,7 @@ async fn lead<S: ShardSys>(
         directories,
         log_locations: Arc::default(),
         log_moves: Arc::default(),
+        upload_pace: Arc::default(),
         recorded_loads: load_file::read(shard).await,
         cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),

@@ -49,6 +49,11 @@ impl Floor {
         self.is_reached() || (self.bytes() > 0 && left_bytes < bytes)
     }
 
+    /// Whether less than twice the floor is free.
+    pub(crate) fn is_near(&self) -> bool {
+        self.is_within(self.bytes())
+    }
+
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)
     }

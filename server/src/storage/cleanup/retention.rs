@@ -92,11 +92,7 @@ impl<S: Sys> PartitionLog<S> {
         // A segment can be removed only once it is synced. Ended segments can wait for the next call. The active one is
         // synced now, because no later write may come to trigger that.
         if expired.includes_active {
-            let base = self.machine.borrow().active().base;
-            self.roll_active_segment().await;
-            if self.state.get() == State::Serving {
-                self.writer.wait_until_durable(base).await;
-            }
+            self.roll_and_sync().await;
             if self.state.get() != State::Serving {
                 return Ok(());
             }
@@ -128,10 +124,12 @@ impl<S: Sys> PartitionLog<S> {
         Ok(self.machine.borrow().expired(&modified, self.sys.wall()))
     }
 
-    /// Whether the device may have records below the log's start. Only the checkpoint hides them after a crash.
+    /// Whether the device or the remote store may have records below the log's start. Only the checkpoint hides them after a crash.
     pub(crate) fn may_store_deleted_records(&self) -> bool {
         let machine = self.machine.borrow();
-        self.is_removal_unsynced.get() || machine.segments().first().is_some_and(|it| it.base < machine.log_start())
+        self.is_removal_unsynced.get()
+            || machine.settings().tiering.is_some()
+            || machine.segments().first().is_some_and(|it| it.base < machine.log_start())
     }
 
     /// All segments, if the log's start has passed the last record of the active one.
@@ -139,6 +137,15 @@ impl<S: Sys> PartitionLog<S> {
         let machine = self.machine.borrow();
         let all = Expired { segments: machine.segments().len(), includes_active: true, log_start: machine.log_start() };
         (machine.written_bytes() > 0 && machine.log_start() >= machine.log_end()).then_some(all)
+    }
+
+    /// Ends the active segment, and waits until it is on the device. The caller holds the maintenance mutex.
+    pub(in crate::storage) async fn roll_and_sync(self: &Rc<Self>) {
+        let base = self.machine.borrow().active().base;
+        self.roll_active_segment().await;
+        if self.state.get() == State::Serving && self.machine.borrow().active().base > base {
+            self.writer.wait_until_durable(base).await;
+        }
     }
 
     /// Has the task of the append queue end the active segment, and waits until it has tried.
@@ -201,7 +208,7 @@ impl<S: Sys> PartitionLog<S> {
         })
     }
 
-    async fn remove_unneeded_segments(self: &Rc<Self>) -> io::Result<()> {
+    pub(in crate::storage) async fn remove_unneeded_segments(self: &Rc<Self>) -> io::Result<()> {
         let mut was_full = self.lacks_space();
         loop {
             let Some(base) = self.machine.borrow().removable() else { return Ok(()) };
@@ -218,7 +225,11 @@ impl<S: Sys> PartitionLog<S> {
             };
             self.writer.sync_directory().await?;
             self.is_removal_unsynced.set(false);
-            tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
+            if self.machine.borrow().is_remote(self.machine.borrow().segments()[0].base.plus(-1)) {
+                tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "local segment deleted; its remote copy stays");
+            } else {
+                tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
+            }
             if was_full {
                 remove_all(&self.sys, deleted).await?;
             } else {
@@ -269,9 +280,11 @@ impl<S: Sys> PartitionLog<S> {
         Ok(())
     }
 
-    /// Whether producers wait for free space.
+    /// Whether producers wait for free space, or a tiered log gives up segments early so that they need not.
     async fn disk_needs_room(&self) -> bool {
-        self.credit.borrow().floor().is_reached() || self.disk_is_full().await
+        (self.is_tiered() && self.is_near_floor())
+            || self.credit.borrow().floor().is_reached()
+            || self.disk_is_full().await
     }
 
     /// Whether the disk has less space than a log needs to accept appends.

@@ -39,6 +39,13 @@ impl LeaderEpochFile {
         }))
     }
 
+    /// Whether the file exists and is not corrupt.
+    pub(in crate::storage) async fn is_readable<S: Sys>(sys: &S, directory: &Path) -> io::Result<bool> {
+        let bytes = sys.read_file(directory.join(FILE_NAME)).await?;
+        Ok(bytes
+            .is_some_and(|bytes| !bytes.is_empty() && LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)).is_ok()))
+    }
+
     /// Replaces the file if the epochs have changed.
     pub(in crate::storage) async fn update<S: Sys>(
         &self,

@@ -13,7 +13,7 @@ use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
 use super::producer_recovery::restore_batches_of_stop;
-use super::unusable::is_unusable_log;
+use super::unusable::{is_unusable_log, lost_remote_epochs};
 use super::{RecoveredLog, recover, rewrite_unsynced};
 use crate::counters::latency::Stages;
 use crate::counters::traffic::TopicTraffic;
@@ -119,6 +119,15 @@ pub(crate) fn open<'a, S: Sys>(
         } = log;
         // The start has checked the tokens. The mark of a lost journal is left, and that loss is reported by now.
         remove_tokens(sys, &directory, &tokens).await?;
+        // A log that has given up segments has a snapshot where its first one begins.
+        if settings.tiering.is_some()
+            && epochs_in_file.latest().is_none()
+            && snapshots.contains(&recovered.log_start)
+            && checkpoints.log_start(topic, key.index) < recovered.log_start
+            && !LeaderEpochFile::is_readable(sys, &directory).await?
+        {
+            return Err(lost_remote_epochs(&directory));
+        }
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
         // Retention writes the epochs last. A follower cannot truncate its log to an epoch that ends below the log's
         // start.

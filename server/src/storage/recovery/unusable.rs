@@ -1,4 +1,4 @@
-//! Logs that cannot be used because of their content: damage that no crash explains, or records in tiered storage.
+//! Logs that cannot be used because of their content: damage that no crash explains, or remote records that are out of reach.
 //!
 //! A refused log is left as it is, and only its partition is offline. The device works, so the data directory does not
 //! count as failed. Reading the log again would give the same result, so that is left to the next start.
@@ -34,16 +34,25 @@ pub(crate) fn if_of_folder(folder: &Path, error: io::Error) -> io::Error {
     unusable_log(format!("{}: {error}; {remedy}, and start the broker again", folder.display()))
 }
 
-/// The error for a partition whose topic has `remote.storage.enable=true`.
+/// The error for a partition whose topic has `remote.storage.enable=true`, on a broker with tiered storage off.
 ///
-/// Its local segments are only the end of its log. A leader without tiered storage would announce their first offset as
-/// the log's start, and the next Kafka leader would delete all remote records below it.
+/// Its local segments are only the end of its log. Such a leader would announce their first offset as the log's start,
+/// and the next leader would delete all remote records below it.
 pub(crate) fn tiered_storage() -> io::Error {
     unusable_log(
-        "the topic has remote.storage.enable=true, and this version has no tiered storage: as a leader it would make Apache \
-         Kafka delete the remote records. Keep the topic's replicas on Apache Kafka, or turn tiered storage off for the topic \
-         there and start this broker again",
+        "the topic has remote.storage.enable=true, and this broker has tiered storage off: as a leader it would make the \
+         others delete the remote records. Set remote.log.storage.system.enable=true and the store, and start it again",
     )
+}
+
+/// The error for a tiered log without its leader epochs. It would begin with its local segments, with the same result.
+pub(super) fn lost_remote_epochs(folder: &Path) -> io::Error {
+    unusable_log(format!(
+        "{}: leader-epoch-checkpoint is missing or corrupt, and only that file knows the remote records of a tiered log. \
+         Restore it, or move the folder away and start the broker again: the log then comes from its leader, or as the \
+         only replica from the remote store, without the records that were not uploaded",
+        folder.display()
+    ))
 }
 
 /// Logs why a partition is offline.

@@ -1,5 +1,8 @@
 //! The remote part of a tiered log: its history, and the objects of its segments.
 
+pub(crate) mod copy;
+mod local_segments;
+
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;

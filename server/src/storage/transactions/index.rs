@@ -41,6 +41,11 @@ impl TransactionIndexes {
         *self.0.borrow_mut() = lengths;
     }
 
+    /// The length of a segment's index, if it has one.
+    pub(in crate::storage) fn bytes_of(&self, segment: Offset) -> Option<u64> {
+        self.0.borrow().get(&segment).copied()
+    }
+
     /// Forgets the index of a segment that was removed.
     pub(in crate::storage) fn remove(&self, segment: Offset) {
         self.0.borrow_mut().remove(&segment);

@@ -1,0 +1,145 @@
+//! A leader applies the total retention, and deletes the remote segments that its log no longer needs.
+
+use std::io;
+use std::sync::Arc;
+
+use corelane_core::base::LeaderEpoch;
+use corelane_core::limits::{REMOTE_DELETIONS_MAX, REMOTE_INLINE_SEGMENTS_MAX};
+use corelane_core::remote::expiry::Expiry;
+use corelane_core::remote::history::RemoteHistory;
+use corelane_core::remote::segment::{RemoteSegment, SegmentState};
+use corelane_core::remote::store::{StoreCall, StoreError};
+
+use super::{StepError, TieredPartition, Tiering};
+use crate::shard::ShardSys;
+use crate::shard::calls::WriteCheckpoints;
+use crate::shard::topology::FIRST_SHARD;
+use crate::storage::PartitionLog;
+use crate::storage::files::checkpoints::CheckpointScope;
+
+impl<S: ShardSys> Tiering<S> {
+    /// Returns the reason if the log has a gap.
+    pub(super) async fn apply_total_retention(
+        &self,
+        partition: &TieredPartition<S>,
+        epoch: LeaderEpoch,
+        mut history: RemoteHistory,
+    ) -> Result<Option<String>, StepError> {
+        let log = &partition.log;
+        loop {
+            let was_tiered = log.is_tiered();
+            let is_due = || self.leads(partition, epoch) && log.is_tiered() == was_tiered;
+            let expiry = self.decide(log, epoch, history).await?;
+            if !is_due() {
+                return Ok(None);
+            }
+            self.count(log, &expiry);
+            let (log_start, active) = {
+                let machine = log.machine.borrow();
+                (machine.log_start(), *machine.active())
+            };
+            if expiry.log_start > log_start && active.bytes > 0 && expiry.log_start >= log.machine.borrow().log_end() {
+                log.end_active_segment().await;
+            }
+            if expiry.log_start > log_start || !expiry.deletions.is_empty() {
+                log.expire_below(expiry.log_start, &is_due).await?;
+            }
+            let gap = expiry.gap.map(|(start, end)| {
+                format!(
+                    "the metadata topic lists no copy of the offsets {start} to {}; delete the records before {end} to go on without them",
+                    end.plus(-1)
+                )
+            });
+            if expiry.deletions.is_empty() || log.machine.borrow().log_start() < expiry.log_start {
+                return Ok(gap);
+            }
+            let deleted = self.delete(log, &expiry.deletions, &is_due).await;
+            let deleted =
+                deleted.inspect_err(|_| self.tier.counters.count(&log.topic, |totals| totals.delete_errors += 1))?;
+            match deleted {
+                Some(rest) if expiry.deletions.len() == REMOTE_DELETIONS_MAX => history = rest,
+                _ => return Ok(gap),
+            }
+        }
+    }
+
+    async fn decide(&self, log: &PartitionLog<S>, epoch: LeaderEpoch, history: RemoteHistory) -> io::Result<Expiry> {
+        let file_times = log.file_times().await?;
+        // The local start may have risen by a newer one.
+        let history = log.note_remote_history(history);
+        let now = self.shard.sys.wall();
+        let log_start = log.machine.borrow().log_start();
+        let tiered = log.machine.borrow().tiered_log(&file_times, now);
+        let deletes_all = self.shard.catalog().topic_by_id(log.key.topic).is_some_and(|topic| {
+            topic
+                .settings
+                .overrides
+                .get("remote.log.delete.on.disable")
+                .is_some_and(|it| it.eq_ignore_ascii_case("true"))
+        });
+        let is_small = history.len() <= self.shard.sys.inline_cost_max(REMOTE_INLINE_SEGMENTS_MAX);
+        let decide = move || match tiered {
+            Some(tiered) => tiered.expiry(&history, now),
+            None if deletes_all => Expiry::of_all(&history, epoch, log_start),
+            None => Expiry { log_start, ..Expiry::default() },
+        };
+        Ok(if is_small { decide() } else { self.shard.sys.spawn_blocking(decide).await })
+    }
+
+    fn count(&self, log: &PartitionLog<S>, expiry: &Expiry) {
+        self.tier.counters.set(log.key, |state| {
+            state.remote_bytes = expiry.kept.bytes;
+            state.remote_segments = expiry.kept.segments;
+            state.delete_lag_bytes = expiry.due.bytes;
+            state.delete_lag_segments = expiry.due.segments;
+            state.diverged_segments = expiry.diverged_segments;
+        });
+    }
+
+    /// Returns the history without these segments, or `None` if the deletion is no longer due.
+    async fn delete(
+        &self,
+        log: &PartitionLog<S>,
+        segments: &[Arc<RemoteSegment>],
+        is_due: &dyn Fn() -> bool,
+    ) -> Result<Option<RemoteHistory>, StepError> {
+        self.check_marker().await?;
+        // Order: after a crash, a lower start would offer records that are gone.
+        if !log.directory_settled().await {
+            return Ok(None);
+        }
+        let directory = self.shard.catalog().start.directories.index_of(log);
+        let stored = self.shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::LogStarts)).await;
+        stored.map_err(|error| io::Error::other(error.to_string()))?;
+        if !is_due() {
+            return Ok(None);
+        }
+        let updates = |segments: &mut dyn Iterator<Item = &Arc<RemoteSegment>>, state| {
+            Vec::from_iter(segments.map(|segment| segment.update(state, log.node, self.shard.sys.wall())))
+        };
+        let mut unmarked = segments.iter().filter(|segment| segment.state != SegmentState::DeletionStarted);
+        let starts = updates(&mut unmarked, SegmentState::DeletionStarted);
+        if !starts.is_empty() {
+            self.record(log, starts).await?;
+        }
+        for segment in segments {
+            if !is_due() {
+                return Ok(None);
+            }
+            self.tier.counters.count(&log.topic, |totals| totals.delete_requests += 1);
+            self.delete_objects(log, segment).await?;
+            tracing::info!(partition = %log.name, base_offset = segment.start.0, id = %segment.id, "remote segment deleted");
+        }
+        self.record(log, updates(&mut segments.iter(), SegmentState::DeletionFinished)).await.map(Some)
+    }
+
+    /// The manifest goes first, so no reader finds one without its objects.
+    pub(super) async fn delete_objects(
+        &self,
+        log: &PartitionLog<S>,
+        segment: &RemoteSegment,
+    ) -> Result<(), StoreError> {
+        let keys = self.tier.keys(&log.topic, log.key, segment);
+        self.tier.call(StoreCall::Delete { keys: vec![keys.manifest, keys.indexes, keys.log] }).await.map(drop)
+    }
+}
