@@ -59,6 +59,8 @@
 //! | | `segment_swap` | replaces segments with their cleaned copy |
 //! | | `truncation` | removes the records that a follower has and its leader lacks |
 //! | | `cut_records` | keeps those of them that may have been acknowledged |
+//! | [`remote`] | | calls the object store, and holds the remote segments of a log |
+//! | | `copy`, `local_segments` | gather the files of a segment for its upload, and remove it afterwards |
 //! | [`moves`] | `table` | queues the moves of logs between data directories |
 //! | | `copy`, `switch` | copy the files of a log, and make the copy the log |
 //! | | `folders` | names and removes the folders of a move |
