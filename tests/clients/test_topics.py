@@ -102,7 +102,7 @@ def test_configs_are_kept_and_described(admin, broker, topic):
 
 
 def test_a_config_without_effect_is_kept(admin, broker, topic):
-    """Corelane stores and shows it, as Kafka does; remote storage, which would move the data, is refused by both."""
+    """Corelane stores and shows it, as Kafka does; both refuse a tiered topic while the broker's switch is off."""
     admin.create_topic(broker.address, topic, partitions=1, replication=1, configs={"preallocate": "true"})
     assert settled(broker, lambda: admin.describe_configs(broker.address, topic))["preallocate"] == "true"
     with pytest.raises(KafkaError) as refused:

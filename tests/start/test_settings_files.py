@@ -25,7 +25,7 @@ REFUSED = {
     "broker-operator-strimzi": "listener.name.replication-9091.ssl.keystore.location: ",
     "broker-sasl-and-acls": "sasl.mechanism.controller.protocol: it has no credentials",
     "operator-strimzi": "listener.name.replication-9091.ssl.keystore.location: ",
-    "tiered-storage": "remote.log.storage.system.enable: this version does not implement it",
+    "tiered-storage": "remote.log.storage.manager.class.name: the Java class org.apache.kafka.",
 }
 # What it says of a broker of a cluster whose settings are in order.
 NO_CLUSTER = "is not formatted"

@@ -1,7 +1,7 @@
 //! The broker's own settings: read from its file and the command line, checked, and turned into values.
 
 use super::authorizer;
-use super::broker_table::{BROKER, BROKERS, REMOTE_STORAGE};
+use super::broker_table::{BROKER, BROKERS};
 use super::cluster::{self, ClusterConfig};
 use super::connections;
 use super::controller::ControllerConfig;
@@ -14,6 +14,7 @@ use super::listener::{Listener, parse_address};
 use super::listener_lists::ListenerLists;
 use super::properties::{Setting, SettingSource};
 use super::providers::{self, ConfigProviders, PROVIDERS};
+use super::remote::{PluginPrefixes, RemoteConfig};
 use super::resolution::{Resolution, may_be_secret};
 use super::roles::NodeKind;
 use super::sasl::SaslConfig;
@@ -31,10 +32,6 @@ use std::sync::Arc;
 
 /// Largest `node.id` of a node with core-direct listeners, where broker ids combine it with the shard's number.
 pub const CORE_DIRECT_NODE_ID_MAX: NodeId = NodeId(90_000);
-
-/// The advice for a node with tiered storage. Removing the setting alone would leave its tiered topics offline.
-const TIERED_REMEDY: &str = "partitions of topics with remote.storage.enable=true would stay offline here, so run Apache Kafka \
-                             on this node, or turn tiered storage off for every topic with Kafka before you remove the line";
 
 /// A setting that cannot be accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -107,8 +104,8 @@ pub struct BrokerConfig {
     pub log_dirs: Vec<String>,
     /// The metadata log was found in `log_dir`, so `metadata.log.dir` does not apply.
     pub keeps_metadata_in_log_dir: bool,
-    /// `None` if tiered storage is off (`remote.log.storage.system.enable`).
-    pub remote: Option<super::RemoteConfig>,
+    /// `None` if tiered storage is off (`remote.log.storage.system.enable`), or the node is no broker.
+    pub remote: Option<RemoteConfig>,
 
     // Topics.
     /// Default partition count of a new topic (`num.partitions`).
@@ -308,6 +305,7 @@ impl BrokerConfig {
         changed.verifies_transactions = changed.value(TRANSACTION_VERIFICATION) == Some("true");
         changed.replication_rates = ReplicationRates::of(&changed, of_all);
         changed.connection_limits = connections::limits(&changed);
+        changed.remote = changed.remote.take().map(|remote| remote.with_dynamic(&changed));
         changed
     }
 
@@ -349,6 +347,7 @@ pub(super) struct Reader {
     pub(super) kind: NodeKind,
     pub(super) set: BTreeMap<String, (String, SettingSource)>,
     pub(super) providers: ConfigProviders,
+    pub(super) plugin_prefixes: PluginPrefixes,
     /// The settings that had placeholders.
     pub(super) resolutions: BTreeMap<String, Arc<Resolution>>,
     /// The settings that still have some, each with the reason.
@@ -359,8 +358,12 @@ pub(super) struct Reader {
 
 impl Reader {
     fn read(settings: &[Setting]) -> (BrokerConfig, Self) {
-        let mut reader =
-            Self { kind: NodeKind::of(settings), providers: ConfigProviders::of(settings), ..Self::default() };
+        let mut reader = Self {
+            kind: NodeKind::of(settings),
+            providers: ConfigProviders::of(settings),
+            plugin_prefixes: PluginPrefixes::of(settings),
+            ..Self::default()
+        };
         for setting in settings {
             reader.take(setting);
         }
@@ -377,6 +380,7 @@ impl Reader {
             None if name.starts_with(LISTENER_PREFIX) => None,
             None if name.starts_with(CONNECT_PREFIX) => (self.kind == NodeKind::Controller).then(|| BROKERS.to_owned()),
             None if providers::is_declaration(name) => self.providers.why_idle(name),
+            None if self.plugin_prefixes.covers(name) => None,
             None => Some(foreign::reason(name)),
             Some(definition) => {
                 value = match definition.check(&value) {
@@ -392,9 +396,6 @@ impl Reader {
                     Effect::Idle(reason) => Some(reason.to_owned()),
                     Effect::DefaultOnly if default.as_deref().unwrap_or_default() == value => {
                         Some("this version does not implement it; the value is Kafka's default".to_owned())
-                    }
-                    Effect::DefaultOnly if name == REMOTE_STORAGE => {
-                        return fail(format!("{name}: this version does not implement it; {TIERED_REMEDY}"));
                     }
                     Effect::DefaultOnly if self.kind != NodeKind::Single => {
                         return fail(format!("{name}: this version does not implement it; {}", cluster::REMEDY));
@@ -537,6 +538,7 @@ impl Reader {
             spin_us: self.bytes("corelane.spin.us"),
         };
         config.connection_limits = connections::limits(&config);
+        config.remote = self.remote(&config);
         config
     }
 

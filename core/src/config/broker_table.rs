@@ -30,7 +30,13 @@ const CLEANER_PIECES: &str = "logs are compacted in pieces of a fixed size";
 const CHECKPOINTS: &str = "checkpoints are written every 60 s";
 const IDLE_LOG: &str = "the idle metadata log of a single node gets no records";
 pub(super) const ZOOKEEPER: &str = "there is no ZooKeeper";
-pub(super) const TIERED: &str = "tiered storage is not supported";
+const STORE_THREAD: &str = "one thread serves the object store";
+const REMOTE_CACHE: &str = "remote indexes share the memory of corelane.remote.cache.bytes with remote records";
+const REMOTE_WAIT: &str = "a fetch waits for remote records no longer than for local ones";
+const NO_COPY_LAG: &str = "uploads are never delayed on purpose";
+const CUSTOM_METADATA: &str = "uploads have no custom metadata";
+const NO_JARS: &str = "tiered storage is built in, and loads no Java class";
+pub(super) const METADATA_CLIENT: &str = "brokers reach __remote_log_metadata as they reach each other";
 pub(super) const PREALLOCATION: &str = "log files grow as records arrive; their space is not preallocated";
 const BROKER_LOGIN: &str = "it belongs to login modules of Java's";
 const KERBEROS: &str = "Kerberos is not supported";
@@ -40,8 +46,6 @@ const ONE_SEARCH: &str = "the number of partitions in one response is fixed";
 const EARLY_LISTENERS: &str = "all listeners accept connections together, after recovery";
 const UNSTABLE: &str = "there are no unstable versions to enable";
 const FETCH_PATH: &str = "the broker always chooses between sendfile and copying by itself";
-
-pub(super) const REMOTE_STORAGE: &str = "remote.log.storage.system.enable";
 
 /// Every broker configuration, sorted by name.
 pub static BROKER: &[Definition] = &[
@@ -135,6 +139,8 @@ pub static BROKER: &[Definition] = &[
     boolean("corelane.quorum.empty.voter.may.vote").default("false").idle(SINGLE_NODE).of_controllers(Acts),
     string("corelane.registry.address").default("").acts(),
     string("corelane.registry.topic").default("_schemas").acts(),
+    long("corelane.remote.cache.bytes").at_least(1_048_576).acts(),
+    string("corelane.remote.credentials").acts(),
     boolean("corelane.replication.factor.capped").default("false").idle(SINGLE_NODE).acts_in_cluster(),
     int("corelane.response.max.bytes").default("268435456").at_least(1_048_576).acts(),
     boolean("corelane.send.zero.copy").default("false").acts(),
@@ -158,7 +164,11 @@ pub static BROKER: &[Definition] = &[
     string("errors.deadletterqueue.topic.name.prefix").default("dlq.").since_4_4().acts(),
     int("fetch.max.bytes").default("57671680").at_least(1024).acts(),
     int("fetch.purgatory.purge.interval.requests").default("1000").idle(PURGATORY),
-    boolean("follower.fetch.last.tiered.offset.enable").default("false").cluster_wide().idle(TIERED),
+    boolean("follower.fetch.last.tiered.offset.enable")
+        .default("false")
+        .cluster_wide()
+        .idle(SINGLE_NODE)
+        .acts_in_cluster(),
     int("group.consumer.assignment.interval.ms").default("1000").at_least(0).cluster_wide().acts(),
     boolean("group.consumer.assignor.offload.enable").default("true").internal().since_4_4().idle(OFFLOAD),
     list("group.consumer.assignors").default("uniform,range").one_of(&["uniform", "range"]).acts(),
@@ -278,8 +288,8 @@ pub static BROKER: &[Definition] = &[
     int("log.index.interval.bytes").default("4096").at_least(0).cluster_wide().acts(),
     int("log.index.size.max.bytes").default("10485760").at_least(4).cluster_wide().acts(),
     long("log.initial.task.delay.ms").default("30000").at_least(0).internal().acts(),
-    long("log.local.retention.bytes").default("-2").at_least(-2).cluster_wide().idle(TIERED),
-    long("log.local.retention.ms").default("-2").at_least(-2).cluster_wide().idle(TIERED),
+    long("log.local.retention.bytes").default("-2").at_least(-2).cluster_wide().acts(),
+    long("log.local.retention.ms").default("-2").at_least(-2).cluster_wide().acts(),
     long("log.message.timestamp.after.max.ms").default("3600000").at_least(0).cluster_wide().acts(),
     long("log.message.timestamp.before.max.ms").default("9223372036854775807").at_least(0).cluster_wide().acts(),
     string("log.message.timestamp.type")
@@ -288,8 +298,8 @@ pub static BROKER: &[Definition] = &[
         .cluster_wide()
         .acts(),
     boolean("log.preallocate").default("false").cluster_wide().idle(PREALLOCATION),
-    long("log.remote.copy.lag.bytes").default("-1").at_least(-1).since_4_4().idle(TIERED),
-    long("log.remote.copy.lag.ms").default("0").at_least(-1).since_4_4().idle(TIERED),
+    long("log.remote.copy.lag.bytes").default("-1").at_least(-1).since_4_4().idle(NO_COPY_LAG),
+    long("log.remote.copy.lag.ms").default("0").at_least(-1).since_4_4().idle(NO_COPY_LAG),
     long("log.retention.bytes").default("-1").cluster_wide().acts(),
     long("log.retention.check.interval.ms").default("300000").at_least(1).acts(),
     int("log.retention.hours").default("168").acts(),
@@ -350,46 +360,50 @@ pub static BROKER: &[Definition] = &[
     int("queued.max.requests").default("500").at_least(1).idle(THREADS),
     int("quota.window.num").default("11").at_least(1).acts(),
     int("quota.window.size.seconds").default("1").at_least(1).acts(),
-    int("remote.fetch.max.wait.ms").default("500").at_least(1).cluster_wide().idle(TIERED),
-    long("remote.list.offsets.request.timeout.ms").default("30000").at_least(1).cluster_wide().idle(TIERED),
-    long("remote.log.index.file.cache.total.size.bytes").default("1073741824").at_least(1).cluster_wide().idle(TIERED),
-    long("remote.log.index.file.cache.ttl.ms").default("900000").at_least(-1).internal().idle(TIERED),
-    int("remote.log.manager.copier.thread.pool.size").default("10").at_least(1).cluster_wide().idle(TIERED),
+    int("remote.fetch.max.wait.ms").default("500").at_least(1).cluster_wide().idle(REMOTE_WAIT),
+    long("remote.list.offsets.request.timeout.ms").default("30000").at_least(1).cluster_wide().acts(),
+    long("remote.log.index.file.cache.total.size.bytes")
+        .default("1073741824")
+        .at_least(1)
+        .cluster_wide()
+        .idle(REMOTE_CACHE),
+    long("remote.log.index.file.cache.ttl.ms").default("900000").at_least(-1).internal().idle(REMOTE_CACHE),
+    int("remote.log.manager.copier.thread.pool.size").default("10").at_least(1).cluster_wide().idle(STORE_THREAD),
     long("remote.log.manager.copy.max.bytes.per.second")
         .default("9223372036854775807")
         .at_least(1)
         .cluster_wide()
-        .idle(TIERED),
-    int("remote.log.manager.copy.quota.window.num").default("11").at_least(1).idle(TIERED),
-    int("remote.log.manager.copy.quota.window.size.seconds").default("1").at_least(1).idle(TIERED),
-    int("remote.log.manager.expiration.thread.pool.size").default("10").at_least(1).cluster_wide().idle(TIERED),
+        .acts(),
+    int("remote.log.manager.copy.quota.window.num").default("11").at_least(1).idle(FIXED),
+    int("remote.log.manager.copy.quota.window.size.seconds").default("1").at_least(1).idle(FIXED),
+    int("remote.log.manager.expiration.thread.pool.size").default("10").at_least(1).cluster_wide().idle(STORE_THREAD),
     long("remote.log.manager.fetch.max.bytes.per.second")
         .default("9223372036854775807")
         .at_least(1)
         .cluster_wide()
-        .idle(TIERED),
-    int("remote.log.manager.fetch.quota.window.num").default("11").at_least(1).idle(TIERED),
-    int("remote.log.manager.fetch.quota.window.size.seconds").default("1").at_least(1).idle(TIERED),
-    int("remote.log.manager.follower.thread.pool.size").default("2").at_least(1).cluster_wide().idle(TIERED),
-    long("remote.log.manager.task.interval.ms").default("30000").at_least(1).idle(TIERED),
-    long("remote.log.manager.task.retry.backoff.max.ms").default("30000").at_least(1).internal().idle(TIERED),
-    long("remote.log.manager.task.retry.backoff.ms").default("500").at_least(1).internal().idle(TIERED),
-    double("remote.log.manager.task.retry.jitter").default("0.2").ratio(0.0, 0.5).internal().idle(TIERED),
-    int("remote.log.manager.thread.pool.size").default("2").at_least(1).idle(TIERED),
-    int("remote.log.metadata.custom.metadata.max.bytes").default("128").at_least(0).idle(TIERED),
+        .acts(),
+    int("remote.log.manager.fetch.quota.window.num").default("11").at_least(1).idle(FIXED),
+    int("remote.log.manager.fetch.quota.window.size.seconds").default("1").at_least(1).idle(FIXED),
+    int("remote.log.manager.follower.thread.pool.size").default("2").at_least(1).cluster_wide().idle(STORE_THREAD),
+    long("remote.log.manager.task.interval.ms").default("30000").at_least(1).acts(),
+    long("remote.log.manager.task.retry.backoff.max.ms").default("30000").at_least(1).internal().idle(FIXED),
+    long("remote.log.manager.task.retry.backoff.ms").default("500").at_least(1).internal().idle(FIXED),
+    double("remote.log.manager.task.retry.jitter").default("0.2").ratio(0.0, 0.5).internal().idle(FIXED),
+    int("remote.log.manager.thread.pool.size").default("2").at_least(1).idle(STORE_THREAD),
+    int("remote.log.metadata.custom.metadata.max.bytes").default("128").at_least(0).idle(CUSTOM_METADATA),
     string("remote.log.metadata.manager.class.name")
         .default("org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager")
         .non_empty()
-        .idle(TIERED),
-    string("remote.log.metadata.manager.class.path").idle(TIERED),
-    string("remote.log.metadata.manager.impl.prefix").default("rlmm.config.").non_empty().idle(TIERED),
-    string("remote.log.metadata.manager.listener.name").non_empty().idle(TIERED),
-    int("remote.log.reader.max.pending.tasks").default("100").at_least(1).idle(TIERED),
-    int("remote.log.reader.threads").default("10").at_least(1).cluster_wide().idle(TIERED),
-    string("remote.log.storage.manager.class.name").non_empty().idle(TIERED),
-    string("remote.log.storage.manager.class.path").idle(TIERED),
-    string("remote.log.storage.manager.impl.prefix").default("rsm.config.").non_empty().idle(TIERED),
-    boolean("remote.log.storage.system.enable").default("false"),
+        .acts(),
+    string("remote.log.metadata.manager.class.path").idle(NO_JARS),
+    string("remote.log.metadata.manager.impl.prefix").default("rlmm.config.").non_empty().acts(),
+    string("remote.log.metadata.manager.listener.name").non_empty().idle(METADATA_CLIENT),
+    int("remote.log.reader.max.pending.tasks").default("100").at_least(1).idle(STORE_THREAD),
+    int("remote.log.reader.threads").default("10").at_least(1).cluster_wide().idle(STORE_THREAD),
+    string("remote.log.storage.manager.class.name").non_empty().acts(),
+    string("remote.log.storage.manager.class.path").idle(NO_JARS),
+    string("remote.log.storage.manager.impl.prefix").default("rsm.config.").non_empty().acts(),
+    boolean("remote.log.storage.system.enable").default("false").acts(),
     int("replica.fetch.backoff.ms").default("1000").at_least(0).idle(SINGLE_NODE).acts_in_cluster(),
     int("replica.fetch.max.bytes").default("1048576").at_least(0).idle(SINGLE_NODE).acts_in_cluster(),
     int("replica.fetch.min.bytes").default("1").idle(SINGLE_NODE).acts_in_cluster(),

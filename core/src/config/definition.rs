@@ -1,6 +1,6 @@
 //! The definition of a setting, and the validation of its values.
 
-use super::broker_table::{ALWAYS_LISTENS, BROKERS, CONTROLLERS, REMOTE_STORAGE, TIERED};
+use super::broker_table::{ALWAYS_LISTENS, BROKERS, CONTROLLERS};
 use super::roles::{self, NodeKind};
 
 /// Type of a setting's value; the numbers are those that DescribeConfigs carries.
@@ -273,8 +273,6 @@ impl Definition {
             NodeKind::Combined => self.effect_on_controller.unwrap_or_else(|| self.effect_on(NodeKind::Broker)),
             NodeKind::Controller => match self.effect_on(NodeKind::Combined) {
                 Effect::Acts | Effect::DefaultOnly if roles::is_of_brokers(self.name) => Effect::Idle(BROKERS),
-                // It holds no partitions that would stay offline, and it refuses topics that ask for tiered storage.
-                Effect::DefaultOnly if self.name == REMOTE_STORAGE => Effect::Idle(TIERED),
                 Effect::Acts if self.name == roles::LISTEN => Effect::Idle(ALWAYS_LISTENS),
                 effect => effect,
             },

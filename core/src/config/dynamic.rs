@@ -152,7 +152,7 @@ pub fn validate_broker_config(
     if name.starts_with(CONNECT_PREFIX) {
         return Err(InvalidBrokerConfig::ReadOnly(name.to_owned()));
     }
-    if authorizer::reads(name) {
+    if authorizer::reads(name) || broker.is_of_object_store(name) {
         return Err(InvalidBrokerConfig::NeedsRestart(name.to_owned()));
     }
     let Some(definition) = known(name) else {

@@ -8,6 +8,7 @@ const REMOVED: &str = "Kafka 4 no longer has it";
 const CLIENTS: &str = "it is a client setting";
 const AUTHORIZER: &str = "it acts in the file of a broker only";
 const SINGLE_LISTENER: &str = "nothing on this listener depends on it";
+const PLUGINS: &str = "tiered storage reads only the broker's file, and there the prefixes that `*.impl.prefix` names";
 const VENDOR: &str = "it belongs to another distribution of Kafka";
 
 /// Prefixes of names, with the reason why they have no effect.
@@ -17,6 +18,8 @@ const FAMILIES: &[(&str, &str)] = &[
     ("corelane.self.healing.", "self-healing is set only while the cluster runs, with `corelane configs alter`"),
     ("listener.name.", SINGLE_LISTENER),
     ("password.encoder.", REMOVED),
+    ("rlmm.config.", PLUGINS),
+    ("rsm.config.", PLUGINS),
     ("consumer.", CLIENTS),
     ("producer.", CLIENTS),
 ];

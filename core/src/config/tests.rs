@@ -28,7 +28,7 @@ fn overrides(pairs: &[(&str, &str)]) -> TopicOverrides {
 
 #[test]
 fn every_row_is_in_order_and_its_default_is_valid() {
-    for (table, rows) in [(TOPIC, 38), (GROUP, 27 + 5), (CLIENT_METRICS, 3), (BROKER, 379 + 31)] {
+    for (table, rows) in [(TOPIC, 38), (GROUP, 27 + 5), (CLIENT_METRICS, 3), (BROKER, 379 + 33)] {
         assert_eq!(table.len(), rows);
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for row in table {
@@ -79,7 +79,7 @@ fn every_broker_setting_can_be_given_at_its_default() {
         let is_of_logins = [super::sasl::OF_SASL, super::oauth::OF_OAUTHBEARER].concat().contains(&row.name);
         // The console and the registry are off without their addresses.
         let is_of_web = row.name.starts_with("corelane.console.") || row.name.starts_with("corelane.registry.");
-        let is_idle = row.effect != Effect::Acts || is_of_logins || is_of_web;
+        let is_idle = row.effect != Effect::Acts || is_of_logins || is_of_web || remote::needs_switch(row.name);
         assert_eq!(notices.len(), usize::from(is_idle), "{notices:?}");
     }
 }
@@ -158,10 +158,6 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
             "server.properties:1: num.partitions=many: must be a whole number from 1 to 2147483647",
         ),
         ("num.partitions=0", "server.properties:1: num.partitions=0: must be a whole number of at least 1"),
-        (
-            "remote.log.storage.system.enable=true",
-            "server.properties:1: remote.log.storage.system.enable: this version does not implement it; partitions of topics with remote.storage.enable=true would stay offline here, so run Apache Kafka on this node, or turn tiered storage off for every topic with Kafka before you remove the line",
-        ),
         (
             "alter.config.policy.class.name=a.Policy",
             "server.properties:1: alter.config.policy.class.name: this version does not implement it; remove the line",
@@ -383,7 +379,7 @@ fn topic_configurations_are_checked() {
         ("unclean.leader.election.enable", "true"),
         ("follower.replication.throttled.replicas", "0:1,1:1"),
         ("local.retention.ms", "1000"),
-        ("remote.storage.enable", "false"),
+        ("remote.storage.enable", "true"),
         ("cleanup.policy", ""),
         ("internal.segment.bytes", "14"),
     ] {
@@ -411,9 +407,9 @@ fn topic_configurations_are_checked() {
             "Invalid value none for configuration compression.type: String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer",
         ),
         (
-            "remote.storage.enable",
-            "true",
-            "Configuration remote.storage.enable has no effect in this version; only its default false is accepted",
+            "remote.copy.lag.ms",
+            "5",
+            "Configuration remote.copy.lag.ms has no effect in this version; only its default 0 is accepted",
         ),
         (
             "cleanup.policy",

@@ -2,6 +2,7 @@
 
 use super::broker::BrokerConfig;
 use super::definition::{Effect, InvalidUpdate, find, nearest, normalize};
+use super::remote_topic::InvalidTiering;
 use super::topic_table::TOPIC;
 use crate::log::{CompactionRules, RetentionRules};
 use crate::record::{AppendRules, Codec, Compression, CompressionRule, TimestampType};
@@ -22,6 +23,8 @@ pub enum InvalidTopicConfig {
     DefaultOnly { name: &'static str, default: &'static str },
     #[error("Configuration min.compaction.lag.ms is {min_ms}, more than max.compaction.lag.ms, which is {max_ms}")]
     CompactionLag { min_ms: i64, max_ms: i64 },
+    #[error(transparent)]
+    Tiering(#[from] InvalidTiering),
 }
 
 fn suggestion(nearest: Option<&str>) -> String {

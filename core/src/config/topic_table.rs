@@ -1,6 +1,6 @@
 //! Kafka's topic configurations.
 
-use super::broker_table::{PREALLOCATION, SINGLE_NODE, TIERED};
+use super::broker_table::{PREALLOCATION, SINGLE_NODE};
 use super::definition::{Definition, boolean, double, int, list, long, string};
 
 /// Every topic configuration, sorted by name.
@@ -31,8 +31,8 @@ pub static TOPIC: &[Definition] = &[
     int("index.interval.bytes").default("4096").at_least(0).inherits(&["log.index.interval.bytes"]).acts(),
     int("internal.segment.bytes").internal().acts(),
     list("leader.replication.throttled.replicas").default("").throttled_replicas().idle(SINGLE_NODE).acts_in_cluster(),
-    long("local.retention.bytes").default("-2").at_least(-2).inherits(&["log.local.retention.bytes"]).idle(TIERED),
-    long("local.retention.ms").default("-2").at_least(-2).inherits(&["log.local.retention.ms"]).idle(TIERED),
+    long("local.retention.bytes").default("-2").at_least(-2).inherits(&["log.local.retention.bytes"]).acts(),
+    long("local.retention.ms").default("-2").at_least(-2).inherits(&["log.local.retention.ms"]).acts(),
     long("max.compaction.lag.ms")
         .default("9223372036854775807")
         .at_least(1)
@@ -65,9 +65,9 @@ pub static TOPIC: &[Definition] = &[
     boolean("preallocate").default("false").inherits(&["log.preallocate"]).idle(PREALLOCATION),
     long("remote.copy.lag.bytes").default("-1").at_least(-1).since_4_4(),
     long("remote.copy.lag.ms").default("0").at_least(-1).since_4_4(),
-    boolean("remote.log.copy.disable").default("false").idle(TIERED),
-    boolean("remote.log.delete.on.disable").default("false").idle(TIERED),
-    boolean("remote.storage.enable").default("false"),
+    boolean("remote.log.copy.disable").default("false").acts(),
+    boolean("remote.log.delete.on.disable").default("false").acts(),
+    boolean("remote.storage.enable").default("false").acts(),
     long("retention.bytes").default("-1").inherits(&["log.retention.bytes"]).acts(),
     long("retention.ms")
         .default("604800000")

@@ -12,7 +12,7 @@ use corelane_control::health::PlanProgress;
 use corelane_coordinators::share::session::SessionDirectory;
 use corelane_coordinators::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
-use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicOverrides};
+use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicOverrides, can_be_tiered};
 use corelane_core::log::index::IndexOptions;
 use corelane_core::log::roll::RollRules;
 use corelane_core::metadata::{
@@ -44,7 +44,7 @@ pub(crate) struct Topic {
 }
 
 /// The effective settings of a topic.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TopicSettings {
     /// The topic-level settings, as they were set.
     pub(crate) overrides: Arc<TopicOverrides>,
@@ -185,7 +185,7 @@ impl Catalog {
 
     /// Inserts or updates a topic from the image.
     fn put(&mut self, topic: &Arc<TopicImage>) {
-        let settings = match (self.image.topic_config(&topic.name), self.topics.get(&topic.id)) {
+        let mut settings = match (self.image.topic_config(&topic.name), self.topics.get(&topic.id)) {
             (overrides, known) if *topic.name == *SHARE_STATE_TOPIC_NAME => {
                 // Only its coordinator knows which records are needed. A broker's `log.retention.bytes` must not apply.
                 let mut settings = TopicSettings::new(overrides.cloned().unwrap_or_default(), &self.broker);
@@ -205,6 +205,9 @@ impl Catalog {
             }
             (Some(overrides), _) => Arc::new(TopicSettings::new(Arc::clone(overrides), &self.broker)),
         };
+        if settings.log.tiering.is_some() && !can_be_tiered(&topic.name) {
+            Arc::make_mut(&mut settings).log.tiering = None;
+        }
         self.topics.insert_cow(topic.id, Arc::new(Topic { image: Arc::clone(topic), settings }));
     }
 

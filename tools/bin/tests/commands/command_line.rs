@@ -34,9 +34,9 @@ fn topics_are_created_described_changed_and_deleted() {
     assert!(broker.ok("topics describe", &["first"], b"").contains("PartitionCount: 5"));
     assert!(broker.fails("topics alter", &["first", "--partitions", "2"], b"").contains("INVALID_PARTITIONS"));
 
-    // A setting that would change where data is stored is rejected by name. A tuning setting is kept.
+    // A topic is tiered only if its broker can. A tuning setting is kept.
     let error = broker.fails("topics create", &["third", "--config", "remote.storage.enable=true"], b"");
-    assert!(error.contains("remote.storage.enable") && error.contains("INVALID_CONFIG"), "{error}");
+    assert!(error.contains("remote.log.storage.system.enable") && error.contains("INVALID_CONFIG"), "{error}");
     broker.ok("topics create", &["tuned", "--config", "preallocate=true"], b"");
     assert!(broker.ok("topics describe", &["tuned"], b"").contains("Configs: preallocate=true"));
 
@@ -223,9 +223,9 @@ fn settings_that_cannot_be_accepted_are_named_by_file_and_line() {
     let file = directory.path().join("server.properties");
     let name = file.display();
     let error =
-        start_with(&file, "# a comment\nnum.partitions=3\nremote.log.storage.system.enable=true\nnum.io.threads=x\n");
+        start_with(&file, "# a comment\nnum.partitions=3\nalter.config.policy.class.name=a.Policy\nnum.io.threads=x\n");
     let lines: Vec<&str> = error.lines().collect();
-    assert!(lines[0].contains(&format!("{name}:3: remote.log.storage.system.enable")), "{error}");
+    assert!(lines[0].contains(&format!("{name}:3: alter.config.policy.class.name")), "{error}");
     assert!(lines[1].contains(&format!("{name}:4: num.io.threads=x: must be a whole number")), "{error}");
     let error = failure(run(&["start", "--override", "num.partitions=0"], b""));
     assert!(error.contains("--override: num.partitions=0: must be"), "{error}");

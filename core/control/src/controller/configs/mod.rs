@@ -13,8 +13,8 @@ use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::{
     BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, InvalidTopicConfig, TOPIC, find,
-    list_elements, queues, validate_broker_config, validate_group_configs, validate_node_config, validate_topic_config,
-    validate_topic_configs,
+    list_elements, queues, validate_broker_config, validate_group_configs, validate_node_config, validate_tiering,
+    validate_topic_config, validate_topic_configs,
 };
 use corelane_core::limits::CONFIG_TEXT_BYTES_MAX;
 use corelane_core::metadata::{
@@ -32,8 +32,8 @@ use super::share_state_topic::check_topic_setting;
 use super::tiering;
 use super::topics::{Decision, repeated, too_many_records};
 
-/// Topic settings that only tune tiered storage, which our controller keeps off. No broker acts on them, so a cluster
-/// may store them for its Kafka brokers.
+/// Topic settings that only delay uploads. Our brokers ignore them and lose nothing, so a cluster may store them for
+/// its Kafka brokers.
 const WITHOUT_EFFECT: &[&str] = &["remote.copy.lag.bytes", "remote.copy.lag.ms"];
 
 /// An operation on one setting.
@@ -115,7 +115,17 @@ pub fn alter_configs(
 pub fn validate_new_topic(broker: &BrokerConfig, configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
     configs.iter().try_for_each(|(name, value)| check_of_topic(broker, name, value))?;
     let overrides = configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect_map();
-    validate_topic_configs(broker, &overrides)
+    check_together(broker, &ConfigOverrides::new(), &overrides)
+}
+
+/// Checks all settings of a topic, which are to replace those of `before`.
+fn check_together(
+    broker: &BrokerConfig,
+    before: &ConfigOverrides,
+    after: &ConfigOverrides,
+) -> Result<(), InvalidTopicConfig> {
+    validate_topic_configs(broker, after)?;
+    Ok(validate_tiering(broker, before, after)?)
 }
 
 fn invalid_request(message: impl Into<String>) -> ApiError {
@@ -184,7 +194,7 @@ fn alter(
                 Ok(())
             }
             ConfigResourceKind::GROUP => validate_group_configs(broker, &all).map_err(|error| error.to_string()),
-            _ => validate_topic_configs(broker, &all).map_err(|error| error.to_string()),
+            _ => check_together(broker, present, &all).map_err(|error| error.to_string()),
         };
         checked.map_err(invalid_config)?;
         if resource.kind == ConfigResourceKind::TOPIC {

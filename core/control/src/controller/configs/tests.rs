@@ -118,7 +118,7 @@ fn what_is_wrong_is_refused_with_kafkas_code() {
         (orders.clone(), vec![("segment.bytes", ConfigOperation::Set(None))], ErrorCode::INVALID_REQUEST),
         (orders.clone(), vec![set, set], ErrorCode::INVALID_REQUEST),
         (orders.clone(), vec![("segment.bytes", ConfigOperation::Unknown(7))], ErrorCode::INVALID_REQUEST),
-        // Not implemented yet, and therefore not accepted.
+        // The node has tiered storage off.
         (orders, vec![("remote.storage.enable", SET("true"))], ErrorCode::INVALID_CONFIG),
         (broker("7"), vec![("log.segment.bytes", SET("3000000"))], ErrorCode::INVALID_REQUEST),
         (broker("1"), vec![("num.partitions", SET("3"))], ErrorCode::INVALID_REQUEST),
