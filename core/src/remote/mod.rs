@@ -6,6 +6,8 @@
 
 mod chunks;
 pub mod expiry;
+#[cfg(test)]
+mod format_tests;
 pub mod history;
 #[cfg(test)]
 mod log_tests;
