@@ -10,11 +10,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Monotonic, ShardId, Timestamp};
+use corelane_core::config::StoreConfig;
 use corelane_core::log::blocks::{Block, zeros};
+use corelane_core::remote::store::{StoreCall, StoreError};
 use either::Either::{self, Left, Right};
 use either::{for_both, map_both};
 
@@ -22,7 +25,7 @@ use super::linux::jobs::Work;
 use super::linux::mailbox::Mailbox;
 use super::linux::signals::Signals;
 use super::linux::workers::Lane;
-use super::linux::{File, Host, Resources, Socket, StopSignal, clock, device, directory, file};
+use super::linux::{File, Host, Resources, Socket, StopSignal, clock, device, directory, file, store};
 use super::scheduler::Scheduler;
 use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys, glommio, tokio};
 
@@ -163,11 +166,10 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
 
     fn call_store(
         &self,
-        _: &std::sync::Arc<corelane_core::config::StoreConfig>,
-        _: corelane_core::remote::store::StoreCall<Self::File>,
-    ) -> impl Future<Output = Result<Bytes, corelane_core::remote::store::StoreError>> + 'static {
-        use corelane_core::remote::store::{StoreError, StoreFault};
-        std::future::ready(Err(StoreError::new(StoreFault::Unavailable, "no store")))
+        _: &Arc<StoreConfig>,
+        call: StoreCall<File>,
+    ) -> impl Future<Output = Result<Bytes, StoreError>> + 'static {
+        store::call(self.resources(), call)
     }
 
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {

@@ -67,6 +67,12 @@ impl File {
     }
 }
 
+impl AsRef<std::fs::File> for File {
+    fn as_ref(&self) -> &std::fs::File {
+        self.as_std()
+    }
+}
+
 impl AsRawFd for File {
     fn as_raw_fd(&self) -> RawFd {
         self.as_std().as_raw_fd()

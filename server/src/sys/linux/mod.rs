@@ -24,6 +24,7 @@ pub(super) mod signals;
 pub(super) mod slow_tasks;
 pub(super) mod socket;
 pub(super) mod stall_guard;
+pub(super) mod store;
 pub(super) mod thread_limit;
 pub(super) mod threads;
 mod time_slices;
@@ -47,8 +48,8 @@ pub(super) use preflight::raise;
 pub use preflight::{Problem, raise_open_files};
 pub use signals::{StopSignal, block_signals, let_stop_signals_end_the_process};
 pub use socket::{LISTEN_BACKLOG, Socket};
-pub(crate) use time_slices::give_way;
-pub use time_slices::let_shards_go_first;
+pub use store::install_store;
+pub use time_slices::{give_way, let_shards_go_first};
 
 use bytes::BytesMut;
 use jobs::{Jobs, Work};

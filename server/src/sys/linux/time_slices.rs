@@ -34,7 +34,7 @@ pub fn let_shards_go_first() {
 /// Offers the core to other threads. If a shard has had its share, Linux would make it wait for the next timer tick.
 ///
 /// The caller then runs for half as long as it was away, so it keeps about a third of a busy core.
-pub(crate) fn give_way() {
+pub fn give_way() {
     let left_at = Instant::now();
     if NEXT_YIELD.get().is_none_or(|next| left_at >= next) {
         std::thread::yield_now();

@@ -37,6 +37,7 @@ mod ports;
 mod recovery;
 mod restart;
 mod service;
+mod store;
 
 /// Arguments of `corelane start`.
 #[derive(Args, Debug)]
@@ -79,6 +80,7 @@ pub(crate) struct Start {
 struct Prepared {
     protection: Protection,
     web: Option<OwnWeb<PreparedWeb>>,
+    store: Option<corelane_store::Store>,
     /// The core of each shard.
     cores: Vec<usize>,
     is_unpinned: bool,
@@ -145,7 +147,7 @@ impl Start {
         let cores = self.shard_cores(config, &allowed, &mut notices)?;
         // Nodes that each use a part of the machine would all choose its first cores.
         let is_unpinned = self.cores.is_none() && !allowed.iter().all(|core| cores.contains(core));
-        Ok(Prepared { protection, web, cores, is_unpinned, notices })
+        Ok(Prepared { protection, web, store: store::open(config)?, cores, is_unpinned, notices })
     }
 
     /// The core of each shard.
@@ -175,10 +177,11 @@ impl Start {
         log: Logging,
         joining: Option<Joining>,
         recovery: Option<Recovery>,
-        Prepared { protection, web, cores, is_unpinned, mut notices }: Prepared,
+        Prepared { protection, web, store, cores, is_unpinned, mut notices }: Prepared,
         ready_file: Option<&ReadyFile>,
     ) -> Result<(), Failure> {
         hang_up::stop_at_hang_up()?;
+        store.map(store::start).transpose()?;
         // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
         let (queries, web) =
             http::start(&config, web, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
