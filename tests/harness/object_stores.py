@@ -6,6 +6,7 @@ Each is a context manager. `settings()` turns tiering on for a broker, and `keys
 import http.client
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 from urllib.parse import quote
@@ -90,6 +91,8 @@ class Seaweed:
 
     def __init__(self, directory: Path) -> None:
         if not self.program.exists():
+            if shutil.which("micromamba") is None:
+                pytest.skip("SeaweedFS comes from conda-forge, which needs micromamba")
             pytest.fail("SeaweedFS is missing: tests/setup/wide seaweedfs")
         self.directory = directory
         # It names sockets in /tmp after its ports, and the namespace does not keep those apart.
@@ -124,11 +127,15 @@ class Seaweed:
             for key_id, actions in rights.items()
         ]
         (self.directory / "s3.json").write_text(json.dumps({"identities": users}))
+        # In its first 15 s, it makes only one volume, and holds writes that wait for more.
+        (self.directory / "master.toml").write_text("[master.volume_growth]\ncopy_1 = 1\n")
         flags = {
             "dir": ".",
             "ip": "127.0.0.1",
             "ip.bind": "127.0.0.1",
             "master.telemetry": "false",
+            # Otherwise it waits for an election.
+            "master.peers": "none",
             "master.volumeSizeLimitMB": 256,
             "volume.max": 32,
             "volume.minFreeSpace": "64MiB",
