@@ -175,6 +175,27 @@ impl Manifest {
         }
     }
 
+    /// The place of the offset index in the `.indexes` object.
+    #[must_use]
+    pub fn offset_index(&self) -> Range<u64> {
+        let [place, ..] = &self.indexes;
+        place.clone().unwrap_or_default()
+    }
+
+    /// The place of the time index in the `.indexes` object.
+    #[must_use]
+    pub fn time_index(&self) -> Range<u64> {
+        let [_, place, ..] = &self.indexes;
+        place.clone().unwrap_or_default()
+    }
+
+    /// The place of the transaction index in the `.indexes` object.
+    #[must_use]
+    pub fn transaction_index(&self) -> Range<u64> {
+        let [.., place] = &self.indexes;
+        place.clone().unwrap_or_default()
+    }
+
     /// Takes the whole `.indexes` object apart.
     ///
     /// # Errors

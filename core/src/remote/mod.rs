@@ -4,6 +4,7 @@
 //! durable.** The records are those of Kafka's topic `__remote_log_metadata`, and the objects are those of Aiven's
 //! plugin, so Kafka can share a cluster and a bucket with us.
 
+pub mod aborts;
 mod chunks;
 pub mod expiry;
 #[cfg(test)]
@@ -13,7 +14,9 @@ pub mod history;
 mod log_tests;
 pub mod manifest;
 pub mod objects;
+pub mod read_ahead;
 pub mod records;
+pub mod run;
 pub mod segment;
 pub mod store;
 

@@ -5,6 +5,7 @@
 //! | a plan is in a notice or a subscription | its aborted transactions | `PLANNED_ABORTED_MAX`; else it has no list |
 //! | the same, from another shard | also its records, if they were cached | `TAIL_LENT_BYTES_MAX` for each owner |
 //! | records are copied or converted | their bytes | the reservation, or `FETCH_UNRESERVED_BYTES`, or one batch |
+//! | a plan has remote records | none; the cache may evict them | they are copied like converted ones |
 //! | a plan without a list is made again | the list for the records that are sent | the same, and the open transactions of one partition |
 //! | the response waits for its client | its frame, without the records in files | the reservation becomes that size |
 
@@ -25,6 +26,7 @@ use crate::request::memory_budget::ResponseMemory;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::read::tail_cache::Cached;
 use crate::storage::read::{Range, ReadResult};
+use crate::storage::remote::lookup::RemoteRecords;
 use crate::subscription::reading::Lease;
 use crate::subscription::table::Taken;
 
@@ -91,14 +93,14 @@ pub(super) async fn read_found<S: ShardSys>(
 ) -> ResponseMemory {
     if partitions.iter().any(|partition| partition.taken.result.is_unplanned) {
         let taken = partitions.iter_mut().map(|partition| &mut partition.taken);
-        let mut with_records: Vec<_> = taken.filter(|it| it.result.is_unplanned || it.result.range.is_some()).collect();
+        let mut with_records: Vec<_> = taken.filter(|it| it.result.is_unplanned || it.result.has_records()).collect();
         Box::pin(lease.plan(&mut with_records, bytes_max as u64)).await;
     }
     let format = Format::of_fetch(version);
     let mut found = Vec::with_capacity(partitions.len());
-    found.extend(partitions.iter_mut().filter(|partition| partition.taken.result.range.is_some()));
+    found.extend(partitions.iter_mut().filter(|partition| partition.taken.result.has_records()));
     // The first batch is sent even if it exceeds the limit.
-    let whole = found.iter().flat_map(|partition| &partition.taken.result.range).map(|range| range.whole_bytes);
+    let whole = found.iter().map(|partition| partition.taken.result.whole_bytes());
     let first = whole.clone().find(|bytes| *bytes > 0).unwrap_or(0);
     let needed = whole.sum::<u64>().min(bytes_max as u64).max(first);
     let needed = usize::try_from(needed).unwrap_or(usize::MAX);
@@ -134,7 +136,7 @@ struct ReadOptions {
     file_bytes_min: u64,
     /// The memory budget allows copying the smaller ranges.
     may_copy: bool,
-    /// The memory for converted records, or for long lists of aborted transactions. No file can stand in for those.
+    /// The memory for converted or remote records, or for long lists of aborted transactions. No file can stand in for those.
     memory_bytes: usize,
     /// The message format of an old client.
     format: Option<Format>,
@@ -160,6 +162,7 @@ async fn read_partitions<S: ShardSys>(
     options: ReadOptions,
 ) {
     let (mut left, mut left_for_lists) = (bytes_max, options.memory_bytes);
+    let mut left_for_remote = options.memory_bytes;
     let mut none_yet = true;
     for (number, partition) in found.iter_mut().enumerate() {
         if number > 0 {
@@ -169,14 +172,21 @@ async fn read_partitions<S: ShardSys>(
         let limit = usize::try_from(partition.taken.wanted.bytes_max).unwrap_or(0).min(left);
         let is_listed = partition.taken.result.aborted.is_some();
         let limit = if is_listed { limit } else { limit.min(left_for_lists) };
-        let fits = |range: &Range<S::File>| is_first || range.first_bytes <= limit as u64;
-        let mut range = partition.taken.result.range.take().filter(fits);
-        if range.is_some() && !is_listed {
+        if !is_listed && (is_first || first_bytes(&partition.taken.result) <= limit as u64) {
             Box::pin(lease.find_with_aborted(&mut partition.taken, limit)).await;
             left_for_lists = left_for_lists.saturating_sub(partition.list_bytes());
-            range = partition.taken.result.range.take().filter(fits);
         }
-        let Some(range) = range else { continue };
+        let fits = is_first || first_bytes(&partition.taken.result) <= limit as u64;
+        if let Some(remote) = partition.taken.result.remote.take() {
+            let limit = limit.min(left_for_remote);
+            if fits && (is_first || remote.selection.first_bytes <= limit) {
+                Box::pin(copy_remote(shard, partition, &remote, limit, options.format)).await;
+            }
+            none_yet &= partition.records.is_empty();
+            left = left.saturating_sub(partition.records.len());
+            left_for_remote = left_for_remote.saturating_sub(partition.records.len());
+        }
+        let Some(range) = partition.taken.result.range.take().filter(|_| fits) else { continue };
         let mut is_cut = false;
         let is_whole = range.whole_bytes <= range.first_bytes.max(limit as u64);
         let is_cached = is_whole
@@ -207,6 +217,32 @@ async fn read_partitions<S: ShardSys>(
             left = 0;
         }
     }
+}
+
+/// The size of the first batch that was found.
+fn first_bytes<File>(result: &ReadResult<File>) -> u64 {
+    let remote = || result.remote.as_ref().map_or(0, |remote| remote.selection.first_bytes as u64);
+    result.range.as_ref().map_or_else(remote, |range| range.first_bytes)
+}
+
+/// Copies records from the remote cache, so that a slow client pins no part of it. After an eviction the partition gets
+/// none, and the client fetches again.
+async fn copy_remote<S: ShardSys>(
+    shard: &Shard<S>,
+    partition: &mut ReadPartition<S::File>,
+    remote: &RemoteRecords,
+    limit: usize,
+    format: Option<Format>,
+) {
+    let batches = remote.deliver(limit);
+    match format {
+        Some(format) if !batches.is_empty() => convert_into(shard, partition, batches, format, limit).await,
+        _ => partition.records = batches,
+    }
+    if format.is_none() && partition.records.len() < remote.selection.bytes.len() {
+        partition.trim_aborted();
+    }
+    shard.sys.pace().await;
 }
 
 /// Gives a partition its records in the message format of an old client.

@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | 0 | several offsets for each partition, at which segments begin |
 //! | 7 | −3, the offset with the largest timestamp |
-//! | 8, 9, 11 | −4, −5, −6, for tiered storage, which Corelane does not have |
+//! | 8, 9, 11 | −4, −5, −6: the first local offset, the last copied one, and the first that is not copied |
+//! | 10 | a timeout for searches in the remote store |
 //!
 //! Replicas also ask each other how far they have compacted ([`CLEANED_TIMESTAMP`]).
 
@@ -50,6 +51,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let committed_only = body.isolation_level == READ_COMMITTED;
     let access = services.security.access(request);
     let asks_cleaned = is_cleaned_query(&body) && access.may_follow();
+    let usual_ms = services.shard.catalog().broker.remote.as_ref().map_or(0, |it| it.list_offsets_timeout_ms);
+    let timeout_ms = u64::try_from(body.timeout_ms).ok().filter(|ms| *ms > 0).unwrap_or(usual_ms);
+    let deadline = services.shard.sys.recent().plus_ms(timeout_ms);
     let to_item = |key: Result<PartitionKey, ErrorCode>, (partition, is_repeated): (&ListOffsetsPartition, bool)| {
         if is_repeated {
             return Err(ErrorCode::INVALID_REQUEST);
@@ -63,6 +67,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             current_epoch: LeaderEpoch(partition.current_leader_epoch),
             committed_only,
             is_follower: body.replica_id >= 0,
+            deadline,
         })
     };
     let named = each_once(&services.shard.sys, &body.topics).await.into_iter().map(|(name, partitions)| {
@@ -97,10 +102,9 @@ fn target(timestamp: i64, version: i16) -> Result<ListTarget, ErrorCode> {
         -1 => Ok(ListTarget::Latest),
         -2 => Ok(ListTarget::Earliest),
         -3 if version >= 7 => Ok(ListTarget::MaxTimestamp),
-        // The first offset on the broker's own disk. Without tiered storage that is the first one.
-        -4 if version >= 8 => Ok(ListTarget::Earliest),
-        -5 if version >= 9 => Ok(ListTarget::Tiered),
-        -6 if version >= 11 => Ok(ListTarget::Tiered),
+        -4 if version >= 8 => Ok(ListTarget::EarliestLocal),
+        -5 if version >= 9 => Ok(ListTarget::LatestCopied),
+        -6 if version >= 11 => Ok(ListTarget::EarliestUncopied),
         _ => Err(ErrorCode::UNSUPPORTED_VERSION),
     }
 }

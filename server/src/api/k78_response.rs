@@ -74,9 +74,11 @@ pub(super) async fn read_records<S: ShardSys>(services: &Services<S>, rows: &mut
         let bytes = usize::try_from(acquired.bytes).unwrap_or(usize::MAX);
         let (file, cached, position) = match &acquired.source {
             Source::Stored { file, cached, position } => (file, cached, *position),
-            Source::Filtered(batches) => {
+            Source::Filtered(batches) | Source::Remote(batches) => {
+                // A remote batch has no other way to its consumer, however large it is.
+                let must_go = copied == 0 && matches!(acquired.source, Source::Remote(_));
                 // Other responses may have taken the memory meanwhile. The records are given back then.
-                if copied + bytes <= memory.bytes().max(FETCH_UNRESERVED_BYTES) {
+                if must_go || copied + bytes <= memory.bytes().max(FETCH_UNRESERVED_BYTES) {
                     row.records = batches.clone();
                     copied += bytes;
                 }

@@ -32,6 +32,7 @@ use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::storage::files::log_locations::LogLocations;
 use crate::storage::moves::table::LogMoves;
+use crate::storage::remote::memory::NodeDownloads;
 use crate::storage::transactions::marker_requests::MarkerRequests;
 
 /// A topic with its effective settings.
@@ -102,6 +103,7 @@ pub struct StartFacts {
     /// The progress of a balance or a removal, as the controller last told it. Set by the control thread.
     pub(crate) plan_progress: Arc<Mutex<Option<PlanProgress>>>,
     pub(crate) cleaning_permits: Arc<CleaningPermits>,
+    pub(crate) remote_downloads: Arc<NodeDownloads>,
     pub(crate) share_sessions: Arc<SessionDirectory>,
     pub(crate) marker_requests: Arc<MarkerRequests>,
 }

@@ -58,6 +58,7 @@ impl<S: ShardSys> Coordination<S> {
             current_epoch: LeaderEpoch::NONE,
             committed_only: false,
             is_follower: false,
+            deadline: self.shard.sys.recent(),
         });
         let found = self.shard.call(owner, List(items.collect())).await;
         keys.into_iter().zip(found).map(|(key, found)| (key, result(found.error, found.offset))).collect()

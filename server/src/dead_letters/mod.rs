@@ -21,7 +21,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::{
     DEAD_LETTER_BATCH_BYTES, DEAD_LETTER_BATCHES_MAX, DEAD_LETTER_READ_MS_MAX, DEAD_LETTER_RETRY_MS_MAX,
-    DEAD_LETTER_WAIT_MS, DEAD_LETTER_WAITING_BATCHES_MAX,
+    DEAD_LETTER_WAIT_MS, DEAD_LETTER_WAITING_BATCHES_MAX, REMOTE_DEAD_LETTER_WAIT_MS,
 };
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::messages::ProduceRequest;
@@ -32,8 +32,8 @@ use crate::inter_node::peers::Peers;
 use crate::inter_node::retries::Retries;
 use crate::shard::calls::CreateOwnTopics;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadItem};
+use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{LockMutex, Mutex};
 
 /// A guess that keeps the read for a few records small. A read returns at least one whole batch.
@@ -172,15 +172,33 @@ impl<S: ShardSys> DeadLetters<S> {
             return Err(not_yet(ErrorCode::OFFSET_NOT_AVAILABLE));
         }
         let bytes = ((*span.end() - *span.start()).unsigned_abs() + 1).saturating_mul(USUAL_RECORD_BYTES);
+        let bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX).min(DEAD_LETTER_BATCH_BYTES);
+        let read = if log.machine.borrow().is_remote(offset) {
+            let patient_until = self.shard.sys.now().plus_ms(REMOTE_DEAD_LETTER_WAIT_MS);
+            match log.read_remote(offset, bytes_max, patient_until).await {
+                // The letter waits for the store, however long that takes.
+                Err(failure) if !failure.is_lasting() => return Err(Failure::Unread(failure.to_string())),
+                read => read.map_err(|failure| Failure::Unread(failure.to_string())),
+            }
+        } else {
+            self.read_local(log, offset, bytes_max).await
+        };
+        let now = self.shard.sys.now();
+        *deadline = read.is_err().then(|| deadline.unwrap_or(now.plus_ms(DEAD_LETTER_READ_MS_MAX)));
+        let batches = if deadline.is_some_and(|deadline| deadline <= now) { Bytes::new() } else { read? };
+        Ok(Source { batches, log_start })
+    }
+
+    async fn read_local(&self, log: Rc<PartitionLog<S>>, offset: Offset, bytes_max: usize) -> Result<Bytes, Failure> {
         let wanted = Wanted {
             offset,
-            bytes_max: i32::try_from(bytes.min(DEAD_LETTER_BATCH_BYTES as u64)).unwrap_or(i32::MAX),
+            bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
             current_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,
             log_start: Offset(-1),
         };
         let item = ReadItem {
-            partition: source,
+            partition: log.key,
             wanted,
             committed_only: false,
             from_any_replica: true,
@@ -188,9 +206,10 @@ impl<S: ShardSys> DeadLetters<S> {
             is_held_back: false,
         };
         let found = read::find(Ok(log), &item).await;
-        let read = match found.range {
+        match found.range {
+            None if found.is_remote => Err(Failure::Unread("the records have just become remote".to_owned())),
             None if found.error.is_none() => Ok(Bytes::new()),
-            None => Err(not_yet(found.error)),
+            None => Err(Failure::Unread(found.error.name().to_owned())),
             Some(range) => {
                 let len = usize::try_from(range.whole_bytes).unwrap_or_default();
                 match self.shard.sys.read_at(&range.file, range.position, len).await {
@@ -199,10 +218,6 @@ impl<S: ShardSys> DeadLetters<S> {
                     Err(error) => Err(Failure::Unread(error.to_string())),
                 }
             }
-        };
-        let now = self.shard.sys.now();
-        *deadline = read.is_err().then(|| deadline.unwrap_or(now.plus_ms(DEAD_LETTER_READ_MS_MAX)));
-        let batches = if deadline.is_some_and(|deadline| deadline <= now) { Bytes::new() } else { read? };
-        Ok(Source { batches, log_start })
+        }
     }
 }

@@ -266,7 +266,13 @@ pub(super) async fn next_record_times<S: ShardSys>(
 }
 
 /// The timestamp of the batch that contains an offset. With CreateTime it is that of the batch's first record.
+///
+/// A metric starts no download, so a remote record has the largest timestamp of its segment.
 async fn record_time<S: ShardSys>(shard: &Shard<S>, partition: PartitionKey, offset: Offset) -> Option<Timestamp> {
+    let log = shard.partitions.served(partition).ok()?;
+    if log.machine.borrow().is_remote(offset) {
+        return log.remote_time(offset);
+    }
     let wanted = Wanted {
         offset,
         bytes_max: 1,
@@ -282,7 +288,7 @@ async fn record_time<S: ShardSys>(shard: &Shard<S>, partition: PartitionKey, off
         follower: None,
         is_held_back: false,
     };
-    let range = read::find(shard.partitions.served(partition), &item).await.range?;
+    let range = read::find(Ok(log), &item).await.range?;
     let bytes = shard.sys.read_at(&range.file, range.position, HEADER_BYTES).await.ok()?;
     let header = BatchHeader::parse(&bytes).filter(|header| header.magic() == MAGIC)?;
     Some(match header.attributes().timestamp_type() {

@@ -184,6 +184,7 @@ async fn lead<S: ShardSys>(
         incarnation_id: config.is_broker.then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
         throttles: Arc::default(),
+        remote_downloads: Arc::default(),
         plan_progress: Arc::default(),
         cleaning_permits: Arc::default(),
         cleanly_stopped: first.cleanly_stopped,
@@ -382,6 +383,9 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
         let now = shard.sys.recent();
         check_directories(services, &logs);
         services.fetches.subscriptions.drop_unread_records(now);
+        if let Some(tier) = &shard.remote_tier {
+            tier.tend_reads(now);
+        }
         services.shares.run_housekeeping().await;
         connections.close_idle_and_slow();
         connections.check_load();

@@ -219,6 +219,7 @@ impl<S: ShardSys> Leading<S> {
         let in_rack = catalog.image.replica_in_rack(partition, rack, |id| replicas.has_offset(id, item.wanted.offset));
         if in_rack.is_some() && result.error.is_none() && result.diverging.is_none() {
             (result.preferred, result.range, result.aborted) = (in_rack, None, Some(Vec::new()));
+            result.remote = None;
         }
         catalog.image.replica_in_rack(partition, rack, |_| true).is_some()
     }

@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering;
 use corelane_control::controller::{self, Sender};
 use corelane_coordinators::coordinator::coordinator_partition;
 use corelane_core::base::{NodeId, PartitionIndex, ShardId};
+use corelane_core::limits::REMOTE_CACHE_BYTES;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::typed_request::TypedRequest;
 
@@ -91,9 +92,12 @@ impl<S: ShardSys> Shard<S> {
         let outbox = Outbox::new(sys.clone());
         let fetch_bytes_max = settings.answer_memory_bytes_max / usize::from(sys.shards());
         let counters = Counters::default();
-        let remote = settings.config.remote.as_ref();
+        let remote_tier = settings.config.remote.as_ref().map(|remote| {
+            let cache_bytes = remote.cache_bytes.unwrap_or(settings.machine.buffer_bytes(REMOTE_CACHE_BYTES) as u64);
+            RemoteTier::new(&sys, Arc::clone(&remote.store), Rc::clone(&counters.remote), cache_bytes)
+        });
         Rc::new(Self {
-            remote_tier: remote.map(|it| RemoteTier::new(&sys, Arc::clone(&it.store), Rc::clone(&counters.remote))),
+            remote_tier,
             calls: Calls::new(sys.clone(), Rc::clone(&outbox)),
             outbox,
             counters,
@@ -121,6 +125,9 @@ impl<S: ShardSys> Shard<S> {
     }
 
     pub(crate) fn set_catalog(&self, catalog: Arc<Catalog>) {
+        if let Some((tier, remote)) = self.remote_tier.as_ref().zip(catalog.broker.remote.as_ref()) {
+            tier.configure_reads(&catalog.start.remote_downloads, remote.fetch_bytes_per_second);
+        }
         *self.catalog.borrow_mut() = Rc::new(catalog);
     }
 

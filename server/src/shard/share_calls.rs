@@ -33,7 +33,7 @@ pub struct ChangeErrors {
 pub struct Allowance {
     pub(crate) limits: AcquireLimits,
     pub(crate) bytes_max: u64,
-    /// Filtered batches cannot be sent from a file, so they need the memory of the connection's shard.
+    /// Filtered and remote batches cannot be sent from a file, so they need the memory of the connection's shard.
     pub(crate) filtered_bytes_max: usize,
     /// The member of an ordered group still holds records of an earlier fetch.
     pub(crate) fetches_ahead: bool,
@@ -75,6 +75,8 @@ pub(crate) enum Source<File> {
         position: FilePosition,
     },
     Filtered(Bytes),
+    /// A copy of whole batches from the remote store.
+    Remote(Bytes),
 }
 
 /// The partitions that have records or an error.

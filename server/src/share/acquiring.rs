@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use corelane_coordinators::share::partition::Filtered;
 use corelane_coordinators::share::session::SessionId;
 use corelane_core::base::{LeaderEpoch, Offset};
@@ -15,7 +16,7 @@ use crate::request::pacer::Pacer;
 use crate::shard::ShardSys;
 use crate::shard::share_calls::{Acquired, Acquisitions, Allowance, Source};
 use crate::storage::PartitionKey;
-use crate::storage::read::batches::BatchQuery;
+use crate::storage::read::batches::{BatchQuery, Place};
 use crate::storage::read::{self, ReadItem};
 
 /// Walks once over the ready partitions of a feed, which may change meanwhile. It begins behind `last`, and ends there.
@@ -72,7 +73,7 @@ impl<S: ShardSys> Shares<S> {
         let acquired = results.iter_mut().flat_map(|(_, result)| result);
         self.shard.tail_cache.lend(acquired.filter_map(|it| match &mut it.source {
             Source::Stored { cached, position, .. } => Some((cached, *position, it.bytes)),
-            Source::Filtered(_) => None,
+            Source::Filtered(_) | Source::Remote(_) => None,
         }));
         results
     }
@@ -120,6 +121,10 @@ impl<S: ShardSys> Shares<S> {
         if !entry.is_current(&active) {
             return nothing();
         }
+        if matches!(result, Ok(Some(_))) {
+            // An ordered group has only read ahead, and may have more records that are ready.
+            active.awaits_download.set(None);
+        }
         self.changed(entry);
         result.inspect(|acquired| active.log.load.note_read(acquired.as_ref().map_or(0, |it| it.bytes)))
     }
@@ -130,12 +135,15 @@ impl<S: ShardSys> Shares<S> {
         feed: &Feed,
         entry: &Entry<S>,
         active: &Rc<Active<S>>,
-        Allowance { limits, bytes_max, .. }: Allowance,
+        Allowance { limits, mut bytes_max, filtered_bytes_max, .. }: Allowance,
     ) -> Result<Option<Acquired<S::File>>, ApiError> {
         let Some(offsets) = active.machine.borrow().wanted(limits.records_max) else { return Ok(None) };
         let committed_only = entry.group.settings.get().committed_only;
+        if active.log.machine.borrow().is_remote(offsets.start) {
+            bytes_max = bytes_max.min(filtered_bytes_max as u64);
+        }
         let query = BatchQuery { offsets, committed_only, bytes_max, is_first_batch_whole: limits.is_first };
-        let list = active.log.list_batches(&query).await;
+        let list = active.list_batches(&query).await;
         let doubtful = list.as_ref().ok().and_then(|list| active.machine.borrow().doubtful(list.batches()));
         if let Some(opening) = doubtful {
             // A batch that cannot be opened is sent as it is, and the client reports the damage.
@@ -161,10 +169,13 @@ impl<S: ShardSys> Shares<S> {
         let ranges = machine.acquire(&feed.session.holder(), list.batches(), limits, now);
         let is_last_attempt = machine.is_last_attempt(&ranges);
         let offsets = ranges.first().zip(ranges.last()).map(|(first, last)| first.offsets.start..last.offsets.end);
-        Ok(offsets.and_then(|offsets| list.locate(offsets)).map(|(file, cached, position, bytes)| Acquired {
+        Ok(offsets.and_then(|offsets| list.locate(offsets)).map(|(place, bytes)| Acquired {
             ranges,
             is_last_attempt,
-            source: Source::Stored { file, cached, position },
+            source: match place {
+                Place::File(file, cached, position) => Source::Stored { file, cached, position },
+                Place::Remote(batches) => Source::Remote(Bytes::copy_from_slice(&batches)),
+            },
             bytes,
         }))
     }

@@ -176,7 +176,7 @@ impl<S: ShardSys> Shares<S> {
                     entry.doubt();
                     self.set_timer(entry, Monotonic(0));
                 }
-                log.watch(Rc::clone(&active.watcher), Interest::HighWatermark);
+                log.watch(Rc::clone(&active.watcher), Interest::Remote);
             }
             other => entry.fail(error_of(other.err().unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER))),
         }

@@ -91,6 +91,7 @@ impl<S: ShardSys> Shares<S> {
             check_at: Cell::new(self.next_check(entry)),
             confirmed_at,
             writes_dead_letters: Cell::new(false),
+            awaits_download: Cell::new(None),
             is_draining: Cell::new(false),
             inheritance: Inheritance::default(),
         };
@@ -209,10 +210,18 @@ impl<S: ShardSys> Shares<S> {
 
     async fn first_offset(&self, entry: &Entry<S>, current_epoch: LeaderEpoch) -> Result<Offset, ApiError> {
         let partition = entry.partition;
+        let timeout_ms = self.shard.catalog().broker.remote.as_ref().map_or(0, |it| it.list_offsets_timeout_ms);
+        let deadline = self.shard.sys.now().plus_ms(timeout_ms);
         let list = async |target| {
-            let item = ListItem { partition, target, current_epoch, committed_only: false, is_follower: false };
+            let item =
+                ListItem { partition, target, current_epoch, committed_only: false, is_follower: false, deadline };
             let found = self.leading.list_offset(item).await;
-            if found.error.is_none() { Ok(found.offset) } else { Err(error_of(found.error)) }
+            match found.error {
+                ErrorCode::NONE => Ok(found.offset),
+                // Java's consumer throws if a fetch has this error.
+                ErrorCode::REQUEST_TIMED_OUT => Err(error_of(ErrorCode::KAFKA_STORAGE_ERROR)),
+                error => Err(error_of(error)),
+            }
         };
         match entry.group.settings.get().offset_reset {
             OffsetReset::Earliest => list(ListTarget::Earliest).await,

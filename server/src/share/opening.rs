@@ -13,7 +13,7 @@ use super::Shares;
 use super::state::{Active, Entry, Feed};
 use crate::shard::ShardSys;
 use crate::shard::share_calls::Allowance;
-use crate::storage::read::batches::BatchQuery;
+use crate::storage::read::batches::{BatchQuery, Place};
 
 impl<S: ShardSys> Shares<S> {
     /// Acquires the ration of a session. The caller holds `active.reading`, and reports the change.
@@ -36,9 +36,14 @@ impl<S: ShardSys> Shares<S> {
             let offset = opened.offsets.end;
             active.machine.borrow_mut().learn(opened);
             if let Some(error) = error {
+                let remedy = if active.log.machine.borrow().is_remote(offset) {
+                    "It goes on when the remote store serves that batch."
+                } else {
+                    "Let another replica lead, or reset the group's offset past that batch."
+                };
                 let message = format!(
                     "The keys of {} cannot be read from offset {offset} on, so order by key stops there: {error}. \
-                     Let another replica lead, or reset the group's offset past that batch.",
+                     {remedy}",
                     active.log.name
                 );
                 self.note_unreadable(entry, active, offset, &message);
@@ -80,19 +85,23 @@ impl<S: ShardSys> Shares<S> {
         }
         let offsets = opening.needed.clone();
         let query = BatchQuery { offsets, committed_only, bytes_max: SHARE_READ_BYTES, is_first_batch_whole: true };
-        let list = active.log.list_batches(&query).await?;
+        let list = active.list_batches(&query).await?;
         let listed = list.batches().to_vec();
         if let Some(young) = active.machine.borrow_mut().hold_young(&listed, sys.now(), sys.wall()) {
             opening.end = opening.end.min(young);
         }
-        let mut stored = Bytes::new();
-        if let Some((file, cached, position, bytes)) = list.locate(opening.needed.start..opening.end) {
-            let len = usize::try_from(bytes).unwrap_or(usize::MAX);
-            stored = match self.shard.tail_cache.read(&cached, position, len) {
-                Some(stored) => stored,
-                None => sys.read_at(&file, position, len).await?,
-            };
-        }
+        let stored = match list.locate(opening.needed.start..opening.end) {
+            None => Bytes::new(),
+            // Opened records may stay for long, and must not keep a range of the remote cache.
+            Some((Place::Remote(batches), _)) => Bytes::copy_from_slice(&batches),
+            Some((Place::File(file, cached, position), bytes)) => {
+                let len = usize::try_from(bytes).unwrap_or(usize::MAX);
+                match self.shard.tail_cache.read(&cached, position, len) {
+                    Some(stored) => stored,
+                    None => sys.read_at(&file, position, len).await?,
+                }
+            }
+        };
         if is_cheap_to_open(&stored) {
             return Ok(opening.open(&listed, stored));
         }

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use corelane_core::protocol::{ApiError, KafkaString};
 use super::budget::Charge;
 use super::handover::{Dropped, Inheritance};
 use super::losses::LossLog;
+use crate::storage::read::batches::{BatchList, BatchQuery};
 use crate::storage::read::watches::Watcher;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Sys;
@@ -128,6 +130,8 @@ pub(super) struct Active<S: Sys> {
     /// The beginning of the last call in which the coordinator has accepted the leader epoch.
     pub(super) confirmed_at: Cell<Monotonic>,
     pub(super) writes_dead_letters: Cell<bool>,
+    /// The log's count of remote changes when a read last had to wait for a download.
+    pub(super) awaits_download: Cell<Option<u64>>,
     pub(super) is_draining: Cell<bool>,
     pub(super) inheritance: Inheritance,
 }
@@ -136,8 +140,21 @@ impl<S: Sys> Active<S> {
     /// The first offset that a fetch can acquire now.
     pub(super) fn next_offset(&self) -> Option<Offset> {
         let machine = self.machine.borrow();
-        let offset = machine.next_offset().filter(|_| !self.is_draining.get())?;
+        let offset = machine.next_offset().filter(|_| !self.is_draining.get() && !self.is_downloading())?;
         (self.doubts.get() == 0 && offset < self.log.visible_end(machine.settings().committed_only)).then_some(offset)
+    }
+
+    fn is_downloading(&self) -> bool {
+        self.awaits_download.get().is_some_and(|changes| changes == self.log.remote_changes())
+    }
+
+    /// Lists batches. If they must be downloaded, the partition has no records until the log reports a change.
+    pub(super) async fn list_batches(&self, query: &BatchQuery) -> io::Result<BatchList<S::File>> {
+        let list = self.log.list_batches(query).await?;
+        if list.is_pending {
+            self.awaits_download.set(Some(self.log.remote_changes()));
+        }
+        Ok(list)
     }
 }
 

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::rc::Rc;
 
 use corelane_control::health::{Affected, QueueWait};
-use corelane_core::base::Offset;
+use corelane_core::base::{Offset, Timestamp};
 use corelane_core::limits::{
     FULL_WINDOW_WARNING_MS, METRICS_GROUP_NAME_BYTES_MAX, SHARE_OVERDUE_READ_OFFSETS, SHARE_OVERDUE_READS_MAX,
     SHARE_WAITS_METRICS_MAX,
@@ -102,6 +102,10 @@ async fn overdue_ms<S: ShardSys>(active: &Active<S>, mut from: Offset) -> Option
         if from >= visible_end(active) {
             return Some(0);
         }
+        if active.log.machine.borrow().is_remote(from) {
+            // A metric starts no download. The record is at least as old as the newest of its segment.
+            return overdue_since(active, active.log.remote_time(from)?, settings.delay_ms);
+        }
         let query = BatchQuery {
             offsets: from..from.plus(SHARE_OVERDUE_READ_OFFSETS),
             committed_only: settings.committed_only,
@@ -110,10 +114,14 @@ async fn overdue_ms<S: ShardSys>(active: &Active<S>, mut from: Offset) -> Option
         };
         let list = active.log.list_batches(&query).await.ok()?;
         if let Some(batch) = list.batches().iter().find(|batch| batch.is_deliverable()) {
-            let due_ms = u64::try_from(batch.timestamp.0).ok()?.saturating_add(settings.delay_ms);
-            return Some(active.log.sys.wall().0.unsigned_abs().saturating_sub(due_ms));
+            return overdue_since(active, batch.timestamp, settings.delay_ms);
         }
         from = list.batches().last()?.offsets.end;
     }
     None
+}
+
+fn overdue_since<S: ShardSys>(active: &Active<S>, timestamp: Timestamp, delay_ms: u64) -> Option<u64> {
+    let due_ms = u64::try_from(timestamp.0).ok()?.saturating_add(delay_ms);
+    Some(active.log.sys.wall().0.unsigned_abs().saturating_sub(due_ms))
 }

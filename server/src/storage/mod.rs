@@ -38,6 +38,7 @@
 //! | | `replay` | completes the segments after a crash |
 //! | | `missing` | notices at a start that a journal is gone |
 //! | [`read`] | | serves Fetch, ListOffsets and OffsetForLeaderEpoch |
+//! | | `offsets` | answers ListOffsets |
 //! | | `search`, `times` | find batches by offset, and records by time |
 //! | | `batches` | lists the bounds of batches for share partitions |
 //! | | `index_search` | searches the index files of ended segments |
@@ -60,6 +61,10 @@
 //! | | `truncation` | removes the records that a follower has and its leader lacks |
 //! | | `cut_records` | keeps those of them that may have been acknowledged |
 //! | [`remote`] | | calls the object store, and holds the remote segments of a log |
+//! | | `lookup`, `offsets` | find remote records by offset and by time |
+//! | | `stream`, `download` | read ahead of a reader |
+//! | | `cache`, `memory` | share the memory and the quota among the streams |
+//! | | `objects` | reads manifests and indexes, and reports missing objects |
 //! | | `copy`, `local_segments` | gather the files of a segment for its upload, and remove it afterwards |
 //! | [`moves`] | `table` | queues the moves of logs between data directories |
 //! | | `copy`, `switch` | copy the files of a log, and make the copy the log |

@@ -69,7 +69,7 @@ impl Planned {
     }
 
     fn add<File>(&mut self, result: &ReadResult<File>) {
-        self.bytes += result.range.as_ref().map_or(0, |range| range.whole_bytes);
+        self.bytes += result.whole_bytes();
         self.has_ended_segment |= result.goes_on;
     }
 }
@@ -392,8 +392,8 @@ impl<S: ShardSys> Fetches<S> {
         let mut result = read::find(log.clone(), &item).await;
         let is_stale = before.is_some_and(|(log, view)| {
             log.traffic.fetched(result.error);
-            log.load.note_read(result.range.as_ref().map_or(0, |range| range.whole_bytes));
-            if !is_put_off {
+            log.load.note_read(result.whole_bytes());
+            if !is_put_off && !result.is_remote {
                 log.note_reader(result.range.as_ref().map_or(0, |range| range.bytes));
             }
             log.view(interest) != view
@@ -423,7 +423,9 @@ impl<S: ShardSys> FeedRow<S> {
         *known = entry;
         self.log.replace(log.as_ref().map_or(Weak::new(), Rc::downgrade));
         if let (EntryState::Watched(_), Ok(log)) = (entry.state, log) {
-            known.seen = Some(log.watch(Rc::<Self>::clone(self), reader.interest(&entry.wanted)));
+            let is_remote = reader.replica.is_none() && log.machine.borrow().is_remote(entry.wanted.offset);
+            let interest = if is_remote { Interest::Remote } else { reader.interest(&entry.wanted) };
+            known.seen = Some(log.watch(Rc::<Self>::clone(self), interest));
         }
         true
     }
@@ -439,6 +441,8 @@ fn has_same_role<S: ShardSys>(log: &LogOrError<S>, entry: &FeedEntry) -> bool {
 fn lasting_offset<File>(item: &ReadItem, interest: Interest, result: &ReadResult<File>) -> Option<Offset> {
     match &result.range {
         _ if !result.error.is_none() || result.diverging.is_some() || result.is_unplanned => None,
+        // Each fetch asks again, which shows that the download is still wanted.
+        _ if result.is_remote => None,
         None => Some(item.wanted.offset),
         // A consumer that gets all available records fetches from the end next.
         Some(range) if interest == Interest::HighWatermark && range.whole_bytes == range.bytes && !result.goes_on => {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::fetch_session::{SessionFetch, Wanted};
 use corelane_core::limits::{
-    LIGHT_PARTITIONS_MAX, REPLICA_STEP_WAIT_MS_MAX, REQUESTED_AT_ONCE_MAX, SUBSCRIPTION_FREE_ROWS_MAX,
-    SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX,
+    LIGHT_PARTITIONS_MAX, REMOTE_FETCH_WAIT_MS, REPLICA_STEP_WAIT_MS_MAX, REQUESTED_AT_ONCE_MAX,
+    SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX,
 };
 
 use super::state::{Fetches, Subscription};
@@ -157,9 +157,15 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 self.pace().await;
             }
             self.read_from_owners(std::mem::take(&mut is_fresh)).await;
-            let deadline = self.shortened(deadline);
+            // A client that asks for no wait may take an empty response for the end of the log.
+            let awaits_download = fetches.shard.remote_tier.is_some() && subscription.table.borrow().awaits_download();
+            let download_deadline = subscription.board.requested_at().plus_ms(REMOTE_FETCH_WAIT_MS);
+            let deadline = self.shortened(if awaits_download { deadline.max(download_deadline) } else { deadline });
             let may_wait = fetches.shard.sys.now() < deadline && !fetches.shard.stopping.get() && !peer.has_ended();
-            if !may_wait || subscription.table.borrow().is_enough(bytes_min) || self.has_news_for_rack() {
+            if !may_wait
+                || (!awaits_download && subscription.table.borrow().is_enough(bytes_min))
+                || self.has_news_for_rack()
+            {
                 return;
             }
             if subscription.table.borrow_mut().mark_stale_rows() || self.has_news_here() {
@@ -193,7 +199,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 taken.result = *shard.call(shard.owner_of(partition), plan).await;
             });
             all_of(calls.collect()).await;
-            let found: u64 = round.iter().flat_map(|taken| &taken.result.range).map(|range| range.whole_bytes).sum();
+            let found: u64 = round.iter().map(|taken| taken.result.whole_bytes()).sum();
             if found == 0 && bytes > 0 && count == REQUESTED_AT_ONCE_MAX {
                 // The owners have no files to spare.
                 return;

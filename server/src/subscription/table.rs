@@ -409,6 +409,11 @@ impl<File> Table<File> {
         read::is_enough(results, self.len(), bytes_min)
     }
 
+    /// Whether the response would have nothing, because records are being downloaded.
+    pub(crate) fn awaits_download(&self) -> bool {
+        self.touched_rows().flat_map(|row| &row.found).any(|found| found.result.is_remote) && !self.is_enough(1)
+    }
+
     /// The number of rows for a response: all in the order of the last full request, or the touched ones.
     pub(crate) fn response_rows(&self, is_full: bool) -> usize {
         if is_full { self.listed.len() } else { self.touched.len() }

@@ -3,11 +3,14 @@
 
 use std::io;
 use std::ops::Range;
+use std::rc::Rc;
 
+use bytes::Bytes;
 use corelane_coordinators::share::partition::{Content, LogBatch};
 use corelane_core::base::{FilePosition, Offset, ProducerId, Timestamp};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::WALK_BYTES;
+use corelane_core::log::aborted::AbortedTransaction;
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::read_plan::{BatchAt, HeaderWalk};
 use corelane_core::partition::Extent;
@@ -16,6 +19,7 @@ use corelane_core::record::header::HEADER_BYTES;
 
 use super::tail_cache::Cached;
 use crate::storage::PartitionLog;
+use crate::storage::remote::lookup::{Lookup, RemoteQuery};
 use crate::sys::Sys;
 
 /// Selects the batches of a [`BatchList`].
@@ -27,10 +31,21 @@ pub(crate) struct BatchQuery {
     pub(crate) is_first_batch_whole: bool,
 }
 
+/// The place of listed batches.
+pub(crate) enum Place<File> {
+    File(File, Cached, FilePosition),
+    /// A part of the remote cache, which must be copied or dropped soon.
+    Remote(Bytes),
+}
+
 /// Consecutive batches of one segment, and the gaps that compaction has left before them.
 pub(crate) struct BatchList<File> {
     file: Option<File>,
     cached: Cached,
+    /// In place of the file.
+    remote: Option<Bytes>,
+    /// The batches are being downloaded, and the list is empty.
+    pub(crate) is_pending: bool,
     batches: Vec<LogBatch>,
     /// The indexes and producers of the batches that have records of a transaction.
     transactional: Vec<(usize, ProducerId)>,
@@ -48,11 +63,18 @@ impl<File> BatchList<File> {
     }
 
     /// The place and size of the whole batches that have these offsets.
-    pub(crate) fn locate(self, offsets: Range<Offset>) -> Option<(File, Cached, FilePosition, u64)> {
+    pub(crate) fn locate(self, offsets: Range<Offset>) -> Option<(Place<File>, u64)> {
         let (before, rest) = self.batches.split_at(self.batches.partition_point(|it| it.offsets.end <= offsets.start));
         let position = FilePosition(self.position.0 + before.iter().map(|batch| batch.bytes).sum::<u64>());
-        let bytes = rest.iter().take_while(|batch| batch.offsets.start < offsets.end).map(|batch| batch.bytes).sum();
-        (bytes > 0).then_some((self.file?, self.cached, position, bytes))
+        let bytes: u64 =
+            rest.iter().take_while(|batch| batch.offsets.start < offsets.end).map(|batch| batch.bytes).sum();
+        let place = match self.remote {
+            Some(remote) => Place::Remote(
+                remote.slice(usize::try_from(position.0).ok()?..usize::try_from(position.0 + bytes).ok()?),
+            ),
+            None => Place::File(self.file?, self.cached, position),
+        };
+        (bytes > 0).then_some((place, bytes))
     }
 
     fn skip_to(&mut self, end: Offset) {
@@ -69,6 +91,18 @@ impl<File> BatchList<File> {
             self.end = last.offsets.start;
         }
         self.transactional.retain(|(index, _)| *index < self.batches.len());
+    }
+
+    fn mark_aborted(&mut self, aborted: &[AbortedTransaction]) {
+        let by_marker = aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect_map();
+        for &(index, producer) in &self.transactional {
+            let batch = &mut self.batches[index];
+            let offset = batch.offsets.start;
+            let next_abort = by_marker.range((producer, offset)..=(producer, Offset(i64::MAX))).next();
+            if next_abort.is_some_and(|(_, first)| *first < batch.offsets.end) {
+                batch.content = Content::Hidden;
+            }
+        }
     }
 
     /// Adds a batch if the query selects it. Returns whether the query may select more.
@@ -120,12 +154,15 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Lists visible batches. The list is empty if the first offset is outside the log.
-    pub(crate) async fn list_batches(&self, query: &BatchQuery) -> io::Result<BatchList<S::File>> {
+    pub(crate) async fn list_batches(self: &Rc<Self>, query: &BatchQuery) -> io::Result<BatchList<S::File>> {
         let _read_guard = self.segment_lock.read().await;
-        let (from, visible_end) = (query.offsets.start, self.visible_end(query.committed_only));
+        let mut from = query.offsets.start;
+        let visible_end = self.visible_end(query.committed_only);
         let mut list = BatchList {
             file: None,
             cached: Cached::No,
+            remote: None,
+            is_pending: false,
             batches: Vec::new(),
             transactional: Vec::new(),
             position: FilePosition(0),
@@ -133,6 +170,12 @@ impl<S: Sys> PartitionLog<S> {
             bytes: 0,
             has_jump: false,
         };
+        if self.machine.borrow().is_remote(from) {
+            match Box::pin(self.list_remote(query, visible_end, &mut list)).await? {
+                Some(local) => from = local,
+                None => return Ok(list),
+            }
+        }
         let Ok(mut next) = self.machine.borrow().locate(from) else { return Ok(list) };
         while let Some(extent) = next {
             // No checksum covers the offsets of a batch. Wrong ones would make healthy records look removed.
@@ -156,7 +199,7 @@ impl<S: Sys> PartitionLog<S> {
             self.note_reader(behind_bytes);
             let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
             // Only a log's first segment may begin within a batch.
-            let lowest = if extent.segment > self.machine.borrow().log_start() { extent.segment } else { Offset(0) };
+            let lowest = if extent.segment > self.machine.borrow().local_start() { extent.segment } else { Offset(0) };
             let mut is_damaged = false;
             let add = |at: BatchAt, header: &BatchHeader| {
                 is_damaged = at.base_offset < lowest || at.last_offset >= segment_end || !is_plausible(header);
@@ -178,12 +221,42 @@ impl<S: Sys> PartitionLog<S> {
                 }
             }
             if !list.transactional.is_empty() {
-                self.mark_aborted(extent.segment, from, &mut list).await?;
+                let aborted = self.aborted(extent.segment, from, list.end).await?;
+                list.mark_aborted(&aborted);
             }
             return Ok(BatchList { file: Some(file), cached, position: first.position, ..list });
         }
         list.skip_to(visible_end);
         Ok(list)
+    }
+
+    /// Lists remote batches, which are verified already. Returns the local offset at which the list begins instead, if
+    /// compaction has left none.
+    async fn list_remote(
+        self: &Rc<Self>,
+        query: &BatchQuery,
+        end: Offset,
+        list: &mut BatchList<S::File>,
+    ) -> io::Result<Option<Offset>> {
+        let aborted_max = query.committed_only.then_some(usize::MAX);
+        let mut remote = RemoteQuery { offset: query.offsets.start, end, bytes_max: query.bytes_max, aborted_max };
+        match self.find_remote(&mut remote).await? {
+            Lookup::Found(records, aborted) => {
+                // After an eviction the list stays empty, and the next one starts a download.
+                let Some(batches) = records.bytes() else { return Ok(None) };
+                let mut walk = HeaderWalk::new(&batches, FilePosition(0));
+                while let Some(Ok((at, header))) = walk.next_header()
+                    && list.add(query, at, &header)
+                {}
+                list.mark_aborted(&aborted.unwrap_or_default());
+                list.remote = Some(batches);
+            }
+            Lookup::Local => return Ok(Some(remote.offset)),
+            Lookup::Hidden => list.skip_to(remote.offset.min(end)),
+            Lookup::Pending => list.is_pending = true,
+            Lookup::Failed(failure) => return Err(io::Error::other(failure)),
+        }
+        Ok(None)
     }
 
     /// Tells damage from compaction: a batch with a wrong base offset leaves a gap on one side, and overlaps on the
@@ -249,20 +322,6 @@ impl<S: Sys> PartitionLog<S> {
             position = walk.position();
             if position < end {
                 self.sys.pace().await;
-            }
-        }
-        Ok(())
-    }
-
-    async fn mark_aborted(&self, segment: Offset, from: Offset, list: &mut BatchList<S::File>) -> io::Result<()> {
-        let aborted = self.aborted(segment, from, list.end).await?;
-        let by_marker = aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect_map();
-        for &(index, producer) in &list.transactional {
-            let batch = &mut list.batches[index];
-            let offset = batch.offsets.start;
-            let next_abort = by_marker.range((producer, offset)..=(producer, Offset(i64::MAX))).next();
-            if next_abort.is_some_and(|(_, first)| *first < batch.offsets.end) {
-                batch.content = Content::Hidden;
             }
         }
         Ok(())

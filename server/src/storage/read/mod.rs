@@ -1,10 +1,11 @@
 //! Reads a log: finds records by offset or by time, and the ends of leader epochs.
 //!
 //! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). Data in the page cache is
-//! read at once, other data off the shard.
+//! read at once, other data off the shard. Records below the local start come from the [remote tier](super::remote).
 
 pub(crate) mod batches;
 pub(crate) mod index_search;
+mod offsets;
 mod search;
 pub(crate) mod segment_times;
 pub(super) mod tail;
@@ -12,9 +13,10 @@ pub(crate) mod tail_cache;
 mod times;
 pub(crate) mod watches;
 
+use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset, Timestamp};
+use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::PLANNED_ABORTED_MAX;
 use corelane_core::log::aborted::AbortedTransaction;
@@ -22,8 +24,10 @@ use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::replication::FollowerFetch;
 
+pub(crate) use self::offsets::{ListItem, ListResult, ListTarget, list_offset};
 use self::search::StableEnd;
 use self::tail_cache::Cached;
+use super::remote::lookup::{Lookup, RemoteQuery, RemoteRecords};
 use super::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 
@@ -75,6 +79,10 @@ pub struct ReadResult<File> {
     /// The preferred read replica for a consumer.
     pub preferred: Option<NodeId>,
     pub range: Option<Range<File>>,
+    /// In place of `range`, for records that are only in the remote store.
+    pub remote: Option<Box<RemoteRecords>>,
+    /// The reader's offset is remote. Without records or an error, they are being downloaded.
+    pub is_remote: bool,
     /// The log has records for this reader, which were not looked up. [`plan`] does that if the response has room.
     pub is_unplanned: bool,
     /// A later segment has more for this reader.
@@ -96,6 +104,8 @@ impl<File> ReadResult<File> {
             leader: None,
             preferred: None,
             range: None,
+            remote: None,
+            is_remote: false,
             is_unplanned: false,
             goes_on: false,
             aborted: Some(Vec::new()),
@@ -105,7 +115,17 @@ impl<File> ReadResult<File> {
     /// The same result. The records and their aborted transactions move there.
     pub(crate) fn take_records(&mut self) -> Self {
         let (range, goes_on) = (self.range.take(), std::mem::take(&mut self.goes_on));
-        Self { range, goes_on, aborted: self.aborted.replace(Vec::new()), ..*self }
+        Self { range, remote: self.remote.take(), goes_on, aborted: self.aborted.replace(Vec::new()), ..*self }
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        self.range.is_some() || self.remote.is_some()
+    }
+
+    /// The size of the whole batches that were found.
+    pub(crate) fn whole_bytes(&self) -> u64 {
+        let remote = || self.remote.as_ref().map_or(0, |records| records.whole_bytes());
+        self.range.as_ref().map_or_else(remote, |range| range.whole_bytes)
     }
 }
 
@@ -132,49 +152,6 @@ pub(crate) fn is_enough<'a, File: 'a>(
         bytes += result.range.as_ref().map_or(0, |range| range.bytes);
     }
     bytes >= bytes_min || unknown == partitions
-}
-
-/// An offset to look up (ListOffsets).
-#[derive(Clone, Copy, Debug)]
-pub struct ListItem {
-    pub partition: PartitionKey,
-    /// The record whose offset is wanted.
-    pub target: ListTarget,
-    /// Leader epoch that the client knows.
-    pub current_epoch: LeaderEpoch,
-    /// Looks only below the last stable offset.
-    pub committed_only: bool,
-    /// The client is a follower, so its latest offset is the end of the log.
-    pub is_follower: bool,
-}
-
-/// The records that ListOffsets can look for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ListTarget {
-    /// The first offset.
-    Earliest,
-    /// The high watermark, or the last stable offset.
-    Latest,
-    /// The record with the largest timestamp.
-    MaxTimestamp,
-    /// The first record at or after a time.
-    AtOrAfter(Timestamp),
-    /// An offset in tiered storage, which does not exist here.
-    Tiered,
-    /// The end of the compacted part. Every replica answers for its own log.
-    Cleaned,
-}
-
-/// The result of an offset lookup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ListResult {
-    pub error: ErrorCode,
-    /// Timestamp of the record found, or −1.
-    pub timestamp: Timestamp,
-    /// The offset, or −1.
-    pub offset: Offset,
-    /// Epoch under which it was appended, or −1.
-    pub epoch: LeaderEpoch,
 }
 
 /// A leader epoch whose end is wanted.
@@ -246,8 +223,10 @@ pub(crate) async fn plan<S: Sys>(log: LogOrError<S>, mut item: ReadItem, is_firs
     }
     let result = find(log.clone(), &item).await;
     drop(permit);
-    if let (Ok(log), Some(range)) = (log, &result.range) {
-        log.load.note_read(range.whole_bytes);
+    if let Ok(log) = log
+        && result.has_records()
+    {
+        log.load.note_read(result.whole_bytes());
     }
     result
 }
@@ -280,26 +259,34 @@ pub(crate) async fn find_listing<S: Sys>(
     if let Err(error) = check_epoch(&log, current_epoch) {
         return ReadResult { leader, ..ReadResult::failed(error) };
     }
-    let (mut result, located) = {
+    let (mut result, mut located) = {
         let machine = log.machine.borrow();
         let result = ReadResult {
-            error: ErrorCode::NONE,
             high_watermark: machine.high_watermark(),
             last_stable_offset: machine.last_stable_offset(),
             log_start: machine.log_start(),
             diverging: machine.diverging(last_fetched_epoch, offset),
-            leader: None,
-            preferred: None,
-            range: None,
-            is_unplanned: false,
-            goes_on: false,
-            aborted: Some(Vec::new()),
+            ..ReadResult::failed(ErrorCode::NONE)
         };
         let located = if item.follower.is_some() { machine.locate_for_replica(offset) } else { machine.locate(offset) };
         (result, located)
     };
     if result.diverging.is_some() || (item.is_held_back && located.is_ok()) {
         return result;
+    }
+    let mut wanted = item.wanted;
+    if matches!(located, Err(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE)) {
+        if item.follower.is_some() {
+            // Unlike other errors, Kafka sends this one with the leader's offsets.
+            let error = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
+            return ReadResult { error, last_stable_offset: Offset(-1), ..result };
+        }
+        match Box::pin(find_remote(&log, item, aborted_max, &mut result)).await {
+            Ok(None) => return result,
+            Ok(Some(local)) => wanted.offset = local,
+            Err(error) => return unsearchable(&log, &error),
+        }
+        located = log.machine.borrow().locate(wanted.offset);
     }
     match located {
         // Kafka returns the error alone.
@@ -309,11 +296,11 @@ pub(crate) async fn find_listing<S: Sys>(
             // The files also hold records that other replicas lack, and consumers must not see those.
             let awaits_replicas = item.follower.is_none() && log.machine.borrow().awaits_replicas();
             let end = if item.committed_only { result.last_stable_offset } else { result.high_watermark };
-            let is_all = end == result.high_watermark && !awaits_replicas;
+            let is_all = end == result.high_watermark && !awaits_replicas && !result.is_remote;
             let aborted_max = item.committed_only.then_some(aborted_max);
             let stable = StableEnd { offset: end, is_high_watermark: is_all, aborted_max };
             match log
-                .find_range(extent, &item.wanted, (item.committed_only || item.follower.is_none()).then_some(stable))
+                .find_range(extent, &wanted, (item.committed_only || item.follower.is_none()).then_some(stable))
                 .await
             {
                 Ok(Some(found)) => {
@@ -321,65 +308,48 @@ pub(crate) async fn find_listing<S: Sys>(
                     (result.range, result.aborted) = (Some(found.range), found.aborted);
                 }
                 Ok(None) => {}
-                Err(error) => {
-                    tracing::error!(partition = %log.name, %error, "log could not be searched");
-                    return ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR);
-                }
+                Err(error) => return unsearchable(&log, &error),
             }
         }
     }
     result
 }
 
-/// Looks up an offset.
-pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> ListResult {
-    let failed = |error| ListResult { error, timestamp: Timestamp::NONE, offset: Offset(-1), epoch: LeaderEpoch::NONE };
-    let _permit = match (&log, item.target) {
-        (Ok(log), ListTarget::MaxTimestamp | ListTarget::AtOrAfter(_)) => {
-            Some(log.files.open_files.permit_search().await)
-        }
-        _ => None,
+fn unsearchable<S: Sys>(log: &PartitionLog<S>, error: &io::Error) -> ReadResult<S::File> {
+    tracing::error!(partition = %log.name, %error, "log could not be searched");
+    ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR)
+}
+
+/// Completes the result for a consumer at a remote offset. Returns the local offset at which the search goes on, if
+/// compaction has left no remote record for it.
+async fn find_remote<S: Sys>(
+    log: &Rc<PartitionLog<S>>,
+    item: &ReadItem,
+    aborted_max: usize,
+    result: &mut ReadResult<S::File>,
+) -> io::Result<Option<Offset>> {
+    let mut query = RemoteQuery {
+        offset: item.wanted.offset,
+        end: if item.committed_only { result.last_stable_offset } else { result.high_watermark },
+        bytes_max: u64::try_from(item.wanted.bytes_max).unwrap_or(0),
+        aborted_max: item.committed_only.then_some(aborted_max),
     };
-    let log = match if item.target == ListTarget::Cleaned { log.and_then(open) } else { readable(log) } {
-        Ok(log) => log,
-        Err(error) => return failed(error),
-    };
-    let _read_guard = log.segment_lock.read().await;
-    if let Err(error) = check_epoch(&log, item.current_epoch) {
-        return failed(error);
+    result.is_remote = true;
+    if item.is_held_back {
+        return Ok(None);
     }
-    let (log_start, end) = {
-        let machine = log.machine.borrow();
-        let end = if item.committed_only { machine.last_stable_offset() } else { machine.high_watermark() };
-        (machine.log_start(), end)
-    };
-    let found = |timestamp, offset| {
-        let epoch = log.machine.borrow().epochs().epoch_of(offset).unwrap_or(LeaderEpoch::NONE);
-        ListResult { error: ErrorCode::NONE, timestamp, offset, epoch }
-    };
-    let record = match item.target {
-        ListTarget::Earliest => return found(Timestamp::NONE, log_start),
-        ListTarget::Latest => {
-            let epoch = log.machine.borrow().leader_epoch();
-            let end = if item.is_follower { log.machine.borrow().end_for_followers() } else { end };
-            return ListResult { error: ErrorCode::NONE, timestamp: Timestamp::NONE, offset: end, epoch };
+    match log.find_remote(&mut query).await? {
+        Lookup::Found(records, aborted) => {
+            result.remote = Some(Box::new(records));
+            result.aborted = aborted;
+            result.goes_on = true;
         }
-        ListTarget::Cleaned if log.cleaning.is_damaged() => return failed(ErrorCode::CORRUPT_MESSAGE),
-        ListTarget::Cleaned => {
-            return found(Timestamp::NONE, log.cleaning.cleaned_to().unwrap_or(log_start).max(log_start));
-        }
-        ListTarget::Tiered => return failed(ErrorCode::NONE),
-        ListTarget::MaxTimestamp => log.find_max_timestamp(end).await,
-        ListTarget::AtOrAfter(time) => log.find_time(time, end).await,
-    };
-    match record {
-        Ok(Some(record)) if record.offset < end => found(record.timestamp, record.offset),
-        Ok(_) => failed(ErrorCode::NONE),
-        Err(error) => {
-            tracing::error!(partition = %log.name, %error, "log could not be searched");
-            failed(ErrorCode::KAFKA_STORAGE_ERROR)
-        }
+        Lookup::Local => return Ok(Some(query.offset)),
+        Lookup::Hidden | Lookup::Pending => {}
+        // Java, librdkafka and franz-go all repeat the fetch at the same offset.
+        Lookup::Failed(_) => *result = ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR),
     }
+    Ok(None)
 }
 
 /// Looks up the end of a leader epoch.

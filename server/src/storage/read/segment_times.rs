@@ -2,7 +2,7 @@
 
 use std::io;
 
-use corelane_core::base::Offset;
+use corelane_core::base::{Offset, Timestamp};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::segment_offsets::{SegmentTime, SegmentTimes};
 use corelane_core::protocol::ErrorCode;
@@ -37,7 +37,12 @@ pub(crate) async fn segment_offsets<S: Sys>(log: LogOrError<S>, item: SegmentsIt
 impl<S: Sys> PartitionLog<S> {
     async fn segment_times(&self) -> io::Result<SegmentTimes> {
         let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
-        let mut segments = Vec::with_capacity(bases.len());
+        let mut segments = Vec::with_capacity(bases.len() + 1);
+        let log_start = self.machine.borrow().log_start();
+        if bases.first().is_some_and(|first| log_start < *first) && self.machine.borrow().is_remote(log_start) {
+            // The remote records count as one old segment, so a client never begins too late.
+            segments.push((log_start, Timestamp(0)));
+        }
         for base in bases {
             let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
             segments.push((base, self.sys.modified(&file)?));

@@ -41,6 +41,8 @@ pub(crate) enum Interest {
     HighWatermark,
     /// Also the records that wait for other replicas.
     LogEnd,
+    /// As `HighWatermark`, for a reader that may wait for a download.
+    Remote,
 }
 
 /// Whether a log is fenced, whether it is closed, its leadership, and how often its readers were interrupted.
@@ -50,8 +52,8 @@ type Role = (bool, bool, Leadership, u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogView {
     role: Role,
-    /// The log's start, the high watermark, and the last stable offset.
-    visible: [Offset; 3],
+    /// The log's start, its local start, the high watermark, and the last stable offset.
+    visible: [Offset; 4],
     /// Only with [`Interest::LogEnd`].
     end: Option<Offset>,
 }
@@ -60,7 +62,7 @@ pub(crate) struct LogView {
 #[derive(Default)]
 pub(in crate::storage) struct Watches {
     /// By their [`Interest`].
-    watchers: [RefCell<Vec<Rc<dyn Watcher>>>; 2],
+    watchers: [RefCell<Vec<Rc<dyn Watcher>>>; 3],
     /// The log as the watches know it; `None` while there are none.
     known: Cell<Option<LogView>>,
     interruptions: Cell<u64>,
@@ -104,7 +106,12 @@ impl<S: Sys> PartitionLog<S> {
         let machine = self.machine.borrow();
         LogView {
             role: self.role(),
-            visible: [machine.log_start(), machine.high_watermark(), machine.last_stable_offset()],
+            visible: [
+                machine.log_start(),
+                machine.local_start(),
+                machine.high_watermark(),
+                machine.last_stable_offset(),
+            ],
             end: (interest == Interest::LogEnd).then(|| machine.end_for_followers()),
         }
     }
@@ -137,12 +144,19 @@ impl<S: Sys> PartitionLog<S> {
             return;
         }
         let is_seen_by_all = (view.role, view.visible) != (known.role, known.visible);
-        let some_stay = !is_seen_by_all && !self.watches.watchers[Interest::HighWatermark as usize].borrow().is_empty();
+        let has = |interest: Interest| !self.watches.watchers[interest as usize].borrow().is_empty();
+        let some_stay = !is_seen_by_all && (has(Interest::HighWatermark) || has(Interest::Remote));
         self.watches.known.set(some_stay.then_some(view));
         self.watches.fire(&self.sys, Interest::LogEnd);
         if is_seen_by_all {
             self.watches.fire(&self.sys, Interest::HighWatermark);
+            self.fire_remote_watches();
         }
+    }
+
+    /// Fires only the watches that may wait for a download. The readers at the log's end notice nothing.
+    pub(in crate::storage) fn fire_remote_watches(&self) {
+        self.watches.fire(&self.sys, Interest::Remote);
     }
 
     /// Fires all watches, for a change that no offset shows.

@@ -1,7 +1,14 @@
 //! The remote part of a tiered log: its history, and the objects of its segments.
 
+mod cache;
 pub(crate) mod copy;
+mod download;
 mod local_segments;
+pub(crate) mod lookup;
+pub(crate) mod memory;
+pub(crate) mod objects;
+pub(in crate::storage) mod offsets;
+mod stream;
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -13,9 +20,12 @@ use corelane_core::limits::{REMOTE_INDEXES_BYTES_MAX, REMOTE_MANIFEST_BYTES_MAX}
 use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::manifest::{InvalidObject, Manifest, SegmentIndexes};
 use corelane_core::remote::objects::ObjectKeys;
+use corelane_core::remote::read_ahead::CacheSize;
 use corelane_core::remote::segment::RemoteSegment;
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 
+use self::cache::RemoteCache;
+use self::lookup::LogReads;
 use super::{PartitionKey, PartitionLog};
 use crate::counters::remote::{RemoteCounters, note_attempt};
 use crate::sys::Sys;
@@ -50,11 +60,13 @@ pub(crate) struct RemoteTier<S: Sys> {
     pub(crate) counters: Rc<RemoteCounters>,
     /// The services set it, because they are built on the shard.
     pub(crate) load_history: OnceCell<LoadHistory>,
+    cache: RemoteCache<S>,
 }
 
 impl<S: Sys> RemoteTier<S> {
-    pub(crate) fn new(sys: &S, store: Arc<StoreConfig>, counters: Rc<RemoteCounters>) -> Rc<Self> {
-        Rc::new(Self { sys: sys.clone(), store, counters, load_history: OnceCell::new() })
+    pub(crate) fn new(sys: &S, store: Arc<StoreConfig>, counters: Rc<RemoteCounters>, cache_bytes: u64) -> Rc<Self> {
+        let cache = RemoteCache::new(CacheSize::new(cache_bytes, sys.shards()));
+        Rc::new(Self { sys: sys.clone(), store, counters, load_history: OnceCell::new(), cache })
     }
 
     /// Calls the store, and notes whether it works.
@@ -103,11 +115,12 @@ pub(crate) struct RemoteLog<S: Sys> {
     pub(crate) tier: Rc<RemoteTier<S>>,
     /// `None` until the metadata topic has been read.
     history: RefCell<Option<RemoteHistory>>,
+    reads: LogReads,
 }
 
 impl<S: Sys> RemoteLog<S> {
     pub(in crate::storage) fn new(tier: Rc<RemoteTier<S>>) -> Box<Self> {
-        Box::new(Self { tier, history: RefCell::default() })
+        Box::new(Self { tier, history: RefCell::default(), reads: LogReads::default() })
     }
 }
 

@@ -1,0 +1,140 @@
+//! The streams of one shard, and the order in which their downloads get memory.
+//!
+//! A download that a reader waits for queues up, and may evict. One that only reads ahead takes what is free. A stream
+//! holds no memory while it waits for some, so all readers advance however small the cache is.
+
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use corelane_core::base::Monotonic;
+use corelane_core::limits::HOUSEKEEPING_INTERVAL_MS;
+use corelane_core::remote::read_ahead::{CacheSize, ReadAhead};
+
+use super::RemoteTier;
+use super::memory::{Memory, NodeDownloads, Reservation};
+use super::stream::Stream;
+use crate::storage::{PartitionLog, State};
+use crate::sys::Sys;
+use crate::task_sync::{Mutex, Permit, Semaphore, Signal};
+
+/// A stream and its log.
+type Listed<S> = (Rc<Stream>, Weak<PartitionLog<S>>);
+
+pub(super) struct RemoteCache<S: Sys> {
+    pub(super) memory: Rc<Memory>,
+    streams: RefCell<Vec<Listed<S>>>,
+    /// The logs that lack an object.
+    pub(super) lacking: RefCell<Vec<Weak<PartitionLog<S>>>>,
+    memory_queue: Mutex,
+    quota_queue: Mutex,
+    small_downloads: Rc<Semaphore>,
+    tended: Signal,
+}
+
+impl<S: Sys> RemoteCache<S> {
+    pub(super) fn new(size: CacheSize) -> Self {
+        let (streams, lacking, memory_queue, quota_queue, small_downloads, tended) = Default::default();
+        Self { memory: Memory::new(size), streams, lacking, memory_queue, quota_queue, small_downloads, tended }
+    }
+
+    pub(super) fn add(&self, stream: &Rc<Stream>, log: &Rc<PartitionLog<S>>) {
+        self.streams.borrow_mut().push((Rc::clone(stream), Rc::downgrade(log)));
+    }
+
+    pub(super) fn node(&self) -> Arc<NodeDownloads> {
+        Arc::clone(&self.memory.node.borrow())
+    }
+
+    pub(super) fn read_ahead(&self, stream: &Stream) -> ReadAhead {
+        ReadAhead::new(self.memory.size, self.streams.borrow().len(), stream.passed_bytes.get(), self.node().quota())
+    }
+
+    pub(super) async fn permit_small_download(&self) -> Permit {
+        self.small_downloads.acquire(self.memory.size.small_downloads).await
+    }
+
+    /// Waits for the quota, in order of arrival.
+    pub(super) async fn await_quota(&self, sys: &S) {
+        let _guard = self.quota_queue.lock().await;
+        while !self.node().is_within_quota(sys.now()) {
+            self.tended.next().await;
+        }
+    }
+
+    /// Reserves memory for reading ahead, if that delays no reader that waits.
+    pub(super) fn reserve_ahead(&self, bytes: u64, now: Monotonic) -> Option<Reservation> {
+        let is_free = !self.quota_queue.is_locked() && self.node().is_within_quota(now);
+        is_free.then(|| self.reserve_within(bytes, self.memory.size.ahead_bytes()))?
+    }
+
+    /// Reserves memory for a reader that waits, if it is there now.
+    pub(super) fn reserve_at_once(&self, bytes: u64) -> Option<Reservation> {
+        self.reserve_within(bytes, self.memory.size.bytes)
+    }
+
+    fn reserve_within(&self, bytes: u64, bytes_max: u64) -> Option<Reservation> {
+        (!self.memory_queue.is_locked()).then(|| self.reserve_over_passed(bytes, bytes_max))?
+    }
+
+    fn reserve_over_passed(&self, bytes: u64, bytes_max: u64) -> Option<Reservation> {
+        for (stream, _) in self.streams.borrow().iter() {
+            if self.memory.used_bytes() + bytes <= bytes_max {
+                break;
+            }
+            stream.drop_passed(Monotonic(u64::MAX));
+        }
+        self.memory.reserve(bytes, bytes_max)
+    }
+
+    /// Waits for memory, in order of arrival.
+    pub(super) async fn reserve(&self, sys: &S, bytes: u64) -> Reservation {
+        let _guard = self.memory_queue.lock().await;
+        let patient_until = sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS);
+        loop {
+            if let Some(reservation) = self.reserve_over_passed(bytes, self.memory.size.bytes) {
+                return reservation;
+            }
+            let now = sys.now();
+            if close_stalled(self.streams.borrow().iter().map(|(stream, _)| stream), now) {
+                sys.pace().await;
+            } else if let Some(reservation) = self.memory.borrow(bytes, patient_until <= now) {
+                return reservation;
+            } else {
+                self.memory.changed.next().await;
+            }
+        }
+    }
+}
+
+/// Closes the stream whose reader has stood still the longest. False if none has for long.
+pub(super) fn close_stalled<'a>(streams: impl Iterator<Item = &'a Rc<Stream>>, now: Monotonic) -> bool {
+    let stalled = streams.filter_map(|stream| Some((stream.stalled_since(now)?, stream)));
+    stalled.min_by_key(|(since, _)| *since).inspect(|(_, stream)| stream.close()).is_some()
+}
+
+impl<S: Sys> RemoteTier<S> {
+    /// Joins the other shards, and applies the fetch quota. Called for each new catalog.
+    pub(crate) fn configure_reads(&self, node: &Arc<NodeDownloads>, bytes_per_second: Option<u64>) {
+        self.cache.memory.node.replace(Arc::clone(node));
+        // Shards adopt a catalog at different times, and must not undo a change.
+        if self.sys.shard().0 == 0 {
+            node.set_quota(bytes_per_second);
+        }
+    }
+
+    /// Frees unused records, and wakes the downloads that wait for a time. Called several times a second.
+    pub(crate) fn tend_reads(&self, now: Monotonic) {
+        let cache = &self.cache;
+        cache.streams.borrow_mut().retain(|(stream, log)| {
+            if log.upgrade().is_none_or(|log| log.state() == State::Closed) {
+                stream.close();
+            }
+            stream.expire(now);
+            !stream.is_closed()
+        });
+        cache.lacking.borrow_mut().retain(|log| log.upgrade().is_some_and(|log| log.still_lacks_object()));
+        cache.memory.changed.raise();
+        cache.tended.raise();
+    }
+}

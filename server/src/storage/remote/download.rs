@@ -1,0 +1,306 @@
+//! The task of a stream. It outlives the fetch that has started it.
+//!
+//! Three loops run side by side: one starts the downloads, one verifies them in order, and one reads the indexes of
+//! aborted transactions. The first failure ends them all.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use corelane_core::base::Offset;
+use corelane_core::limits::{REMOTE_FAILURE_WAIT_MS, REMOTE_RANGE_BYTES_MIN, REMOTE_RANGES_MAX};
+use corelane_core::log::aborted::{ABORTED_BYTES, parse};
+use corelane_core::log::index::{OFFSET_ENTRY_BYTES, OffsetIndex};
+use corelane_core::remote::history::Readable;
+use corelane_core::remote::manifest::StoredRange;
+use corelane_core::remote::run::Assembler;
+use corelane_core::remote::store::{StoreCall, StoreError};
+
+use super::RemoteTier;
+use super::memory::Reservation;
+use super::objects::{OpenSegment, Part, ReadFailure};
+use super::stream::{Phase, Stream};
+use crate::storage::PartitionLog;
+use crate::sys::Sys;
+use crate::task_sync::{Either, Slot, first_of};
+
+/// A segment while it is read.
+struct Reading {
+    segment: OpenSegment,
+    assembler: RefCell<Assembler>,
+    /// The memory of the assembler's carry.
+    carried: RefCell<Reservation>,
+}
+
+/// A range on its way. Its memory stays reserved until the store has answered.
+struct Download {
+    reading: Rc<Reading>,
+    range: StoredRange,
+    answer: Rc<Slot<(Result<Bytes, StoreError>, Reservation)>>,
+}
+
+pub(super) struct Downloader<S: Sys> {
+    log: Rc<PartitionLog<S>>,
+    tier: Rc<RemoteTier<S>>,
+    stream: Rc<Stream>,
+    queue: RefCell<VecDeque<Download>>,
+    /// The number and the decoded size of the ranges that are queued or being verified.
+    pending: Cell<(usize, u64)>,
+}
+
+impl<S: Sys> Downloader<S> {
+    pub(super) fn new(log: &Rc<PartitionLog<S>>, stream: &Rc<Stream>) -> Self {
+        let tier = Rc::clone(&log.remote_part().tier);
+        let (queue, pending) = Default::default();
+        Self { log: Rc::clone(log), tier, stream: Rc::clone(stream), queue, pending }
+    }
+
+    /// Runs until the stream is closed.
+    pub(super) async fn run(self) {
+        // Order: the reader watches the log first.
+        self.log.sys.yield_now().await;
+        first_of(self.stream.until(|| self.stream.is_closed()), self.work()).await;
+        self.log.remote_part().reads.streams.borrow_mut().retain(|stream| !stream.is_closed());
+        self.log.notify_remote_readers();
+    }
+
+    async fn work(&self) {
+        let Self { log, stream, .. } = self;
+        let records = first_of(self.request_ranges(), self.assemble_ranges());
+        let (failure, is_awaited) = match first_of(records, self.list_aborts()).await {
+            Either::First(Either::First(failure) | Either::Second(failure)) => (failure, stream.is_starving()),
+            Either::Second(failure) => (failure, true),
+        };
+        self.queue.take();
+        Box::pin(log.note_failure(&failure)).await;
+        if is_awaited {
+            log.sys.sleep_until(log.sys.now().plus_ms(REMOTE_FAILURE_WAIT_MS)).await;
+        }
+        stream.phase.replace(if is_awaited { Phase::Failed(failure, None) } else { Phase::Broken });
+        log.notify_remote_readers();
+        std::future::pending().await
+    }
+
+    async fn request_ranges(&self) -> ReadFailure {
+        let Self { log, stream, .. } = self;
+        let mut from = stream.end();
+        loop {
+            let is_wanted = || self.is_needed() || stream.passed_bytes.get() > 0;
+            stream.until(|| is_wanted() && log.machine.borrow().is_remote(from)).await;
+            let reading = match self.open(from).await {
+                Ok(reading) => Rc::new(reading),
+                Err(failure) => {
+                    // The earlier records are delivered first.
+                    stream.until(|| self.pending.get().0 == 0).await;
+                    return failure;
+                }
+            };
+            let mut position = reading.assembler.borrow().next_range(0).start;
+            // An empty object must be looked at too.
+            while let Some((range, memory)) = self.admit(&reading, position).await {
+                position = range.original.end;
+                self.start(&reading, range, memory);
+                if position >= reading.segment.manifest.log_bytes() {
+                    break;
+                }
+            }
+            from = reading.segment.readable.end;
+        }
+    }
+
+    /// A reader waits, and nothing is on its way.
+    fn is_needed(&self) -> bool {
+        self.stream.is_starving() && self.pending.get().0 == 0
+    }
+
+    async fn find_segment(&self, offset: Offset) -> Result<Readable, ReadFailure> {
+        let readable = Box::pin(self.log.remote_segment(offset)).await?;
+        self.stream.rely_on(readable.end, self.log.machine.borrow().lineage());
+        Ok(readable)
+    }
+
+    async fn open(&self, from: Offset) -> Result<Reading, ReadFailure> {
+        let segment = self.log.open_remote(self.find_segment(from).await?, from).await?;
+        let base = segment.readable.segment.start;
+        let log_bytes = segment.manifest.log_bytes();
+        let mut entry = None;
+        if from > base && log_bytes > REMOTE_RANGE_BYTES_MIN {
+            let lies_before = |entry: &[u8]| OffsetIndex::new(base, entry).last().is_some_and(|it| it.offset <= from);
+            let index = segment.manifest.offset_index();
+            let window = self.log.search_index(&segment, index, OFFSET_ENTRY_BYTES, &lies_before).await?;
+            let index = OffsetIndex::new(base, &window.entries);
+            entry = index.at_or_before(index.walk_start(from));
+        }
+        let assembler = RefCell::new(Assembler::new(&segment.readable, log_bytes, from, entry));
+        Ok(Reading { segment, assembler, carried: RefCell::new(self.tier.cache.memory.nothing()) })
+    }
+
+    /// Waits until the range at `position` is wanted, and has memory and quota. `None` if the rest of the segment is
+    /// not part of the log.
+    async fn admit(&self, reading: &Reading, position: u64) -> Option<(StoredRange, Reservation)> {
+        let Self { log, stream, tier, .. } = self;
+        let manifest = &reading.segment.manifest;
+        let memory_bytes = |range: &StoredRange| {
+            length(&range.original) + if manifest.is_compressed() { length(&range.stored) } else { 0 }
+        };
+        while !self.is_needed() && !reading.assembler.borrow().is_done() {
+            let ahead = tier.cache.read_ahead(stream);
+            let range = manifest.locate(position..position + ahead.range_bytes);
+            let (count, bytes) = self.pending.get();
+            if count < REMOTE_RANGES_MAX
+                && stream.unread_bytes() + bytes + length(&range.original) <= ahead.ahead_bytes
+                && let Some(memory) = tier.cache.reserve_ahead(memory_bytes(&range), log.sys.now())
+            {
+                tier.cache.node().charge_quota(length(&range.stored), log.sys.now());
+                return Some((range, memory));
+            }
+            stream.changed.next().await;
+        }
+        if reading.assembler.borrow().is_done() {
+            return None;
+        }
+        first_of(stream.until(|| stream.is_searched.get()), tier.cache.await_quota(&log.sys)).await;
+        let next = || manifest.locate(reading.assembler.borrow().next_range(tier.cache.read_ahead(stream).range_bytes));
+        let range = next();
+        tier.cache.node().charge_quota(length(&range.stored), log.sys.now());
+        if let Some(memory) = tier.cache.reserve_at_once(memory_bytes(&range)) {
+            return Some((range, memory));
+        }
+        // Streams that waited with their carries could fill the cache, and wait for each other.
+        reading.assembler.borrow_mut().drop_carry();
+        reading.carried.replace(tier.cache.memory.nothing());
+        let range = next();
+        let memory = tier.cache.reserve(&log.sys, memory_bytes(&range)).await;
+        Some((range, memory))
+    }
+
+    fn start(&self, reading: &Rc<Reading>, range: StoredRange, memory: Reservation) {
+        let bytes_max = length(&range.stored);
+        let call =
+            StoreCall::Get { key: reading.segment.keys.log.clone(), range: Some(range.stored.clone()), bytes_max };
+        let answer = Rc::new(Slot::default());
+        self.pending.update(|(count, bytes)| (count + 1, bytes + length(&range.original)));
+        self.queue.borrow_mut().push_back(Download { reading: Rc::clone(reading), range, answer: Rc::clone(&answer) });
+        self.stream.changed.raise();
+        let tier = Rc::clone(&self.tier);
+        let topic = self.log.topic.clone();
+        self.log.sys.spawn("remote range", async move {
+            tier.counters.count(&topic, |totals| totals.fetch_requests += 1);
+            let result = if bytes_max == 0 { Ok(Bytes::new()) } else { tier.call(call).await };
+            if result.is_ok() {
+                tier.counters.count(&topic, |totals| totals.fetched_bytes += bytes_max);
+            }
+            answer.fill((result, memory));
+        });
+    }
+
+    async fn assemble_ranges(&self) -> ReadFailure {
+        loop {
+            self.stream.until(|| !self.queue.borrow().is_empty()).await;
+            let Some(download) = self.queue.borrow_mut().pop_front() else { continue };
+            let bytes = length(&download.range.original);
+            if let Err(failure) = self.assemble(download).await {
+                return failure;
+            }
+            self.pending.update(|(count, all)| (count - 1, all - bytes));
+            self.stream.changed.raise();
+        }
+    }
+
+    async fn assemble(&self, Download { reading, range, answer }: Download) -> Result<(), ReadFailure> {
+        let Self { log, stream, .. } = self;
+        let mut assembler = reading.assembler.borrow().clone();
+        if assembler.is_done() {
+            return Ok(());
+        }
+        let (stored, mut memory) = answer.take().await;
+        let stored = stored.map_err(|error| ReadFailure::of_store(error, Part::Log, stream.end()))?;
+        let manifest = Arc::clone(&reading.segment.manifest);
+        let is_small = length(&range.original) + assembler.carried_bytes() <= 2 * REMOTE_RANGE_BYTES_MIN;
+        let verify = move || match manifest.decode(&range, stored) {
+            Ok(bytes) => (assembler.push(range.original.start, bytes), assembler),
+            Err(error) => ((None, Err(error)), assembler),
+        };
+        let ((run, result), assembler) = if is_small {
+            log.sys.pace().await;
+            verify()
+        } else {
+            log.sys.spawn_blocking(verify).await
+        };
+        memory.merge(reading.carried.replace(self.tier.cache.memory.nothing()));
+        reading.carried.replace(memory.split_off(assembler.carried_bytes()));
+        reading.assembler.replace(assembler);
+        if let Some(run) = run {
+            log.note_found(Part::Log, run.offsets.clone());
+            let is_awaited = stream.is_starving();
+            let memory = memory.split_off(run.batches().len() as u64);
+            stream.push(run, memory, log.sys.now());
+            if is_awaited {
+                log.notify_remote_readers();
+            }
+        }
+        result.map_err(|error| ReadFailure::corrupt(&reading.segment.keys.log, &error, Part::Log, stream.end()))
+    }
+
+    /// The offset from which remote indexes must be read for a reader of committed data, if any must.
+    fn next_abort_offset(&self) -> Option<Offset> {
+        let aborts = self.stream.aborts.borrow();
+        let machine = self.log.machine.borrow();
+        let from = aborts.scanned_to().max(machine.log_start());
+        (!aborts.is_complete_to(self.stream.aborts_wanted_to.get()) && from < machine.local_start()).then_some(from)
+    }
+
+    async fn list_aborts(&self) -> ReadFailure {
+        loop {
+            self.stream.until(|| self.next_abort_offset().is_some()).await;
+            let Some(from) = self.next_abort_offset() else { continue };
+            if let Err(failure) = self.list_aborts_of_segment(from).await {
+                return failure;
+            }
+            self.note_aborts();
+            self.log.sys.pace_small_step().await;
+        }
+    }
+
+    async fn list_aborts_of_segment(&self, from: Offset) -> Result<(), ReadFailure> {
+        let Self { log, stream, .. } = self;
+        let readable = self.find_segment(from).await?;
+        let end = readable.end;
+        if !readable.segment.has_no_aborts {
+            let segment = log.open_remote(readable, from).await?;
+            let index = segment.manifest.transaction_index();
+            let mut window = if from > segment.readable.segment.start {
+                let lies_before = |entry: &[u8]| parse(entry).next().is_some_and(|it| it.last_offset < from);
+                log.search_index(&segment, index, ABORTED_BYTES, &lies_before).await?
+            } else {
+                log.read_window(&segment, index, ABORTED_BYTES).await?
+            };
+            loop {
+                let added = stream.aborts.borrow_mut().add(&std::mem::take(&mut window.entries), end);
+                added.map_err(|error| ReadFailure::corrupt(&segment.keys.indexes, &error, Part::Indexes, from))?;
+                if window.rest.is_empty() {
+                    break;
+                }
+                self.note_aborts();
+                stream.until(|| self.next_abort_offset().is_some()).await;
+                window = log.read_window(&segment, window.rest, ABORTED_BYTES).await?;
+            }
+        }
+        stream.aborts.borrow_mut().skip_to(end);
+        Ok(())
+    }
+
+    fn note_aborts(&self) {
+        self.stream.charge_aborts();
+        if self.next_abort_offset().is_none() && self.stream.end_wait_for_aborts(self.log.sys.recent()) {
+            self.log.notify_remote_readers();
+        }
+    }
+}
+
+fn length(range: &Range<u64>) -> u64 {
+    range.end - range.start
+}
