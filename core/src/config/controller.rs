@@ -245,7 +245,6 @@ mod tests {
             "f:6: corelane.console.address has no effect: only brokers apply it",
             "f:7: log.retention.hours has no effect: only brokers apply it",
             "f:8: inter.broker.listener.name has no effect: only brokers apply it",
-            "f:9: remote.log.storage.system.enable has no effect: tiered storage is not supported",
             "f:5: listener PLAINTEXT://:9092 is not opened: a node that is only a controller serves no clients",
         ];
         assert_eq!(notices, expected);
