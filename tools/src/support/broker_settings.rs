@@ -11,7 +11,7 @@ use corelane_core::text_file::decode_text;
 use super::arguments::plain_value;
 use super::failure::Failure;
 use super::java_options::JavaOptions;
-use super::{config_providers, data_directory, jaas_file, metadata_directory};
+use super::{config_providers, data_directory, jaas_file, metadata_directory, store_directory};
 
 /// Where the settings of a broker are given.
 #[derive(Args, Debug)]
@@ -105,6 +105,7 @@ pub fn configure_with(
     match BrokerConfig::from_settings(&all) {
         Ok((mut config, mut notices)) => {
             notices.extend(metadata_directory::locate(&mut config, &all)?);
+            store_directory::check(&config)?;
             Ok((config, [hints, notices].concat()))
         }
         Err(errors) => {

@@ -24,5 +24,6 @@ pub(crate) mod producer_options;
 pub mod profiles;
 pub mod random;
 pub(crate) mod registry_properties;
+mod store_directory;
 pub(crate) mod time;
 pub mod value_error;
