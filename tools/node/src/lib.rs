@@ -44,7 +44,8 @@ enum Command {
     /// Make this machine a member of a cluster, or give its node another disk.
     ///
     /// With the package, run it as root, and it starts the service. It deletes no data. Without --cluster, --join or
-    /// --add-disk, it only records the ids of a member beside its settings file.
+    /// --add-disk, it only records the ids of a member beside its settings file, and lets the service write to the
+    /// directory of tiered storage.
     Setup(setup::Setup),
     /// Prepare the data directories of a broker or controller of a cluster.
     Format(format::Format),

@@ -13,10 +13,10 @@ use corelane_tools::support::broker_settings::configure;
 use corelane_tools::support::failure::Failure;
 use corelane_tools::support::output::{line, note};
 
-use super::failed;
 use super::owner::Owner;
 use super::service::Service;
 use super::settings_file::SettingsFile;
+use super::{failed, store_directory};
 
 pub(super) fn add(given: &Path, file: &SettingsFile, service: Service) -> Result<(), Failure> {
     let config = match member_config(&file.settings)? {
@@ -41,7 +41,7 @@ pub(super) fn add(given: &Path, file: &SettingsFile, service: Service) -> Result
     let listed = with_placeholder.map_or_else(|| config.log_dirs.join(","), |setting| setting.written().to_owned());
     let draft = file.draft("log.dirs", Some(&format!("{listed},{name}")))?;
     let owner = Owner::of(first, service)?;
-    service.allow_writes(&[all(&config), vec![directory.to_owned()]].concat())?;
+    service.allow_writes(&[store_directory::with_data(&config), vec![directory.to_owned()]].concat())?;
     owner.take(directory)?;
     if !is_formatted {
         owner.act(|| directories.format(directory))?;

@@ -1,4 +1,4 @@
-//! `corelane setup`: makes an installed node a member of a cluster, or gives it another disk.
+//! `corelane setup`: makes an installed node a member of a cluster, or gives it another disk or a store's directory.
 //!
 //! It deletes no data, and the same command completes an interrupted run. The settings file changes last, so that a
 //! failure never opens a single node to other machines.
@@ -7,6 +7,7 @@ mod disk;
 mod owner;
 mod service;
 mod settings_file;
+mod store_directory;
 mod unused;
 
 use std::path::{Path, PathBuf};
@@ -58,6 +59,13 @@ impl Setup {
         if let Some(directory) = &self.add_disk {
             return disk::add(directory, &file, service);
         }
+        if !self.enrolment.names_cluster() && store_directory::is_asked_for(&file) {
+            let member = member_config(&file.settings)?;
+            let is_single = member.is_none();
+            if store_directory::allow(member, &file, service)? && is_single {
+                return Ok(());
+            }
+        }
         self.make_member(&file, &identity, service)?;
         if !self.enrolment.names_cluster() {
             return line(format!("{} has the ids of this node.", identity.path.display()));
@@ -102,7 +110,7 @@ impl Setup {
             newcomer.probe(&config)?;
         }
         let owner = Owner::of(Path::new(&config.log_dir), service)?;
-        service.allow_writes(&directories)?;
+        service.allow_writes(&store_directory::with_data(&config))?;
         let was_running = service.stop()?;
         let outcome = store(newcomer, &config, owner);
         if outcome.is_err() && was_running {
