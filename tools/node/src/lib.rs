@@ -98,7 +98,7 @@ enum Command {
     /// Find causes of latency on this machine.
     ///
     /// Run it as the broker runs: as its user, in its container. The exit status is 0 if nothing costs latency, 1 if
-    /// something does, and 2 if the arguments or settings are wrong.
+    /// something does, and 2 if the arguments or settings are wrong, or the object store of tiered storage fails.
     Check(check::Check),
     /// Collect the facts for a bug report in one text file, without secrets or records.
     ///

@@ -6,6 +6,8 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Verdict {
+    /// The broker cannot do what its settings ask.
+    Fails,
     /// It costs latency.
     Costs,
     /// It is not known to cost latency, but the operator should know of it.
@@ -19,6 +21,7 @@ pub(super) enum Verdict {
 impl Verdict {
     pub(super) fn word(self) -> &'static str {
         match self {
+            Self::Fails => "FAILS",
             Self::Costs => "COSTS",
             Self::Note => "note",
             Self::Fine => "fine",
@@ -85,6 +88,11 @@ impl Finding {
 
     pub(super) fn note(found: impl Into<String>, why: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { verdict: Verdict::Note, ..Self::costs(found, why, fix) }
+    }
+
+    /// `why` names the remedy too.
+    pub(super) fn fails(found: String, why: String) -> Self {
+        Self { verdict: Verdict::Fails, why: Some(why), ..Self::fine(found) }
     }
 
     pub(super) fn fine(found: impl Into<String>) -> Self {

@@ -1,4 +1,5 @@
-//! `corelane check`: finds causes of latency on this machine, and prints the command that fixes each.
+//! `corelane check`: finds causes of latency on this machine, and prints the command that fixes each. It also
+//! tries the object store of tiered storage.
 //!
 //! A check is included only if the kernel reports the setting reliably and the setting is known to add latency. The
 //! table gives the sources, with kernel documents by their path in `Documentation`:
@@ -25,6 +26,7 @@ mod process;
 mod processor;
 mod quota;
 mod script;
+mod store;
 mod topology;
 
 use std::io::{self, Write};
@@ -32,6 +34,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use corelane_core::config::RemoteConfig;
 use corelane_server::sys::glommio::preflight;
 use corelane_server::sys::linux::clock_is_synchronized;
 use corelane_tools::support::broker_settings::BrokerSettings;
@@ -44,13 +47,13 @@ use self::machine::Machine;
 
 /// Exit status if something costs latency.
 const COSTS: u8 = 1;
-/// Exit status if the check cannot run. clap uses the same for wrong arguments.
+/// Exit status if the check cannot run, or the object store fails. clap uses the same for wrong arguments.
 const FAILED: u8 = 2;
 
 /// Arguments of `corelane check`.
 #[derive(Args, Debug)]
 pub(crate) struct Check {
-    /// The settings of the broker, whose log.dirs are checked.
+    /// The settings of the broker, whose log.dirs and object store are checked.
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -58,7 +61,8 @@ pub(crate) struct Check {
     /// A data directory to check instead of those in the settings; may be given several times.
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["file", "config", "override"])]
     dir: Vec<PathBuf>,
-    /// Do not measure the disk. Otherwise 100 small writes go to a temporary file in each data directory.
+    /// Write nothing. Otherwise 100 small writes go to a temporary file in each data directory, and one small object
+    /// goes to the object store.
     #[arg(long)]
     no_writes: bool,
     /// Print the remedies as a shell script, to read and then run as root. This command changes nothing itself.
@@ -92,14 +96,15 @@ impl Check {
         let (json, is_measured) = (self.output.json, !self.no_writes);
         let is_script = self.script;
         let machine = Machine::new(self.root.clone());
-        let directories = match self.directories() {
-            Ok(directories) => directories,
+        let (directories, remote) = match self.subjects() {
+            Ok(subjects) => subjects,
             Err(failure) => {
                 note(format!("corelane: {failure}"));
                 return FAILED.into();
             }
         };
         let mut rows = check_machine(&machine, &directories);
+        rows.extend(remote.map(|remote| Row::new("object store", store::probe(&remote.store, is_measured))));
         for directory in &directories {
             rows.extend(check_directory(&machine, directory, is_measured));
         }
@@ -119,13 +124,19 @@ impl Check {
                 return FAILED.into();
             }
         }
+        if let Some(Row { finding, .. }) = rows.iter().find(|row| row.finding.verdict == Verdict::Fails) {
+            note(format!("corelane: {}: {}", finding.found, finding.why.as_deref().unwrap_or_default()));
+            return FAILED.into();
+        }
         if costs > 0 { COSTS.into() } else { ExitCode::SUCCESS }
     }
 
-    fn directories(self) -> Result<Vec<Directory>, Failure> {
+    /// The data directories, and the settings of tiered storage if it is on.
+    fn subjects(self) -> Result<(Vec<Directory>, Option<RemoteConfig>), Failure> {
         if self.dir.is_empty() {
             let (config, _) = self.settings.with_file(self.file).read()?;
-            return config.log_dirs.iter().map(|name| Directory::of_settings(Path::new(name))).collect();
+            let directories = config.log_dirs.iter().map(|name| Directory::of_settings(Path::new(name)));
+            return Ok((directories.collect::<Result<_, _>>()?, config.remote));
         }
         let given = |path: &PathBuf| match path.canonicalize() {
             Ok(found) if found.is_dir() => Ok(Directory::existing(path, found)),
@@ -136,7 +147,7 @@ impl Check {
             }
             Err(error) => Err(Failure::new(format!("--dir {}: {}", path.display(), explained(&error)))),
         };
-        self.dir.iter().map(given).collect()
+        Ok((self.dir.iter().map(given).collect::<Result<_, _>>()?, None))
     }
 }
 

@@ -1,0 +1,63 @@
+//! Tries the object store of tiered storage with the broker's own settings and credentials.
+
+use std::time::Instant;
+
+use corelane_core::config::StoreConfig;
+use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_store::BlockingStore;
+use corelane_tools::support::random::random_bits;
+
+use super::finding::{Finding, Outcome, Unknown};
+
+const CONTENTS: &[u8] = b"`corelane check` has written this object. It may be deleted.\n";
+
+/// Without `may_write`, it only asks for an object that does not exist.
+pub(super) fn probe(config: &StoreConfig, may_write: bool) -> Outcome {
+    // Nodes may be checked at the same time.
+    let bits = random_bits().map_err(|failure| Unknown(failure.to_string()))?;
+    let key = format!("{}corelane-check-{bits:032x}", config.key_prefix);
+    let found = BlockingStore::open(config)
+        .map_err(|error| ("opened", error))
+        .and_then(|store| if may_write { write_and_read(&store, &key) } else { look_up(&store, &key) });
+    Ok(match found {
+        Ok(found) => Finding::fine(format!("{config}: {found}")),
+        Err((verb, error)) => Finding::fails(format!("{config} cannot be {verb}"), error.message),
+    })
+}
+
+/// The step that failed, as a participle, and its error.
+type Failed = (&'static str, StoreError);
+
+fn write_and_read(store: &BlockingStore, key: &str) -> Result<String, Failed> {
+    let put = StoreCall::Put { key: key.to_owned(), contents: CONTENTS.into() };
+    store.call(put).map_err(|error| ("written to", error))?;
+    let began = Instant::now();
+    let read = read(store, key);
+    let read_ms = began.elapsed().as_millis();
+    let deleted = store.call(StoreCall::Delete { keys: vec![key.to_owned()] });
+    read.map_err(|error| ("read", error))?;
+    deleted.map_err(|error| ("cleaned up", error))?;
+    // Without the right to list, S3 reports an absent object as forbidden.
+    look_up(store, key)?;
+    Ok(format!("an object was written, read in {read_ms} ms, and deleted"))
+}
+
+fn look_up(store: &BlockingStore, key: &str) -> Result<String, Failed> {
+    match read(store, key) {
+        Err(error) if error.fault == StoreFault::NotFound => Ok("it answers; writes were not tried".to_owned()),
+        Err(error) => Err(("read", error)),
+        Ok(()) => {
+            Err(("cleaned up", StoreError::new(StoreFault::Damaged, format!("{key} is there after its deletion"))))
+        }
+    }
+}
+
+fn read(store: &BlockingStore, key: &str) -> Result<(), StoreError> {
+    let bytes = CONTENTS.len() as u64;
+    // Consumers are served by ranges, which not every store or proxy passes on.
+    let contents = store.call(StoreCall::Get { key: key.to_owned(), range: Some(1..bytes), bytes_max: bytes })?;
+    if contents[..] == CONTENTS[1..] {
+        return Ok(());
+    }
+    Err(StoreError::new(StoreFault::Damaged, format!("{key} came back with other bytes than were written")))
+}
