@@ -127,8 +127,6 @@ class Seaweed:
             for key_id, actions in rights.items()
         ]
         (self.directory / "s3.json").write_text(json.dumps({"identities": users}))
-        # In its first 15 s, it makes only one volume, and holds writes that wait for more.
-        (self.directory / "master.toml").write_text("[master.volume_growth]\ncopy_1 = 1\n")
         flags = {
             "dir": ".",
             "ip": "127.0.0.1",
@@ -146,9 +144,11 @@ class Seaweed:
         }
         flags |= {f"{part}.port": port for part, port in self._ports.items()}
         command = [str(self.program), "server", "-s3", *(f"-{name}={value}" for name, value in flags.items())]
+        # One volume is enough. The master makes it at once, but holds large writes for its first 15 s.
+        environment = {"WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}
         with open(self.directory / "output", "wb") as output:
             self._process = subprocess.Popen(
-                command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+                command, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
             )
         until("SeaweedFS makes the bucket", self._make_bucket, seconds=180)
 
