@@ -24,7 +24,7 @@ use corelane_tools::kafka_tools::{self, ServerStart};
 use corelane_tools::support::failure::exit_code;
 
 use crate::command_line::completion;
-use crate::commands::{check, setup, start, web};
+use crate::commands::{check, setup, start, tiered, web};
 
 /// A Kafka-compatible event broker, and the tools to work with one.
 ///
@@ -82,6 +82,8 @@ enum Command {
     Records(delete_records::Records),
     /// Check, grow and change a cluster, move its replicas, or run one on this machine.
     Cluster(cluster::Cluster),
+    /// Verify the remote segments of tiered storage.
+    Tiered(tiered::Tiered),
     /// Serve the web console for a cluster of Corelane or Apache Kafka.
     ///
     /// If --command-config has SASL but no sasl.jaas.config, users log in as themselves. Otherwise they log in as
@@ -161,6 +163,9 @@ pub fn run(version: &'static str) -> ExitCode {
         Command::Records(records) => records.run(),
         Command::Cluster(cluster) => {
             return cluster.run().unwrap_or_else(|failure| exit_code(Err(failure), "corelane"));
+        }
+        Command::Tiered(tiered) => {
+            return tiered.run().unwrap_or_else(|failure| exit_code(Err(failure), "corelane"));
         }
         Command::Console(console) => console.run(),
         Command::Registry(registry) => registry.run(),

@@ -6,6 +6,7 @@ pub mod quorum;
 pub(crate) mod reassignment;
 pub mod settings;
 pub(crate) mod status;
+pub mod tiered;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 

@@ -3,4 +3,5 @@
 pub(crate) mod check;
 pub(crate) mod setup;
 pub(crate) mod start;
+pub(crate) mod tiered;
 pub(crate) mod web;
