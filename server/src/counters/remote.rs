@@ -110,10 +110,6 @@ impl RemoteCounters {
         RemoteReport { all: *self.all.borrow(), topics: self.totals.borrow().clone(), partitions }
     }
 
-    pub(crate) fn are_reads_failing(&self, now: Monotonic) -> bool {
-        self.reads_failing.borrow().as_ref().is_some_and(|it| it.holds(now)) || self.metadata_failing.borrow().is_some()
-    }
-
     pub(crate) fn set(&self, partition: PartitionKey, change: impl FnOnce(&mut RemotePartitionState)) {
         change(self.partitions.borrow_mut().entry(partition).or_default());
     }

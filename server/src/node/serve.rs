@@ -9,7 +9,7 @@ use super::log_stats::log_stats;
 use super::metrics_queries::{next_record_times, peer_counters};
 use crate::cluster;
 use crate::connection::table::Connections;
-use crate::services::{log_moves, node_report};
+use crate::services::{log_moves, node_report, remote_report};
 use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
@@ -154,7 +154,7 @@ pub(super) fn serve<S: ShardSys>(
         RecentRates(_) => shard.counters.rates(&shard.sys),
         PartitionTraffic(_) => cluster::load::traffic_of_shard(shard).await,
         MeasureUsage(_) => Box::new(node_report::usage(services, connections.count()).await),
-        RemoteReadsFail(_) => shard.counters.remote.are_reads_failing(shard.sys.now()),
+        RemoteReadsFail(_) => remote_report::are_reads_failing(shard),
         FetchingFollowers(_) => connections.services.leading.fetching_followers().await,
         LogStats(_) => log_stats(&connections),
         StopServing(_) => {

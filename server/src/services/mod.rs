@@ -15,7 +15,7 @@ mod lost_logs;
 mod metadata_updates;
 pub(crate) mod node;
 pub(crate) mod node_report;
-mod remote_report;
+pub(crate) mod remote_report;
 mod role_changes;
 mod slow_logs;
 pub(crate) mod start_report;

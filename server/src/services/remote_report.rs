@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 
-use corelane_control::controller::tiering::any_tiered_topic;
 use corelane_control::health::{Outage, Remote};
 use corelane_core::limits::REMOTE_COPY_WARNING_MS;
 use corelane_core::remote::METADATA_TOPIC;
@@ -19,11 +18,13 @@ pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
     let outage = |it: &Failing| Outage::new(now.since_ns(it.since) / 1_000_000, &it.cause);
     let of_store =
         |failing: &RefCell<Option<Failing>>| failing.borrow().as_ref().filter(|it| it.holds(now)).map(outage);
+    let is_metadata_expiring = is_metadata_expiring(&catalog);
     let mut remote = Remote {
         reads: of_store(&counters.reads_failing),
         writes: of_store(&counters.writes_failing),
-        metadata: counters.metadata_failing.borrow().as_ref().map(outage),
-        is_metadata_expiring: is_metadata_expiring(&catalog),
+        // Such settings count as a failure too, but they stop no upload, and have a remedy of their own.
+        metadata: counters.metadata_failing.borrow().as_ref().filter(|_| !is_metadata_expiring).map(outage),
+        is_metadata_expiring,
         ..Remote::default()
     };
     for (key, state) in &*counters.partitions.borrow() {
@@ -43,10 +44,15 @@ pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
     Some(remote)
 }
 
+/// Whether the shard cannot read the store, or the list of remote segments.
+pub(crate) fn are_reads_failing<S: ShardSys>(shard: &Shard<S>) -> bool {
+    collect(shard).is_some_and(|remote| remote.reads.is_some() || remote.metadata.is_some())
+}
+
 /// Kafka creates the topic without `retention.bytes`, so a broker's default can apply.
 fn is_metadata_expiring(catalog: &Catalog) -> bool {
     let Some(topic) = catalog.topic_by_name(METADATA_TOPIC) else { return false };
     let retention = topic.settings.log.retention;
     let is_finite = retention.deletes && (retention.bytes_max.is_some() || retention.age_max_ms.is_some());
-    (is_finite || topic.settings.log.compaction.is_some()) && any_tiered_topic(&catalog.image).is_some()
+    is_finite || topic.settings.log.compaction.is_some()
 }

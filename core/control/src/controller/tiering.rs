@@ -1,7 +1,7 @@
 //! Keeps tiered topics away from brokers that would leave their logs offline, and guards the list of remote segments.
 //!
-//! The creation of `__remote_log_metadata` is not checked, because a Kafka broker stops if it cannot create the topic as
-//! its settings say. The health report names a retention that would lose segments.
+//! The creation of `__remote_log_metadata` is not checked, because a Kafka broker stops if it cannot create the topic
+//! as its settings say. The health report names a retention that would lose segments.
 
 use corelane_core::base::NodeId;
 use corelane_core::config::{BrokerConfig, TopicConfig};
@@ -58,10 +58,9 @@ pub(super) fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
     image.topic_config(topic).is_some_and(|overrides| has_tiering(overrides))
 }
 
-/// The name of some tiered topic. It may visit all topics with settings.
-#[must_use]
-pub fn any_tiered_topic(image: &MetadataImage) -> Option<&str> {
-    image.topic_configs().find(|(_, overrides)| has_tiering(overrides)).map(|(name, _)| &**name)
+/// It may visit all topics with settings.
+fn has_tiered_topic(image: &MetadataImage) -> bool {
+    image.topic_configs().any(|(_, overrides)| has_tiering(overrides))
 }
 
 /// Checks the brokers that get new replicas of a topic.
@@ -101,7 +100,7 @@ pub(super) fn check_change(
     if has_tiering(after) && !has_tiering(before) {
         check_setting(image, topic, TOPIC_SETTING, "true")?;
     }
-    if topic != METADATA_TOPIC || any_tiered_topic(image).is_none() {
+    if topic != METADATA_TOPIC || !has_tiered_topic(image) {
         return Ok(());
     }
     let before = TopicConfig::resolve(broker, before);
@@ -138,7 +137,7 @@ pub(super) fn check_growth(topic: &str) -> Result<(), ApiError> {
 /// # Errors
 /// It lists the remote segments of a tiered topic.
 pub fn check_deletion(image: &MetadataImage, topic: &str) -> Result<(), ApiError> {
-    if topic != METADATA_TOPIC || any_tiered_topic(image).is_none() {
+    if topic != METADATA_TOPIC || !has_tiered_topic(image) {
         return Ok(());
     }
     let message = format!(
