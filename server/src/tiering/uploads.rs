@@ -83,13 +83,16 @@ impl<S: ShardSys> Tiering<S> {
         let segment = copy.segment.clone();
         let stored = self.store_objects(partition, epoch, copy).await;
         // Only a follower truncates its log, so within one leadership the file has not changed.
-        let history = if self.leads(partition, epoch) {
+        let mut recorded = None;
+        if self.leads(partition, epoch) {
             stored?;
-            self.record(log, vec![segment.update(SegmentState::CopyFinished, log.node, self.shard.sys.wall())]).await?
-        } else {
-            log.load_remote_history(Freshness::Current).await?
+            let finish = segment.update(SegmentState::CopyFinished, log.node, self.shard.sys.wall());
+            recorded = Some(self.record(log, vec![finish]).await);
+        }
+        let history = match &recorded {
+            Some(Ok(history)) => history.clone(),
+            _ => log.load_remote_history(Freshness::Current).await?,
         };
-        partition.unfinished.take();
         match history.get(segment.id).map(|known| known.state) {
             Some(SegmentState::CopyFinished) => {
                 partition.confirmed.borrow_mut().insert(segment.id);
@@ -97,10 +100,11 @@ impl<S: ShardSys> Tiering<S> {
                 self.tier.counters.count(&log.topic, |totals| totals.copied_bytes += segment.bytes);
                 tracing::info!(partition = %log.name, base_offset = segment.start.0, bytes = segment.bytes, id = %segment.id, "segment copied to the remote store");
             }
-            Some(SegmentState::CopyStarted) => {}
+            Some(SegmentState::CopyStarted) => return recorded.transpose().map(drop),
             // Its deletion has overtaken the upload, as when the topic is deleted.
             _ => self.delete_objects(log, &segment).await?,
         }
+        partition.unfinished.take();
         Ok(())
     }
 
