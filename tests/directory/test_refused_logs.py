@@ -213,7 +213,7 @@ def test_a_partition_of_a_tiered_topic_is_not_opened(brokers, broker_kind):
     create_topic(broker, "t", min_compaction_lag_ms=1234)
     create_topic(broker, "other")
     broker.stop()
-    # A controller with tiered storage off refuses this setting. Its name and value are as long as those that it replaces.
+    # With tiered storage off, no request sets this. Its name and value are as long as those that it replaces.
     log = broker.directory / "__cluster_metadata-0" / SEGMENT
     rest, changed = log.read_bytes().replace(b"min.compaction.lag.ms\x051234", b"remote.storage.enable\x05true"), b""
     while rest:

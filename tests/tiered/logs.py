@@ -148,7 +148,8 @@ class Log:
 
     def local_bases(self) -> list[int]:
         """The base offsets of the segments on the broker's disk."""
-        return sorted(int(file.stem) for file in (self.broker.directory / f"{self.topic}-{self.partition}").glob("*.log"))
+        folder = self.broker.directory / f"{self.topic}-{self.partition}"
+        return sorted(int(file.stem) for file in folder.glob("*.log"))
 
     def objects(self, store: Path, pattern: str = "*") -> list[Path]:
         """The partition's files in a store that is a directory."""
