@@ -141,6 +141,7 @@ pub static BROKER: &[Definition] = &[
     string("corelane.registry.topic").default("_schemas").acts(),
     long("corelane.remote.cache.bytes").at_least(1_048_576).acts(),
     string("corelane.remote.credentials").acts(),
+    boolean("corelane.remote.metadata.skip.lost").default("false").acts(),
     boolean("corelane.replication.factor.capped").default("false").idle(SINGLE_NODE).acts_in_cluster(),
     int("corelane.response.max.bytes").default("268435456").at_least(1_048_576).acts(),
     boolean("corelane.send.zero.copy").default("false").acts(),

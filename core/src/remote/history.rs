@@ -63,6 +63,12 @@ pub struct RemoteHistory {
 }
 
 impl RemoteHistory {
+    /// A history without segments that continues from `version`.
+    #[must_use]
+    pub fn empty_at(version: u64) -> Self {
+        Self { version, ..Self::default() }
+    }
+
     /// Applies a record. Returns false for one that Kafka would drop too.
     pub fn apply(&mut self, change: SegmentChange) -> bool {
         let segment = match change {

@@ -16,9 +16,11 @@ pub mod manifest;
 pub mod objects;
 pub mod read_ahead;
 pub mod records;
+pub mod replay;
 pub mod run;
 pub mod segment;
 pub mod store;
+pub mod sweep;
 
 use crate::log::retention::RetentionRules;
 

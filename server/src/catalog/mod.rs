@@ -21,6 +21,7 @@ use corelane_core::metadata::{
 use corelane_core::owners::{Owners, RecordedLoads};
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
+use corelane_core::remote::METADATA_TOPIC;
 use corelane_core::replication::Throttles;
 use corelane_core::shared_map::SharedMap;
 use corelane_core::telemetry::Subscriptions;
@@ -199,6 +200,12 @@ impl Catalog {
                          acknowledgements; set cleanup.policy=delete on the topic"
                     );
                 }
+                Arc::new(settings)
+            }
+            (overrides, _) if *topic.name == *METADATA_TOPIC => {
+                // A loss of power must not undo the record of a copy whose local segment is gone.
+                let mut settings = TopicSettings::new(overrides.cloned().unwrap_or_default(), &self.broker);
+                settings.log.flush_messages = 1;
                 Arc::new(settings)
             }
             (None, _) => Arc::clone(&self.defaults),

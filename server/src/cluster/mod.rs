@@ -22,6 +22,7 @@
 mod assignments;
 pub(crate) mod controller_registration;
 pub(crate) mod controllers;
+mod current_image;
 mod disk_balance;
 mod drains;
 pub(crate) mod forwarding;

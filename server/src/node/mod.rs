@@ -265,6 +265,7 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     accept_all(connections, listeners);
     shard.sys.spawn_as(Class::Background, "tell", log_stats_on_signal(Rc::clone(shard)));
     services.node().checkpoint_writer.note_logs_opened();
+    services.node().remote_metadata.start();
     for (index, _) in shard.catalog().start.directories.online() {
         shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services), index));
         // The metadata log notices a failure of its own directory.

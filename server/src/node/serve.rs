@@ -57,7 +57,8 @@ pub(super) fn serve<S: ShardSys>(
             | Call::AlterScramCredentials(_) | Call::AlterClientQuotas(_) | Call::ChangeToken(_) | Call::Decide(_)
             | Call::DescribeQuorum(_) | Call::AllocateProducerIds(_) | Call::Forward(_) | Call::AlterPartition(_)
             | Call::Join(_) | Call::AwaitFailure(_) | Call::Leave(_) | Call::CloseMetadataLog(_) | Call::CheckNodes(_)
-            | Call::MoveLog(_) | Call::RunMove(_)
+            | Call::MoveLog(_) | Call::RunMove(_) | Call::GetCurrentImage(_) | Call::GetRemoteHistory(_)
+            | Call::AppendRemoteRecords(_) | Call::SampleRemoteSegments(_)
         ) => serve_control(connections, from, other),
         |services, shard|
         Append(append) => services.append(append).await,
@@ -95,10 +96,6 @@ pub(super) fn serve<S: ShardSys>(
             collect_paced(&shard.sys, charged).await
         },
         AwaitLogs(AwaitLogs(keys)) => shard.partitions.count_failed_openings(&keys).await,
-
-        GetRemoteHistory(call) => services.node().remote_metadata.history(call.0, call.1).await,
-        AppendRemoteRecords(call) => services.node().remote_metadata.append(call.0).await,
-        SampleRemoteSegments(_) => services.node().remote_metadata.sample().await,
 
         ChangeShareFeed(ChangeShareFeed(session, changes)) => services.shares.change_feed(session, *changes).await,
         AcquireShared(AcquireShared(session, allowance)) => services.shares.acquire(session, allowance).await,
@@ -206,6 +203,10 @@ pub(super) fn serve_control<S: ShardSys>(
             let control = services.control();
             control.quorum.close().await.map(|offsets| (offsets, control.cluster.broker_epoch()))
         },
+        GetCurrentImage(_) => services.control().cluster.current_image(shard).await,
+        GetRemoteHistory(call) => services.node().remote_metadata.history(call.0, call.1).await,
+        AppendRemoteRecords(call) => services.node().remote_metadata.append(call.0).await,
+        SampleRemoteSegments(_) => services.node().remote_metadata.sample().await,
         MoveLog(call) => log_moves::request(shard, call).await,
         RunMove(RunMove(id)) => log_moves::run(shard, id).await,
         CheckNodes(CheckNodes(nodes, deadline)) => services.control().failover.check_nodes(&nodes, deadline).await,

@@ -105,6 +105,7 @@ impl<S: ShardSys> Services<S> {
         }
         if let Some(node) = &self.node {
             node.connection_quotas.limits_changed(&catalog);
+            node.remote_metadata.metadata_changed(&before, &catalog, delta);
         }
         self.coordination.marker_peers.metadata_changed(&metadata);
         self.coordination.offset_peers.metadata_changed(&metadata);

@@ -2,15 +2,13 @@
 
 use bytes::Bytes;
 use corelane_core::limits::REMOTE_MANIFEST_BYTES_MAX;
-use corelane_core::remote::objects::marker_key;
+use corelane_core::remote::objects::{MARKER_CONTENTS, marker_key};
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 
 use super::{StepError, Tiering};
 use crate::shard::ShardSys;
 use crate::shard::calls::SampleRemoteSegments;
 use crate::shard::topology::FIRST_SHARD;
-
-const CONTENTS: &[u8] = b"This store has the remote segments of a Corelane cluster. Do not remove this object.\n";
 
 impl<S: ShardSys> Tiering<S> {
     /// Precedes each upload and deletion. It writes the marker into a store that has the cluster's segments, as after a
@@ -34,7 +32,7 @@ impl<S: ShardSys> Tiering<S> {
             self.tier.note_store(false, Some(&error));
             return Err(error.into());
         }
-        self.tier.call(StoreCall::Put { key, contents: Bytes::from_static(CONTENTS) }).await?;
+        self.tier.call(StoreCall::Put { key, contents: Bytes::from_static(MARKER_CONTENTS) }).await?;
         Ok(())
     }
 

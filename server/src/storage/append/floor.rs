@@ -10,7 +10,7 @@
 //! | new, of a client | no offset or sequence | nothing | nothing | its producer: KAFKA_STORAGE_ERROR |
 //! | in flight behind that | the same | nothing | nothing | its producer: a retriable error, also if room is back |
 //! | a duplicate | as usual | its original | as its original | its producer: the original's offset |
-//! | of a leader or a coordinator, or a marker | as usual | as usual | as usual | as usual |
+//! | of a leader or a coordinator, for `__remote_log_metadata`, or a marker | as usual | as usual | as usual | as usual |
 //!
 //! Nothing of this state is stored, and a start measures before it serves. The controller hears of it in heartbeats.
 
@@ -24,6 +24,7 @@ use corelane_core::log::producers::ProducerVerdict;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::partition::Partition;
 use corelane_core::protocol::ErrorCode;
+use corelane_core::remote::METADATA_TOPIC;
 
 use super::{AppendError, Incoming};
 use crate::storage::PartitionLog;
@@ -138,7 +139,9 @@ impl<S: Sys> PartitionLog<S> {
     #[cold]
     pub(super) fn floor_refusal(&self, machine: &Partition, batch: &Incoming) -> Option<AppendError> {
         let Incoming::Valid(batch) = batch else { return None };
-        if is_internal_topic(&self.topic) || machine.producers().check(batch.header()) != ProducerVerdict::Append {
+        // Tiered logs free space only after they have written to their metadata topic.
+        let is_exempt = is_internal_topic(&self.topic) || self.topic == METADATA_TOPIC;
+        if is_exempt || machine.producers().check(batch.header()) != ProducerVerdict::Append {
             return None;
         }
         let message = format!(

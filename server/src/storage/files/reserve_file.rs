@@ -1,7 +1,8 @@
 //! `.corelane_reserve`: disk space for the small writes that starts, elections and deletions need.
 //!
 //! The file has allocated blocks and no content. Such a write shortens it if the disk is full, and tries again. Records
-//! of topics never do. The length is the only state, so threads need no lock, and a crash may leave any length.
+//! of topics never do, except those of `__remote_log_metadata`. The length is the only state, so threads need no lock,
+//! and a crash may leave any length.
 
 use std::io;
 use std::path::Path;

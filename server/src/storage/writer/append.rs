@@ -85,14 +85,14 @@ impl<S: Sys> LogWriter<S> {
         is_direct: bool,
     ) -> Result<bool, DirectWriteError> {
         let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect::<Vec<_>>();
-        if is_direct {
+        if is_direct && !self.takes_reserve {
             if self.write_direct(position, &slices()).await? {
                 return Ok(true);
             }
         } else {
             self.leave_direct_io(false).await.map_err(DirectWriteError::Before)?;
         }
-        if self.reserved_space.includes(position) {
+        if self.takes_reserve || self.reserved_space.includes(position) {
             Box::pin(self.write_reserved(position, batches)).await.map_err(DirectWriteError::Before)?;
             return Ok(false);
         }

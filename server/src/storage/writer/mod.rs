@@ -25,6 +25,7 @@ use std::rc::{Rc, Weak};
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::log::SegmentFileKind;
 use corelane_core::partition::Partition;
+use corelane_core::remote::METADATA_TOPIC;
 
 use self::direct_io::DirectIo;
 use self::reserved_space::ReservedSpace;
@@ -81,6 +82,8 @@ pub(crate) struct LogWriter<S: Sys> {
     pub(super) producer_snapshots: ProducerSnapshots,
     pub(super) direct_io: DirectIo<S>,
     reserved_space: ReservedSpace,
+    /// Its records may use the reserve file. Tiered logs free space only after a write to their metadata topic.
+    takes_reserve: bool,
     /// The number of tasks that write a producer snapshot beside the appends.
     background_snapshots: Cell<u32>,
 
@@ -96,6 +99,7 @@ impl<S: Sys> LogWriter<S> {
         let durable = parts.machine.borrow().durable();
         let writer = Self {
             sys: sys.clone(),
+            takes_reserve: parts.name.rsplit_once('-').is_some_and(|(topic, _)| topic == METADATA_TOPIC),
             name: parts.name,
             stages: parts.stages,
             observer: parts.observer,

@@ -1,0 +1,247 @@
+//! Deletes the remote segments of topics that are deleted, or no longer tiered.
+//!
+//! Each broker sweeps the metadata partitions that it leads, so a new leader continues from the records alone.
+//! [`corelane_core::remote::sweep`] decides.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use corelane_core::base::{PartitionIndex, TopicId};
+use corelane_core::compact::CompactCollect;
+use corelane_core::config::TopicConfig;
+use corelane_core::limits::{
+    REMOTE_MANIFEST_BYTES_MAX, REMOTE_SWEEP_CALLS_MAX, REMOTE_SWEEP_INTERVAL_MS_MAX, REMOTE_SWEEP_INTERVAL_MS_MIN,
+    REMOTE_SWEEP_SEGMENTS_MAX,
+};
+use corelane_core::metadata::MetadataImage;
+use corelane_core::partition::Leadership;
+use corelane_core::remote::objects::{MARKER_CONTENTS, ObjectKeys, marker_key};
+use corelane_core::remote::records::RemoteRecord;
+use corelane_core::remote::segment::{RemoteSegment, SegmentState};
+use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_core::remote::sweep::{Standing, Step, Verdict};
+
+use super::RemoteMetadata;
+use crate::shard::ShardSys;
+use crate::shard::calls::GetCurrentImage;
+use crate::storage::PartitionKey;
+use crate::storage::remote::{Freshness, MetadataUnavailable, RemoteTier};
+use crate::task_sync::{first_of, for_each_at_most};
+
+/// A partition with segments that no topic in this node's image wants.
+struct Orphan {
+    /// The metadata partition that lists them.
+    listed_in: PartitionIndex,
+    partition: PartitionKey,
+    topic: Arc<str>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SweepError {
+    #[error(transparent)]
+    Metadata(#[from] MetadataUnavailable),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+type Steps = [(Step, Arc<RemoteSegment>)];
+
+impl<S: ShardSys> RemoteMetadata<S> {
+    pub(super) async fn keep_sweeping(self: Rc<Self>, interval_ms: u64) {
+        let sys = &self.shard.sys;
+        let Some(tier) = &self.shard.remote_tier else { return };
+        let interval_ms = interval_ms.clamp(REMOTE_SWEEP_INTERVAL_MS_MIN, REMOTE_SWEEP_INTERVAL_MS_MAX);
+        let mut deleted = self.tiered_topic_deleted.next();
+        let mut is_failing = false;
+        loop {
+            let due = sys.now().plus_ms(interval_ms);
+            sys.sleep_until(sys.now().plus_ms(REMOTE_SWEEP_INTERVAL_MS_MIN)).await;
+            first_of(deleted, sys.sleep_until(due)).await;
+            deleted = self.tiered_topic_deleted.next();
+            if self.shard.stopping.get() {
+                return;
+            }
+            let failure = Box::pin(self.sweep(tier)).await.err().filter(|_| !self.shard.stopping.get());
+            if let Some(error) = failure.as_ref().filter(|_| !is_failing) {
+                tracing::warn!(%error, "unwanted remote segments could not be deleted; that is tried again");
+            }
+            is_failing = failure.is_some();
+        }
+    }
+
+    async fn sweep(self: &Rc<Self>, tier: &RemoteTier<S>) -> Result<(), SweepError> {
+        self.forget_empty_histories();
+        let indexes = self.shape.get().into_iter().flat_map(|shape| shape.indexes());
+        let led: Vec<_> = indexes.filter(|index| self.leads(*index)).collect();
+        let outcomes = self.catch_up_all(&led, Freshness::Current).await;
+        let mut orphans = Vec::new();
+        for (index, _) in led.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok()) {
+            self.find_orphans(index, &mut orphans);
+            self.shard.sys.pace().await;
+        }
+        self.gather_evidence(orphans.iter().map(|orphan| orphan.partition.topic).collect_set()).await;
+        let mut failure = None;
+        let mut unwritable = BTreeSet::new();
+        for orphan in orphans {
+            if unwritable.contains(&orphan.listed_in) {
+                continue;
+            }
+            match self.sweep_partition(tier, &orphan).await {
+                Ok(()) => self.shard.sys.pace().await,
+                Err(error @ SweepError::Store(_)) => return Err(error),
+                Err(error) => {
+                    unwritable.insert(orphan.listed_in);
+                    failure = Some(error);
+                }
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn forget_empty_histories(&self) {
+        let catalog = self.catalog();
+        for replay in self.replays.borrow_mut().values_mut() {
+            replay.histories.forget_empty(&|partition| !catalog.has_partition(partition));
+        }
+    }
+
+    fn leads(&self, index: PartitionIndex) -> bool {
+        let catalog = self.catalog();
+        let Ok(Some(shape)) = self.known_topic(&catalog) else { return false };
+        let leadership = catalog.leadership(PartitionKey { topic: shape.id, index });
+        matches!(leadership, Leadership::Ours(_)) && !self.shard.stopping.get()
+    }
+
+    fn find_orphans(&self, listed_in: PartitionIndex, orphans: &mut Vec<Orphan>) {
+        let catalog = self.catalog();
+        self.with_replay(listed_in, |replay| {
+            let unwanted =
+                replay.histories.iter().filter(|(key, ..)| self.standing(&catalog.image, key.topic) != Standing::Kept);
+            orphans.extend(unwanted.map(|(partition, topic, _)| Orphan {
+                listed_in,
+                partition,
+                topic: Arc::clone(topic),
+            }));
+        });
+    }
+
+    fn standing(&self, image: &MetadataImage, topic: TopicId) -> Standing {
+        let Some(topic) = image.topic_by_id(topic) else { return Standing::Absent };
+        let Some(overrides) = image.topic_config(&topic.name) else { return Standing::Kept };
+        let is_on = |name: &str| overrides.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        let is_disabled = is_on("remote.log.delete.on.disable")
+            && !is_on("remote.storage.enable")
+            && !TopicConfig::resolve(&self.catalog().broker, overrides).is_tiered;
+        if is_disabled { Standing::Disabled } else { Standing::Kept }
+    }
+
+    /// Asks the controller about those of these topics that are not known to be deleted.
+    async fn gather_evidence(&self, mut topics: BTreeSet<TopicId>) {
+        let sys = &self.shard.sys;
+        self.evidence.borrow_mut().forget(&topics, sys.now());
+        topics.retain(|topic| !self.evidence.borrow().is_deleted(*topic));
+        let mut standings = Vec::new();
+        if !topics.is_empty() {
+            let Some(image) = self.shard.call(sys.control(), GetCurrentImage).await else { return };
+            standings.extend(topics.into_iter().map(|topic| (topic, self.standing(&image, topic))));
+        }
+        self.evidence.borrow_mut().confirm(&standings, sys.now());
+    }
+
+    async fn sweep_partition(self: &Rc<Self>, tier: &RemoteTier<S>, orphan: &Orphan) -> Result<(), SweepError> {
+        let sys = &self.shard.sys;
+        let topic = orphan.partition.topic;
+        let verdict = self.evidence.borrow().verdict(topic, self.standing(&self.catalog().image, topic));
+        let history = self.with_replay(orphan.listed_in, |replay| replay.histories.of(orphan.partition));
+        let now = sys.wall();
+        let mut steps = Vec::new();
+        for segment in history.segments().take_while(|_| verdict != Verdict::Keep) {
+            steps.extend(verdict.step(segment, now).map(|step| (step, Arc::clone(segment))));
+            sys.pace_small_step().await;
+        }
+        for steps in steps.chunks(REMOTE_SWEEP_SEGMENTS_MAX) {
+            let finished = history.segments().rfind(|segment| segment.state == SegmentState::CopyFinished);
+            self.check_marker(tier, finished.map(|it| tier.keys(&orphan.topic, orphan.partition, it))).await?;
+            // Unlike a deletion, this can be undone, and then a leader relies on the copies again.
+            if verdict == Verdict::Disabled {
+                let image = self.shard.call(sys.control(), GetCurrentImage).await;
+                if image.is_none_or(|image| self.standing(&image, topic) != Standing::Disabled) {
+                    return Ok(());
+                }
+            }
+            if !self.leads(orphan.listed_in) {
+                return Ok(());
+            }
+            self.record(orphan, steps, SegmentState::DeletionStarted).await?;
+            delete_objects(tier, orphan, steps).await?;
+            self.check_marker(tier, None).await?;
+            self.record(orphan, steps, SegmentState::DeletionFinished).await?;
+        }
+        let segments = steps.iter().filter(|(step, _)| *step == Step::Delete).count();
+        if segments > 0 {
+            let partition = format!("{}-{}", orphan.topic, orphan.partition.index);
+            tracing::info!(%partition, segments, "deleted the remote segments of a topic that is gone or not tiered");
+        }
+        Ok(())
+    }
+
+    /// A deletion in an empty mount point or in another bucket succeeds, and would leave the objects for ever.
+    /// A store that only Kafka has written to gets its marker if it has the manifest of `witness`.
+    async fn check_marker(&self, tier: &RemoteTier<S>, witness: Option<ObjectKeys>) -> Result<(), StoreError> {
+        let key = marker_key(&tier.store.key_prefix, &self.shard.cluster_id());
+        if exists(tier, key.clone()).await? {
+            return Ok(());
+        }
+        if let Some(witness) = witness
+            && exists(tier, witness.manifest).await?
+        {
+            return tier.call(StoreCall::Put { key, contents: Bytes::from_static(MARKER_CONTENTS) }).await.map(drop);
+        }
+        let message = format!("the remote store lacks the marker object {key}; check its mount or its bucket");
+        let error = StoreError::new(StoreFault::NoBucket, message);
+        tier.note_store(false, Some(&error));
+        Err(error)
+    }
+
+    async fn record(self: &Rc<Self>, orphan: &Orphan, steps: &Steps, state: SegmentState) -> Result<(), SweepError> {
+        let broker = self.shard.settings.config.node_id;
+        let now = self.shard.sys.wall();
+        let due = steps.iter().filter(|(step, segment)| *step == Step::Delete && segment.state < state);
+        let records: Vec<_> = due
+            .map(|(_, segment)| RemoteRecord {
+                topic: orphan.topic.to_string(),
+                partition: orphan.partition,
+                change: segment.update(state, broker, now),
+            })
+            .collect();
+        if !records.is_empty() {
+            Box::pin(self.append(records)).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn delete_objects<S: ShardSys>(tier: &RemoteTier<S>, orphan: &Orphan, steps: &Steps) -> Result<(), StoreError> {
+    let failure = &RefCell::new(None);
+    let objects = steps.iter().map(|(_, segment)| tier.keys(&orphan.topic, orphan.partition, segment));
+    // The manifest goes first, so that no reader finds one without its records.
+    let calls: Vec<_> = objects.map(|keys| vec![keys.manifest, keys.indexes, keys.log]).collect();
+    let delete = move |keys: Vec<String>| async move {
+        let has_failed = failure.borrow().is_some();
+        if !has_failed && let Err(error) = tier.call(StoreCall::Delete { keys }).await {
+            failure.replace(Some(error));
+        }
+    };
+    for_each_at_most(REMOTE_SWEEP_CALLS_MAX, calls, delete).await;
+    failure.take().map_or(Ok(()), Err)
+}
+
+async fn exists<S: ShardSys>(tier: &RemoteTier<S>, key: String) -> Result<bool, StoreError> {
+    match tier.call(StoreCall::Get { key, range: None, bytes_max: REMOTE_MANIFEST_BYTES_MAX }).await {
+        Err(error) if error.fault == StoreFault::NotFound => Ok(false),
+        result => result.map(|_| true),
+    }
+}
