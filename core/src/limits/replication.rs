@@ -22,3 +22,22 @@ pub const REPLICA_FETCH_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Response bytes that each fetcher may request, however many fetchers there are.
 pub const REPLICA_RESPONSE_BYTES_MIN: usize = 128 * 1024;
+
+/// Local retention of a tiered log waits this long for the next step of a follower that catches up. Many copies may
+/// share one throttle, and take turns.
+pub const REPLICA_COPY_HOLD_MS_MAX: u64 = 5 * 60 * 1000;
+
+/// Logs of a shard that download the state of a remote segment at once. Each holds that segment's indexes.
+pub const REMOTE_INSTALLS_AT_ONCE_MAX: usize = 8;
+
+/// Bytes of a remote segment that are downloaded at once to rebuild the state of its producers.
+pub const REMOTE_REPLAY_PIECE_BYTES: u64 = 1024 * 1024;
+
+/// The first wait of an empty leader that cannot restore its remote history. It doubles up to the maximum.
+pub const REMOTE_RESTORE_BACKOFF_MS_MIN: u64 = 20;
+
+/// The longest such wait.
+pub const REMOTE_RESTORE_BACKOFF_MS_MAX: u64 = 1_000;
+
+/// That leader warns after this time. The metadata topic usually needs a moment after a start.
+pub const REMOTE_RESTORE_WARNING_MS: u64 = 10_000;

@@ -15,6 +15,8 @@ use super::PartitionKey;
 use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
 use super::isolation::{Isolation, Verdict};
+use super::remote_start::LeaderTail;
+use super::tail_search::{EARLIEST, Outcome, Outcomes, TailSearches};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, TopicId};
 use crate::compact::CompactCollect;
 use crate::id_map::{IdMap, IdSet};
@@ -26,14 +28,13 @@ use crate::protocol::messages::fetch_response::PartitionData;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use crate::protocol::{ErrorCode, KafkaString};
 
 /// First version of Fetch with the broker epoch (KIP-903).
 const VERSION_WITH_BROKER_EPOCH: i16 = 15;
 /// In ListOffsets: the end of the log, for a replica.
 const LATEST: i64 = -1;
-/// In ListOffsets: the start of the log.
-const EARLIEST: i64 = -2;
 /// The errors of a leader whose metadata are older than the follower's. It usually catches up within milliseconds.
 const LEADER_IS_BEHIND: [ErrorCode; 4] = [
     ErrorCode::UNKNOWN_LEADER_EPOCH,
@@ -68,6 +69,8 @@ pub struct FetcherSettings {
     pub backoff_ms_min: u64,
     /// Partitions that one [`Fetcher::fill`] adds.
     pub step_partitions: usize,
+    /// An empty log of a tiered topic begins after the last remote copy (`follower.fetch.last.tiered.offset.enable`).
+    pub skips_copied: bool,
 }
 
 /// A request to the leader, and the version in which it is sent.
@@ -77,6 +80,8 @@ pub enum ReplicaRequest {
     Fetch(FetchRequest, i16),
     /// Its response goes to [`Fetcher::listed`].
     ListOffsets(ListOffsetsRequest, i16),
+    /// Its response goes to [`Fetcher::epochs_ended`].
+    EpochEnds(OffsetForLeaderEpochRequest, i16),
 }
 
 /// A step on the log of one partition.
@@ -107,6 +112,8 @@ pub enum FollowerStep {
     Truncate(EpochEnd),
     /// Drop the whole log and begin it at this offset: the leader has nothing before it any more.
     TruncateFullyAndStartAt(Offset),
+    /// Drop the whole log and begin it behind the [last copy](LeaderTail::last_copy), with that segment's state.
+    InstallRemote(Box<LeaderTail>),
     /// The leader returned an error. There is nothing to perform or report: the fetcher retries after a backoff, or in
     /// the next leader epoch.
     Refused(ErrorCode),
@@ -121,6 +128,10 @@ enum Phase {
     ListingEnd,
     /// The leader's log end is not below ours, so queries its log start.
     ListingStart,
+    /// After OFFSET_MOVED_TO_TIERED_STORAGE, queries the leader's tail.
+    Searching,
+    /// As `Performing`, but the step waits for the remote store. The others keep their long polls.
+    Installing,
     /// Backs off after a transient failure.
     Resting(Monotonic),
     /// Left out while the cause of broken responses is searched among others.
@@ -148,6 +159,7 @@ struct Followed {
 enum InFlight {
     Fetch,
     ListOffsets(BTreeMap<(KafkaString, PartitionIndex), (PartitionKey, LeaderEpoch)>),
+    Search,
 }
 
 /// The partitions that are fetched over one connection.
@@ -160,6 +172,7 @@ pub struct Fetcher {
     changed: IdSet<PartitionKey>,
     /// Partitions that need a ListOffsets request.
     listing: BTreeSet<PartitionKey>,
+    searches: TailSearches,
     resting: BTreeSet<(Monotonic, PartitionKey)>,
     /// Number of partitions whose steps have not been reported.
     performing: usize,
@@ -189,6 +202,7 @@ impl Fetcher {
             session: FollowerSession::default(),
             changed: IdSet::default(),
             listing: BTreeSet::new(),
+            searches: TailSearches::default(),
             resting: BTreeSet::new(),
             performing: 0,
             held_back: BTreeSet::new(),
@@ -238,6 +252,12 @@ impl Fetcher {
     #[must_use]
     pub fn follows(&self, partition: PartitionKey) -> bool {
         self.partitions.contains_key(&partition)
+    }
+
+    /// Whether a partition waits for the report of an [install](FollowerStep::InstallRemote).
+    #[must_use]
+    pub fn is_installing(&self, partition: PartitionKey) -> bool {
+        self.partitions.get(&partition).is_some_and(|followed| followed.phase == Phase::Installing)
     }
 
     /// Does not fetch a partition any more.
@@ -311,7 +331,7 @@ impl Fetcher {
             return;
         };
         followed.log = log;
-        if followed.phase == Phase::Performing {
+        if matches!(followed.phase, Phase::Performing | Phase::Installing) {
             self.enter(partition, Phase::Fetching);
         }
     }
@@ -361,6 +381,10 @@ impl Fetcher {
         }
         if !self.listing.is_empty() {
             return Some(self.list_offsets());
+        }
+        if let Some(request) = self.searches.next_request(&self.settings) {
+            self.in_flight = Some(InFlight::Search);
+            return Some(request);
         }
         while self.fetchable().next().is_none() {
             if !self.isolation.has_untested() {
@@ -593,6 +617,13 @@ impl Fetcher {
                 self.enter(key, Phase::ListingEnd);
                 None
             }
+            ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {
+                self.enter(key, Phase::Searching);
+                let followed = self.partitions.get_mut(&key)?;
+                followed.high_watermark = None;
+                self.searches.begin(key, followed.topic.clone(), followed.leader_epoch, followed.log, &self.settings);
+                None
+            }
             code => Some(self.refused(key, code, now)),
         }
     }
@@ -610,6 +641,10 @@ impl Fetcher {
 
     /// Handles a ListOffsets response, and returns the steps to perform.
     pub fn listed(&mut self, response: ListOffsetsResponse, now: Monotonic) -> Vec<FollowerTask> {
+        if self.in_flight.take_if(|it| matches!(it, InFlight::Search)).is_some() {
+            let outcomes = self.searches.listed(&response);
+            return self.end_searches(outcomes, now);
+        }
         let Some(InFlight::ListOffsets(mut requested)) = self.in_flight.take() else { return Vec::new() };
         let mut tasks = Vec::new();
         for topic in response.topics {
@@ -663,6 +698,33 @@ impl Fetcher {
         Some(step)
     }
 
+    /// Handles an OffsetForLeaderEpoch response, and returns the steps to perform.
+    pub fn epochs_ended(&mut self, response: &OffsetForLeaderEpochResponse, now: Monotonic) -> Vec<FollowerTask> {
+        let Some(InFlight::Search) = self.in_flight.take() else { return Vec::new() };
+        let outcomes = self.searches.epochs_ended(response);
+        self.end_searches(outcomes, now)
+    }
+
+    fn end_searches(&mut self, outcomes: Outcomes, now: Monotonic) -> Vec<FollowerTask> {
+        let mut tasks = Vec::new();
+        for (key, outcome) in outcomes {
+            let Some(leader_epoch) = self.partitions.get(&key).map(|followed| followed.leader_epoch) else { continue };
+            let step = match outcome {
+                Outcome::Found(tail) => {
+                    self.enter(key, Phase::Installing);
+                    FollowerStep::InstallRemote(Box::new(tail))
+                }
+                Outcome::Refused(code) => self.refused(key, code, now),
+                Outcome::Obsolete => {
+                    self.enter(key, Phase::Resting(now.plus_ms(self.settings.backoff_ms)));
+                    continue;
+                }
+            };
+            tasks.push(FollowerTask { partition: key, leader_epoch, step });
+        }
+        tasks
+    }
+
     fn is_current(&self, partition: PartitionKey, leader_epoch: LeaderEpoch) -> bool {
         self.partitions.get(&partition).is_some_and(|followed| followed.leader_epoch == leader_epoch)
     }
@@ -675,6 +737,9 @@ impl Fetcher {
             let had_timer = self.resting.remove(&(at, partition));
             assert!(had_timer, "a resting partition has a timer");
         }
+        if followed.phase == Phase::Searching {
+            self.searches.end(partition);
+        }
         if std::mem::replace(&mut followed.phase, phase) == Phase::Performing {
             self.performing = self.performing.checked_sub(1).expect("each step in progress is counted");
         }
@@ -682,7 +747,7 @@ impl Fetcher {
             Phase::Resting(at) => drop(self.resting.insert((at, partition))),
             Phase::ListingEnd | Phase::ListingStart => drop(self.listing.insert(partition)),
             Phase::Performing => self.performing = self.performing.saturating_add(1),
-            Phase::Fetching | Phase::Suspended | Phase::Stopped => {}
+            Phase::Fetching | Phase::Searching | Phase::Installing | Phase::Suspended | Phase::Stopped => {}
         }
         let waiting = self.resting.len() + self.listing.len() + self.performing;
         assert!(waiting <= self.partitions.len(), "a partition is in one phase at a time");
@@ -718,7 +783,7 @@ const fn fetch_version(metadata_version: i16) -> i16 {
 }
 
 /// Version of ListOffsets between brokers, by the level of `metadata.version`.
-const fn list_offsets_version(metadata_version: i16) -> i16 {
+pub(super) const fn list_offsets_version(metadata_version: i16) -> i16 {
     match metadata_version {
         29.. => 11,
         25.. => 10,

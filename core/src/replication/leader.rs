@@ -19,6 +19,7 @@
 
 use super::alter_partition::{IsrAnswer, IsrChange, IsrMember};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
+use crate::limits::REPLICA_COPY_HOLD_MS_MAX;
 use crate::metadata::{BrokerEpoch, MetadataImage, Partition, PartitionEpoch};
 use crate::protocol::ErrorCode;
 
@@ -68,6 +69,8 @@ struct Follower {
     milestone: Option<LastFetch>,
     /// When it last had everything that the leader had.
     caught_up: Option<Monotonic>,
+    /// When it last reported another log end.
+    moved: Option<Monotonic>,
     has_room: bool,
     /// The controller has removed it from the ISR or refused it, and it has sent no fetch since.
     is_removed: bool,
@@ -257,6 +260,9 @@ impl LeaderReplicas {
         follower.last_fetch = Some(LastFetch { at: now, leader_end: log_end });
         let unreached = follower.milestone.filter(|_| caught_up.is_none());
         follower.milestone = unreached.or(follower.last_fetch).filter(|_| self.isr.contains(&follower.id));
+        if follower.log_end != Some(fetch.offset) {
+            follower.moved = Some(now);
+        }
         follower.log_end = Some(fetch.offset);
         follower.log_start = Some(fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
@@ -447,6 +453,15 @@ impl LeaderReplicas {
         log.is_some_and(|(start, end)| (start..=end).contains(&offset))
     }
 
+    /// The lowest offset that a follower outside the ISR will fetch next. Local retention waits for it, or a throttled
+    /// copy would have to begin anew again and again. A follower that is down, full or stuck does not count.
+    #[must_use]
+    pub fn oldest_needed(&self, image: &MetadataImage, now: Monotonic) -> Option<Offset> {
+        let advances = |it: &Follower| it.moved.is_some_and(|at| now < at.plus_ms(REPLICA_COPY_HOLD_MS_MAX));
+        let copying = self.followers.iter().filter(|it| !self.isr.contains(&it.id) && it.has_room);
+        copying.filter(|it| advances(it) && it.is_active(image)).filter_map(|it| it.log_end).min()
+    }
+
     fn min_isr(&self, rules: &ReplicaRules) -> usize {
         rules.min_isr.min(self.min_isr_cap)
     }
@@ -472,6 +487,7 @@ impl Follower {
             last_fetch: None,
             milestone: None,
             caught_up: None,
+            moved: None,
             has_room: true,
             is_removed: false,
         }

@@ -1,6 +1,6 @@
 //! Replication of partitions between brokers, as decisions without I/O.
 //!
-//! A follower cuts its log only where the leader's epochs say so, or when its end is outside the leader's log.
+//! A follower cuts its log only where the leader's epochs say so, or when its end is outside the leader's local log.
 //!
 //! | machine | one for each | job |
 //! | --- | --- | --- |
@@ -27,6 +27,8 @@ mod follower_session;
 mod isolation;
 mod leader;
 mod no_room;
+mod remote_start;
+mod tail_search;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -37,6 +39,7 @@ pub use fetcher::{Fetcher, FetcherSettings, FollowerStep, FollowerTask, ReplicaR
 pub use follower_log::{FollowerLog, LeaderOffsets, RecordsFault, ReplicatedRecords, split_records, truncation_point};
 pub use leader::{FollowerFetch, LeaderLog, LeaderReplicas, ReplicaRules};
 pub use no_room::{NO_ROOM_BYTES, no_room_feature, serves_followers_without_room};
+pub use remote_start::{LeaderTail, ProducerReplay, ReplayPlan, epochs_up_to, last_epoch_of, newest_copy};
 pub use throttle::{Throttle, Throttles};
 
 pub use crate::partition_key::PartitionKey;

@@ -88,6 +88,7 @@ fn fetcher_settings<S: ShardSys>(shard: &Shard<S>, sibling: Option<&Leader>) -> 
         backoff_ms: config.backoff_ms,
         backoff_ms_min: REPLICA_BACKOFF_MS_MIN,
         step_partitions: shard.sys.step_size(FETCH_STEP_PARTITIONS),
+        skips_copied: shard.settings.config.remote.as_ref().is_some_and(|it| it.follower_skips_copied),
     }
 }
 
@@ -229,6 +230,10 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
             ReplicaRequest::ListOffsets(request, version) => {
                 let response = open.call_with_version(version, &request).await?;
                 leader.fetcher.borrow_mut().listed(response, shard.sys.now())
+            }
+            ReplicaRequest::EpochEnds(request, version) => {
+                let response = Box::pin(open.call_with_version(version, &request)).await?;
+                leader.fetcher.borrow_mut().epochs_ended(&response, shard.sys.now())
             }
         };
         self.channel = Some(open);

@@ -194,6 +194,11 @@ impl<S: ShardSys> Leading<S> {
         all.get(&key).is_some_and(|replicas| replicas.high_watermark() < replicas.epoch_start())
     }
 
+    /// The offset from which local retention should keep the records of a tiered log, for a follower that catches up.
+    pub(crate) fn oldest_needed(&self, key: PartitionKey) -> Option<Offset> {
+        self.replicas.borrow().get(&key)?.oldest_needed(&self.shard.catalog().image, self.shard.sys.now())
+    }
+
     /// Looks up an offset. Returns OFFSET_NOT_AVAILABLE where the previous leader may have reported a higher one,
     /// because the client would conclude that records were lost.
     pub(crate) async fn list_offset(&self, item: ListItem) -> ListResult {

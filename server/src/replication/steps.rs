@@ -1,8 +1,8 @@
 //! Performs a fetcher's steps on the logs of this shard: appends, truncations and offset updates.
 //!
-//! Most steps end at once. One that waits for a sync or a truncation continues beside the fetch loop. Its partition is
-//! left out of the requests until then, so the follower acknowledges only stored records, and other partitions are not
-//! delayed.
+//! Most steps end at once. One that waits for a sync, a truncation or the remote store continues beside the fetch loop.
+//! Its partition is left out of the requests until then, so the follower acknowledges only stored records, and other
+//! partitions are not delayed.
 
 use std::cell::Cell;
 use std::io;
@@ -27,6 +27,7 @@ use super::throttling::count_received;
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::remote::install::InstallError;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Class;
 use crate::task_sync::first_of;
@@ -40,6 +41,8 @@ enum StepError {
     Reset { offset: Offset, source: io::Error },
     #[error("the log could not be truncated at offset {offset}: {source}")]
     Truncate { offset: Offset, source: io::Error },
+    #[error("the log cannot begin behind its remote records: {0}")]
+    Install(#[from] InstallError),
     #[error(
         "the leader asks for a truncation that changes nothing: its epoch {} ends at offset {}, and this log ends \
          at offset {} in epoch {}",
@@ -198,6 +201,16 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
             let begun = log.truncate_fully_and_start_at(offset).await;
             begun.map_err(|source| StepError::Reset { offset, source })
         }
+        FollowerStep::InstallRemote(tail) => {
+            // The store may take so long that the replica leaves and returns, even in the same epoch.
+            let is_wanted =
+                || is_current(&log) && log.state() != State::Closed && leader.fetcher.borrow().is_installing(key);
+            let installed = log.follow_behind_remote(&tail, &is_wanted).await;
+            if !is_wanted() {
+                return;
+            }
+            installed.map_err(StepError::Install)
+        }
         FollowerStep::Refused(error) => return log_fetch_error(leader, &log, error),
     };
     log_starts::store_if_due(shard, &leader.all, &log);
@@ -313,8 +326,8 @@ fn explain_fetch_error(error: ErrorCode) -> Option<&'static str> {
         | ErrorCode::UNKNOWN_TOPIC_ID
         | ErrorCode::INCONSISTENT_TOPIC_ID => None,
         ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => Some(
-            "the records that it needs are only in tiered storage, which Corelane cannot read; move this replica to a broker \
-             of Apache Kafka",
+            "it needs records that are only in tiered storage, and the leader does not know their leader epochs; elect \
+             another leader",
         ),
         _ => Some("the leader answers with an error; its log may name the cause"),
     }

@@ -95,7 +95,7 @@ fn check_ends<S: ShardSys>(log: &PartitionLog<S>, target: &LogDirectory) -> Resu
 /// The bytes and the offsets of a log.
 fn size_of_log<S: ShardSys>(log: &PartitionLog<S>) -> (u64, u64) {
     let machine = log.machine.borrow();
-    (machine.segments().iter().map(|it| it.bytes).sum(), (machine.log_end() - machine.log_start()).unsigned_abs())
+    (machine.segments().iter().map(|it| it.bytes).sum(), (machine.log_end() - machine.local_start()).unsigned_abs())
 }
 
 fn enqueue<S: ShardSys>(shard: &Rc<Shard<S>>, log: &PartitionLog<S>, target: usize, rate: Option<u64>) {

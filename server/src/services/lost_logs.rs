@@ -52,7 +52,10 @@ pub(super) fn check(
     check_reported(catalog, partition, node)?;
     // Otherwise the replica may have been assigned while the node was down.
     if is_sole || !is_online || known_end > Offset(0) {
-        let outcome = if is_sole {
+        let outcome = if is_sole && end.is_none() && topic.settings.log.tiering.is_some() {
+            "the broker goes on behind the records in the remote store, and no other replica has the later ones. If a \
+             disk is missing from log.dirs, stop the broker, add it, and remove this folder"
+        } else if is_sole {
             "no other replica has its records. If a disk is missing from log.dirs, stop the broker, add it, and remove \
              this folder"
         } else {

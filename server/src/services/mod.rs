@@ -7,6 +7,7 @@
 
 pub(crate) mod checkpoint_writer;
 pub(crate) mod control;
+mod empty_leaders;
 pub(crate) mod housekeeping;
 mod log_deletion;
 pub(crate) mod log_moves;

@@ -11,6 +11,7 @@
 //! | --- | --- | --- |
 //! | to be led, and is being truncated | refuses producers, and does not fetch | clients, which get an error and retry |
 //! | led in a new epoch | takes records; its recovery point stays below the epoch until the file has it | nobody |
+//! | led, tiered and empty | serves nobody until it has its [remote history](super::empty_leaders) | clients and followers, which get an error and retry |
 //! | led elsewhere by newer metadata | refuses producers at once, and never takes the outdated role | clients, which get an error and retry |
 //! | to be followed, and its last appends are not stored yet | refuses producers, and does not fetch | the new leader, which has no fetch and removes it from the ISR |
 
@@ -117,7 +118,7 @@ impl<S: ShardSys> Services<S> {
     }
 
     /// The part of a change that clients notice. It needs no disk, unless the log is being truncated.
-    fn lead_or_step_down(self: &Rc<Self>, log: Rc<PartitionLog<S>>) {
+    pub(super) fn lead_or_step_down(self: &Rc<Self>, log: Rc<PartitionLog<S>>) {
         let catalog = self.shard.catalog();
         if let Leadership::Theirs(_) = catalog.leadership(log.key) {
             if log.step_down() {
@@ -166,11 +167,11 @@ impl<S: ShardSys> Services<S> {
     }
 
     /// Whether a log is alone, and stays so in the same epoch. If it was just opened, it lacks only its coordinator.
-    fn keep_alone(&self, catalog: &Catalog, log: &Rc<PartitionLog<S>>) -> bool {
+    fn keep_alone(self: &Rc<Self>, catalog: &Catalog, log: &Rc<PartitionLog<S>>) -> bool {
         let Some(topic) = catalog.topic_by_id(log.key.topic).filter(|_| log.is_alone()) else { return false };
         let leadership = topic.image.partition(log.key.index).and_then(|it| catalog.sole_leadership(it));
         let stays = leadership == Some(log.machine.borrow().leadership()) && !log.is_refused();
-        if stays {
+        if stays && self.may_serve(log) {
             self.start_coordinator(log, topic);
         }
         stays
@@ -219,6 +220,7 @@ impl<S: ShardSys> Services<S> {
         let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| is_current()) else { return };
         let Some(partition) = topic.image.partition(key.index) else { return };
         match leadership {
+            Leadership::Ours(_) if !self.may_serve(log) => self.leading.resign(key),
             Leadership::Ours(_) => {
                 self.leading.lead(log, partition);
                 if log.check_leads().is_ok() {

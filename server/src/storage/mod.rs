@@ -122,6 +122,7 @@ use self::moves::MoveState;
 use self::read::tail::Tail;
 use self::read::watches::Watches;
 use self::remote::RemoteLog;
+use self::remote::takeover::Takeover;
 use self::transactions::markers_in_progress::MarkersInProgress;
 use self::transactions::verification::PendingVerifications;
 use self::writer::LogWriter;
@@ -181,6 +182,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     truncation: Cell<TruncationState>,
     truncations_in_progress: TruncationsInProgress,
     cut_records: CutRecords,
+    takeover: Takeover,
     lower_entries: RefCell<LowerEntries>,
 
     files: Rc<LogFiles<S>>,

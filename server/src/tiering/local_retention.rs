@@ -59,7 +59,7 @@ impl<S: ShardSys> Tiering<S> {
             let second = log.machine.borrow().segments().get(1).map(|second| second.base);
             second.map_or(expired_to, |second| second.max(expired_to))
         } else {
-            None::<Offset>.map_or(expired_to, |needed| needed.min(expired_to))
+            self.leading.oldest_needed(log.key).map_or(expired_to, |needed| needed.min(expired_to))
         };
         let confirmed = self.confirm_copies(partition, wanted).await;
         if partition.removable_to(wanted) > log.machine.borrow().segments()[0].base {

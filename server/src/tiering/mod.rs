@@ -94,10 +94,10 @@ impl<S: ShardSys> TieredPartition<S> {
         })
     }
 
-    /// The leader epoch, if this node leads a log whose files are whole.
+    /// The leader epoch, if this node leads a log whose files are whole, and whose history it knows.
     fn led_in(&self) -> Option<LeaderEpoch> {
         match self.log.machine.borrow().leadership() {
-            Leadership::Ours(epoch) if self.log.is_intact() => Some(epoch),
+            Leadership::Ours(epoch) if self.log.is_intact() && !self.log.awaits_remote_history() => Some(epoch),
             _ => None,
         }
     }
@@ -207,6 +207,7 @@ impl<S: ShardSys> Tiering<S> {
         let directory = self.shard.catalog().start.directories.index_of(&partition.log);
         let _permit = self.visits[directory].acquire(REMOTE_VISITS_MAX).await;
         if partition.log.is_intact()
+            && !partition.log.awaits_remote_history()
             && !self.shard.stopping.get()
             && let Err(error) = Box::pin(self.tend(&partition)).await
         {

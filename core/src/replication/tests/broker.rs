@@ -1,21 +1,30 @@
 //! A broker with one partition: it performs in memory what the machines decide, in the order in which a server must.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use super::super::{
     Fetcher, FetcherSettings, FollowerFetch, FollowerStep, FollowerTask, IsrRequests, LeaderLog, LeaderReplicas,
-    PartitionKey, ReplicaRules, split_records, truncation_point,
+    PartitionKey, ReplicaRules, newest_copy, split_records, truncation_point,
 };
+use super::bucket::Bucket;
 use super::controller::View;
 use super::memory_log::MemoryLog;
-use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
+use crate::base::{
+    LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp, Uuid,
+};
 use crate::fetch_session::{Outcome, SessionCache, SessionRequest, Wanted};
 use crate::metadata::BrokerEpoch;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
 use crate::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+use crate::protocol::messages::offset_for_leader_epoch_response::{self, OffsetForLeaderTopicResult};
+use crate::protocol::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
+};
 use crate::record::{Batch, BatchBuilder, BatchOptions};
 use crate::test_support::Random;
 
@@ -35,6 +44,7 @@ pub(super) fn settings(replica: NodeId, broker_epoch: BrokerEpoch) -> FetcherSet
         // The named seeds of `cluster` reach their races with a constant back-off.
         backoff_ms_min: 1_000,
         step_partitions: 128,
+        skips_copied: replica == NodeId(3),
     }
 }
 
@@ -58,6 +68,8 @@ pub(super) struct Broker {
     pub(super) rules: ReplicaRules,
     pub(super) view: Arc<View>,
     pub(super) log: MemoryLog,
+    /// All brokers share it. It stays empty without tiering.
+    pub(super) bucket: Rc<RefCell<Bucket>>,
     pub(super) high_watermark: Offset,
     pub(super) leading: Option<Leading>,
     sessions: SessionCache<PartitionKey>,
@@ -78,6 +90,7 @@ impl Broker {
             rules,
             view,
             log: MemoryLog::default(),
+            bucket: Rc::default(),
             high_watermark: Offset(0),
             leading: None,
             sessions: SessionCache::new(2),
@@ -96,6 +109,7 @@ impl Broker {
             is_up: false,
             high_watermark: self.high_watermark,
             log,
+            bucket: Rc::clone(&self.bucket),
             ..Self::new(self.id, self.epoch, self.rules, Arc::clone(&self.view))
         };
     }
@@ -115,6 +129,9 @@ impl Broker {
             }
         }
         if partition.leader == Some(self.id) {
+            if !self.restore_history() {
+                return;
+            }
             let (before, waiting) = self.leading.take().map(|it| (it.replicas, it.waiting)).unzip();
             let log = LeaderLog { end: self.log.end, high_watermark: self.high_watermark };
             let replicas = LeaderReplicas::lead(self.id, partition, log, before, now);
@@ -131,6 +148,34 @@ impl Broker {
         }
     }
 
+    /// Gives an empty leader the newest remote history. False if that is of a later leader.
+    fn restore_history(&mut self) -> bool {
+        let epoch = self.view.partition.leader_epoch;
+        let is_new = self.leading.as_ref().is_none_or(|it| it.replicas.leader_epoch() != epoch);
+        let mut bucket = self.bucket.borrow_mut();
+        let newest = newest_copy(&bucket.history).filter(|copy| copy.end > self.log.end);
+        let Some(copy) = newest.filter(|_| is_new && self.log.start == self.log.end) else { return true };
+        self.leading = None;
+        if super::super::last_epoch_of(&copy) > epoch {
+            return false;
+        }
+        self.log = bucket.install(&copy, self.log.start);
+        self.high_watermark = self.log.end;
+        true
+    }
+
+    /// A leader uploads a segment, and any replica removes local records that have a copy.
+    pub(super) fn tier(&mut self, random: &mut Random) {
+        let mut bucket = self.bucket.borrow_mut();
+        if self.is_leading() {
+            bucket.upload(&self.log, self.high_watermark, random.below(3), 1 + random.below(6));
+        }
+        let limit = bucket.copied_to(&self.log).min(self.high_watermark);
+        let ends = self.log.batches.iter().map(|batch| batch.header().last_offset().plus(1));
+        let end = ends.filter(|end| *end <= limit).nth_back(random.below(3));
+        self.log.local_start = self.log.local_start.max(end.unwrap_or_default());
+    }
+
     /// Appends as many records as a producer sends, if this broker believes that it leads.
     pub(super) fn produce(&mut self, records: usize, value: u64, acks_all: bool, now: Monotonic) {
         let Some(leading) = &mut self.leading else { return };
@@ -138,7 +183,14 @@ impl Broker {
             return;
         }
         let leader_epoch = leading.replicas.leader_epoch();
-        let options = BatchOptions { base_offset: self.log.end, leader_epoch, ..BatchOptions::default() };
+        let options = BatchOptions {
+            base_offset: self.log.end,
+            leader_epoch,
+            producer_id: ProducerId(i64::try_from(value % 7).unwrap()),
+            producer_epoch: ProducerEpoch(0),
+            base_sequence: Sequence(0),
+            ..BatchOptions::default()
+        };
         let mut builder = BatchBuilder::new(options);
         for _ in 0..records {
             builder.append(Timestamp(0), None, Some(&value.to_be_bytes()), &[]);
@@ -226,6 +278,13 @@ impl Broker {
                 log.begin_at(start);
                 *high_watermark = start;
             }
+            FollowerStep::InstallRemote(tail) => {
+                let mut bucket = self.bucket.borrow_mut();
+                let copy = tail.last_copy(&bucket.history).expect("a leader has removed only records with a copy");
+                assert!(copy.end >= tail.start, "the leader has the records behind the copy");
+                *log = bucket.install(&copy, tail.log_start.max(log.start));
+                *high_watermark = log.end;
+            }
             FollowerStep::Refused(_) => return,
         }
         if let Some(connection) = self.leaders.get_mut(&leader) {
@@ -311,6 +370,9 @@ impl Broker {
         if !(log.start..=log.end).contains(&wanted.offset) {
             return refused(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
+        if wanted.offset < log.local_start {
+            return refused(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
+        }
         data.records = Some(log.read(wanted.offset, 1 + random.below(4)));
         let fetch = FollowerFetch {
             replica,
@@ -344,7 +406,12 @@ impl Broker {
         for topic in &request.topics {
             let partitions = topic.partitions.iter().map(|requested| {
                 let error = self.check_epoch(LeaderEpoch(requested.current_leader_epoch)).err().unwrap_or_default();
-                let offset = if requested.timestamp == -1 { self.log.end } else { self.log.start };
+                let offset = match requested.timestamp {
+                    -1 => self.log.end,
+                    -4 => self.log.local_start.max(self.log.start),
+                    -6 => self.bucket.borrow().copied_to(&self.log),
+                    _ => self.log.start,
+                };
                 ListOffsetsPartitionResponse {
                     partition_index: requested.partition_index,
                     error_code: error,
@@ -355,5 +422,19 @@ impl Broker {
             topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions: partitions.collect() });
         }
         ListOffsetsResponse { topics, ..Default::default() }
+    }
+
+    /// Answers a follower's OffsetForLeaderEpoch.
+    pub(super) fn serve_epoch_ends(&self, request: &OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+        let requested = &request.topics[0].partitions[0];
+        let end = self.log.epochs.end_of(LeaderEpoch(requested.leader_epoch), self.log.end);
+        let partition = offset_for_leader_epoch_response::EpochEndOffset {
+            error_code: self.check_epoch(LeaderEpoch(requested.current_leader_epoch)).err().unwrap_or_default(),
+            partition: requested.partition,
+            leader_epoch: end.map_or(LeaderEpoch::NONE, |end| end.epoch),
+            end_offset: end.map_or(Offset(-1), |end| end.end_offset),
+        };
+        let topic = OffsetForLeaderTopicResult { topic: TOPIC.into(), partitions: vec![partition] };
+        OffsetForLeaderEpochResponse { topics: vec![topic], ..Default::default() }
     }
 }

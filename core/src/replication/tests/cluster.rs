@@ -1,15 +1,18 @@
 //! Random histories of three brokers, a controller and a network that loses and delays messages.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use super::super::{ReplicaRequest, ReplicaRules};
 use super::broker::{Broker, Connection};
 use super::controller::Controller;
+use super::memory_log::MemoryLog;
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
 use crate::metadata::BrokerEpoch;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, FetchRequest, FetchResponse, ListOffsetsResponse,
+    OffsetForLeaderEpochResponse,
 };
 use crate::record::Batch;
 use crate::test_support::Random;
@@ -32,6 +35,7 @@ enum Body {
     ToLeader(NodeId, ReplicaRequest),
     Fetched(NodeId, FetchResponse),
     Listed(NodeId, ListOffsetsResponse),
+    EpochsEnded(NodeId, OffsetForLeaderEpochResponse),
     ToController(AlterPartitionRequest),
     Altered(AlterPartitionResponse),
 }
@@ -50,9 +54,23 @@ struct Events {
     divergences_in_empty_epoch: usize,
     /// Steps at which the ISR was below its minimum, and an eligible replica lacked a batch that waited for acks=all.
     acks_held_below_min_isr: usize,
+    /// Logs that went on behind remote records.
+    installs: usize,
+    /// Those of them that began inside a segment whose end was outdated.
+    replays: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Local,
+    /// Leaders upload, all replicas apply local retention, and disks are replaced.
+    Tiered,
+    /// There are unclean elections too. They lose records, so the replicas need only agree in the end.
+    TieredAndUnclean,
 }
 
 struct Cluster {
+    mode: Mode,
     seed: u64,
     random: Random,
     now: Monotonic,
@@ -81,6 +99,7 @@ impl Cluster {
             .collect();
         brokers.iter_mut().for_each(|broker| broker.apply(view, now));
         Self {
+            mode: Mode::Local,
             seed,
             random,
             now,
@@ -94,10 +113,20 @@ impl Cluster {
         }
     }
 
+    fn tiered(seed: u64, mode: Mode) -> Self {
+        let mut cluster = Self { mode, ..Self::new(seed) };
+        let bucket = Rc::default();
+        cluster.brokers.iter_mut().for_each(|broker| broker.bucket = Rc::clone(&bucket));
+        cluster
+    }
+
     fn run(mut self) -> Events {
         for _ in 0..STEPS {
             self.now = self.now.plus_ms(self.random.below(200) as u64);
             self.step();
+            if self.mode != Mode::Local {
+                self.tiered_step();
+            }
             self.events.acks_held_below_min_isr += usize::from(self.holds_acks_below_min_isr());
             self.send_requests();
             if self.random.once_in(8) {
@@ -105,7 +134,33 @@ impl Cluster {
             }
         }
         self.heal();
-        self.events
+        let bucket = self.brokers[0].bucket.borrow();
+        Events { installs: bucket.installs, replays: bucket.replays, ..self.events }
+    }
+
+    fn tiered_step(&mut self) {
+        let at = self.random.below(self.brokers.len());
+        let id = self.brokers[at].id;
+        let is_unclean = self.mode == Mode::TieredAndUnclean;
+        match self.random.below(200) {
+            0..50 => self.brokers[at].tier(&mut self.random),
+            // The search for a leader's tail takes several round trips.
+            50..150 if !self.network.is_empty() => self.deliver(0),
+            150..190 => self.brokers[at].perform(),
+            190 if is_unclean || self.controller.electable().iter().any(|other| *other != id) => self.replace_disk(at),
+            191..194 if is_unclean && self.brokers[at].is_up => self.controller.elect_unclean(id),
+            _ => {}
+        }
+    }
+
+    fn replace_disk(&mut self, at: usize) {
+        let broker = &mut self.brokers[at];
+        broker.stop();
+        broker.log = MemoryLog::default();
+        broker.high_watermark = Offset(0);
+        broker.is_up = true;
+        broker.epoch = self.controller.register(broker.id, true);
+        broker.apply(self.controller.view(), self.now);
     }
 
     fn step(&mut self) {
@@ -239,6 +294,7 @@ impl Cluster {
                         Body::Fetched(leader, response)
                     }
                     ReplicaRequest::ListOffsets(list, _) => Body::Listed(leader, broker.serve_list_offsets(&list)),
+                    ReplicaRequest::EpochEnds(ends, _) => Body::EpochsEnded(leader, broker.serve_epoch_ends(&ends)),
                 });
             }
             Body::ToController(request) => {
@@ -266,6 +322,14 @@ impl Cluster {
                     return;
                 };
                 let tasks = leading.fetcher.listed(response, now);
+                broker.add_tasks(leader, tasks);
+            }
+            Body::EpochsEnded(leader, response) => {
+                let broker = &mut self.brokers[client];
+                let Some(leading) = broker.leaders.get_mut(&leader).filter(|it| it.number == connection) else {
+                    return;
+                };
+                let tasks = leading.fetcher.epochs_ended(&response, now);
                 broker.add_tasks(leader, tasks);
             }
             Body::Altered(response) => {
@@ -313,6 +377,9 @@ impl Cluster {
     }
 
     fn check(&mut self) {
+        if self.mode == Mode::TieredAndUnclean {
+            return;
+        }
         let seed = self.seed;
         for broker in &mut self.brokers {
             self.acknowledged.append(&mut broker.acknowledged);
@@ -348,6 +415,9 @@ impl Cluster {
                 if self.controller.is_fenced(self.brokers[at].id) {
                     self.controller.unfence(self.brokers[at].id);
                 }
+                if self.mode == Mode::TieredAndUnclean && self.controller.electable().is_empty() {
+                    self.controller.elect_unclean(self.brokers[at].id);
+                }
                 if round < rounds_with_records {
                     self.produce(at);
                 }
@@ -378,6 +448,8 @@ impl Cluster {
             assert_eq!(broker.log.end, leader.log.end, "seed {seed}: log end of {}", broker.id);
             assert_eq!(broker.high_watermark, leader.log.end, "seed {seed}: high watermark of {}", broker.id);
             assert_eq!(broker.log.epochs, leader.log.epochs, "seed {seed}: epochs of {}", broker.id);
+            let lacking = leader.log.batches.iter().find(|batch| !broker.log.has(batch));
+            assert!(lacking.is_none(), "seed {seed}: {} lacks {lacking:?}", broker.id);
         }
     }
 }
@@ -426,6 +498,19 @@ fn no_acknowledged_record_is_lost() {
     for seed in 0..HISTORIES {
         Cluster::new(seed).run();
     }
+}
+
+#[test]
+fn replicas_that_copy_only_the_tail_have_every_acknowledged_record() {
+    let installs: usize = (0..HISTORIES).map(|seed| Cluster::tiered(seed, Mode::Tiered).run().installs).sum();
+    assert!(installs > 50, "{installs}");
+}
+
+#[test]
+fn tiered_replicas_agree_after_unclean_elections() {
+    let run = |seed| Cluster::tiered(seed, Mode::TieredAndUnclean).run();
+    let replays: usize = (0..3 * HISTORIES).map(|seed| run(seed).replays).sum();
+    assert!(replays > 0, "no unclean election has outdated the end of a segment that a follower needed");
 }
 
 // Each of these seeds exposes a bug that most histories miss. If a test no longer meets its scenario, find a new seed.

@@ -92,6 +92,18 @@ impl Controller {
         }
     }
 
+    /// Makes a live replica the leader and the only one in sync, whatever it has.
+    pub(super) fn elect_unclean(&mut self, id: NodeId) {
+        if !self.is_fenced(id) {
+            self.change_partition(|partition| {
+                partition.isr = vec![id];
+                partition.eligible_leader_replicas.clear();
+                partition.leader = Some(id);
+                partition.leader_epoch.0 += 1;
+            });
+        }
+    }
+
     fn change_broker(&mut self, id: NodeId, change: impl FnOnce(&mut BrokerRegistration)) {
         let mut view = View::clone(self.view());
         change(Arc::make_mut(Arc::make_mut(&mut view.image.brokers).get_mut(&id).unwrap()));

@@ -9,7 +9,10 @@ use crate::log::epochs::EpochEnd;
 use crate::metadata::BrokerEpoch;
 use crate::protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
 use crate::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+use crate::protocol::messages::offset_for_leader_epoch_response::{self, OffsetForLeaderTopicResult};
+use crate::protocol::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochResponse,
+};
 use crate::protocol::wire::Writer;
 use crate::protocol::{ErrorCode, Message};
 
@@ -305,6 +308,82 @@ fn an_offset_out_of_range_is_compared_with_both_ends_of_the_leader() {
     assert_eq!(out_of_range(0, 80), Some(FollowerStep::Truncate(leader_end)));
     assert_eq!(out_of_range(150, 200), Some(FollowerStep::TruncateFullyAndStartAt(Offset(150))));
     assert_eq!(out_of_range(0, 200), None);
+}
+
+/// Refuses the first partition with error 109, and answers its ListOffsets. Returns the timestamps that were asked.
+fn moved_to_tiered_storage(fetcher: &mut Fetcher, offsets: &[i64]) -> Vec<i64> {
+    next_fetch(fetcher, NOW);
+    apply(fetcher, response(7, vec![refused(0, ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE), quiet(1)]), NOW);
+    let answer = |offset: &i64| {
+        let timestamp = next_list(fetcher).topics[0].partitions[0].timestamp;
+        let partition = ListOffsetsPartitionResponse { offset: Offset(*offset), ..Default::default() };
+        let topic = ListOffsetsTopicResponse { name: "orders".into(), partitions: vec![partition] };
+        assert_eq!(fetcher.listed(ListOffsetsResponse { topics: vec![topic], ..Default::default() }, NOW), []);
+        timestamp
+    };
+    offsets.iter().map(answer).collect()
+}
+
+/// Answers an OffsetForLeaderEpoch for the epoch `asked`.
+fn end_epoch(fetcher: &mut Fetcher, asked: i32, epoch: i32, end: i64) -> Option<FollowerStep> {
+    let Some(ReplicaRequest::EpochEnds(request, version)) = fetcher.next_request(NOW) else { panic!() };
+    request.encode(&mut Writer::new(), version).unwrap();
+    assert_eq!(request.topics[0].partitions[0].leader_epoch, asked);
+    let partition = offset_for_leader_epoch_response::EpochEndOffset {
+        leader_epoch: LeaderEpoch(epoch),
+        end_offset: Offset(end),
+        ..Default::default()
+    };
+    let topic = OffsetForLeaderTopicResult { topic: "orders".into(), partitions: vec![partition] };
+    let response = OffsetForLeaderEpochResponse { topics: vec![topic], ..Default::default() };
+    steps(fetcher.epochs_ended(&response, NOW)).pop().map(|(_, step)| step)
+}
+
+#[test]
+fn a_follower_behind_the_local_start_learns_the_tail_while_the_others_go_on() {
+    let mut fetcher = fetcher(2);
+    assert_eq!(moved_to_tiered_storage(&mut fetcher, &[20, 500]), [-2, -4]);
+    assert_eq!(end_epoch(&mut fetcher, 4, 3, 700), None);
+    assert_eq!(end_epoch(&mut fetcher, 2, 1, 500), None);
+    let Some(FollowerStep::InstallRemote(tail)) = end_epoch(&mut fetcher, 0, 0, 300) else { panic!() };
+    assert_eq!((tail.log_start, tail.start), (Offset(20), Offset(500)));
+    assert_eq!(tail.epochs.to_text(), "0\n3\n1 499\n3 500\n5 700\n");
+    let without = next_fetch(&mut fetcher, NOW);
+    assert_eq!((requested(&without), without.max_wait_ms), ((vec![], vec![0]), 500));
+    assert!(fetcher.is_installing(key(0)) && fetcher.lagging().eq([key(0)]));
+    fetcher.performed(key(0), EPOCH, log(500));
+    apply(&mut fetcher, response(7, vec![]), NOW);
+    assert_eq!(requested(&next_fetch(&mut fetcher, NOW)), (vec![(0, 500)], vec![]));
+}
+
+#[test]
+fn only_an_empty_follower_skips_the_copied_records() {
+    let empty = FollowerLog { start: Offset(0), end: Offset(0), last_epoch: LeaderEpoch::NONE };
+    for (own, offsets, timestamps) in
+        [(empty, &[0, 800][..], &[-2, -6][..]), (empty, &[0, -1, 500], &[-2, -6, -4]), (log(100), &[0, 500], &[-2, -4])]
+    {
+        let mut fetcher = Fetcher::new(FetcherSettings { skips_copied: true, ..settings(NodeId(2), BrokerEpoch(77)) });
+        (0..2).for_each(|index| fetcher.follow(key(index), "orders".into(), EPOCH, own));
+        assert_eq!(moved_to_tiered_storage(&mut fetcher, offsets), timestamps);
+        let Some(FollowerStep::InstallRemote(tail)) = end_epoch(&mut fetcher, 4, 4, 0) else { panic!() };
+        assert_eq!(Some(&tail.start.0), offsets.last());
+    }
+}
+
+#[test]
+fn answers_that_lead_to_no_tail_end_the_search() {
+    for offsets in [&[-1][..], &[500, 500], &[0, 100]] {
+        let mut fetcher = fetcher(2);
+        moved_to_tiered_storage(&mut fetcher, offsets);
+        assert_eq!(requested(&next_fetch(&mut fetcher, NOW)), (vec![], vec![0]), "it backs off after {offsets:?}");
+    }
+    for (epoch, end) in [(-1, -1), (3, 600), (2, 700)] {
+        let mut fetcher = fetcher(2);
+        moved_to_tiered_storage(&mut fetcher, &[0, 500]);
+        assert_eq!(end_epoch(&mut fetcher, 4, 3, 700), None);
+        let refused = FollowerStep::Refused(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
+        assert_eq!(end_epoch(&mut fetcher, 2, epoch, end), Some(refused));
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::super::{FollowerFetch, IsrAnswer, IsrChange, LeaderLog, LeaderReplicas, ReplicaRules};
 use super::controller::{Controller, View};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
+use crate::limits::REPLICA_COPY_HOLD_MS_MAX;
 use crate::metadata::{BrokerEpoch, Partition, PartitionEpoch};
 use crate::protocol::ErrorCode;
 
@@ -58,6 +59,22 @@ fn the_high_watermark_waits_for_every_replica_in_sync() {
     assert_eq!(fetched(C, 200), 150);
     assert_eq!(fetched(B, 120), 150, "it never goes back");
     assert_eq!(replicas.low_watermark(Offset(5), &view.image), Offset(2));
+}
+
+#[test]
+fn only_a_follower_that_catches_up_holds_local_retention() {
+    let view = view(&[ME, B]);
+    let mut replicas = lead(&view);
+    let later = NOW.plus_ms(REPLICA_COPY_HOLD_MS_MAX);
+    let mut needed_after = |fetch, at| {
+        replicas.fetched(fetch, Offset(200), &view.image, at).unwrap();
+        replicas.oldest_needed(&view.image, at)
+    };
+    assert_eq!(needed_after(fetch(B, 10), NOW), None, "the high watermark waits for it");
+    assert_eq!(needed_after(fetch(C, 40), NOW), Some(Offset(40)));
+    assert_eq!(needed_after(fetch(C, 40), later), None, "it is stuck");
+    assert_eq!(needed_after(fetch(C, 50), later), Some(Offset(50)));
+    assert_eq!(needed_after(FollowerFetch { has_room: false, ..fetch(C, 60) }, later), None);
 }
 
 #[test]

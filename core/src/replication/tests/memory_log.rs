@@ -10,6 +10,8 @@ use crate::record::Batch;
 #[derive(Debug, Default)]
 pub(super) struct MemoryLog {
     pub(super) start: Offset,
+    /// A leader serves no follower below it. The batches stay, for the checks.
+    pub(super) local_start: Offset,
     pub(super) end: Offset,
     pub(super) batches: Vec<Batch>,
     pub(super) epochs: LeaderEpochs,
@@ -24,8 +26,8 @@ impl MemoryLog {
     }
 
     pub(super) fn truncate_to(&mut self, end: Offset) {
-        if end < self.start {
-            return self.begin_at(end);
+        if end < self.start.max(self.local_start) {
+            return self.begin_at(end.min(self.start));
         }
         let kept = self.batches.partition_point(|batch| batch.header().last_offset() < end);
         let base = self.batches.drain(kept..).next().map(|batch| batch.header().base_offset());

@@ -1,5 +1,6 @@
 mod alter_partition;
 mod broker;
+mod bucket;
 mod cluster;
 mod controller;
 mod fetcher;

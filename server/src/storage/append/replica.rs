@@ -89,6 +89,7 @@ impl<S: Sys> PartitionLog<S> {
             (Leadership::Ours(before), Leadership::Ours(after)) if before.0.checked_add(1) == Some(after.0)
         );
         self.machine.borrow_mut().set_leadership(leadership);
+        self.takeover.note_leadership(&self.machine.borrow());
         if !goes_on {
             self.led_since.set((self.sys.now(), self.machine.borrow().log_end()));
             self.led_since_epoch.set(leadership.epoch());

@@ -33,7 +33,7 @@ pub(in crate::storage) struct CutRecords {
 impl CutRecords {
     pub(in crate::storage) fn new(previous: PreviousRun, log: &Partition) -> Self {
         // An unclean stop leaves the high watermark of an old checkpoint.
-        let is_doubtful = previous != PreviousRun::Stopped && log.log_end() > log.log_start();
+        let is_doubtful = previous != PreviousRun::Stopped && log.log_end() > log.local_start();
         let doubtful_below = Offset(if is_doubtful { i64::MAX } else { 0 });
         Self { doubtful_below: Cell::new(doubtful_below), may_have_files: Cell::new(true) }
     }
@@ -50,7 +50,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(super) fn cuts_acknowledged(&self, offset: Offset) -> bool {
         let machine = self.machine.borrow();
         let end = machine.high_watermark().max(self.cut_records.doubtful_below.get());
-        offset.max(machine.log_start()) < end.min(machine.log_end())
+        offset.max(machine.local_start()) < end.min(machine.log_end())
     }
 
     /// Copies the records from `offset` on, and warns. The caller has the log to itself.
@@ -58,7 +58,7 @@ impl<S: Sys> PartitionLog<S> {
     /// # Errors
     /// The directory could not be synced, which fences the log.
     pub(super) async fn keep_cut_records(&self, offset: Offset) -> io::Result<()> {
-        let from = offset.max(self.machine.borrow().log_start());
+        let from = offset.max(self.machine.borrow().local_start());
         let end = self.machine.borrow().log_end();
         let path = self.files.directory().join(CutFile { cut_at: self.sys.wall(), from }.name());
         match self.write_cut_file(&path, from).await {

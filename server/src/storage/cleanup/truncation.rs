@@ -20,6 +20,19 @@
 //! A full truncation removes all segments, syncs that, clears the leader epochs, and only then creates the new segment.
 //! A crash leaves a shorter log with its epochs, or an empty one without any.
 //!
+//! A tiered log may [go on behind remote records](crate::storage::remote::install). That is a full truncation with two
+//! more files. The first epoch in its file is the log start, and the first segment is the local start:
+//!
+//! | step | on the device | a crash here leaves |
+//! | --- | --- | --- |
+//! | all segments and snapshots are removed, and the epochs are cleared | a part of the old log, or nothing | a shorter log, or an empty one; the leader sends it to the remote store again |
+//! | the remote epochs and the producer snapshot are written and synced | those files, and no segment | an empty log at offset 0: a start drops the epochs and snapshots beyond its end |
+//! | the new segment is created | the same, and perhaps its `.log` | that empty log, or the new state |
+//! | the directory is synced, and the state is rebuilt from the files | the new state | the new state; only now does a fetch or a report name it |
+//!
+//! No file has the producers as of an offset between the two starts. A truncation there empties the log at its log
+//! start, and the leader's next answer makes it install the remote state.
+//!
 //! The recovery point in the checkpoint file may lie beyond the new end. Other records will get those offsets, and a
 //! start would assume that they are synced. So nothing is appended before the checkpoints are lowered.
 //!
@@ -31,7 +44,9 @@ use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
+use corelane_core::log::epochs::LeaderEpochs;
 use corelane_core::log::names::{FileStage, SegmentFile, SegmentFileKind};
 use corelane_core::partition::{Extent, Leadership, Segment};
 
@@ -49,6 +64,15 @@ pub(in crate::storage) enum TruncationState {
     Done,
     /// The files may be changed, and the state is not.
     Failed,
+}
+
+/// The state of a log whose records are all in the remote store.
+pub(in crate::storage) struct RemoteState {
+    /// From the log start on.
+    pub(in crate::storage) epochs: LeaderEpochs,
+    pub(in crate::storage) end: Offset,
+    /// As of `end`.
+    pub(in crate::storage) producer_snapshot: Bytes,
 }
 
 /// The truncations of a log that run or wait for their locks.
@@ -87,8 +111,11 @@ impl<S: Sys> PartitionLog<S> {
         if self.cuts_acknowledged(offset) {
             Box::pin(self.exclusively(async || self.keep_cut_records(offset).await)).await?;
         }
-        let start = self.machine.borrow().log_start();
-        if offset < start { self.truncate_fully_and_start_at(offset).await } else { self.truncate_to(offset).await }
+        if offset >= self.machine.borrow().local_start() {
+            return self.truncate_to(offset).await;
+        }
+        let start = offset.min(self.machine.borrow().log_start());
+        self.truncate_fully_and_start_at(start).await
     }
 
     /// Removes the records from `offset` on, and the batch that has it even if it begins before.
@@ -104,6 +131,11 @@ impl<S: Sys> PartitionLog<S> {
                     // A leadership without records has left an epoch at the end.
                     return self.writer.truncate_leader_epochs(end).await;
                 }
+                if self.machine.borrow().is_remote(offset) {
+                    // Local retention has passed the offset during the wait for the locks.
+                    let start = self.machine.borrow().log_start();
+                    return self.run_truncation(self.replace_all_segments(start, None)).await;
+                }
                 self.run_truncation(self.truncate_files(offset)).await
             })
             .await
@@ -116,18 +148,60 @@ impl<S: Sys> PartitionLog<S> {
     /// The files could not be changed. The log may be empty or not.
     #[inline(never)]
     pub(crate) fn truncate_fully_and_start_at(self: &Rc<Self>, offset: Offset) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(self.exclusively(async move || self.run_truncation(self.replace_all_segments(offset, None)).await))
+    }
+
+    /// Removes all local records, and goes on behind remote ones. Does nothing unless `is_wanted` still holds once it
+    /// has the log to itself.
+    ///
+    /// # Errors
+    /// The files could not be changed. The log may be shorter, empty, or in the new state.
+    pub(in crate::storage) async fn install_remote_state(
+        self: &Rc<Self>,
+        state: &RemoteState,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> io::Result<()> {
+        self.exclusively(async || {
+            // Such a task would write the snapshot of the old log, and its epochs.
+            self.writer.background_snapshots_ended().await;
+            if !is_wanted() || self.machine.borrow().log_end() >= state.end {
+                return Ok(());
+            }
+            self.run_truncation(self.replace_all_segments(state.end, Some(state))).await?;
+            let start = self.machine.borrow().log_start();
+            tracing::info!(partition = %self.name, %start, end = %state.end, "log goes on behind its remote records");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Replaces all segments with an empty one at `base`.
+    #[inline(never)]
+    fn replace_all_segments<'a>(
+        &'a self,
+        base: Offset,
+        remote: Option<&'a RemoteState>,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
-            let replace_segments = async {
-                let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
-                for base in bases.into_iter().rev() {
-                    remove_segment(&self.sys, self.files.directory(), base).await?;
-                }
-                self.remove_snapshots_beyond(Offset(-1)).await?;
+            let directory = self.files.directory();
+            let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
+            for base in bases.into_iter().rev() {
+                remove_segment(&self.sys, directory, base).await?;
+            }
+            self.remove_snapshots_beyond(Offset(-1)).await?;
+            self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+            self.writer.truncate_leader_epochs(Offset(0)).await?;
+            if let Some(RemoteState { epochs, producer_snapshot, .. }) = remote {
+                // Order: without these files, a start would take the segment for the beginning of the log.
+                let write_epochs = || self.writer.leader_epoch_file.update(&self.sys, directory, epochs.clone());
+                self.files.retry_opening(write_epochs).await?;
+                let path = path_of(directory, base, SegmentFileKind::ProducerSnapshot);
+                let file = self.files.open(path, OpenMode::Create).await?;
+                self.sys.write_at(&file, FilePosition(0), vec![producer_snapshot.clone()]).await?;
+                self.sys.sync_data(&file).await.inspect_err(|error| self.fence("sync", error))?;
                 self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
-                self.writer.truncate_leader_epochs(Offset(0)).await?;
-                self.files.retry_opening(|| open_active(&self.sys, self.files.directory(), offset)).await.map(drop)
-            };
-            self.exclusively(async || self.run_truncation(replace_segments).await).await
+            }
+            self.files.retry_opening(|| open_active(&self.sys, directory, base)).await.map(drop)
         })
     }
 

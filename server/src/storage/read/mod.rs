@@ -199,6 +199,8 @@ pub(crate) fn readable<S: Sys>(log: LogOrError<S>) -> LogOrError<S> {
 /// Refuses a log whose files cannot be read.
 fn open<S: Sys>(log: Rc<PartitionLog<S>>) -> LogOrError<S> {
     match log.state() {
+        // Any other answer would make the reader believe that its offset is gone.
+        State::Serving | State::Paused if log.awaits_remote_history() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         State::Serving | State::Paused => Ok(log),
         State::Fenced => Err(ErrorCode::KAFKA_STORAGE_ERROR),
         State::Closed => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),

@@ -41,6 +41,7 @@ use crate::storage::moves::MoveState;
 use crate::storage::read::tail::Tail;
 use crate::storage::read::tail_cache::TailCache;
 use crate::storage::read::watches::Watches;
+use crate::storage::remote::takeover::Takeover;
 use crate::storage::remote::{RemoteLog, RemoteTier};
 use crate::storage::transactions::index::TransactionIndexes;
 use crate::storage::transactions::markers_in_progress::MarkersInProgress;
@@ -203,6 +204,7 @@ pub(crate) fn open<'a, S: Sys>(
             truncation: Cell::new(TruncationState::Done),
             truncations_in_progress: TruncationsInProgress::default(),
             cut_records: CutRecords::new(checkpoints.previous, &machine),
+            takeover: Takeover::new(&machine),
             lower_entries: RefCell::new(options.lower_entries),
             files,
             due_logs: options.due_logs,

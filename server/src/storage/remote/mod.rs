@@ -3,12 +3,14 @@
 mod cache;
 pub(crate) mod copy;
 mod download;
+pub(crate) mod install;
 mod local_segments;
 pub(crate) mod lookup;
 pub(crate) mod memory;
 pub(crate) mod objects;
 pub(in crate::storage) mod offsets;
 mod stream;
+pub(in crate::storage) mod takeover;
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -29,7 +31,7 @@ use self::lookup::LogReads;
 use super::{PartitionKey, PartitionLog};
 use crate::counters::remote::{RemoteCounters, note_attempt};
 use crate::sys::Sys;
-use crate::task_sync::LocalBoxFuture;
+use crate::task_sync::{LocalBoxFuture, Semaphore};
 
 /// How new a partition's history must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,12 +63,20 @@ pub(crate) struct RemoteTier<S: Sys> {
     /// The services set it, because they are built on the shard.
     pub(crate) load_history: OnceCell<LoadHistory>,
     cache: RemoteCache<S>,
+    installs: Rc<Semaphore>,
 }
 
 impl<S: Sys> RemoteTier<S> {
     pub(crate) fn new(sys: &S, store: Arc<StoreConfig>, counters: Rc<RemoteCounters>, cache_bytes: u64) -> Rc<Self> {
         let cache = RemoteCache::new(CacheSize::new(cache_bytes, sys.shards()));
-        Rc::new(Self { sys: sys.clone(), store, counters, load_history: OnceCell::new(), cache })
+        Rc::new(Self {
+            sys: sys.clone(),
+            store,
+            counters,
+            load_history: OnceCell::new(),
+            cache,
+            installs: Rc::default(),
+        })
     }
 
     /// Calls the store, and notes whether it works.
