@@ -29,6 +29,12 @@ pub(super) fn probe(config: &StoreConfig, may_write: bool) -> Outcome {
 type Failed = (&'static str, StoreError);
 
 fn write_and_read(store: &BlockingStore, key: &str) -> Result<String, Failed> {
+    // At a write, SeaweedFS creates a missing bucket, or calls it forbidden.
+    if let Err(error) = read(store, key)
+        && matches!(error.fault, StoreFault::NoBucket | StoreFault::Unavailable)
+    {
+        return Err(("written to", error));
+    }
     let put = StoreCall::Put { key: key.to_owned(), contents: CONTENTS.into() };
     store.call(put).map_err(|error| ("written to", error))?;
     let began = Instant::now();
