@@ -108,10 +108,10 @@ fn effect_without_broker(row: &Definition) -> Option<Effect> {
     Some(row.effect_on(NodeKind::Controller)).filter(|effect| *effect != row.effect_on(NodeKind::Combined))
 }
 
-fn default_only(table: &[Definition]) -> String {
+fn default_only(table: &[Definition], since_4_4: bool) -> String {
     let names: Vec<String> = table
         .iter()
-        .filter(|row| row.effect == Effect::DefaultOnly && !row.internal && !row.since_4_4)
+        .filter(|row| row.effect == Effect::DefaultOnly && !row.internal && (since_4_4 || !row.since_4_4))
         .map(|row| format!("`{}`", row.name))
         .collect();
     format!("{}\n", names.join(", "))
@@ -129,9 +129,9 @@ fn the_tables_of_settings_are_those_of_the_code() {
         ("<!-- controller settings that act", acting_where(|row| row.effect_on_controller)),
         ("<!-- controller settings that are accepted", idle(|row| row.effect_on_controller)),
         ("<!-- settings that only a controller accepts", idle(effect_without_broker)),
-        ("<!-- broker settings at their default only", default_only(BROKER)),
+        ("<!-- broker settings at their default only", default_only(BROKER, false)),
         ("<!-- topic settings that act", acting_of_topics()),
-        ("<!-- topic settings at their default only", default_only(TOPIC)),
+        ("<!-- topic settings at their default only", default_only(TOPIC, true)),
     ] {
         let part = part(&document, mark);
         if std::env::var_os("CORELANE_REWRITE_DOCS").is_some() {
