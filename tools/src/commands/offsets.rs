@@ -54,7 +54,7 @@ pub(crate) struct Query {
     #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
     partitions: Vec<i32>,
     /// The offset to look up: latest, earliest, max-timestamp, or that of a time: 2026-01-31T08:30 (UTC), -1h, or
-    /// milliseconds since 1970.
+    /// milliseconds since 1970. Tiered topics also have earliest-local and latest-tiered.
     #[arg(long, value_name = "TIME", default_value = "latest", value_parser = parse_time, allow_hyphen_values = true)]
     time: i64,
     /// Exclude internal topics.
