@@ -77,6 +77,7 @@ def test_a_segment_stays_local_until_its_last_object_is_stored(broker, mock, fai
     log.check(0, end)
 
 
+@pytest.mark.full_only
 def test_a_hanging_store_holds_up_neither_clients_nor_a_stop(broker, mock):
     log, local_start = tiered_log(broker)
     mock.hang()

@@ -168,10 +168,10 @@ def test_a_deleted_topic_leaves_the_store(shared_broker, shared_store, topic):
 
 @pytest.mark.parametrize("ending", ["stop", "kill"])
 @pytest.mark.default_cases(ending=["kill"])
-def test_remote_records_outlive_the_process(tiered_broker, ending):
+def test_remote_records_outlive_the_process(tiered_broker, ending, full):
     log = Log.create(tiered_broker, "t", partitions=2)
     logs = [log, log.at(1)]
-    for _ in range(2):
+    for _ in range(3 if full else 1):
         for each in logs:
             each.fill(3)
             each.await_tiered()
@@ -185,6 +185,7 @@ def test_remote_records_outlive_the_process(tiered_broker, ending):
             each.check(0, end)
 
 
+@pytest.mark.full_only
 def test_local_retention_of_all_topics_changes_at_run_time(tiered_broker):
     log = Log.create(tiered_broker, "t", local_retention_bytes=None)
     end = log.fill(3)
