@@ -26,7 +26,7 @@ from harness.tiers import (
 from harness.toolbox import Toolbox
 
 # Their failed assertions then show the values.
-pytest.register_assert_rewrite("clients.group_tool_scenarios", "crash.power_load")
+pytest.register_assert_rewrite("clients.group_tool_scenarios", "crash.power_load", "tiered.ledger")
 
 
 def pytest_addoption(parser):
