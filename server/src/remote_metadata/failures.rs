@@ -16,7 +16,7 @@ use crate::shard::ShardSys;
 pub(super) enum Subject {
     Job(Job),
     Write(PartitionIndex),
-    /// Its identity and its settings.
+    /// Its identity.
     Topic,
 }
 
@@ -48,7 +48,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
         while !self.shard.stopping.get() {
             let now = sys.now();
             self.failures.borrow_mut().retain(|_, (_, at)| now < at.plus_ms(REMOTE_METADATA_FAILURE_MS));
-            self.note(Subject::Topic, &self.check_topic());
+            self.note(Subject::Topic, &self.known_topic(&self.catalog()).map(drop));
             let failing: Vec<_> = self.failures.borrow().keys().copied().collect();
             for subject in failing {
                 if let Subject::Job(job) = subject {

@@ -1,4 +1,4 @@
-//! The metadata topic itself: its creation, its identity and its settings.
+//! The metadata topic itself: its creation and its identity.
 
 use std::rc::Rc;
 
@@ -123,22 +123,5 @@ impl<S: ShardSys> RemoteMetadata<S> {
                 .map(|(name, it)| CreatableTopicConfig { name: name.into(), value: Some(it.into()) })
                 .into(),
         })
-    }
-
-    /// Fails if the topic was replaced, or has settings with which it will lose records.
-    pub(super) fn check_topic(&self) -> Outcome {
-        let catalog = self.catalog();
-        let topic = self.known_topic(&catalog)?.and_then(|shape| catalog.topic_by_id(shape.id));
-        let Some(log) = topic.map(|topic| &topic.settings.log) else { return Ok(()) };
-        let retention = log.retention;
-        let fault = if log.compaction.is_some() {
-            "is compacted, and its records have no keys; set cleanup.policy=delete on it"
-        } else if retention.deletes && (retention.age_max_ms.is_some() || retention.bytes_max.is_some()) {
-            "has finite retention, and will lose the records of remote segments; set retention.ms=-1 and \
-             retention.bytes=-1 on it"
-        } else {
-            return Ok(());
-        };
-        Err(MetadataUnavailable(format!("{METADATA_TOPIC} {fault}")))
     }
 }

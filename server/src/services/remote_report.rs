@@ -18,13 +18,11 @@ pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
     let outage = |it: &Failing| Outage::new(now.since_ns(it.since) / 1_000_000, &it.cause);
     let of_store =
         |failing: &RefCell<Option<Failing>>| failing.borrow().as_ref().filter(|it| it.holds(now)).map(outage);
-    let is_metadata_expiring = is_metadata_expiring(&catalog);
     let mut remote = Remote {
         reads: of_store(&counters.reads_failing),
         writes: of_store(&counters.writes_failing),
-        // Such settings count as a failure too, but they stop no upload, and have a remedy of their own.
-        metadata: counters.metadata_failing.borrow().as_ref().filter(|_| !is_metadata_expiring).map(outage),
-        is_metadata_expiring,
+        metadata: counters.metadata_failing.borrow().as_ref().map(outage),
+        is_metadata_expiring: is_metadata_expiring(&catalog),
         ..Remote::default()
     };
     for (key, state) in &*counters.partitions.borrow() {
