@@ -12,8 +12,8 @@ from harness.paths import WORK
 from harness.toolbox import Toolbox
 
 PLUGIN = "io.aiven.kafka.tieredstorage"
-# The tests stop brokers cleanly, so no session needs to end.
-SESSION_MS = 60_000
+# Long enough for a busy machine. A broker that has stopped registers again only after it.
+SESSION_MS = 15_000
 
 
 def plugin_settings(store: Path, replicas: int = 1) -> dict[str, object]:

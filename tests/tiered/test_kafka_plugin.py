@@ -1,0 +1,81 @@
+"""Do Corelane and Kafka with Aiven's plugin read each other's uploads, and go on with each other's directories?"""
+
+import json
+
+import pytest
+
+from harness.tiered_kafka import plugin_settings, succeed
+from harness.topics import create_topic
+from tiered.ledger import Ledger, verify
+from tiered.logs import LOCAL_START, TIERED_TOPIC, TOPIC_RESOURCE, alter
+
+COMPRESSED = {
+    "rsm.config.compression.enabled": "true",
+    # Batches cross the ends of the chunks.
+    "rsm.config.chunk.size": 2_500,
+    "rsm.config.key.prefix": "kafka/",
+    "rsm.config.custom.metadata.fields.include": "REMOTE_SIZE,OBJECT_PREFIX,OBJECT_KEY",
+}
+
+
+def begin(broker, configs=TIERED_TOPIC):
+    create_topic(broker.start(), "ledger", **configs)
+    ledger = Ledger(broker.address, "ledger")
+    ledger.write()
+    return ledger
+
+
+def manifests(store):
+    return [json.loads(file.read_text()) for file in sorted(store.rglob("*.rsm-manifest"))]
+
+
+@pytest.mark.full_only
+def test_kafka_tiers_a_directory_that_we_wrote(brokers, store):
+    """Kafka needs a producer snapshot for each segment, also from the time before the topic was tiered."""
+    ours = brokers.create("corelane-2", **{"node.id": 1})
+    ledger = begin(ours, {"internal.segment.bytes": TIERED_TOPIC["internal.segment.bytes"]})
+    kafka = succeed(ours, brokers.create("kafka", **plugin_settings(store)))
+    assert alter(kafka, TOPIC_RESOURCE, "ledger", TIERED_TOPIC).error == 0
+    ledger.await_tiered()
+    ledger.check()
+    assert verify(kafka.address, plugin_settings(store)) == (0, [])
+
+
+@pytest.mark.full_only
+def test_kafka_reads_our_uploads_and_continues_them(brokers, store):
+    settings = plugin_settings(store) | {"node.id": 1}
+    ours = brokers.create("corelane-2", **settings)
+    ledger = begin(ours)
+    ledger.await_tiered()
+    local_start = ledger.offset(LOCAL_START)
+
+    kafka = succeed(ours, brokers.create("kafka", **settings))
+    assert ledger.offset(LOCAL_START) >= local_start
+    ledger.await_kafka()
+    ledger.check()
+    ledger.write()
+    ledger.await_tiered()
+    ledger.check()
+    assert verify(kafka.address, settings) == (0, [])
+    starts = [manifest["remoteLogSegmentMetadata"]["startOffset"] for manifest in manifests(store)]
+    assert starts.count(0) == 1, "Kafka has uploaded a segment again"
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("more", [{}, COMPRESSED], ids=["plain", "compressed"])
+def test_we_read_kafkas_uploads_and_continue_them(brokers, store, more):
+    settings = plugin_settings(store) | {"node.id": 1} | more
+    kafka = brokers.create("kafka", **settings)
+    ledger = begin(kafka)
+    ledger.await_tiered()
+    ledger.check()
+    assert {manifest["compression"] for manifest in manifests(store)} == {bool(more)}
+
+    # The custom metadata of Kafka's segments names their prefix.
+    settings |= {"rsm.config.key.prefix": "corelane/"} if more else {}
+    ours = succeed(kafka, brokers.create("corelane-2", **settings))
+    ledger.check()
+    ledger.write()
+    ledger.await_tiered()
+    ledger.check()
+    assert verify(ours.address, settings) == (0, [])
