@@ -100,7 +100,8 @@ def test_a_deleted_topic_is_swept_once_the_store_shows_its_marker(node, store):
     kept, end = tiered_log(node, "kept")
     # To this broker, a topic that it has never seen may be newer than its metadata.
     unknown = uuid.uuid4()
-    records = segment_records("unknown", unknown, 0, COPY_FINISHED) + segment_records("unknown", unknown, 1, DELETION_STARTED)
+    records = segment_records("unknown", unknown, 0, COPY_FINISHED)
+    records += segment_records("unknown", unknown, 1, DELETION_STARTED)
     mounted = store.rename(store.with_name("mounted"))
     store.mkdir()
     append(node, Batch(records))
@@ -133,7 +134,10 @@ def before_foreign_record(broker):
 
 @pytest.mark.parametrize(
     ("damage", "cause"),
-    [(after_removed_record, "were removed"), pytest.param(before_foreign_record, "cannot be read", marks=pytest.mark.full_only)],
+    [
+        (after_removed_record, "were removed"),
+        pytest.param(before_foreign_record, "cannot be read", marks=pytest.mark.full_only),
+    ],
 )
 def test_lost_records_stop_tiering_until_the_operator_accepts_them(node, damage, cause):
     log = damage(node)
@@ -282,7 +286,8 @@ def test_a_start_does_not_wait_for_100_000_remote_segments(node, record_property
     plain = Log.create(node, "plain", remote_storage_enable=None, local_retention_bytes=None)
     tiered_log(node, "first", 2)
     for base in range(0, 100_000, 1_000):
-        records = [it for start in range(base, base + 1_000) for it in segment_records("filler", filler, start, COPY_FINISHED)]
+        starts = range(base, base + 1_000)
+        records = [it for start in starts for it in segment_records("filler", filler, start, COPY_FINISHED)]
         append(node, compressed(Batch(records)) if base % 2_000 else Batch(records))
     log, end = tiered_log(node, "last")
     node.stop()

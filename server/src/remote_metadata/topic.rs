@@ -17,8 +17,8 @@ use crate::shard::calls::CreateOwnTopics;
 use crate::storage::remote::MetadataUnavailable;
 
 /// The remedy for a loss that only a running broker can notice.
-pub(super) const RESTART_ADVICE: &str = "remote segments may be missing from it. Restart this broker to accept that, and \
-                                         list the gaps with `corelane tiered verify`";
+pub(super) const RESTART_ADVICE: &str = "remote segments may be missing from it. Restart this broker to accept that, \
+                                         and list the gaps with `corelane tiered verify`";
 
 /// The facts that decide where the record of a segment is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
