@@ -186,6 +186,20 @@ def test_a_disturbed_round_is_repeated_within_a_bound(repeats_max, p99, repeats,
     assert (figures[name], repeated, neighbours.DISTURBED in notes) == (p99, repeats, is_noted)
 
 
+def test_uploads_may_lag_by_four_segments():
+    due = {steps: offset for steps in range(50) if (offset := neighbours.tiering.copied_offset_due(steps)) is not None}
+    assert due == {40: 8 * 950 - 1, 48: 16 * 950 - 1}
+
+
+@pytest.mark.parametrize("name", ["uploads", "remote-replay", "replay"])
+def test_only_the_neighbours_of_tiered_storage_get_a_store(name, tmp_path, monkeypatch):
+    monkeypatch.setenv("CORELANE_BENCH_DATA", str(tmp_path))
+    case = neighbours.CASES[name]
+    cluster = neighbours.corelane(neighbours.APART, case, 1)
+    root = cluster.settings.get("rsm.config.storage.root")
+    assert (bool(root and root.is_dir()), case.runs_on_kafka) == (name != "replay", name == "replay")
+
+
 def test_slow_tasks_of_the_set_up_are_left_out():
     def output(*holds):
         lines = (f'millisecond shard=0 task="{task}" count={count} max_us={us}' for task, count, us in holds)

@@ -20,7 +20,7 @@ from results import Figures, Results, markdown, new_parser, number, paragraphs, 
 
 from harness.broker import free_port
 
-from . import control, records, stream
+from . import control, records, stream, tiering
 from .cases import CASES, ONCE, UNLIMITED, Case
 from .turn import NAMES, PACE, PREFIX, Turn, move_kafka, thread_ids
 
@@ -131,6 +131,9 @@ def corelane(subject: Subject, case: Case, nodes: int) -> Cluster:
         cluster.nodes[0].settings[control.ADMIN_ADDRESS] = f"localhost:{free_port()}"
     if case.needs_second_directory:
         cluster.nodes[0].settings["log.dirs"] = ",".join(map(str, records.two_directories(cluster)))
+    if case.needs_store:
+        tiering.store(cluster).mkdir(parents=True)
+        cluster.settings = tiering.settings(cluster) | cluster.settings
     return cluster
 
 

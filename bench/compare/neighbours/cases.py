@@ -9,7 +9,7 @@ from functools import partial
 from brokers import Cluster
 from cost.shapes import KEYS, LARGE, SHAPES, ZSTD, Shape
 
-from . import control, records
+from . import control, records, tiering
 
 # Paces whose cases are prepared for each turn: one step uses up the topic, or the steps would fill the disk.
 ONCE = 0
@@ -29,13 +29,14 @@ class Case:
     has_tls: bool = False
     needs_metrics: bool = False
     needs_second_directory: bool = False
+    needs_store: bool = False
     # Multiplies --calm-ms, for a neighbour that delays even `apart`.
     calm_factor: int = 1
 
     @property
     def runs_on_kafka(self) -> bool:
-        """Kafka has no /metrics, and keeps its one data directory for all cases."""
-        return not (self.needs_metrics or self.needs_second_directory)
+        """Kafka has no /metrics and no plugin for a store, and keeps its one data directory for all cases."""
+        return not (self.needs_metrics or self.needs_second_directory or self.needs_store)
 
 
 def moving(rate: str | None) -> Case:
@@ -68,6 +69,8 @@ CASES = {
     "compaction": Case(ONCE, records.compaction, settings={"log.cleaner.backoff.ms": "50"}),
     "disk-move": moving(None),
     "throttled-move": moving(str(50 << 20)),
+    "uploads": Case(30, tiering.uploads, tiering.STEP_BYTES, needs_store=True),
+    "remote-replay": Case(30, tiering.replay, needs_store=True),
     "rebalance": Case(2, control.rebalance),
     "scrape": Case(1, control.scrape, needs_metrics=True),
     "monitoring": Case(2, control.monitoring),
