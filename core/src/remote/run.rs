@@ -177,7 +177,7 @@ impl Assembler {
             let position = self.position + at as u64;
             let damage = |what: &str| Err(InvalidObject(format!("the batch at position {position} {what}")));
             let next = doubtful.as_ref().map(|(batch, _)| batch.header().last_offset().plus(1)).or(self.next);
-            if position >= self.segment_bytes || next.is_some_and(|next| next >= self.rest.end) {
+            if position >= self.segment_bytes || self.next.is_some_and(|next| next >= self.rest.end) {
                 doubtful.inspect(|(batch, at)| self.accept(batch, *at, verified));
                 return Ok(());
             }
