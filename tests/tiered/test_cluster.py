@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from cluster.test_forming import corelane
 from harness.batch import TRANSACTIONAL, small
 from harness.cluster import Cluster, batches
 from harness.connection import Connection
@@ -14,7 +15,7 @@ from harness.links import NoLinks
 from harness.monitoring import scraped
 from harness.session import Session, until_ready
 from harness.transactor import END_KEEPING, Transactor
-from harness.waiting import NotYet, until, until_equal
+from harness.waiting import CHANGE_SECONDS_MAX, NotYet, until, until_equal
 from tiered.logs import (
     LAST_COPIED,
     LOCAL_START,
@@ -219,6 +220,32 @@ def test_an_emptied_and_a_new_replica_copy_only_the_tail_and_then_serve_everythi
     history.fill(3)
     history.check()
     until("the first replica is gone", lambda: not folders([cluster.brokers[1].directory], "t"))
+    assert uploaded <= objects(store)
+
+
+@pytest.mark.full_only
+def test_a_throttled_removal_holds_local_retention(cluster, store):
+    history = History(cluster.start(), [2, 3, 1], tail_bytes=12 * SEGMENT_BYTES)
+    history.fill(30)
+    history.await_tail(2)
+    cluster.add_broker(4, "corelane")
+    cluster.corelane("remove", "1", "--throttle", "2KiB", "--no-wait")
+    until("the copy has begun", lambda: cluster.log(4, "t"))
+    held = history.log.offset(LOG_END)
+    # The removal moves the transaction coordinator meanwhile.
+    for _ in range(30):
+        history.committed += history.plain.write(15)
+    witness = Log(cluster.brokers[3], "t")
+    until("a follower has removed what the copy needs", lambda: witness.local_bases()[0] > held)
+    assert 4 not in cluster.partition("t").isr and history.log.offset(LOCAL_START) < held
+    uploaded = objects(store)
+    assert corelane("cluster", "remove", 1, "--throttle", "1GiB", "-b", cluster.brokers[2].address).returncode == 0
+    assert cluster.brokers[1].process.wait(CHANGE_SECONDS_MAX) == 0
+    del cluster.brokers[1]
+    assert installs(cluster.brokers[4]) == 1
+    history.elect(4, 2, 3)
+    history.await_tail(2, 3, 4)
+    history.check()
     assert uploaded <= objects(store)
 
 
