@@ -18,6 +18,9 @@ pub const REMOTE_DELETIONS_MAX: usize = 64;
 /// Copies that a replica looks for in the store in one round, beyond those whose local segments are due to go.
 pub const REMOTE_EARLY_CONFIRMATIONS_MAX: usize = 8;
 
+/// Time for which a replica near its floor waits for the store before it removes a segment whose copy it has seen.
+pub const REMOTE_VERIFICATION_MS_MAX: u64 = 2_000;
+
 /// Age from which an unfinished copy counts as abandoned. Its objects could still arrive before.
 pub const REMOTE_UNFINISHED_COPY_MS_MAX: i64 = 3_600_000;
 

@@ -6,14 +6,16 @@ use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 
+use crate::base::Offset;
+
 /// One operation. Keys are whole, with their prefix. Only `Get` returns bytes.
 #[derive(Clone, Debug)]
 pub enum StoreCall<File> {
     /// Stores a small object durably.
     Put { key: String, contents: Bytes },
     /// Stores the first `bytes` of a segment's file durably. It verifies the checksums of the batches on the way, and
-    /// the length of the object afterwards.
-    Upload { key: String, file: File, bytes: u64, pace: UploadPace },
+    /// the length of the object afterwards. With `offsets`, the batches must have exactly those.
+    Upload { key: String, file: File, bytes: u64, offsets: Option<Range<Offset>>, pace: UploadPace },
     /// Reads exactly `range`, or the whole object. An object that is too short, or above `bytes_max`, is damaged.
     Get { key: String, range: Option<Range<u64>>, bytes_max: u64 },
     /// Removes objects durably, in order. One that is absent is no error.

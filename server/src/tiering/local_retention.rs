@@ -6,12 +6,16 @@
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
-use corelane_core::limits::REMOTE_EARLY_CONFIRMATIONS_MAX;
+use corelane_core::limits::{REMOTE_EARLY_CONFIRMATIONS_MAX, REMOTE_VERIFICATION_MS_MAX, RESUME_INTERVAL_MS};
 use corelane_core::remote::history::Readable;
+use corelane_core::remote::segment::RemoteSegment;
+use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 
 use super::{StepError, TieredPartition, Tiering};
 use crate::shard::ShardSys;
+use crate::storage::PartitionLog;
 use crate::storage::remote::Freshness;
+use crate::task_sync::{Either, first_of};
 
 impl<S: ShardSys> TieredPartition<S> {
     /// The copies of the local records, up to the first gap.
@@ -38,6 +42,7 @@ impl<S: ShardSys> Tiering<S> {
     ) -> Result<Option<String>, StepError> {
         let log = &partition.log;
         if !log.is_tiered() {
+            partition.confirmed.take();
             return Ok(None);
         }
         if !log.machine.borrow().has_all_epochs() {
@@ -61,11 +66,67 @@ impl<S: ShardSys> Tiering<S> {
         } else {
             self.leading.oldest_needed(log.key).map_or(expired_to, |needed| needed.min(expired_to))
         };
-        let confirmed = self.confirm_copies(partition, wanted).await;
-        if partition.removable_to(wanted) > log.machine.borrow().segments()[0].base {
-            log.remove_copied_segments(&|| partition.removable_to(wanted)).await?;
+        let mut missing = self.confirm_copies(partition, wanted).await;
+        let removable_to = partition.removable_to(wanted);
+        if removable_to > log.machine.borrow().segments()[0].base {
+            let (verified_to, absent) = self.verify_copies(partition, removable_to).await?;
+            missing = absent.map_or(missing, |absent| Ok(Some(absent)));
+            log.remove_copied_segments(&|| partition.removable_to(verified_to)).await?;
         }
-        confirmed
+        missing
+    }
+
+    /// Looks at the copies below `end` once more, because days may have passed. Returns the offset up to which they are
+    /// there, and the reason if that is lower. Near the floor, the earlier look counts if the store does not answer.
+    async fn verify_copies(
+        &self,
+        partition: &TieredPartition<S>,
+        end: Offset,
+    ) -> Result<(Offset, Option<String>), StepError> {
+        let log = &partition.log;
+        let sys = &self.shard.sys;
+        let mut verified_to = log.machine.borrow().local_start();
+        for copy in partition.local_copies() {
+            if verified_to >= end {
+                break;
+            }
+            let patience = async {
+                while !log.is_near_floor() {
+                    sys.sleep_until(sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
+                }
+                sys.sleep_until(sys.now().plus_ms(REMOTE_VERIFICATION_MS_MAX)).await;
+            };
+            match first_of(self.verify(log, &copy.segment), patience).await {
+                Either::First(Ok(())) => verified_to = copy.end,
+                Either::First(Err(error)) if matches!(error.fault, StoreFault::NotFound | StoreFault::Damaged) => {
+                    let is_listed = self.is_still_finished(log, &copy.segment).await?;
+                    return Ok((verified_to, is_listed.then(|| format!("{error}, so the local segment stays"))));
+                }
+                Either::First(Err(error)) if error.fault == StoreFault::NoBucket || !log.is_near_floor() => {
+                    return Err(error.into());
+                }
+                _ => break,
+            }
+        }
+        Ok((end, None))
+    }
+
+    /// Reads the manifest, and the last bytes of the other two objects.
+    async fn verify(&self, log: &PartitionLog<S>, segment: &RemoteSegment) -> Result<(), StoreError> {
+        let keys = self.tier.keys(&log.topic, log.key, segment);
+        let manifest = self.tier.manifest(&keys).await?;
+        for (key, bytes) in [(keys.log, manifest.stored_log_bytes()), (keys.indexes, manifest.indexes_bytes())] {
+            if let Some(last) = bytes.checked_sub(1) {
+                self.tier.call(StoreCall::Get { key, range: Some(last..bytes), bytes_max: 1 }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// False if the leader has just deleted it.
+    async fn is_still_finished(&self, log: &PartitionLog<S>, segment: &RemoteSegment) -> Result<bool, StepError> {
+        let history = log.load_remote_history(Freshness::Current).await?;
+        Ok(history.get(segment.id).is_some_and(|now| now.state == segment.state))
     }
 
     /// Looks for the manifests of the copies below `wanted`, and of a few more. Their local segments can then make room
@@ -92,9 +153,7 @@ impl<S: ShardSys> Tiering<S> {
                 partition.confirmed.borrow_mut().insert(segment.id);
                 continue;
             }
-            // The leader may just have deleted it.
-            let history = log.load_remote_history(Freshness::Current).await?;
-            let is_missing = history.get(segment.id).is_some_and(|now| now.state == segment.state);
+            let is_missing = self.is_still_finished(log, segment).await?;
             return Ok(is_missing.then(|| {
                 format!("the store of this node lacks {key}, so the local segment stays; all nodes need the same store")
             }));

@@ -52,7 +52,7 @@ impl<S: ShardSys> Tiering<S> {
             self.tier.counters.count(&log.topic, |totals| totals.copy_requests += 1);
             if let Err(error) = Box::pin(self.upload(&partition, epoch, local, end)).await {
                 self.tier.counters.count(&log.topic, |totals| totals.copy_errors += 1);
-                partition.report("the upload of a segment", &error);
+                partition.report(&format!("the upload of the segment at offset {}", local.base), &error);
                 break;
             }
             self.count_copy_lag(&partition);
@@ -140,7 +140,10 @@ impl<S: ShardSys> Tiering<S> {
         let keys = self.tier.keys(&log.topic, log.key, &segment);
         self.renew_pace().await;
         let pace = Arc::clone(&self.shard.catalog().start.upload_pace);
-        let mut upload = pin!(self.tier.call(StoreCall::Upload { key: keys.log, file, bytes: segment.bytes, pace }));
+        // Other replicas remove their segments for this copy, so it must have all that they can have.
+        let offsets = log.has_other_replicas().then_some(segment.start..segment.end);
+        let mut upload =
+            pin!(self.tier.call(StoreCall::Upload { key: keys.log, file, bytes: segment.bytes, offsets, pace }));
         let sys = &self.shard.sys;
         loop {
             match first_of(upload.as_mut(), sys.sleep_until(sys.now().plus_ms(REMOTE_PACE_INTERVAL_MS))).await {

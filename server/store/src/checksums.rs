@@ -1,8 +1,21 @@
 //! Verifies the batches of a segment that passes by in pieces, in constant memory.
 
+use std::ops::Range;
+
+use corelane_core::base::Offset;
 use corelane_core::record::header::{CHECKSUM_START, LENGTH_PREFIX_BYTES, MAGIC_AT};
 
-/// Each error is the position of the batch that is corrupt.
+/// The attributes and the last offset delta, which follow the checksum of a batch.
+const DELTA_END_BYTES: usize = 6;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Flaw {
+    /// The batch at this position.
+    Corrupt(u64),
+    /// No checksum covers a batch's base offset, or shows that whole batches are gone.
+    Lacks(Offset),
+}
+
 #[derive(Default)]
 pub(crate) struct Checksums {
     position: u64,
@@ -11,6 +24,10 @@ pub(crate) struct Checksums {
     head: Vec<u8>,
     /// Present once the head is complete.
     rest: Option<Rest>,
+    /// The first bytes after the head.
+    delta: Vec<u8>,
+    /// The offsets that must still come. Old message formats end that check.
+    offsets: Option<Range<Offset>>,
 }
 
 struct Rest {
@@ -26,7 +43,11 @@ enum Sum {
 }
 
 impl Checksums {
-    pub(crate) fn update(&mut self, mut piece: &[u8]) -> Result<(), u64> {
+    pub(crate) fn of(offsets: Option<Range<Offset>>) -> Self {
+        Self { offsets, ..Self::default() }
+    }
+
+    pub(crate) fn update(&mut self, mut piece: &[u8]) -> Result<(), Flaw> {
         while !piece.is_empty() {
             let wanted = self.rest.as_ref().map_or(CHECKSUM_START - self.head.len(), |rest| rest.bytes);
             let (taken, later) = piece.split_at(wanted.min(piece.len()));
@@ -35,16 +56,19 @@ impl Checksums {
             let Some(rest) = &mut self.rest else {
                 self.head.extend_from_slice(taken);
                 if taken.len() == wanted {
-                    self.rest = Some(Rest::after(&self.head).ok_or(self.batch_position)?);
+                    self.rest = Some(Rest::after(&self.head).ok_or(Flaw::Corrupt(self.batch_position))?);
                 }
                 continue;
             };
             rest.bytes -= taken.len();
+            self.delta.extend(taken.iter().take(DELTA_END_BYTES - self.delta.len()));
             if rest.add(taken) != rest.expected && rest.bytes == 0 {
-                return Err(self.batch_position);
+                return Err(Flaw::Corrupt(self.batch_position));
             }
             if rest.bytes == 0 {
+                self.count_offsets()?;
                 self.batch_position = self.position;
+                self.delta.clear();
                 self.head.clear();
                 self.rest = None;
             }
@@ -52,9 +76,23 @@ impl Checksums {
         Ok(())
     }
 
-    /// Checks that the last batch is whole.
-    pub(crate) fn finish(&self) -> Result<(), u64> {
-        if self.head.is_empty() { Ok(()) } else { Err(self.batch_position) }
+    fn count_offsets(&mut self) -> Result<(), Flaw> {
+        self.offsets = self.offsets.take().filter(|_| self.head.get(MAGIC_AT) == Some(&2));
+        let Some(offsets) = &mut self.offsets else { return Ok(()) };
+        let base = self.head.first_chunk().map(|bytes| Offset(i64::from_be_bytes(*bytes)));
+        let delta = self.delta.last_chunk().map(|bytes| i32::from_be_bytes(*bytes));
+        let delta = delta.filter(|_| base == Some(offsets.start)).ok_or(Flaw::Lacks(offsets.start))?;
+        offsets.start = Offset(offsets.start.0.saturating_add(i64::from(delta) + 1));
+        Ok(())
+    }
+
+    /// Checks that the last batch is whole, and has the last offset.
+    pub(crate) fn finish(&self) -> Result<(), Flaw> {
+        match &self.offsets {
+            _ if !self.head.is_empty() => Err(Flaw::Corrupt(self.batch_position)),
+            Some(offsets) if offsets.start != offsets.end => Err(Flaw::Lacks(offsets.start)),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -86,9 +86,9 @@ impl Store {
                     Backend::Bucket(bucket) => bucket.put(&key, contents).await,
                 }
             }
-            StoreCall::Upload { key, file, bytes, pace } => {
+            StoreCall::Upload { key, file, bytes, offsets, pace } => {
                 check_key(&key)?;
-                let segment = Segment::new(file, bytes, self.pacer.at(pace), cancelled, self.priority.pause);
+                let segment = Segment::new(file, bytes, offsets, self.pacer.at(pace), cancelled, self.priority.pause);
                 match &self.backend {
                     Backend::Directory(directory) => directory.upload(key, segment).await,
                     Backend::Bucket(bucket) => bucket.upload(key, segment).await,

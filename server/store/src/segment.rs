@@ -1,14 +1,16 @@
 //! Reads a local segment for an upload: step by step, at the node's pace, and with its checksums verified.
 
 use std::fs::File;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use corelane_core::base::Offset;
 use corelane_core::limits::STORE_STEP_BYTES;
 use corelane_core::remote::store::{StoreError, StoreFault};
 
-use crate::checksums::Checksums;
+use crate::checksums::{Checksums, Flaw};
 use crate::lane::Progress;
 use crate::pace::Pace;
 use crate::{Cancelled, unavailable};
@@ -27,8 +29,15 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    pub(crate) fn new(file: SegmentFile, bytes: u64, pace: Pace, cancelled: Cancelled, pause: fn()) -> Self {
-        Self { bytes, file, position: 0, checksums: Checksums::default(), pace, cancelled, pause }
+    pub(crate) fn new(
+        file: SegmentFile,
+        bytes: u64,
+        offsets: Option<Range<Offset>>,
+        pace: Pace,
+        cancelled: Cancelled,
+        pause: fn(),
+    ) -> Self {
+        Self { bytes, file, position: 0, checksums: Checksums::of(offsets), pace, cancelled, pause }
     }
 
     pub(crate) fn is_read(&self) -> bool {
@@ -58,7 +67,13 @@ impl Segment {
         file.read_exact_at(buffer, self.position)
             .map_err(|error| local(format!("cannot be read at position {}: {error}", self.position)))?;
         self.position += bytes as u64;
-        let corrupt = |position| local(format!("has a corrupt batch at position {position}"));
+        let corrupt = |flaw| match flaw {
+            Flaw::Corrupt(position) => local(format!("has a corrupt batch at position {position}")),
+            Flaw::Lacks(offset) => local(format!(
+                "lacks offset {offset}, which another replica may have; let that one lead and rebuild this one, or \
+                 delete the records up to there"
+            )),
+        };
         self.checksums.update(buffer).map_err(corrupt)?;
         if self.is_read() { self.checksums.finish().map_err(corrupt) } else { Ok(()) }
     }

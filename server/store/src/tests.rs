@@ -8,14 +8,14 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use corelane_core::base::Timestamp;
+use corelane_core::base::{Offset, Timestamp};
 use corelane_core::config::{StoreBackend, StoreConfig};
 use corelane_core::limits::{STORE_STEP_BYTES, STORE_UPLOADS_MAX};
 use corelane_core::record::{BatchBuilder, BatchOptions};
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 use tempfile::TempDir;
 
-use crate::checksums::Checksums;
+use crate::checksums::{Checksums, Flaw};
 use crate::{BlockingStore, Cancelled, Priority, Store, StoreThread};
 
 type Call = StoreCall<Arc<File>>;
@@ -39,7 +39,7 @@ pub(crate) fn upload(key: &str, segment: &[u8], bytes_per_second: u64) -> Call {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&[segment, &[0; 100]].concat()).unwrap();
     let pace = Arc::new(AtomicU64::new(bytes_per_second));
-    Call::Upload { key: key.to_owned(), file: Arc::new(file), bytes: segment.len() as u64, pace }
+    Call::Upload { key: key.to_owned(), file: Arc::new(file), bytes: segment.len() as u64, offsets: None, pace }
 }
 
 pub(crate) fn put(key: &str) -> Call {
@@ -152,6 +152,20 @@ fn checksums_cover_each_byte_in_pieces_of_any_size() {
         let is_free = [0..8, second..second + 8, second + 12..second + 16].iter().any(|free| free.contains(&index));
         assert_eq!(verify(&changed, 7).is_ok(), is_free, "byte {index}");
     }
+}
+
+#[test]
+fn a_segment_must_have_each_of_its_offsets() {
+    let verify = |bases: &[i64]| {
+        let segment: Vec<u8> =
+            bases.iter().flat_map(|base| [&base.to_be_bytes()[..], &batch(5)[8..]].concat()).collect();
+        let mut checksums = Checksums::of(Some(Offset(7)..Offset(10)));
+        segment.chunks(5).try_for_each(|piece| checksums.update(piece)).and_then(|()| checksums.finish())
+    };
+    assert_eq!(verify(&[7, 8, 9]), Ok(()));
+    assert_eq!(verify(&[7, 9]), Err(Flaw::Lacks(Offset(8))));
+    assert_eq!(verify(&[7, 8]), Err(Flaw::Lacks(Offset(9))));
+    assert_eq!(verify(&[7, 72, 9]), Err(Flaw::Lacks(Offset(8))));
 }
 
 #[test]

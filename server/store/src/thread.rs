@@ -64,8 +64,8 @@ impl StoreThread {
     ) {
         let call = match call {
             StoreCall::Put { key, contents } => StoreCall::Put { key, contents },
-            StoreCall::Upload { key, file, bytes, pace } => {
-                StoreCall::Upload { key, file: Box::new(file) as SegmentFile, bytes, pace }
+            StoreCall::Upload { key, file, bytes, offsets, pace } => {
+                StoreCall::Upload { key, file: Box::new(file) as SegmentFile, bytes, offsets, pace }
             }
             StoreCall::Get { key, range, bytes_max } => StoreCall::Get { key, range, bytes_max },
             StoreCall::Delete { keys } => StoreCall::Delete { keys },

@@ -15,6 +15,10 @@ impl<S: Sys> PartitionLog<S> {
         self.machine.borrow().settings().tiering.is_some()
     }
 
+    pub(crate) fn has_other_replicas(&self) -> bool {
+        self.on_progress.borrow().is_some()
+    }
+
     /// Whether less than twice the floor is free. Copied segments then go ahead of their local retention.
     pub(crate) fn is_near_floor(&self) -> bool {
         self.lacks_space() || self.credit.borrow().floor().is_near()
