@@ -109,11 +109,12 @@ def test_a_hanging_store_delays_neither_clients_nor_a_stop(tmp_path):
 
 
 @pytest.mark.full_only
-def test_wrong_keys_are_explained(tmp_path):
+def test_wrong_keys_and_a_wrong_bucket_are_explained(tmp_path):
     with Seaweed(tmp_path / "seaweed") as store:
         for name, expected in [
             ("aws.access.key.id", "does not know the access key id"),
             ("aws.secret.access.key", "the secret key does not match"),
+            ("s3.bucket.name", "the bucket mistyped does not exist"),
         ]:
             status, output = check(tmp_path, store.settings() | {STORAGE + name: "mistyped"})
             assert status != 0 and expected in output and STORAGE + name in output, output

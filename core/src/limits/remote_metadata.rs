@@ -28,7 +28,7 @@ pub const REMOTE_METADATA_WAIT_MS: u64 = 15_000;
 pub const REMOTE_METADATA_BACKOFF_MS_MIN: u64 = 100;
 pub const REMOTE_METADATA_BACKOFF_MS_MAX: u64 = 2_000;
 
-/// Time between two checks of the topic's settings and of its failing partitions.
+/// Time between two checks of the topic's identity and of its failing partitions.
 pub const REMOTE_METADATA_CHECK_MS: u64 = 2_000;
 
 /// A failure that has not recurred for this long is no longer reported. The node may have nothing more to write.
