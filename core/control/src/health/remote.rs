@@ -90,8 +90,10 @@ impl Remote {
         }
     }
 
+    /// Each upload begins with a read, so an unreachable store shows only in failing reads.
     fn has_stalled_uploads(&self) -> bool {
         self.behind.partitions > 0
+            || lasting(&self.reads, REMOTE_STORE_WARNING_MS).is_some()
             || lasting(&self.writes, REMOTE_STORE_WARNING_MS).is_some()
             || lasting(&self.metadata, REMOTE_METADATA_WARNING_MS).is_some()
     }
@@ -139,7 +141,7 @@ pub(super) fn add_findings(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Fi
     };
     let effect = "Segments stay on the local disks, which fill.";
     add_outage("Writes to", effect, having(nodes, &|it| lasting(&it.writes, REMOTE_STORE_WARNING_MS)));
-    let effect = "Consumers of old records and new replicas wait.";
+    let effect = "Consumers of old records and new replicas wait. So do uploads, and the local disks fill.";
     add_outage("Reads from", effect, having(nodes, &|it| lasting(&it.reads, REMOTE_STORE_WARNING_MS)));
     add_metadata(nodes, found);
     add_partitions(nodes, found);
