@@ -8,6 +8,7 @@ from pathlib import Path
 
 from harness.broker import Broker
 from harness.cluster import Cluster
+from harness.links import NoLinks
 from harness.paths import WORK
 from harness.toolbox import Toolbox
 
@@ -52,5 +53,5 @@ class TieredCluster(Cluster):
         self.store = directory / "remote"
         self.store.mkdir()
         patient = {"broker.session.timeout.ms": SESSION_MS, "replica.lag.time.max.ms": SESSION_MS}
-        super().__init__(directory, kinds, toolbox, settings=plugin_settings(self.store, 3) | patient)
+        super().__init__(directory, kinds, toolbox, links=NoLinks, settings=plugin_settings(self.store, 3) | patient)
         self.controller.settings["broker.session.timeout.ms"] = SESSION_MS

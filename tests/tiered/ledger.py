@@ -136,6 +136,11 @@ class Ledger:
 
         until("Kafka serves remote records", serves, SECONDS_MAX)
 
+    def check_records(self) -> None:
+        """The part of `check` that needs no state of the producers."""
+        assert self.offset(LOG_START) == 0
+        assert self._read(0, "read_uncommitted") == [(it.offset, it.value) for it in self.entries]
+
     def check(self) -> None:
         """Both isolation levels, searches by time and a producer's retries give what was written."""
         assert self.offset(LOG_START) == 0
