@@ -11,6 +11,7 @@
 mod administrator;
 pub mod bounds;
 pub mod broker;
+pub mod bucket;
 pub mod case;
 pub mod changes;
 pub mod client;

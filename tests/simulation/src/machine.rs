@@ -14,6 +14,7 @@ use corelane_server::sys::Sys;
 use corelane_server::sys::scheduler::give_turns;
 
 use crate::bounds::Bounds;
+use crate::bucket::Bucket;
 use crate::disk::journals::JournalUse;
 use crate::disk::names::Inode;
 use crate::disk::{AfterTruncation, Crash, Disk, Faults, FileFault, Planted};
@@ -26,12 +27,13 @@ use crate::sys::{SimulatedFile, SimulatedSys};
 /// A message between the shards of a simulated node.
 pub(crate) type Mail = calls::Mail<SimulatedFile, End>;
 
-/// A world: one clock, one network, any number of machines.
+/// A world: one clock, one network, one bucket, any number of machines.
 pub struct Simulation {
     /// Tasks and time.
     pub executor: Executor,
     /// Where the clients connect.
     pub network: Network,
+    pub bucket: Bucket,
     seed: u64,
     machines: RefCell<Vec<Machine>>,
 }
@@ -42,7 +44,8 @@ impl Simulation {
     pub fn new(seed: u64) -> Self {
         let executor = Executor::new(seed);
         let network = Network::new(&executor, Random::new(seed, "network"));
-        Self { executor, network, seed, machines: RefCell::default() }
+        let bucket = Bucket::new(&executor, Random::new(seed, "bucket"));
+        Self { executor, network, bucket, seed, machines: RefCell::default() }
     }
 
     #[must_use]
@@ -60,6 +63,7 @@ impl Simulation {
         let machine = Machine(Rc::new(MachineInner {
             executor: self.executor.clone(),
             network: self.network.clone(),
+            bucket: self.bucket.clone(),
             disk: RefCell::new(Disk::new(Random::new(self.seed, &format!("{name} disk")))),
             modified: RefCell::default(),
             random: RefCell::new(Random::new(self.seed, name)),
@@ -103,6 +107,7 @@ impl Drop for Simulation {
         }
         // Machines, their processes, the processes' mail and the executor's tasks hold each other.
         self.executor.clear();
+        self.bucket.end_watch();
         for machine in self.machines.take() {
             for process in machine.0.processes.take() {
                 drop(process.0.mailboxes.replace(Mailboxes::new(0)));
@@ -118,6 +123,7 @@ pub struct Machine(pub(crate) Rc<MachineInner>);
 pub(crate) struct MachineInner {
     pub(crate) executor: Executor,
     pub(crate) network: Network,
+    pub(crate) bucket: Bucket,
     pub(crate) disk: RefCell<Disk>,
     /// When each file was last written to.
     pub(crate) modified: RefCell<BTreeMap<Inode, Timestamp>>,
@@ -384,6 +390,12 @@ impl Machine {
     /// Sets the disk's faults from now on.
     pub fn set_faults(&self, faults: Faults) {
         self.0.disk.borrow_mut().faults = faults;
+    }
+
+    /// Bytes of the blocks that its files take.
+    #[must_use]
+    pub fn taken_bytes(&self) -> u64 {
+        self.0.disk.borrow().taken_bytes()
     }
 
     /// Makes the disk full. Removing files still frees space.

@@ -13,11 +13,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Monotonic, ShardId, Timestamp};
+use corelane_core::config::StoreConfig;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
+use corelane_core::remote::store::{StoreCall, StoreError};
 use corelane_server::sys::scheduler::Scheduler;
 use corelane_server::sys::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 
+use crate::bucket::Event;
 use crate::disk::names::Inode;
 use crate::disk::{Operation, Outcome};
 use crate::executor::{Executor, Group, Slot};
@@ -65,7 +68,7 @@ pub struct SimulatedSys {
 /// An open file.
 #[derive(Clone, Debug)]
 pub struct SimulatedFile {
-    inode: Inode,
+    pub(crate) inode: Inode,
     writable: bool,
     /// Opened with [`OpenMode::Blocks`].
     by_blocks: bool,
@@ -202,6 +205,14 @@ impl SimulatedSys {
         pending().await
     }
 
+    /// Lets a crash that is scheduled for a point strike between two operations of the disk.
+    async fn pass_point(&self) {
+        self.while_alive().await;
+        if !self.machine().disk.borrow_mut().passes_point() {
+            self.die::<()>().await;
+        }
+    }
+
     async fn change_off_shard(self, operation: Operation, typical_ns: u64) -> io::Result<()> {
         self.change(operation, Some(typical_ns)).await.map(drop)
     }
@@ -316,11 +327,16 @@ impl Sys for SimulatedSys {
 
     fn call_store(
         &self,
-        _: &std::sync::Arc<corelane_core::config::StoreConfig>,
-        _: corelane_core::remote::store::StoreCall<Self::File>,
-    ) -> impl Future<Output = Result<Bytes, corelane_core::remote::store::StoreError>> + 'static {
-        use corelane_core::remote::store::{StoreError, StoreFault};
-        std::future::ready(Err(StoreError::new(StoreFault::Unavailable, "no store")))
+        _: &Arc<StoreConfig>,
+        call: StoreCall<SimulatedFile>,
+    ) -> impl Future<Output = Result<Bytes, StoreError>> + 'static {
+        let sys = self.clone();
+        async move {
+            sys.pass_point().await;
+            let answer = sys.machine().bucket.call(&sys.process, call).wait().await;
+            sys.pass_point().await;
+            answer
+        }
     }
 
     fn download(&self, _: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
@@ -591,6 +607,9 @@ impl Sys for SimulatedSys {
     }
 
     fn rename(&self, from: PathBuf, to: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
+        if self.process.0.alive.get() && to.to_string_lossy().ends_with(".log.deleted") {
+            self.machine().bucket.announce(&self.process.0.machine, Event::LocalRemoval { path: &from });
+        }
         self.clone().change_off_shard(Operation::Rename(from, to), HELPER_NS)
     }
 

@@ -33,5 +33,6 @@ mod scenarios;
 mod seeds;
 mod subscriptions;
 mod tail_cache;
+mod tiered;
 mod toy_broker;
 mod transactions;

@@ -103,7 +103,7 @@ impl ClusterCase {
     }
 }
 
-fn draw_damage(random: &mut Random) -> Damage {
+pub(super) fn draw_damage(random: &mut Random) -> Damage {
     match random.below(6) {
         0 => Damage::LostTails,
         1 | 2 => Damage::Restored { age_ms: random.between(500, 8000), is_cold: random.chance(500) },

@@ -8,6 +8,7 @@ use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
 
 use super::logs::{self, Cleanup, ReplicaLog};
 use super::nodes::DIRECTORIES;
+use super::tiers::copies;
 use super::{Cluster, broker_of};
 use crate::machine::Machine;
 use crate::promises::Partition;
@@ -40,14 +41,22 @@ impl Cluster {
         let mut final_logs = Vec::new();
         let partitions = self.clients.history.borrow().partitions(&self.clients.controller.image());
         for partition in partitions.into_iter().filter(|(topic, _)| !topic.starts_with("__")) {
-            let log = logs::read(self.nodes[self.clients.first_replica(partition)].machine(), partition);
+            let machine = self.nodes[self.clients.first_replica(partition)].machine();
+            let log = copies::both_tiers(machine, partition);
             if let Some(what) = logs::batch_behind_its_marker(&log)
                 && self.clients.history.borrow().keeps_transactions(partition)
             {
                 self.clients.violation(format!("{partition:?}: {what}"));
             }
             self.clients.history.borrow_mut().check_transactions(partition, &logs::transactions(&log));
-            left.insert(partition, logs::values(&log));
+            let mut values = logs::values(&log);
+            if self.is_tiered(partition) {
+                // Retention may have taken all records.
+                let start = usize::try_from(copies::local_start(machine, partition)).unwrap_or(0);
+                values.resize(values.len().max(start), None);
+                self.check_copies_are_kept(partition, &log);
+            }
+            left.insert(partition, values);
             final_logs.push((partition, log));
         }
         let missing = match missing {
@@ -59,6 +68,7 @@ impl Cluster {
             return left;
         }
         for (partition, log) in final_logs {
+            self.compare_served(partition, &log, give_up).await;
             self.compare_committed(partition, &log, give_up).await;
         }
         left
@@ -95,11 +105,14 @@ impl Cluster {
         if let Some(name) = self.nodes.iter().find_map(|node| left_by_move(node.machine())) {
             return Some(format!("a move between disks has left {name}"));
         }
+        if let Some(pending) = self.pending_tiering() {
+            return Some(pending);
+        }
         partitions(&image).find_map(|((name, index), is)| {
             let cleanup = Cleanup::of(&image, name);
             let from = self.clients.history.borrow().deleted_below((name, index));
             let mut replicas =
-                is.replicas.iter().map(|id| logs::read(self.nodes[broker_of(*id)].machine(), (name, index)));
+                is.replicas.iter().map(|id| copies::both_tiers(self.nodes[broker_of(*id)].machine(), (name, index)));
             let first = replicas.next()?;
             replicas.find_map(|other| {
                 let difference = logs::difference(&first, &other, from, cleanup)?;

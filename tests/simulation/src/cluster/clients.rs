@@ -17,6 +17,7 @@ use corelane_core::record::{BatchBuilder, BatchOptions};
 use super::history::History;
 use super::logs::{self, Cleanup};
 use super::nodes::PORT;
+use super::tiers::Departed;
 use super::{REPLICAS, broker_of, node_id};
 use crate::client::Link;
 use crate::controller::Controller;
@@ -60,6 +61,7 @@ pub(super) struct Clients {
     pub(super) deletions: Rc<Cell<usize>>,
     /// Records that were sent in batches of their own.
     pub(super) single_records: Rc<Cell<u64>>,
+    pub(super) departed: Rc<RefCell<Departed>>,
 }
 
 impl Clients {
@@ -242,6 +244,7 @@ impl Clients {
                         // After a loss the partition may be shorter. Otherwise the records are deleted, or the replica
                         // lags.
                         if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
+                            self.allow_retention(partition);
                             let history = self.history.borrow();
                             offset = history.deleted_below(partition).max(if history.may_have_lost(partition) {
                                 0
@@ -272,6 +275,7 @@ impl Clients {
         from: i64,
         sent_at: Monotonic,
     ) -> Result<i64, BadFetch> {
+        self.may_start_at(partition, part.log_start_offset.0);
         let (image, mut history) = (self.controller.image(), self.history.borrow_mut());
         history.saw_high_watermark(partition, part.high_watermark.0, sent_at, &image);
         let cleanup = Cleanup::of(&image, partition.0);

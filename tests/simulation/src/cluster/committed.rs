@@ -11,11 +11,12 @@ use corelane_core::record::EndMarker;
 
 use super::clients::RETRY_MS;
 use super::logs::{self, Cleanup, ReplicaLog};
+use super::tiers::copies;
 use super::{Cluster, broker_of};
 use crate::promises::Partition;
 use crate::reading::{FETCH_VERSION, request};
 
-const READ_COMMITTED: i8 = 1;
+pub(super) const READ_COMMITTED: i8 = 1;
 
 impl Cluster {
     /// Checks that each replica serves the committed records of `log`; if it is compacted, the last of each key.
@@ -45,7 +46,8 @@ impl Cluster {
 
     /// The first offset that was read, and the batches from there to `end`.
     async fn read_committed(&self, broker: usize, partition: Partition, end: i64) -> Result<(i64, ReplicaLog), String> {
-        let first = logs::read(self.nodes[broker].machine(), partition).into_keys().next().unwrap_or(end);
+        self.clients.allow_retention(partition);
+        let first = copies::both_tiers(self.nodes[broker].machine(), partition).into_keys().next().unwrap_or(end);
         let from = first.max(self.clients.history.borrow().deleted_below(partition));
         let mut read = ReplicaLog::new();
         let mut offset = from;
@@ -68,7 +70,7 @@ impl Cluster {
 }
 
 /// Drops the markers, and the batches of the transactions that a response lists as aborted.
-fn without_aborted(mut batches: ReplicaLog, part: &fetch_response::PartitionData) -> ReplicaLog {
+pub(super) fn without_aborted(mut batches: ReplicaLog, part: &fetch_response::PartitionData) -> ReplicaLog {
     let mut listed = Vec::from_iter(part.aborted_transactions.iter().flatten());
     let mut aborting = BTreeSet::new();
     batches.retain(|_, (_, bytes)| {

@@ -6,6 +6,7 @@ use corelane_core::protocol::ApiKey;
 
 use super::Cluster;
 use super::incidents::Incident;
+use crate::bucket::StoreTrouble;
 use crate::controller::{Conduct, SESSION_MS};
 use crate::disk::{AfterTruncation, Crash, Faults};
 use crate::network::FalseEvidence;
@@ -63,6 +64,10 @@ pub enum Fault {
     FillDisk { broker: usize, ms: u64 },
     /// Each sync of a broker takes up to `ms_max` longer, for a time.
     SlowSyncs { broker: usize, ms_max: u64, ms: u64 },
+    /// Calls to the bucket go wrong for a time: those of one broker, or of all.
+    TroubleStore { broker: Option<usize>, trouble: StoreTrouble, per_mille: u64, ms: u64 },
+    /// A crash at so many points of a broker's disk from now; see [`Disk`](crate::disk::Disk).
+    CrashAtPoint { broker: usize, points: u64, crash: Crash },
     /// A plan waits for the end of the incident before it, and a script must do so itself.
     Incident(Incident),
     /// The link between two brokers is cut for a time.
@@ -118,6 +123,7 @@ impl Fault {
             | Self::Pause { ms, .. }
             | Self::FillDisk { ms, .. }
             | Self::SlowSyncs { ms, .. }
+            | Self::TroubleStore { ms, .. }
             | Self::Cut { ms, .. }
             | Self::CutFromBrokers { ms, .. }
             | Self::CutFromController { ms, .. }
@@ -125,7 +131,11 @@ impl Fault {
             | Self::Mislead { ms, .. }
             | Self::TroubleController { ms, .. }
             | Self::PauseController { ms } => ms,
-            Self::AfterTruncation { .. } | Self::MendDisk { .. } | Self::Incident(_) | Self::PreferFirstReplicas => 0,
+            Self::AfterTruncation { .. }
+            | Self::CrashAtPoint { .. }
+            | Self::MendDisk { .. }
+            | Self::Incident(_)
+            | Self::PreferFirstReplicas => 0,
         }
     }
 }
@@ -220,6 +230,13 @@ impl Cluster {
                 let machine = self.nodes[broker].machine().clone();
                 machine.slow_syncs(ms_max);
                 self.later(ms, move || machine.slow_syncs(0));
+            }
+            Fault::TroubleStore { broker, trouble, per_mille, ms } => {
+                self.bucket().trouble(broker.map(|broker| self.nodes[broker].machine()), trouble, per_mille, ms);
+            }
+            Fault::CrashAtPoint { broker, points, crash } => {
+                let machine = self.nodes[broker].machine();
+                machine.crash_at(machine.points() + points, crash);
             }
             Fault::Incident(incident) => self.begin_incident(incident),
             Fault::Cut { brokers: (one, other), one_way, ms } => {

@@ -112,6 +112,29 @@ impl History {
         self.deleted_below.iter().find(|(of, _)| **of == partition).map_or(0, |(_, before)| *before)
     }
 
+    /// The values that producers have sent to a partition.
+    pub(super) fn sent_to(&self, partition: Partition) -> impl Iterator<Item = &Bytes> {
+        self.sent.get(&partition).into_iter().flat_map(BTreeMap::values).flatten()
+    }
+
+    /// Voids all responses about a partition, because any election may lose its records.
+    pub(super) fn allow_unclean_elections(&mut self, partition: Partition) {
+        self.void.insert(partition, Void { at: Monotonic(u64::MAX), leader_epoch: i32::MAX });
+    }
+
+    /// Drops all promises about a partition whose topic is about to be deleted.
+    pub(super) fn forget(&mut self, partition: Partition) {
+        self.topics.remove(partition.0);
+        self.records.retain(|(of, _), _| *of != partition);
+        self.high_watermarks.remove(&partition);
+        self.allow_unclean_elections(partition);
+    }
+
+    /// The expected outcome of the transaction of a record.
+    pub(super) fn outcome(&self, partition: Partition, value: &Bytes) -> Option<Outcome> {
+        self.outcomes.get(&(partition, value.clone())).copied()
+    }
+
     /// Offset of the last record that was acknowledged; 0 before the first.
     #[must_use]
     pub fn last_acknowledged(&self, partition: Partition) -> i64 {
@@ -264,7 +287,9 @@ impl History {
             self.losses.note_repairs(partition, is, image);
             let was_at_risk = self.at_risk.contains_key(&partition);
             if self.losses.is_at_risk(partition, self.topics[partition.0], is, image) {
-                self.void.insert(partition, Void { at: now, leader_epoch: is.leader_epoch.0 });
+                let void = self.void.entry(partition).or_insert(Void { at: now, leader_epoch: is.leader_epoch.0 });
+                void.at = void.at.max(now);
+                void.leader_epoch = void.leader_epoch.max(is.leader_epoch.0);
                 if !was_at_risk {
                     self.put_at_risk(partition, image);
                 }

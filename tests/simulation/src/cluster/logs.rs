@@ -31,7 +31,7 @@ const FILE_KINDS: [&str; 5] = ["log", "index", "timeindex", "txnindex", "snapsho
 pub(crate) type ReplicaLog = BTreeMap<i64, (i32, Bytes)>;
 
 /// Topic and index. Unlike those of clients, the name may be made at run time.
-type Partition<'a> = (&'a str, i32);
+pub(super) type Partition<'a> = (&'a str, i32);
 
 /// Whether the records of a topic stay as they were written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub(super) fn synced_prefix(machine: &Machine, partition: Partition) -> ReplicaL
 }
 
 /// The batches that are synced in their segments, or that a start would replay from a journal.
-fn on_device(machine: &Machine, partition: Partition) -> ReplicaLog {
+pub(super) fn on_device(machine: &Machine, partition: Partition) -> ReplicaLog {
     let name = format!("{}-{}", partition.0, partition.1);
     let mut entries = machine.0.disk.borrow().journal_entries(|folder| folder == name);
     entries.sort_by_key(|entry| entry.position);
@@ -81,12 +81,12 @@ fn on_device(machine: &Machine, partition: Partition) -> ReplicaLog {
 }
 
 /// The data directory that has a partition.
-fn directory_of(machine: &Machine, (topic, index): Partition) -> &'static str {
+pub(super) fn directory_of(machine: &Machine, (topic, index): Partition) -> &'static str {
     let has_it = |directory: &&str| !machine.names(format!("{directory}/{topic}-{index}")).is_empty();
     DIRECTORIES.into_iter().find(has_it).unwrap_or(DIRECTORY)
 }
 
-fn folder_of(machine: &Machine, partition: Partition) -> String {
+pub(super) fn folder_of(machine: &Machine, partition: Partition) -> String {
     format!("{}/{}-{}", directory_of(machine, partition), partition.0, partition.1)
 }
 
@@ -232,7 +232,7 @@ pub(crate) fn records(log: &ReplicaLog) -> impl Iterator<Item = (i64, Bytes)> {
     log.values().flat_map(|(_, bytes)| records_of(bytes))
 }
 
-fn records_of(bytes: &Bytes) -> Vec<(i64, Bytes)> {
+pub(super) fn records_of(bytes: &Bytes) -> Vec<(i64, Bytes)> {
     keyed_records_of(bytes).into_iter().filter_map(|(offset, _, value)| Some((offset, value?))).collect()
 }
 

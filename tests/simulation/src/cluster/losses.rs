@@ -14,6 +14,7 @@ use corelane_core::base::{BrokerEpoch, NodeId};
 use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
 
 use super::logs;
+use super::tiers::copies;
 use crate::machine::Machine;
 use crate::promises::{Durability, Partition};
 
@@ -84,7 +85,11 @@ impl Losses {
 
     /// The records that each replica has on its device.
     pub(super) fn synced_copies(&self, partition: Partition, is: &PartitionImage) -> Vec<Records> {
-        let synced = |id| logs::records(&logs::synced_prefix(&self.machines[id], partition)).collect();
+        let synced = |id| {
+            let mut log = copies::remote_part(&self.machines[id], partition);
+            log.extend(logs::synced_prefix(&self.machines[id], partition));
+            logs::records(&log).collect()
+        };
         is.replicas.iter().map(synced).collect()
     }
 
@@ -102,6 +107,6 @@ impl Losses {
                 && !self.machines[&id].has_failed_directory()
         };
         let electable = is.replicas.iter().filter(|id| **id == leader || can_lead(**id));
-        Some(electable.map(|id| logs::records(&logs::read(&self.machines[id], partition)).collect()).collect())
+        Some(electable.map(|id| logs::records(&copies::both_tiers(&self.machines[id], partition)).collect()).collect())
     }
 }

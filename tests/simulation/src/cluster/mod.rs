@@ -15,6 +15,7 @@
 //! | each leader epoch had one leader: where two logs have a batch of one epoch at one offset, it is the same one, at any time | `logs` |
 //! | a batch that a follower has replaced is gone from its device too | `logs` |
 //! | every replica is in sync again within minutes, and no broker has put one aside as stray | `checks` |
+//! | tiered topics keep their records in one tier or the other | `tiers` |
 //! | a process that is not registered has not acted as a broker | `starts` |
 //! | no broker has sent the controller a request that breaks the protocol | `controller` |
 //! | the controller has lost no record that an observer has seen | `controller` |
@@ -35,6 +36,7 @@ mod overload;
 mod producers;
 mod script;
 mod starts;
+pub mod tiers;
 pub mod transactions;
 
 use std::cell::{Cell, RefCell};
@@ -65,12 +67,13 @@ use history::History;
 use losses::Losses;
 use nodes::{Common, Node};
 pub use script::Script;
+use tiers::{Audit, TierUse};
 use transactions::TRANSACTION_TOPIC;
 
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 /// Replicas of each partition, and voters among combined nodes.
 const REPLICAS: usize = 3;
-/// Virtual time that a case may take.
+/// Virtual time that a case may take, beside its rest.
 const LIMIT_MS: u64 = 30 * 60_000;
 /// Time for the cluster to begin.
 const START_MS: u64 = 60_000;
@@ -106,6 +109,8 @@ pub struct ClusterCase {
     pub deletes_records: bool,
     /// Whether a client commits and aborts transactions, in a topic of its own.
     pub has_transactions: bool,
+    /// The brokers have tiered storage, and the topic of the transactions is tiered.
+    pub is_tiered: bool,
     /// Further settings of the brokers.
     pub settings: Vec<(&'static str, &'static str)>,
     /// Further settings of the controller.
@@ -131,6 +136,9 @@ pub struct Report {
     pub excused: usize,
     /// Fencings of brokers that had neither crashed nor begun to stop.
     pub live_fencings: usize,
+    pub tiers: TierUse,
+    /// Points that the disk of the first broker passed from the start of the script until all was healed.
+    pub points: u64,
     /// Hash and number of the trace's lines.
     pub trace: (u64, u64),
     tail: String,
@@ -168,6 +176,7 @@ impl ClusterCase {
             topics: vec![plain, strict],
             deletes_records: false,
             has_transactions: false,
+            is_tiered: false,
             settings: Vec::new(),
             controller_settings: Vec::new(),
             faults: Vec::new(),
@@ -285,7 +294,7 @@ impl ClusterCase {
         let simulation = Simulation::new(self.seed);
         let cluster = Cluster::new(&simulation, self);
         let script = Box::pin(script(Script(cluster.clone())));
-        let course = simulation.run(LIMIT_MS, cluster.clone().course(self.clone(), script));
+        let course = simulation.run(LIMIT_MS + self.rest_ms, cluster.clone().course(self.clone(), script));
         cluster.check_second_processes();
         cluster.clients.controller.export(self.seed);
         let mut violations = match course {
@@ -308,6 +317,8 @@ impl ClusterCase {
             may_have_lost: may_have_lost.count(),
             excused: cluster.clients.history.borrow().excused(),
             live_fencings: cluster.clients.history.borrow().live_fencings(),
+            points: cluster.points.get(),
+            tiers: cluster.audit.borrow().used,
             trace: simulation.executor.trace_hash(),
             tail: simulation.executor.trace_tail(),
         }
@@ -341,6 +352,9 @@ struct Cluster {
     no_incident: Signal,
     /// The time up to which faults other than incidents may have an effect.
     disturbed_until: Rc<Cell<Monotonic>>,
+    audit: Rc<RefCell<Audit>>,
+    /// See [`Report::points`].
+    points: Rc<Cell<u64>>,
 }
 
 impl Cluster {
@@ -381,12 +395,20 @@ impl Cluster {
             acknowledged: Rc::default(),
             deletions: Rc::default(),
             single_records: Rc::default(),
+            departed: Rc::default(),
         };
         let no_incident = Signal::default();
         no_incident.raise();
         let disturbed_until = Rc::new(Cell::new(Monotonic(0)));
         let workload = case.partitions().into();
-        Self { nodes, spare, common: Rc::new(common), clients, workload, no_incident, disturbed_until }
+        let audit = Rc::default();
+        let points = Rc::default();
+        let common = Rc::new(common);
+        let cluster = Self { nodes, spare, common, clients, workload, no_incident, disturbed_until, audit, points };
+        if case.is_tiered {
+            cluster.audit_tiers();
+        }
+        cluster
     }
 
     fn executor(&self) -> &Executor {
@@ -406,6 +428,7 @@ impl Cluster {
             return BTreeMap::new();
         }
         self.start_clients(&case).await;
+        let first_point = self.nodes[0].machine().points();
         script.await;
         for (wait_ms, fault) in &case.faults {
             if matches!(fault, Fault::Incident(_)) {
@@ -417,7 +440,12 @@ impl Cluster {
         }
         self.no_incident.wait().await;
         executor.sleep_ms(case.rest_ms).await;
+        self.points.set(self.nodes[0].machine().points().saturating_sub(first_point));
         clients.network.heal_all();
+        self.bucket().heal();
+        if case.is_tiered {
+            self.nodes.iter().for_each(|node| node.machine().let_be());
+        }
         clients.controller.behave(Conduct::default());
         self.end_second_process();
         self.nodes.iter().for_each(Node::let_start);
@@ -440,7 +468,9 @@ impl Cluster {
         if case.has_transactions {
             // Two partitions have different leaders, so one of them has to ask another broker.
             for (name, partitions) in [(TRANSACTION_TOPIC, 1), (TRANSACTED_TOPIC, 2)] {
-                let topic = TopicPlan { name, partitions, durability: Durability::Plain, configs: Vec::new() };
+                let is_tiered = case.is_tiered && name == TRANSACTED_TOPIC;
+                let configs = if is_tiered { tiers::TRANSACTED.to_vec() } else { Vec::new() };
+                let topic = TopicPlan { name, partitions, durability: Durability::Plain, configs };
                 clients.create(&mut random, &topic).await;
             }
             let partitions = vec![(TRANSACTED_TOPIC, 0), (TRANSACTED_TOPIC, 1)];
@@ -456,6 +486,10 @@ impl Cluster {
                 let deleting = clients.clone().keep_deleting(random("deleter"), partition);
                 executor.spawn_client(format!("deleter {number}"), deleting);
             }
+        }
+        if case.is_tiered {
+            self.start_rereaders();
+            self.start_weak_topics(case).await;
         }
     }
 }
@@ -475,6 +509,7 @@ pub struct Outcome {
     pub excused: usize,
     /// Fencings of brokers that had neither crashed nor begun to stop.
     pub live_fencings: usize,
+    pub tiers: TierUse,
     /// Partitions with a producer.
     pub partitions: usize,
     /// A description of each failed case, by its seed.
@@ -498,9 +533,10 @@ pub fn run_all(cases: &[ClusterCase]) -> Outcome {
             outcome.live_fencings += report.live_fencings;
             outcome.may_have_lost += report.may_have_lost;
             outcome.excused += report.excused;
+            outcome.tiers += report.tiers;
             outcome.partitions += case.partitions().len();
             if !report.violations.is_empty() {
-                outcome.failures.insert(case.seed, format!("{case:?}:\n{report}"));
+                outcome.failures.entry(case.seed).or_default().push_str(&format!("{case:?}:\n{report}"));
             }
         }
     };

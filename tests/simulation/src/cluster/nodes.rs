@@ -60,6 +60,7 @@ struct Inner {
     has_failed: Cell<bool>,
     /// Some process has ended without a clean stop, or its data were damaged.
     has_ever_crashed: Cell<bool>,
+    has_lost_synced_data: Cell<bool>,
     /// The process runs, and no stop was requested.
     runs: Cell<bool>,
 }
@@ -98,6 +99,7 @@ impl Node {
             ready: RefCell::default(),
             has_failed: Cell::new(false),
             has_ever_crashed: Cell::new(false),
+            has_lost_synced_data: Cell::new(false),
             runs: Cell::new(false),
         }));
         node.format();
@@ -140,6 +142,10 @@ impl Node {
         self.0.has_ever_crashed.get()
     }
 
+    pub(super) fn has_lost_synced_data(&self) -> bool {
+        self.0.has_lost_synced_data.get()
+    }
+
     pub(super) fn has_marked_clean_stop(&self) -> bool {
         let is_marked = |directory| self.0.machine.file(format!("{directory}/.kafka_cleanshutdown")).is_some();
         self.0.directories.get().iter().all(is_marked)
@@ -147,6 +153,7 @@ impl Node {
 
     pub(super) fn note_loss(&self, loss: Loss) {
         self.0.has_ever_crashed.set(true);
+        self.0.has_lost_synced_data.update(|has| has || loss == Loss::Disk);
         let now = self.0.machine.0.executor.now();
         self.0.history.borrow_mut().stopped(self.0.id, loss, now, &self.0.controller.image());
     }

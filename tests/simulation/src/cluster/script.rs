@@ -13,6 +13,7 @@ use corelane_core::record::BatchOptions;
 use super::clients::{PRODUCE_VERSION, produce_request};
 use super::faults::Fault;
 use super::nodes::{DIRECTORY, Node};
+use super::tiers::copies;
 use super::transactions::Transaction;
 use super::{Cluster, broker_of, logs, node_id};
 use crate::client::Link;
@@ -182,7 +183,7 @@ impl Script {
     /// The value at each offset of a replica, up to its end.
     #[must_use]
     pub fn stored(&self, broker: usize, partition: Partition) -> Vec<Option<Bytes>> {
-        logs::values(&logs::read(self.machine(broker), partition))
+        logs::values(&copies::both_tiers(self.machine(broker), partition))
     }
 
     /// A connection to a broker.

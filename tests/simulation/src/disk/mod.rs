@@ -237,7 +237,8 @@ impl Disk {
         self.dead
     }
 
-    fn passes_point(&mut self) -> bool {
+    /// Returns false if the machine has crashed, now or before.
+    pub(crate) fn passes_point(&mut self) -> bool {
         if self.dead.is_some() {
             return false;
         }
@@ -591,6 +592,11 @@ impl Disk {
         let entries = self.names.durable_entries(directory).into_iter().flatten().filter(|(name, _)| is_wanted(name));
         let contents = |inode| Bytes::copy_from_slice(self.files.get(inode).map_or(&[], File::durable));
         entries.map(|(name, inode)| (name.clone(), contents(inode))).collect()
+    }
+
+    /// An open file as it was last synced.
+    pub(crate) fn durable(&self, inode: Inode) -> &[u8] {
+        self.files.get(&inode).map_or(&[], File::durable)
     }
 
     /// A whole file as it was last synced.

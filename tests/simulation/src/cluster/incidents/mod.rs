@@ -47,6 +47,8 @@ pub enum Incident {
     SlowElection { sync_ms: u64 },
     /// A replica misses a tombstone and an abort marker, and stays away while the others compact.
     AwayDuringCompaction { broker: usize, end: Option<Crash>, ms: u64 },
+    /// A follower of the topic with unclean elections misses records for `ms`, and then is its only live replica.
+    UncleanElection { end: Option<Crash>, ms: u64 },
     /// Several processes of a node end in a row.
     Sequence(Sequence),
 }
@@ -96,6 +98,7 @@ impl Cluster {
             Incident::HangingSyncs { broker, ms } => self.hang_syncs(broker, ms).await,
             Incident::SlowElection { sync_ms } => self.elect_slowly(sync_ms).await,
             Incident::AwayDuringCompaction { broker, end, ms } => self.miss_compaction(broker, end, ms).await,
+            Incident::UncleanElection { end, ms } => self.elect_uncleanly(end, ms).await,
             Incident::Sequence(sequence) => self.end_in_a_row(sequence).await,
         }
     }

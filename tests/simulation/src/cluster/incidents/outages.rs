@@ -5,7 +5,8 @@ use std::path::Path;
 use super::Damage;
 use crate::cluster::losses::Loss;
 use crate::cluster::nodes::{DIRECTORIES, Node, ROOT};
-use crate::cluster::{Cluster, node_id};
+use crate::cluster::tiers::UNCLEAN;
+use crate::cluster::{Cluster, broker_of, node_id};
 use crate::disk::{Crash, TreeCopy};
 
 impl Cluster {
@@ -33,6 +34,21 @@ impl Cluster {
         }
         self.executor().sleep_ms(down_ms).await;
         self.bring_back(broker, damage).await;
+    }
+
+    pub(super) async fn elect_uncleanly(&self, end: Option<Crash>, ms: u64) {
+        self.until_whole().await;
+        let Some(is) = self.clients.state_of(UNCLEAN) else { return };
+        let Some(&behind) = is.replicas.iter().find(|id| Some(**id) != is.leader) else { return };
+        let ahead = Vec::from_iter(is.replicas.iter().copied().filter(|id| *id != behind).map(broker_of));
+        self.take_down([broker_of(behind)], end).await;
+        self.executor().sleep_ms(ms).await;
+        self.take_down(ahead, Some(Crash::Kill)).await;
+        self.nodes[broker_of(behind)].let_start();
+        let leads = async || self.clients.leader(UNCLEAN) == Some(broker_of(behind));
+        self.step("the replica that is behind leads", leads).await;
+        self.executor().sleep_ms(ms).await;
+        self.nodes.iter().for_each(Node::let_start);
     }
 
     pub(super) fn restart_separate_controller(&self, end: Option<Crash>) {

@@ -1,0 +1,294 @@
+//! Tiered storage, while the bucket fails together with disks, power and elections.
+//! [`corelane_simulation::cluster::tiers`] lists the checks, and `chosen` has the variables that select runs.
+
+use corelane_core::base::Timestamp;
+use corelane_core::config::FLOOR_SETTING;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::messages::FetchRequest;
+use corelane_core::record::{Batch, BatchOptions};
+use corelane_core::remote::store::StoreFault;
+use corelane_simulation::bucket::StoreTrouble;
+use corelane_simulation::cluster::faults::Fault;
+use corelane_simulation::cluster::incidents::{Damage, Incident};
+use corelane_simulation::cluster::tiers::{TIERED, TierUse};
+use corelane_simulation::cluster::transactions::TRANSACTION_TOPIC;
+use corelane_simulation::cluster::{ClusterCase, Outcome, Script, run_all};
+use corelane_simulation::disk::{Crash, Faults, FileFault};
+use corelane_simulation::promises::{Durability, Partition};
+use corelane_simulation::reading::request;
+use corelane_simulation::workload::TopicPlan;
+
+use crate::chosen::{base_seed, every_nth_point, is_exhaustive, is_single_seed, seeds};
+use crate::cluster::run_drawn;
+
+/// Seeds of the default tier.
+const SEEDS: u64 = 1;
+/// Most seeds of any tier for a script or an incident that comes alone.
+const SEEDS_MAX: usize = 10;
+/// Crashes of each kind in the default tier.
+const CRASHES: u64 = 3;
+const ORDERS: Partition = ("orders", 0);
+const REFUSAL: StoreTrouble = StoreTrouble::Refusal(StoreFault::Unavailable);
+
+fn assert_passed(outcome: &Outcome) {
+    let summaries = Vec::from_iter(
+        outcome
+            .failures
+            .iter()
+            .map(|(seed, failure)| format!("seed {seed}: {}", failure.lines().nth(1).unwrap_or_default())),
+    );
+    let first = outcome.failures.values().next().map_or("", String::as_str);
+    assert!(summaries.is_empty(), "{} seeds fail:\n{}\nthe first:\n{first}", summaries.len(), summaries.join("\n"));
+}
+
+fn assert_used(TierUse { uploads, local_removals, remote_reads, .. }: TierUse) {
+    let counts = [uploads, local_removals, remote_reads];
+    assert!(is_single_seed() || !counts.contains(&0), "uploads, local removals and remote reads: {counts:?}");
+}
+
+#[test]
+fn one_node_without_a_crash() {
+    let outcome = run_all(&Vec::from_iter(seeds(1).take(SEEDS_MAX).map(ClusterCase::short_tiered_life)));
+    assert_passed(&outcome);
+    assert_used(outcome.tiers);
+    assert!(outcome.tiers.remote_removals > 0 && outcome.committed > 0, "the life is too short: {outcome:?}");
+}
+
+fn crash_at_every_point(seed: u64, crash: Crash) {
+    let life = ClusterCase::short_tiered_life(base_seed() + seed);
+    let report = life.run();
+    assert!(report.violations.is_empty(), "{report}");
+    let step = if is_exhaustive() { 1 } else { report.points / CRASHES };
+    // The first point of a sample would come before any upload.
+    let crashed = |point| {
+        let points = report.points - 1 - point;
+        ClusterCase { faults: vec![(0, Fault::CrashAtPoint { broker: 0, points, crash })], ..life.clone() }
+    };
+    assert_passed(&run_all(&Vec::from_iter(every_nth_point(report.points, step).map(crashed))));
+}
+
+#[test]
+fn one_node_with_a_kill_at_every_point() {
+    crash_at_every_point(0, Crash::Kill);
+}
+
+#[test]
+fn one_node_with_a_loss_of_power_at_every_point() {
+    crash_at_every_point(1, Crash::PowerLoss);
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn clusters_drawn_from_seeds() {
+    let outcome = run_drawn(SEEDS, ClusterCase::drawn_tiered);
+    assert_passed(&outcome);
+    assert_used(outcome.tiers);
+}
+
+/// A cluster with a busy topic goes through an incident, in the middle of which the bucket fails for a time.
+fn withstands(incident: Incident) {
+    let case = |seed| {
+        let orders = TopicPlan { name: ORDERS.0, partitions: 1, durability: Durability::Plain, configs: TIERED.into() };
+        let mut case = ClusterCase { topics: vec![orders], rest_ms: 2000, ..ClusterCase::tiered(seed) };
+        case.add_incident(6000, incident);
+        case.faults.push((0, Fault::TroubleStore { broker: None, trouble: REFUSAL, per_mille: 1000, ms: 2000 }));
+        case
+    };
+    let outcome = run_all(&Vec::from_iter(seeds(1).take(SEEDS_MAX).map(case)));
+    assert_passed(&outcome);
+    assert_used(outcome.tiers);
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn an_emptied_node_leads_its_lone_replica_and_follows_the_others() {
+    withstands(Incident::Mishap { broker: 0, end: Some(Crash::Kill), damage: Damage::Emptied });
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn an_unclean_winner_ends_below_the_copies() {
+    withstands(Incident::UncleanElection { end: Some(Crash::Kill), ms: 5000 });
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn all_nodes_lose_power() {
+    let end = Some(Crash::PowerLoss);
+    withstands(Incident::Outage { broker: 1, end, damage: None, down_ms: 100, others_down_ms: 100 });
+}
+
+/// Runs a script on one node.
+fn on_one_node(settings: &[(&'static str, &'static str)], script: impl AsyncFnOnce(Script) + Copy + 'static) {
+    for seed in seeds(1).take(SEEDS_MAX) {
+        let mut case = ClusterCase::tiered_node(seed);
+        case.settings.extend(settings);
+        let report = case.run_script(script);
+        assert!(report.violations.is_empty(), "seed {seed}: {report}");
+    }
+}
+
+async fn create_orders(node: &Script, configs: &[(&'static str, &'static str)]) {
+    node.create(ORDERS.0, &[&[0]], configs).await;
+    // No heartbeat shows when the controller's own broker has applied that.
+    node.executor().sleep_ms(300).await;
+}
+
+/// Makes a topic, and waits until its first records are only in the bucket.
+async fn tier_orders(node: &Script) {
+    create_orders(node, &TIERED).await;
+    node.fill(ORDERS, 12, 1500).await;
+    node.until("local segments go", || node.local_start(0, ORDERS) >= 8).await;
+}
+
+#[test]
+fn an_upload_waits_for_the_sync_of_its_segment() {
+    on_one_node(&[], async |node: Script| {
+        create_orders(&node, &TIERED).await;
+        node.fill(ORDERS, 1, 1500).await;
+        let segment = node.path("orders-0/00000000000000000000.log");
+        node.machine(0).set_file_fault(segment, Some(FileFault::Delay { ms: 3000 }));
+        node.fill(ORDERS, 4, 1500).await;
+        node.until("the segment goes", || node.local_start(0, ORDERS) > 0).await;
+    });
+}
+
+#[test]
+fn a_fetch_gets_a_retriable_error_while_the_bucket_fails_and_its_records_at_once_afterwards() {
+    on_one_node(&[], async |node: Script| {
+        tier_orders(&node).await;
+        node.bucket().trouble(None, REFUSAL, 1000, 60_000);
+        let fetch =
+            async || node.call(0, 12, &request(ORDERS, 0, 10_000)).await.responses.remove(0).partitions.remove(0);
+        assert_eq!(fetch().await.error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+        node.bucket().heal();
+        node.executor().sleep_ms(5000).await;
+        let part = node.executor().within(1000, fetch()).await.expect("the fetch ends with its download");
+        assert!(part.records.is_some_and(|records| !records.is_empty()), "{}", part.error_code);
+    });
+}
+
+#[test]
+fn an_abort_marker_counts_in_a_later_segment_of_either_tier() {
+    const COORDINATOR: Partition = (TRANSACTION_TOPIC, 0);
+    on_one_node(&[], async |node: Script| {
+        node.create(COORDINATOR.0, &[&[0]], &[]).await;
+        create_orders(&node, &TIERED).await;
+        // More records follow the first marker, so that only the second stays local.
+        for records_behind in [8, 0] {
+            let mut transaction = node.begin("t", COORDINATOR).await;
+            assert_eq!(transaction.add(ORDERS).await, Some(ErrorCode::NONE));
+            let first = i64::try_from(node.stored(0, ORDERS).len()).expect("is small");
+            let batch = transaction.send(ORDERS).await.expect("the node listens");
+            assert_eq!(batch.answer().await, Some(ErrorCode::NONE));
+            node.fill(ORDERS, 12, 1500).await;
+            assert_eq!(transaction.end(false).await, Some(ErrorCode::NONE));
+            node.executor().sleep_ms(100).await;
+            node.fill(ORDERS, records_behind, 1500).await;
+            node.until("the aborted record is remote", || node.local_start(0, ORDERS) > first).await;
+            node.executor().sleep_ms(2000).await;
+            let fetch = FetchRequest { isolation_level: 1, ..request(ORDERS, first, 5000) };
+            let part = node.call(0, 12, &fetch).await.responses.remove(0).partitions.remove(0);
+            let listed = Vec::from_iter(part.aborted_transactions.iter().flatten().map(|it| it.first_offset.0));
+            assert!(listed.contains(&first), "the transaction at {first} is not among {listed:?}");
+        }
+    });
+}
+
+#[test]
+fn producers_go_on_above_the_floor_once_the_bucket_is_back() {
+    const FLOOR_BYTES: u64 = 500_000;
+    const RECORD_BYTES: usize = 60_000;
+    on_one_node(&[(FLOOR_SETTING, "500000")], async |node: Script| {
+        // Only the floor makes local segments go.
+        create_orders(&node, &[TIERED[0], ("internal.segment.bytes", "130000")]).await;
+        node.fill(ORDERS, 3, RECORD_BYTES).await;
+        node.until("a segment is copied", || node.bucket().objects(ORDERS.0).len() >= 3).await;
+        node.bucket().trouble(None, REFUSAL, 1000, 600_000);
+        let blocks_bytes = Some(node.machine(0).taken_bytes() + 4 * FLOOR_BYTES);
+        node.machine(0).set_faults(Faults { blocks_bytes, ..Faults::default() });
+        node.executor().sleep_ms(6000).await;
+        let mut refusals = 0;
+        for _ in 0..60 {
+            refusals += usize::from(node.produce(ORDERS, -1, RECORD_BYTES).await == ErrorCode::KAFKA_STORAGE_ERROR);
+            node.executor().sleep_ms(100).await;
+        }
+        assert!(refusals > 0, "the floor has refused nothing");
+        node.bucket().heal();
+        node.until("copied segments make room", || node.local_start(0, ORDERS) > 10).await;
+        let give_up = node.executor().now().plus_ms(20_000);
+        while !node.produce(ORDERS, -1, RECORD_BYTES).await.is_none() {
+            assert!(node.executor().now() < give_up, "producers are still refused");
+            node.executor().sleep_ms(200).await;
+        }
+    });
+}
+
+#[test]
+fn records_from_the_future_leave_the_disk() {
+    on_one_node(&[], async |node: Script| {
+        create_orders(&node, &[TIERED[0], TIERED[1], ("local.retention.ms", "1000")]).await;
+        for _ in 0..6 {
+            let mut request = node.produce_request(ORDERS, -1, BatchOptions::default());
+            let records = request.topic_data[0].partition_data[0].records.as_mut().expect("has a batch");
+            let batch = Batch::split_from(records).expect("is a batch");
+            let mut header = *batch.header();
+            let future = Timestamp(header.max_timestamp().0 + 30 * 60_000);
+            header.set_timestamps(future, future);
+            let dated = Batch::assemble(header, &batch.payload());
+            // That renews the checksum.
+            let checked = dated.renumbered(header.producer_id(), header.producer_epoch(), header.base_sequence());
+            *records = checked.bytes().clone();
+            assert!(node.call(0, 9, &request).await.responses[0].partition_responses[0].error_code.is_none());
+            node.fill(ORDERS, 1, 3000).await;
+        }
+        node.until("local segments go", || node.local_start(0, ORDERS) >= 8).await;
+    });
+}
+
+#[test]
+fn an_empty_mount_point_gets_no_segments() {
+    on_one_node(&[], async |node: Script| {
+        tier_orders(&node).await;
+        node.stop(0, None).await;
+        node.bucket().unmount();
+        node.start(0).await;
+        node.until("the node leads", || node.leader(ORDERS).is_some()).await;
+        node.executor().sleep_ms(300).await;
+        node.keep_rereading(ORDERS);
+        node.fill(ORDERS, 12, 1500).await;
+        node.executor().sleep_ms(5000).await;
+    });
+}
+
+/// Deletes a topic with an unfinished copy, while the bucket fails.
+async fn delete_orders(node: &Script) {
+    tier_orders(node).await;
+    node.bucket().trouble(None, StoreTrouble::LostAnswer, 300, 1000);
+    node.fill(ORDERS, 8, 1500).await;
+    node.executor().sleep_ms(1000).await;
+    node.bucket().trouble(None, REFUSAL, 1000, 2000);
+    node.delete_topic(ORDERS.0).await;
+    node.executor().sleep_ms(1000).await;
+    assert!(!node.bucket().objects(ORDERS.0).is_empty(), "the objects went although the bucket fails");
+}
+
+#[test]
+fn a_deleted_topic_leaves_no_objects_although_the_bucket_fails() {
+    on_one_node(&[], async |node: Script| delete_orders(&node).await);
+}
+
+/// The next process has not seen the topic go, and waits for an hour.
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn a_deleted_topic_leaves_no_objects_after_a_loss_of_power() {
+    let mut case = ClusterCase { rest_ms: 3_600_000, ..ClusterCase::tiered_node(base_seed()) };
+    case.settings
+        .extend([("remote.log.manager.task.interval.ms", "5000"), ("log.retention.check.interval.ms", "300000")]);
+    let report = case.run_script(async |node: Script| {
+        delete_orders(&node).await;
+        node.stop(0, Some(Crash::PowerLoss)).await;
+        node.start(0).await;
+    });
+    assert!(report.violations.is_empty(), "{report}");
+}
