@@ -3,7 +3,7 @@
     python3 tests/simulation/plant.py [--work FOLDER] [--edits-only] [GROUP] [NUMBER...]
 
 The groups are `replication`, `quorum`, `decisions`, `failover`, `groups`, `bad-days`, `tail-cache`, `journal`,
-`moves` and `size`.
+`moves`, `size` and `tiered`.
 
 Numbers without a group are those of the first; without either, all mistakes are made. The working tree is copied and
 compiled once, with every mistake behind a switch that an environment variable sets. Each mistake names the checks that
@@ -17,7 +17,19 @@ import argparse
 import sys
 from pathlib import Path
 
-from planting import bad_days, decisions, failover, groups, journal, moves, quorum, replication, size, tail_cache
+from planting import (
+    bad_days,
+    decisions,
+    failover,
+    groups,
+    journal,
+    moves,
+    quorum,
+    replication,
+    size,
+    tail_cache,
+    tiered,
+)
 from planting.checks import Checks
 from planting.mistake import Mistake
 from planting.tree import REPOSITORY, PlantedTree, planted_files
@@ -33,6 +45,7 @@ GROUPS = {
     "journal": journal.MISTAKES,
     "moves": moves.MISTAKES,
     "size": size.MISTAKES,
+    "tiered": tiered.MISTAKES,
 }
 # By the value of the switch that makes them.
 MISTAKES = {f"{group} {number}": mistake for group, table in GROUPS.items() for number, mistake in table.items()}
