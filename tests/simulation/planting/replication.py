@@ -123,8 +123,8 @@ MISTAKES = {
     "9": Mistake(
         "a log that is cut keeps its leader epochs",
         [Edit(
-            PARTITION, "        self.log_start = before.log_start.clamp(first, self.log_end);\n",
-            "        self.log_start = before.log_start.clamp(first, self.log_end);\n"
+            PARTITION, "        self.log_start = before.log_start.clamp(self.log_start, self.log_end);\n",
+            "        self.log_start = before.log_start.clamp(self.log_start, self.log_end);\n"
             "        if PLANTED {\n            self.epochs.clone_from(&before.epochs);\n        }\n",
         )],
         # The next append replaces such epochs, so whole brokers rarely show them.
