@@ -46,10 +46,11 @@ impl<S: ShardSys> Tiering<S> {
             return Ok(None);
         }
         if !log.machine.borrow().has_all_epochs() {
-            return Ok(Some(
+            // A follower has no epochs for a moment while it replaces its log.
+            return Ok(partition.led_in().map(|_| {
                 "the leader epochs do not cover the oldest records, so nothing is copied until those are deleted"
-                    .to_owned(),
-            ));
+                    .to_owned()
+            }));
         }
         let file_times = log.file_times().await?;
         let expired = log.machine.borrow().locally_expired(&file_times, self.shard.sys.wall());
