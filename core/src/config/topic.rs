@@ -204,8 +204,8 @@ impl TopicConfig {
         }
     }
 
-    /// `None` unless the topic is tiered. A later `log.cleanup.policy=compact` of the brokers does not end that, because
-    /// it would drop the remote records.
+    /// `None` unless the topic is tiered. A later `log.cleanup.policy=compact` of the brokers does not end that,
+    /// because it would drop the remote records.
     #[must_use]
     pub fn tiering_rules(&self) -> Option<TieringRules> {
         let local = |local: i64, total: i64| if local == -2 { total } else { local };

@@ -61,7 +61,8 @@ impl Chunks {
         }
     }
 
-    /// Decompresses a result of [`Self::locate`]. The output has the size that the manifest states, whatever the frames say.
+    /// Decompresses a result of [`Self::locate`]. The output has the size that the manifest states, whatever the frames
+    /// say.
     pub(super) fn decompress(&self, range: &StoredRange, mut stored: &[u8]) -> Result<Bytes, InvalidObject> {
         let mut decompressor = zstd::bulk::Decompressor::new().map_err(|error| InvalidObject(error.to_string()))?;
         let mut original = vec![0_u8; length(range.original.end.saturating_sub(range.original.start))];

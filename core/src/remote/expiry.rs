@@ -171,7 +171,8 @@ impl TieredLog {
         match segment.state {
             SegmentState::DeletionStarted | SegmentState::DeletionFinished => true,
             SegmentState::CopyFinished => segment.end <= log_start || is_expired_aside(),
-            // Its upload may finish at any moment, and replicas would rely on it. So other copies must have its records.
+            // Its upload may finish at any moment, and replicas would rely on it. So other copies must have its
+            // records.
             SegmentState::CopyStarted => {
                 let needed_to = self.lineage().shared_end(segment);
                 age_ms(segment.event_time) > REMOTE_UNFINISHED_COPY_MS_MAX

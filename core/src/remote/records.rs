@@ -1,7 +1,7 @@
 //! The records of `__remote_log_metadata`, and the partition that each goes to.
 //!
-//! A value begins like that of a KRaft record, with a frame version, a type and the type's version. One value that Kafka
-//! cannot parse ends its consumer of the topic, so we write only the two types that its brokers write.
+//! A value begins like that of a KRaft record, with a frame version, a type and the type's version. One value that
+//! Kafka cannot parse ends its consumer of the topic, so we write only the two types that its brokers write.
 
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 
@@ -231,7 +231,8 @@ fn read_state(reader: &mut Reader) -> Result<SegmentState, InvalidRecord> {
 /// The partition of the metadata topic that has the records of `partition`.
 #[must_use]
 pub fn metadata_partition(partition: PartitionKey, partitions: usize) -> PartitionIndex {
-    // Java's `Objects.hash` of the id's low half, its high half and the index. A `long` counts as the XOR of its halves.
+    // Java's `Objects.hash` of the id's low half, its high half and the index. A `long` counts as the XOR of its
+    // halves.
     let [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p] = partition.topic.0;
     let high = i32::from_be_bytes([a, b, c, d]) ^ i32::from_be_bytes([e, f, g, h]);
     let low = i32::from_be_bytes([i, j, k, l]) ^ i32::from_be_bytes([m, n, o, p]);

@@ -136,7 +136,8 @@ struct ReadOptions {
     file_bytes_min: u64,
     /// The memory budget allows copying the smaller ranges.
     may_copy: bool,
-    /// The memory for converted or remote records, or for long lists of aborted transactions. No file can stand in for those.
+    /// The memory for converted or remote records, or for long lists of aborted transactions. No file can stand in for
+    /// those.
     memory_bytes: usize,
     /// The message format of an old client.
     format: Option<Format>,

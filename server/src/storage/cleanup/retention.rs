@@ -124,7 +124,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(self.machine.borrow().expired(&modified, self.sys.wall()))
     }
 
-    /// Whether the device or the remote store may have records below the log's start. Only the checkpoint hides them after a crash.
+    /// Whether the device or the remote store may have records below the log's start. Only the checkpoint hides them
+    /// after a crash.
     pub(crate) fn may_store_deleted_records(&self) -> bool {
         let machine = self.machine.borrow();
         self.is_removal_unsynced.get()

@@ -1,4 +1,5 @@
-//! Logs that cannot be used because of their content: damage that no crash explains, or remote records that are out of reach.
+//! Logs that cannot be used because of their content: damage that no crash explains, or remote records that are out of
+//! reach.
 //!
 //! A refused log is left as it is, and only its partition is offline. The device works, so the data directory does not
 //! count as failed. Reading the log again would give the same result, so that is left to the next start.

@@ -42,7 +42,8 @@ pub(crate) enum InstallError {
 type Installed = Result<(), InstallError>;
 
 impl<S: Sys> PartitionLog<S> {
-    /// Makes a follower's log end where its leader's local records begin, or later. Does nothing once `is_wanted` fails.
+    /// Makes a follower's log end where its leader's local records begin, or later. Does nothing once `is_wanted`
+    /// fails.
     #[inline(never)]
     pub(crate) fn follow_behind_remote<'a>(
         self: &'a Rc<Self>,
