@@ -22,10 +22,11 @@ class Work:
     # Each of brokers 1, 2 and 3 leads a partition and follows in two.
     topics = ("orders", "copies")
 
-    def __init__(self, cluster: Cluster, directory: Path, records_per_second: int):
+    def __init__(self, cluster: Cluster, directory: Path, records_per_second: int, **configs: object):
         self.cluster = cluster
+        configs = {"min_insync_replicas": 2, "segment_bytes": 1 << 20, **configs}
         for topic in self.topics:
-            cluster.create_topic(topic, [1, 2, 3], [2, 3, 1], [3, 1, 2], min_insync_replicas=2, segment_bytes=1 << 20)
+            cluster.create_topic(topic, [1, 2, 3], [2, 3, 1], [3, 1, 2], **configs)
         self.load = Load(cluster, directory, {"orders": 3}, records_per_second)
         properties = getattr(cluster, "client_properties", None)
         self.copier = Copier(cluster.address, "orders", "copies", directory, 500, properties)
