@@ -25,6 +25,7 @@ SMALL = LARGE // 10
 GROWTH_MAX = 15
 CONSUMERS = 10
 NEW_VALUE = b"new"
+TIERED = "remote.storage.enable=true,local.retention.bytes=1"
 # Scrapes within this time share one copy of the reports, so the later one would read nothing.
 SHARED_SCRAPE_SECONDS = 0.5
 
@@ -55,6 +56,28 @@ def cost(nodes, *jobs):
         job.result()
     peaks = {name: max(last, *(sample[name] for sample in samples)) for name, last in held(nodes).items()}
     return {name: count - before[name] for name, count in reads(nodes).items()} | peaks
+
+
+def is_only_tail(cluster, size_bytes):
+    segment_bytes = cluster.old_log.segments[-1].size_bytes
+    return segment_bytes < size_bytes < 2 * segment_bytes
+
+
+def upload(cluster):
+    """Tiers all topics, until each replica has only its last segment."""
+
+    def has_only_tails(number):
+        sizes = cluster.sizes(number)
+        if left := [key for key in cluster.topic_partitions if not is_only_tail(cluster, sizes[key])]:
+            raise NotYet(f"broker {number} has old segments of {len(left)} partitions, such as {left[0]}")
+        return True
+
+    def tier():
+        for topic in cluster.topics:
+            cluster.run("configs", "alter", "--topic", topic, "--add-config", TIERED)
+        until("only the tails are local", lambda: all(map(has_only_tails, cluster.brokers)), 2 * STEP_SECONDS_MAX)
+
+    return cost(cluster.machines.all, tier)
 
 
 def start_again(cluster):
@@ -139,7 +162,7 @@ def scrape(cluster):
 
 
 def balance(cluster):
-    new = cluster.machines.add()
+    new = cluster.machines.add(cluster.node_settings)
     new.join(cluster.brokers[1])
     cluster.add(new)
     counts = cost(cluster.machines.all, lambda: cluster.run("cluster", "balance", seconds=2 * STEP_SECONDS_MAX))
@@ -147,19 +170,23 @@ def balance(cluster):
     sizes = cluster.sizes(new.node_id)
     moved = [partition for partition in cluster.topic_partitions if partition in sizes]
     assert len(moved) == pytest.approx(len(cluster.topic_partitions) * 3 / 4, rel=0.1)
-    assert min(sizes[partition] for partition in moved) > cluster.old_log.size_bytes
+    if cluster.is_tiered:
+        assert all(is_only_tail(cluster, sizes[partition]) for partition in moved)
+    else:
+        assert min(sizes[partition] for partition in moved) > cluster.old_log.size_bytes
     return counts | {"KiB moved": sum(sizes.values()) // 1024}
 
 
 STEPS = {step.__name__: step for step in (restart, kill, replay, scrape, balance)}
+TIERED_STEPS = {"upload": upload} | STEPS
 
 
-def measure(directory, partitions):
+def measure(directory, partitions, store=None):
     counts = {}
     with LargeMachines(directory) as machines:
-        cluster = LargeCluster(machines, partitions).generate()
+        cluster = LargeCluster(machines, partitions, store).generate()
         print(partitions, "generated", flush=True)
-        for name, step in STEPS.items():
+        for name, step in (TIERED_STEPS if store else STEPS).items():
             counts[name] = step(cluster)
             print(partitions, name, counts[name], flush=True)
     return counts
@@ -170,15 +197,30 @@ def counts(tmp_path_factory):
     return {partitions: measure(tmp_path_factory.mktemp("large"), partitions) for partitions in (SMALL, LARGE)}
 
 
-@pytest.mark.parametrize("step", STEPS)
-def test_costs_grow_no_faster_than_the_cluster(counts, record_property, step):
+@pytest.fixture(scope="module")
+def tiered_counts(tmp_path_factory):
+    new = tmp_path_factory.mktemp
+    return {partitions: measure(new("large"), partitions, new("store")) for partitions in (SMALL, LARGE)}
+
+
+def check_growth(counts, record_property, step, title):
     small = counts[SMALL][step]
     large = counts[LARGE][step]
     for name in large:
         columns = {str(SMALL): small[name], str(LARGE): large[name], "a partition": large[name] / LARGE}
         for column, count in columns.items():
-            record_property("table", ("counts by the number of partitions", f"{step}: {name}", column, count))
+            record_property("table", (title, f"{step}: {name}", column, count))
     assert not {name: (small[name], large[name]) for name in large if large[name] > GROWTH_MAX * small[name]}
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_costs_grow_no_faster_than_the_cluster(counts, record_property, step):
+    check_growth(counts, record_property, step, "counts by the number of partitions")
+
+
+@pytest.mark.parametrize("step", TIERED_STEPS)
+def test_costs_of_tiered_topics_grow_no_faster_than_the_cluster(tiered_counts, record_property, step):
+    check_growth(tiered_counts, record_property, step, "counts by the number of tiered partitions")
 
 
 def test_a_clean_start_reads_little_of_each_replica(counts):

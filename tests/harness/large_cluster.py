@@ -35,6 +35,12 @@ SEQUENCE = 1_000
 OFFSETS_TOPIC = "__consumer_offsets"
 OFFSETS_PARTITIONS = 50
 STEP_SECONDS_MAX = 600
+TIERING: dict[str, object] = {
+    "remote.log.storage.system.enable": "true",
+    "remote.log.manager.task.interval.ms": 5_000,
+    "log.retention.check.interval.ms": 5_000,
+    "log.initial.task.delay.ms": 0,
+}
 
 
 class LargeMachine(Machine):
@@ -60,8 +66,11 @@ class LargeMachines(Machines):
 
 
 class LargeCluster(FormedCluster):
-    def __init__(self, machines: LargeMachines, partitions: int = FULL_PARTITIONS):
-        super().__init__(machines.form())
+    def __init__(self, machines: LargeMachines, partitions: int = FULL_PARTITIONS, store: Path | None = None):
+        """With a `store`, the brokers have tiered storage. The topics are not tiered yet."""
+        self.is_tiered = store is not None
+        self.node_settings: dict[str, object] = TIERING | {"rsm.config.storage.root": store} if store else {}
+        super().__init__(machines.form(settings=self.node_settings))
         self.machines = machines
         self.wide_node: LargeMachine = self.brokers[3]
         self.topics = [f"old-{number}" for number in range(partitions // TOPIC_PARTITIONS)]
