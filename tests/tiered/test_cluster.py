@@ -6,6 +6,8 @@ from contextlib import contextmanager
 import pytest
 
 from cluster.test_forming import corelane
+from crash.check import assert_copied_once, assert_nothing_lost, consume_all, read_acknowledged
+from crash.work import Work
 from harness.batch import TRANSACTIONAL, small
 from harness.cluster import Cluster, batches
 from harness.connection import Connection
@@ -23,7 +25,9 @@ from tiered.logs import (
     LOG_START,
     SEGMENT_BYTES,
     TIERED_TOPIC,
+    TOPIC_RESOURCE,
     Log,
+    alter,
     checked,
     tiered_settings,
 )
@@ -250,6 +254,20 @@ def test_a_throttled_removal_holds_local_retention(cluster, store):
 
 
 @pytest.mark.full_only
+def test_a_balance_moves_tiered_partitions(cluster):
+    cluster.start().create_topic("t", *[[2]] * 6, **TIERED_TOPIC)
+    logs = [Log(cluster.brokers[2], "t", index) for index in range(6)]
+    ends = [log.fill(3) for log in logs]
+    for log in logs:
+        log.await_tiered()
+    printed = cluster.corelane("balance", "--throttle", "1MiB")
+    leaders = [cluster.await_leader("t", 1, 2, 3, index=index) for index in range(6)]
+    assert installs(cluster.brokers[1]) and installs(cluster.brokers[3]), printed
+    for index, leader in enumerate(leaders):
+        Log(leader, "t", index).check(0, ends[index])
+
+
+@pytest.mark.full_only
 def test_a_move_waits_for_the_store_and_other_partitions_do_not(cluster, store):
     history = History(cluster.start(), [1])
     cluster.create_topic("plain", [1])
@@ -383,3 +401,33 @@ def test_a_move_between_disks_keeps_both_starts(cluster, tmp_path):
     cluster.start_broker(2)
     assert history.log.offset(LOCAL_START) >= local_start and not installs(broker)
     history.check()
+
+
+@pytest.mark.full_only
+def test_clients_lose_nothing_when_a_disk_is_replaced_and_all_nodes_are_killed(cluster, tmp_path):
+    work = Work(cluster.start(), tmp_path, records_per_second=100)
+    try:
+        for topic in work.topics:
+            tiering = TIERED_TOPIC | {"internal.segment.bytes": 4 * SEGMENT_BYTES}
+            assert alter(cluster.brokers[1], TOPIC_RESOURCE, topic, tiering).error == 0
+        for topic in work.topics:
+            logs = [Log(broker, topic) for broker in cluster.brokers.values()]
+            until(f"{topic} has remote records", lambda logs=logs: all(log.local_bases()[0] for log in logs))
+        replace_disk(cluster, 2)
+        until("a state is installed", lambda: installs(cluster.brokers[2]))
+        for node in cluster.nodes:
+            cluster.kill(node)
+        cluster.restart_controller()
+        cluster.repair()
+        for topic in work.topics:
+            for index in range(3):
+                cluster.await_isr(topic, 1, 2, 3, index=index)
+        cluster.elect_preferred_leaders()
+        work.await_progress()
+        work.load.stop()
+        orders = consume_all(cluster.address, {"orders": 3})
+        assert_nothing_lost(read_acknowledged(work.load.path), orders)
+        work.copier.finish(sum(map(len, orders.values())))
+        assert_copied_once(cluster, "orders", "copies")
+    finally:
+        work.end()
