@@ -208,6 +208,8 @@ impl<S: ShardSys> Shares<S> {
         } else {
             catalog.start.cleanly_stopped == Some(handover.run)
         };
-        follows && (active.log.led_since_epoch.get()..=active.leader_epoch.get()).contains(&handover.epoch)
+        // The restart of the only broker raises the epoch of a tiered partition.
+        let first = LeaderEpoch(active.log.led_since_epoch.get().0 - i32::from(handover.run != BrokerEpoch::NONE));
+        follows && (first..=active.leader_epoch.get()).contains(&handover.epoch)
     }
 }

@@ -8,6 +8,8 @@ use corelane_core::config::BrokerConfig;
 use corelane_core::metadata::{BrokerRegistration, MetadataImage, MetadataRecord, Partition, directory};
 use corelane_core::protocol::records::PartitionChangeRecord;
 
+use super::tiering::may_have_remote_segments;
+
 /// Whether that broker runs in the controller's process.
 pub(super) fn is_own_broker(config: &BrokerConfig, id: NodeId) -> bool {
     config.is_broker && config.node_id == id
@@ -23,8 +25,12 @@ pub(super) fn is_only_broker(image: &MetadataImage, id: NodeId) -> bool {
 /// The broker becomes the leader of its leaderless partitions, which is how Kafka leaves them at shutdown. After an
 /// unclean shutdown it also bumps the leader epoch of the partitions that it led. Otherwise a consumer that read
 /// records which were lost from the page cache would not notice that their offsets are reused.
+///
+/// A tiered partition gets a new epoch at every start. Its folder may have come from a backup, and remote segments with
+/// the same epoch and offsets would pass for copies of its next records.
 pub(super) fn retake_all(image: &MetadataImage, broker: &BrokerRegistration, is_clean: bool) -> Vec<MetadataRecord> {
     let changes = image.topics().flat_map(|topic| {
+        let is_clean = is_clean && !may_have_remote_segments(image, &topic.name);
         topic.partitions().filter_map(move |(index, partition)| retake(topic.id, index, partition, broker, is_clean))
     });
     changes.map(MetadataRecord::from).collect()

@@ -15,6 +15,8 @@ pub(super) const FEATURE: &str = "corelane.tiered";
 pub const BROKER_SETTING: &str = "remote.log.storage.system.enable";
 /// The same for a topic.
 pub const TOPIC_SETTING: &str = "remote.storage.enable";
+/// The setting without which a topic cannot turn it off again.
+pub const DELETION_SETTING: &str = "remote.log.delete.on.disable";
 
 /// A broker that cannot have a replica of a tiered topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,6 +58,13 @@ fn has_tiering(overrides: &ConfigOverrides) -> bool {
 
 pub(super) fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
     image.topic_config(topic).is_some_and(|overrides| has_tiering(overrides))
+}
+
+/// Those of a topic that is no longer tiered are deleted in the background.
+pub(super) fn may_have_remote_segments(image: &MetadataImage, topic: &str) -> bool {
+    image.topic_config(topic).is_some_and(|overrides| {
+        has_tiering(overrides) || overrides.get(DELETION_SETTING).is_some_and(|value| is_on(value))
+    })
 }
 
 /// It may visit all topics with settings.
