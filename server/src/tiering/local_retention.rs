@@ -25,6 +25,26 @@ impl<S: ShardSys> TieredPartition<S> {
         history.chain(machine.local_start(), machine.lineage()).collect()
     }
 
+    /// The first local segment below `end` that has a newer record than all its copies. Those have other records then,
+    /// because a restore of the cluster's metadata has let a leader use an epoch twice.
+    fn first_unlike_its_copies(&self, end: Offset) -> Option<Offset> {
+        let machine = self.log.machine.borrow();
+        let history = self.log.remote_history().unwrap_or_default();
+        let whole = machine.segments().windows(2).filter(|pair| pair[0].base >= machine.local_start());
+        let unlike = whole.take_while(|pair| pair[1].base <= end).find(|pair| {
+            for copy in history.chain(pair[0].base, machine.lineage()) {
+                if copy.segment.max_timestamp >= pair[0].largest.timestamp {
+                    return false;
+                }
+                if copy.end >= pair[1].base {
+                    return true;
+                }
+            }
+            false
+        });
+        unlike.map(|pair| pair[0].base)
+    }
+
     /// The start of the first local segment that must stay, if all below `wanted` may go.
     fn removable_to(&self, wanted: Offset) -> Offset {
         let confirmed = self.confirmed.borrow();
@@ -68,7 +88,14 @@ impl<S: ShardSys> Tiering<S> {
             self.leading.oldest_needed(log.key).map_or(expired_to, |needed| needed.min(expired_to))
         };
         let mut missing = self.confirm_copies(partition, wanted).await;
-        let removable_to = partition.removable_to(wanted);
+        let mut removable_to = partition.removable_to(wanted);
+        if let Some(base) = partition.first_unlike_its_copies(removable_to) {
+            removable_to = base;
+            missing = Ok(Some(format!(
+                "the copies of offset {base} and later are older than the local records, so those stay; after a restore \
+                 of the cluster's metadata, consume them and delete them with `corelane records delete`"
+            )));
+        }
         if removable_to > log.machine.borrow().segments()[0].base {
             let (verified_to, absent) = self.verify_copies(partition, removable_to).await?;
             missing = absent.map_or(missing, |absent| Ok(Some(absent)));
