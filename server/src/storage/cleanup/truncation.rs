@@ -200,6 +200,10 @@ impl<S: Sys> PartitionLog<S> {
                 self.sys.write_at(&file, FilePosition(0), vec![producer_snapshot.clone()]).await?;
                 self.sys.sync_data(&file).await.inspect_err(|error| self.fence("sync", error))?;
                 self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+            } else if self.remote.is_some() {
+                // Order: a start refuses a tiered log whose epochs may be lost, and this one may be tiered by then.
+                let create = || self.writer.leader_epoch_file.create(&self.sys, directory);
+                self.files.reserve().write(|| self.files.retry_opening(create)).await?;
             }
             self.files.retry_opening(|| open_active(&self.sys, directory, base)).await.map(drop)
         })

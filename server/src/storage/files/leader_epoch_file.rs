@@ -57,6 +57,13 @@ impl LeaderEpochFile {
         self.replace(sys, directory, epochs).await
     }
 
+    /// Writes the file even if it has never had an epoch.
+    pub(in crate::storage) async fn create<S: Sys>(&self, sys: &S, directory: &Path) -> io::Result<()> {
+        let _writing = self.writing.lock().await;
+        let text = self.contents.borrow().to_text();
+        sys.replace_file(&directory.join(FILE_NAME), Bytes::from(text)).await
+    }
+
     async fn replace<S: Sys>(&self, sys: &S, directory: &Path, epochs: LeaderEpochs) -> io::Result<()> {
         if *self.contents.borrow() != epochs {
             sys.replace_file(&directory.join(FILE_NAME), Bytes::from(epochs.to_text())).await?;

@@ -138,12 +138,21 @@ async fn recover_once<S: Sys>(
     let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
     let (plan, mut producers) = plan(sys, directory, scope, &mut listing).await?;
     producers.set_limit(settings.producers_max);
+    let starts = epochs_in_file.entries().first().zip(listing.segments.first());
+    let has_remote_records =
+        settings.tiering.is_some() && starts.is_some_and(|(epoch, segment)| epoch.start_offset < segment.base_offset);
+    let lacks_remote_producers = has_remote_records && plan.producer_snapshot.is_none();
+    if lacks_remote_producers {
+        tracing::warn!(directory = %directory.display(),
+            "a tiered log has no usable producer snapshot, so it forgets the producers and open transactions of its remote records");
+    }
     let mut recovery = Recovery {
         sys,
         directory,
         settings,
         scope,
         replay_from: plan.producer_snapshot.unwrap_or(Offset(0)),
+        lacks_remote_producers,
         listing,
         epochs: epochs_in_file.clone(),
         epochs_in_file,
@@ -202,6 +211,8 @@ struct Recovery<'a, S: Sys> {
     scope: CrashScope,
     /// Batches from here on are not in the producer snapshot.
     replay_from: Offset,
+    /// No snapshot tells which transactions began in remote records. Only the transaction indexes know their aborts.
+    lacks_remote_producers: bool,
     listing: Listing,
     epochs: LeaderEpochs,
     epochs_in_file: LeaderEpochs,
@@ -249,7 +260,7 @@ impl<S: Sys> Recovery<'_, S> {
         from: Offset,
         checksums_from: Option<Offset>,
     ) -> io::Result<()> {
-        let Self { sys, directory, settings, scope, replay_from, .. } = *self;
+        let Self { sys, directory, settings, scope, replay_from, lacks_remote_producers, .. } = *self;
         let aborted = RefCell::new(Vec::new());
         let mut on_batch = |header: &BatchHeader, marker: Option<EndMarker>| {
             self.epochs.replay(header.leader_epoch(), header.base_offset());
@@ -266,7 +277,10 @@ impl<S: Sys> Recovery<'_, S> {
         }
         let segment = SegmentToScan { directory, base, settings, from, checksums_from, has_indexes, later, scope };
         let repair_aborts = async |next_offset: Offset| {
-            let aborted = aborted.take();
+            let mut aborted = aborted.take();
+            if lacks_remote_producers {
+                aborted = index::with_stored(sys, directory, base, next_offset, aborted).await?;
+            }
             if self.listing.with_transaction_index.contains(&base) || !aborted.is_empty() {
                 let bytes = index::repair(sys, directory, base, replay_from.min(next_offset), &aborted).await?;
                 self.transaction_indexes.extend(bytes.map(|bytes| (base, bytes)));

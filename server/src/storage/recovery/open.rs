@@ -121,13 +121,11 @@ pub(crate) fn open<'a, S: Sys>(
         // The start has checked the tokens. The mark of a lost journal is left, and that loss is reported by now.
         remove_tokens(sys, &directory, &tokens).await?;
         if settings.tiering.is_some() && checkpoints.log_start(topic, key.index) < recovered.log_start {
-            // After a crash the checkpoint may just be old, and a log that was emptied has no epochs yet. But the
-            // recovery point never passes an epoch that the file lacks, and neither does a snapshot.
+            // After a crash the checkpoint may just be old, and a log that was emptied has no epochs yet. But it has
+            // their file, and the recovery point never passes an epoch that the file lacks.
             let synced_to = checkpoints.recovery_point(topic, key.index).min(recovered.log_end);
             let has_lost_epochs = epochs_in_file.latest().is_none()
-                && (synced_to > recovered.log_start
-                    || (snapshots.contains(&recovered.log_start)
-                        && !LeaderEpochFile::is_readable(sys, &directory).await?));
+                && (synced_to > recovered.log_start || !LeaderEpochFile::is_readable(sys, &directory).await?);
             if has_lost_epochs || checkpoints.log_start_at_stop(topic, key.index).is_some() {
                 return Err(lost_remote_epochs(&directory));
             }

@@ -215,6 +215,20 @@ pub(in crate::storage) async fn repair<S: Sys>(
     Ok((bytes > 0).then_some(bytes))
 }
 
+/// Joins the aborts that a scan has found with those of the `.txnindex` whose markers are below `end`. The file wins.
+pub(in crate::storage) async fn with_stored<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    segment: Offset,
+    end: Offset,
+    scanned: Vec<AbortedTransaction>,
+) -> io::Result<Vec<AbortedTransaction>> {
+    let file = sys.read_file(path_of(directory, segment, SegmentFileKind::TransactionIndex)).await?.unwrap_or_default();
+    let stored = parse(&file).filter(|it| it.concerns(segment, end) && it.last_offset < end);
+    let by_marker: BTreeMap<_, _> = scanned.into_iter().chain(stored).map(|it| (it.last_offset, it)).collect();
+    Ok(by_marker.into_values().collect())
+}
+
 /// Length of the valid part of the `.txnindex` of a segment that is trusted, unless it is empty.
 pub(in crate::storage) async fn trusted_length<S: Sys>(
     sys: &S,
