@@ -323,6 +323,29 @@ def test_replicas_follow_an_unclean_winner_that_ends_inside_a_remote_segment(clu
 
 
 @pytest.mark.full_only
+def test_a_clean_election_of_an_empty_log_revives_nothing_that_was_left_aside(cluster):
+    cluster.start().create_topic("t", [1, 2], **TIERED_TOPIC)
+    first = Log(cluster.brokers[1], "t")
+    first.fill(1)
+    cluster.brokers[2].stop()
+    first.fill(5)
+    first.await_tiered()
+    cluster.brokers[1].stop()
+    cluster.start_broker(2)
+    cluster.corelane("elect", "--unclean", "--topic", "t")
+    cluster.await_leader("t", 2)
+    end = Log(cluster.brokers[2], "t").offset(LOG_END)
+    cluster.start_broker(1)
+    cluster.await_isr("t", 1, 2)
+    with Session(cluster.brokers[2].address) as session:
+        topics = [{"name": "t", "partitions": [{"index": 0, "offset": end}]}]
+        assert session.call("DeleteRecords", 2, topics=topics, timeout_ms=15_000).topics[0].partitions[0].error == 0
+    cluster.elect("t", 1, 2)
+    cluster.await_leader("t", 1)
+    first.check(end, end)
+
+
+@pytest.mark.full_only
 def test_a_sole_replica_on_a_new_disk_goes_on_behind_its_remote_records(cluster, store):
     history = History(cluster.start(), [2], tail_bytes=1)
     history.fill(6)

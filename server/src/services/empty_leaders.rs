@@ -10,7 +10,7 @@
 
 use std::rc::Rc;
 
-use corelane_core::base::LeaderEpoch;
+use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::limits::{REMOTE_RESTORE_BACKOFF_MS_MAX, REMOTE_RESTORE_BACKOFF_MS_MIN, REMOTE_RESTORE_WARNING_MS};
 use corelane_core::partition::Leadership;
 
@@ -19,6 +19,9 @@ use crate::shard::ShardSys;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Class;
 
+/// The recovery state of a leader that was elected in sync (KIP-704).
+const RECOVERED: i8 = 0;
+
 impl<S: ShardSys> Services<S> {
     /// Whether the log of a leader serves. If not, it gets its role again once it does.
     pub(super) fn may_serve(self: &Rc<Self>, log: &Rc<PartitionLog<S>>) -> bool {
@@ -26,12 +29,11 @@ impl<S: ShardSys> Services<S> {
             return true;
         }
         if let Some(epoch) = log.begin_seeking_history() {
-            // No other process has led a partition that was created while this one ran, and is in its first epoch.
-            if epoch == LeaderEpoch(0) && !self.shard.catalog().start.log_locations.get(log.key).is_of_start {
-                log.end_seeking_history();
-            } else {
+            if self.may_lack_history(log, epoch) {
                 let restore = Box::pin(Rc::clone(self).restore_history(Rc::clone(log), epoch));
                 self.shard.sys.spawn_as(Class::Light, "remote history", restore);
+            } else {
+                log.end_seeking_history();
             }
         }
         if log.awaits_remote_history() {
@@ -39,6 +41,18 @@ impl<S: ShardSys> Services<S> {
         }
         log.abort_remote_transactions();
         true
+    }
+
+    fn may_lack_history(&self, log: &PartitionLog<S>, epoch: LeaderEpoch) -> bool {
+        let catalog = self.shard.catalog();
+        if log.machine.borrow().log_end() == Offset(0) {
+            // No other process has led a partition that was created while this one ran, and is in its first epoch.
+            return epoch > LeaderEpoch(0) || catalog.start.log_locations.get(log.key).is_of_start;
+        }
+        // A replica that was in sync is empty because its records are deleted. Later offsets in the store are those
+        // that an unclean election has left aside.
+        let partition = catalog.topic_by_id(log.key.topic).and_then(|topic| topic.image.partition(log.key.index));
+        partition.is_none_or(|partition| partition.leader_recovery_state != RECOVERED)
     }
 
     async fn restore_history(self: Rc<Self>, log: Rc<PartitionLog<S>>, epoch: LeaderEpoch) {
