@@ -142,6 +142,20 @@ def test_turning_tiering_off_deletes_the_remote_records(shared_broker, shared_st
     log.check(local_start, end)
 
 
+def test_the_next_process_deletes_the_remote_records_of_a_topic_that_is_no_longer_tiered(tiered_broker, store):
+    log = Log.create(tiered_broker, "t")
+    end = log.fill(4)
+    local_start = log.await_tiered()
+    away = store.rename(store.with_name("away"))
+    log.alter(remote_storage_enable="false", remote_log_delete_on_disable=" true")
+    tiered_broker.kill()
+    away.rename(store)
+    assert log.objects(store)
+    tiered_broker.start()
+    until_equal(lambda: log.objects(store), [])
+    log.check(local_start, end)
+
+
 def test_a_compacting_default_deletes_no_remote_record(tiered_broker, store):
     log = Log.create(tiered_broker, "t")
     end = log.fill(3)

@@ -41,7 +41,7 @@ pub const REMOTE_SAMPLE_SEGMENTS_MAX: usize = 8;
 pub const REMOTE_SWEEP_INTERVAL_MS_MIN: u64 = 500;
 pub const REMOTE_SWEEP_INTERVAL_MS_MAX: u64 = 30_000;
 
-/// Time for which the controller must confirm that segments are unwanted, and after which an upload counts as dead.
+/// Time for which the controller must confirm that a topic is absent, and after which an upload counts as dead.
 pub const REMOTE_SWEEP_GRACE_MS: u64 = 3_600_000;
 
 /// That time begins again after such a gap between two confirmations. The process may have been paused.

@@ -9,24 +9,11 @@ use super::segment::{RemoteSegment, SegmentState};
 use crate::base::{Monotonic, Timestamp, TopicId};
 use crate::limits::{REMOTE_DELETED_TOPICS_MAX, REMOTE_SWEEP_GAP_MS_MAX, REMOTE_SWEEP_GRACE_MS};
 
-/// A topic in one image of the metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// Its segments are its leaders' concern.
-    Kept,
-    /// It is not tiered, and has `remote.log.delete.on.disable=true`.
-    Disabled,
-    Absent,
-}
-
-/// The conclusion about a topic.
+/// The conclusion about a topic that the node's image lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    Keep,
-    /// It is absent, which proves nothing yet.
+    /// Its absence proves nothing yet.
     Unknown,
-    /// It has been disabled for an hour, and may still be enabled again.
-    Disabled,
     Deleted,
 }
 
@@ -45,13 +32,11 @@ impl Verdict {
         let age_ms = u64::try_from(now.0.saturating_sub(segment.event_time.0)).unwrap_or(0);
         let is_recent = age_ms < REMOTE_SWEEP_GRACE_MS;
         match (self, segment.state) {
-            (Self::Keep, _) => None,
             // Nothing undoes this state, and nobody reads such a segment.
             (_, SegmentState::DeletionStarted) => Some(Step::Delete),
             (Self::Unknown, _) => None,
-            (Self::Disabled, _) if is_recent => None,
             (Self::Deleted, SegmentState::CopyStarted) if is_recent => Some(Step::Clear),
-            (Self::Disabled | Self::Deleted, _) => Some(Step::Delete),
+            (Self::Deleted, _) => Some(Step::Delete),
         }
     }
 }
@@ -61,8 +46,8 @@ impl Verdict {
 pub struct Evidence {
     /// With the time at which that became known.
     deleted: BTreeMap<TopicId, Monotonic>,
-    /// Topics that each current image since that time has shown in this standing.
-    suspects: BTreeMap<TopicId, (Standing, Monotonic)>,
+    /// Topics that each current image since that time has lacked.
+    suspects: BTreeMap<TopicId, Monotonic>,
     confirmed_at: Monotonic,
 }
 
@@ -84,33 +69,23 @@ impl Evidence {
         self.deleted.retain(|topic, at| with_segments.contains(topic) || now < at.plus_ms(REMOTE_SWEEP_GRACE_MS));
     }
 
-    /// Takes the standings in an image that the controller has just confirmed as current. The records of these topics
-    /// were read before that. Suspicions of other topics end.
-    pub fn confirm(&mut self, standings: &[(TopicId, Standing)], now: Monotonic) {
+    /// Takes the topics that an image lacks which the controller has just confirmed as current. Their records were read
+    /// before that. Suspicions of other topics end.
+    pub fn confirm(&mut self, absent: &BTreeSet<TopicId>, now: Monotonic) {
         let before = std::mem::take(&mut self.suspects);
         let is_unbroken = now <= std::mem::replace(&mut self.confirmed_at, now).plus_ms(REMOTE_SWEEP_GAP_MS_MAX);
-        for &(topic, standing) in standings.iter().filter(|(_, standing)| *standing != Standing::Kept) {
-            let known = before.get(&topic).filter(|(known, _)| is_unbroken && *known == standing);
-            let since = known.map_or(now, |(_, since)| *since);
-            self.suspects.insert(topic, (standing, since));
-            if standing == Standing::Absent && since.plus_ms(REMOTE_SWEEP_GRACE_MS) <= now {
-                self.note_deleted(topic, now);
+        for topic in absent {
+            let since = before.get(topic).filter(|_| is_unbroken).map_or(now, |since| *since);
+            self.suspects.insert(*topic, since);
+            if since.plus_ms(REMOTE_SWEEP_GRACE_MS) <= now {
+                self.note_deleted(*topic, now);
             }
         }
     }
 
-    /// `standing` may come from a stale image.
     #[must_use]
-    pub fn verdict(&self, topic: TopicId, standing: Standing) -> Verdict {
-        let is_due = |(known, since): &(Standing, Monotonic)| {
-            *known == standing && since.plus_ms(REMOTE_SWEEP_GRACE_MS) <= self.confirmed_at
-        };
-        match standing {
-            Standing::Absent if self.is_deleted(topic) => Verdict::Deleted,
-            Standing::Absent => Verdict::Unknown,
-            Standing::Disabled if self.suspects.get(&topic).is_some_and(is_due) => Verdict::Disabled,
-            Standing::Disabled | Standing::Kept => Verdict::Keep,
-        }
+    pub fn verdict(&self, topic: TopicId) -> Verdict {
+        if self.is_deleted(topic) { Verdict::Deleted } else { Verdict::Unknown }
     }
 }
 
@@ -126,24 +101,24 @@ mod tests {
         Monotonic(0).plus_ms(number * 60_000)
     }
 
-    /// Confirms the standing of each minute that has one. Returns the first minute with the verdict `due`.
-    fn first_due(standing: Standing, due: Verdict, confirmed: impl Fn(u64) -> Option<Standing>) -> Option<u64> {
+    /// `is_absent` is the controller's answer in each minute. Returns the first minute in which the topic is deleted.
+    fn first_due(is_absent: impl Fn(u64) -> Option<bool>) -> Option<u64> {
         let mut evidence = Evidence::default();
         (0..300).find(|number| {
-            confirmed(*number).inspect(|it| evidence.confirm(&[(TOPIC, *it)], minute(*number)));
-            evidence.verdict(TOPIC, standing) == due
+            if let Some(is_absent) = is_absent(*number) {
+                evidence.confirm(&BTreeSet::from_iter(is_absent.then_some(TOPIC)), minute(*number));
+            }
+            evidence.verdict(TOPIC) == Verdict::Deleted
         })
     }
 
     #[test]
     fn a_suspicion_needs_an_unbroken_hour_of_confirmations() {
-        for (standing, due) in [(Standing::Absent, Verdict::Deleted), (Standing::Disabled, Verdict::Disabled)] {
-            assert_eq!(first_due(standing, due, |_| Some(standing)), Some(60));
-            assert_eq!(first_due(standing, due, |_| Some(Standing::Kept)), None, "the node's image is stale");
-            assert_eq!(first_due(standing, due, |at| (at < 59).then_some(standing)), None, "no controller answers");
-            assert_eq!(first_due(standing, due, |at| (!(1..70).contains(&at)).then_some(standing)), Some(130));
-            assert_eq!(first_due(standing, due, |at| Some(if at == 30 { Standing::Kept } else { standing })), Some(91));
-        }
+        assert_eq!(first_due(|_| Some(true)), Some(60));
+        assert_eq!(first_due(|_| Some(false)), None, "the node's image is stale");
+        assert_eq!(first_due(|at| (at < 59).then_some(true)), None, "no controller answers");
+        assert_eq!(first_due(|at| (!(1..70).contains(&at)).then_some(true)), Some(130));
+        assert_eq!(first_due(|at| Some(at != 30)), Some(91));
     }
 
     #[test]
@@ -152,21 +127,18 @@ mod tests {
         evidence.note_deleted(TOPIC, minute(0));
         evidence.forget(&BTreeSet::new(), minute(59));
         evidence.forget(&BTreeSet::from([TOPIC]), minute(100));
-        assert_eq!(evidence.verdict(TOPIC, Standing::Absent), Verdict::Deleted);
+        assert_eq!(evidence.verdict(TOPIC), Verdict::Deleted);
         evidence.forget(&BTreeSet::new(), minute(100));
-        assert_eq!(evidence.verdict(TOPIC, Standing::Absent), Verdict::Unknown);
+        assert_eq!(evidence.verdict(TOPIC), Verdict::Unknown);
     }
 
     #[test]
     fn only_a_deleted_topic_loses_recent_copies() {
         let [delete, clear] = [Step::Delete, Step::Clear].map(Some);
         // States 0, 1 and 2, first within the hour and then after it.
-        for (verdict, expected) in [
-            (Verdict::Keep, [[None; 3]; 2]),
-            (Verdict::Unknown, [[None, None, delete]; 2]),
-            (Verdict::Disabled, [[None, None, delete], [delete; 3]]),
-            (Verdict::Deleted, [[clear, delete, delete], [delete; 3]]),
-        ] {
+        for (verdict, expected) in
+            [(Verdict::Unknown, [[None, None, delete]; 2]), (Verdict::Deleted, [[clear, delete, delete], [delete; 3]])]
+        {
             let steps = [3_599_999, 3_600_000].map(|now| {
                 let states = [SegmentState::CopyStarted, SegmentState::CopyFinished, SegmentState::DeletionStarted];
                 states.map(|state| verdict.step(&RemoteSegment { state, ..segment(1) }, Timestamp(now)))

@@ -1,4 +1,4 @@
-//! Deletes the remote segments of topics that are deleted, or no longer tiered.
+//! Deletes the remote segments of deleted topics.
 //!
 //! Each broker sweeps the metadata partitions that it leads, so a new leader continues from the records alone.
 //! [`corelane_core::remote::sweep`] decides.
@@ -11,18 +11,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use corelane_core::base::{PartitionIndex, TopicId};
 use corelane_core::compact::CompactCollect;
-use corelane_core::config::TopicConfig;
 use corelane_core::limits::{
     REMOTE_MANIFEST_BYTES_MAX, REMOTE_SWEEP_CALLS_MAX, REMOTE_SWEEP_INTERVAL_MS_MAX, REMOTE_SWEEP_INTERVAL_MS_MIN,
     REMOTE_SWEEP_SEGMENTS_MAX,
 };
-use corelane_core::metadata::MetadataImage;
 use corelane_core::partition::Leadership;
 use corelane_core::remote::objects::{MARKER_CONTENTS, ObjectKeys, marker_key};
 use corelane_core::remote::records::RemoteRecord;
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
-use corelane_core::remote::sweep::{Standing, Step, Verdict};
+use corelane_core::remote::sweep::Step;
 
 use super::RemoteMetadata;
 use crate::shard::ShardSys;
@@ -31,7 +29,7 @@ use crate::storage::PartitionKey;
 use crate::storage::remote::{Freshness, MetadataUnavailable, RemoteTier};
 use crate::task_sync::{first_of, for_each_at_most};
 
-/// A partition with segments that no topic in this node's image wants.
+/// A partition with segments whose topic is not in this node's image.
 struct Orphan {
     /// The metadata partition that lists them.
     listed_in: PartitionIndex,
@@ -118,8 +116,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
     fn find_orphans(&self, listed_in: PartitionIndex, orphans: &mut Vec<Orphan>) {
         let catalog = self.catalog();
         self.with_replay(listed_in, |replay| {
-            let unwanted =
-                replay.histories.iter().filter(|(key, ..)| self.standing(&catalog.image, key.topic) != Standing::Kept);
+            let unwanted = replay.histories.iter().filter(|(key, ..)| catalog.image.topic_by_id(key.topic).is_none());
             orphans.extend(unwanted.map(|(partition, topic, _)| Orphan {
                 listed_in,
                 partition,
@@ -128,50 +125,35 @@ impl<S: ShardSys> RemoteMetadata<S> {
         });
     }
 
-    fn standing(&self, image: &MetadataImage, topic: TopicId) -> Standing {
-        let Some(topic) = image.topic_by_id(topic) else { return Standing::Absent };
-        let Some(overrides) = image.topic_config(&topic.name) else { return Standing::Kept };
-        let is_on = |name: &str| overrides.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        let is_disabled = is_on("remote.log.delete.on.disable")
-            && !is_on("remote.storage.enable")
-            && !TopicConfig::resolve(&self.catalog().broker, overrides).is_tiered;
-        if is_disabled { Standing::Disabled } else { Standing::Kept }
-    }
-
     /// Asks the controller about those of these topics that are not known to be deleted.
     async fn gather_evidence(&self, mut topics: BTreeSet<TopicId>) {
         let sys = &self.shard.sys;
         self.evidence.borrow_mut().forget(&topics, sys.now());
         topics.retain(|topic| !self.evidence.borrow().is_deleted(*topic));
-        let mut standings = Vec::new();
         if !topics.is_empty() {
             let Some(image) = self.shard.call(sys.control(), GetCurrentImage).await else { return };
-            standings.extend(topics.into_iter().map(|topic| (topic, self.standing(&image, topic))));
+            topics.retain(|topic| image.topic_by_id(*topic).is_none());
         }
-        self.evidence.borrow_mut().confirm(&standings, sys.now());
+        self.evidence.borrow_mut().confirm(&topics, sys.now());
     }
 
     async fn sweep_partition(self: &Rc<Self>, tier: &RemoteTier<S>, orphan: &Orphan) -> Result<(), SweepError> {
         let sys = &self.shard.sys;
         let topic = orphan.partition.topic;
-        let verdict = self.evidence.borrow().verdict(topic, self.standing(&self.catalog().image, topic));
+        if self.catalog().image.topic_by_id(topic).is_some() {
+            return Ok(());
+        }
+        let verdict = self.evidence.borrow().verdict(topic);
         let history = self.with_replay(orphan.listed_in, |replay| replay.histories.of(orphan.partition));
         let now = sys.wall();
         let mut steps = Vec::new();
-        for segment in history.segments().take_while(|_| verdict != Verdict::Keep) {
+        for segment in history.segments() {
             steps.extend(verdict.step(segment, now).map(|step| (step, Arc::clone(segment))));
             sys.pace_small_step().await;
         }
         for steps in steps.chunks(REMOTE_SWEEP_SEGMENTS_MAX) {
             let finished = history.segments().rfind(|segment| segment.state == SegmentState::CopyFinished);
             self.check_marker(tier, finished.map(|it| tier.keys(&orphan.topic, orphan.partition, it))).await?;
-            // Unlike a deletion, this can be undone, and then a leader relies on the copies again.
-            if verdict == Verdict::Disabled {
-                let image = self.shard.call(sys.control(), GetCurrentImage).await;
-                if image.is_none_or(|image| self.standing(&image, topic) != Standing::Disabled) {
-                    return Ok(());
-                }
-            }
             if !self.leads(orphan.listed_in) {
                 return Ok(());
             }
@@ -183,7 +165,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
         let segments = steps.iter().filter(|(step, _)| *step == Step::Delete).count();
         if segments > 0 {
             let partition = format!("{}-{}", orphan.topic, orphan.partition.index);
-            tracing::info!(%partition, segments, "deleted the remote segments of a topic that is gone or not tiered");
+            tracing::info!(%partition, segments, "deleted the remote segments of a topic that is gone");
         }
         Ok(())
     }

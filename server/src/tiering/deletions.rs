@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use corelane_control::controller::tiering::{DELETION_SETTING, is_on};
 use corelane_core::base::LeaderEpoch;
 use corelane_core::limits::{REMOTE_DELETIONS_MAX, REMOTE_INLINE_SEGMENTS_MAX};
 use corelane_core::remote::expiry::Expiry;
@@ -63,6 +64,14 @@ impl<S: ShardSys> Tiering<S> {
         }
     }
 
+    /// Whether the topic gives up its remote segments once it is not tiered (KIP-950).
+    pub(super) fn deletes_untiered(&self, log: &PartitionLog<S>) -> bool {
+        self.shard
+            .catalog()
+            .topic_by_id(log.key.topic)
+            .is_some_and(|topic| topic.settings.overrides.get(DELETION_SETTING).is_some_and(|value| is_on(value)))
+    }
+
     async fn decide(&self, log: &PartitionLog<S>, epoch: LeaderEpoch, history: RemoteHistory) -> io::Result<Expiry> {
         let file_times = log.file_times().await?;
         // The local start may have risen by a newer one.
@@ -70,13 +79,7 @@ impl<S: ShardSys> Tiering<S> {
         let now = self.shard.sys.wall();
         let log_start = log.machine.borrow().log_start();
         let tiered = log.machine.borrow().tiered_log(&file_times, now);
-        let deletes_all = self.shard.catalog().topic_by_id(log.key.topic).is_some_and(|topic| {
-            topic
-                .settings
-                .overrides
-                .get("remote.log.delete.on.disable")
-                .is_some_and(|it| it.eq_ignore_ascii_case("true"))
-        });
+        let deletes_all = self.deletes_untiered(log);
         let is_small = history.len() <= self.shard.sys.inline_cost_max(REMOTE_INLINE_SEGMENTS_MAX);
         let decide = move || match tiered {
             Some(tiered) => tiered.expiry(&history, now),

@@ -1,5 +1,7 @@
 //! Tells this cluster's store from a missing mount or another bucket, which would accept uploads and deletions too.
 
+use std::rc::Rc;
+
 use bytes::Bytes;
 use corelane_core::limits::REMOTE_MANIFEST_BYTES_MAX;
 use corelane_core::remote::objects::{MARKER_CONTENTS, marker_key};
@@ -11,6 +13,15 @@ use crate::shard::calls::SampleRemoteSegments;
 use crate::shard::topology::FIRST_SHARD;
 
 impl<S: ShardSys> Tiering<S> {
+    /// Calls the store until it answers, so that wrong keys are reported before any topic needs them.
+    pub(super) async fn try_store(self: Rc<Self>) {
+        let sys = &self.shard.sys;
+        let key = marker_key(&self.tier.store.key_prefix, &self.shard.cluster_id());
+        while self.exists(&key).await.is_err() && !self.shard.stopping.get() {
+            sys.sleep_until(sys.now().plus_ms(self.interval_ms())).await;
+        }
+    }
+
     /// Precedes each upload and deletion. It writes the marker into a store that has the cluster's segments, as after a
     /// migration from Kafka, or if there are none yet.
     pub(super) async fn check_marker(&self) -> Result<(), StepError> {

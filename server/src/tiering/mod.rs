@@ -102,6 +102,10 @@ impl<S: ShardSys> TieredPartition<S> {
         }
     }
 
+    fn is_new_leader(&self) -> bool {
+        self.led_in().is_some_and(|epoch| Some(epoch) != self.caught_up_in.get())
+    }
+
     /// The store and the metadata topic log their own failures, once for all partitions.
     fn report(&self, step: &str, error: &StepError) {
         let is_local = match error {
@@ -152,6 +156,9 @@ pub(crate) fn start<S: ShardSys>(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>)
         uploads: Rc::default(),
         paced_at: Cell::new(None),
     });
+    if shard.sys.shard() == FIRST_SHARD {
+        shard.sys.spawn_as(Class::Background, "first call of the store", Rc::clone(&tiering).try_store());
+    }
     shard.sys.spawn_as(Class::Background, "tiering", tiering.run());
 }
 
@@ -185,14 +192,15 @@ impl<S: ShardSys> Tiering<S> {
         let mut current = BTreeMap::new();
         for (key, log) in &self.shard.partitions.all() {
             self.shard.sys.pace_small_step().await;
-            let partition = known.get(key).filter(|it| Rc::ptr_eq(&it.log, log)).cloned();
-            let has_objects = || log.remote_history().is_some_and(|history| !history.is_empty());
-            let Some(partition) = (log.is_tiered() || has_objects())
-                .then(|| partition.unwrap_or_else(|| TieredPartition::new(Rc::clone(log))))
-            else {
+            let may_have_objects = log.is_tiered() || log.remote_history().is_some_and(|history| !history.is_empty());
+            if !may_have_objects && !self.deletes_untiered(log) {
                 continue;
-            };
-            if (is_for_all || log.is_near_floor()) && !partition.is_visited.replace(true) {
+            }
+            let partition = known.get(key).filter(|it| Rc::ptr_eq(&it.log, log)).cloned();
+            let partition = partition.unwrap_or_else(|| TieredPartition::new(Rc::clone(log)));
+            // An earlier leader may have left objects of a topic that is no longer tiered.
+            let has_work = may_have_objects || partition.is_new_leader();
+            if has_work && (is_for_all || log.is_near_floor()) && !partition.is_visited.replace(true) {
                 self.shard.sys.spawn("tiered log", Rc::clone(self).visit(Rc::clone(&partition)));
             }
             current.insert(*key, partition);
@@ -220,7 +228,7 @@ impl<S: ShardSys> Tiering<S> {
         let log = &partition.log;
         let led_in = partition.led_in();
         // A new leader must know all copies of the earlier ones. Later, it writes the records itself.
-        let is_new = led_in.is_some() && led_in != partition.caught_up_in.get();
+        let is_new = partition.is_new_leader();
         let age_max_ms = if log.is_near_floor() { RESUME_INTERVAL_MS } else { self.interval_ms() } / 2;
         let loaded =
             log.load_remote_history(if is_new { Freshness::Current } else { Freshness::WithinMs(age_max_ms) }).await;
