@@ -9,6 +9,7 @@ import pytest
 from harness.broker import Corelane, free_port
 from harness.object_stores import KEY_ID, SECRET_KEY, S3Mock
 from harness.session import Session
+from harness.waiting import until
 from tiered.logs import BROKER_RESOURCE, QUICK_TIERING, Log, alter, tiered_settings
 
 STORAGE = "rsm.config.storage."
@@ -75,6 +76,18 @@ def test_a_missing_directory_is_named_and_never_created(run, store):
     assert store_row(run(settings, "check", "--json", "--no-writes"))["verdict"] == "fails"
     assert f"there is no directory {store}" in run(settings, "setup").stderr
     assert not store.exists()
+
+
+def test_a_check_names_a_misspelt_switch(run, store):
+    settings = {"remote.log.storage.sytem.enable": "true", STORAGE + "root": store}
+    row = store_row(run(settings, "check", "--json", "--no-writes"))
+    assert row["verdict"] == "note" and "remote.log.storage.system.enable=true" in row["fix"]
+
+
+def test_a_broker_without_topics_logs_wrong_keys(brokers, mock):
+    mock.secret_keys[KEY_ID] = "another"
+    broker = brokers.create("corelane-2", **QUICK_TIERING | mock.settings()).start()
+    until("the cause is logged", lambda: "the secret key does not match" in broker.output_tail())
 
 
 def test_a_store_inside_a_data_directory_is_refused(run, tmp_path):

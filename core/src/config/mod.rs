@@ -75,7 +75,7 @@ pub use oauth::{KeyLocation, KeySource, OauthConfig, TrustStore};
 pub use offset_reset::OffsetReset;
 pub use properties::{Setting, SettingSource, parse_override, parse_properties};
 pub use providers::{ConfigProviders, ProviderInput};
-pub use remote::{MetadataTopicConfig, RemoteConfig};
+pub use remote::{MetadataTopicConfig, RemoteConfig, TIERING_IS_OFF};
 pub use remote_store::{AccessKeys, CredentialSource, S3Config, StoreBackend, StoreConfig};
 pub use remote_topic::{InvalidTiering, can_be_tiered, validate_tiering};
 pub use resolution::{PUBLIC_TEXTS, Resolution};

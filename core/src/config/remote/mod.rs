@@ -26,7 +26,8 @@ const METADATA_CLASS: &str = "remote.log.metadata.manager.class.name";
 const METADATA_PREFIX: &str = "remote.log.metadata.manager.impl.prefix";
 const CREDENTIALS: &str = "corelane.remote.credentials";
 const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
-const OFF: &str = "tiered storage is off without remote.log.storage.system.enable=true";
+/// The end of the notice about a setting that needs the switch.
+pub const TIERING_IS_OFF: &str = "tiered storage is off without remote.log.storage.system.enable=true";
 
 const PARTITIONS: Definition = int("remote.log.metadata.topic.num.partitions").default("50").at_least(1);
 const REPLICAS: Definition = short("remote.log.metadata.topic.replication.factor").default("3").at_least(1);
@@ -146,7 +147,7 @@ impl Reader {
     }
 
     fn note_unused_tiering(&mut self) {
-        let reason = if self.kind == NodeKind::Controller { BROKERS } else { OFF };
+        let reason = if self.kind == NodeKind::Controller { BROKERS } else { TIERING_IS_OFF };
         let acts = |name: &str| find(BROKER, name).is_some_and(|it| it.effect_on(self.kind) == Effect::Acts);
         let is_unused = |name: &&String| self.plugin_prefixes.covers(name) || (needs_switch(name) && acts(name));
         let unused: Vec<String> = self.set.keys().filter(is_unused).cloned().collect();

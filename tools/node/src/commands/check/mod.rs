@@ -34,7 +34,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use corelane_core::config::RemoteConfig;
 use corelane_server::sys::glommio::preflight;
 use corelane_server::sys::linux::clock_is_synchronized;
 use corelane_tools::support::broker_settings::BrokerSettings;
@@ -44,6 +43,7 @@ use serde::Serialize;
 
 use self::finding::{Finding, Outcome, Unknown, Verdict};
 use self::machine::Machine;
+use self::store::Tiering;
 
 /// Exit status if something costs latency.
 const COSTS: u8 = 1;
@@ -96,7 +96,7 @@ impl Check {
         let (json, is_measured) = (self.output.json, !self.no_writes);
         let is_script = self.script;
         let machine = Machine::new(self.root.clone());
-        let (directories, remote) = match self.subjects() {
+        let (directories, tiering) = match self.subjects() {
             Ok(subjects) => subjects,
             Err(failure) => {
                 note(format!("corelane: {failure}"));
@@ -104,7 +104,7 @@ impl Check {
             }
         };
         let mut rows = check_machine(&machine, &directories);
-        rows.extend(remote.map(|remote| Row::new("object store", store::probe(&remote.store, is_measured))));
+        rows.extend(tiering.map(|tiering| Row::new("object store", tiering.check(is_measured))));
         for directory in &directories {
             rows.extend(check_directory(&machine, directory, is_measured));
         }
@@ -131,12 +131,12 @@ impl Check {
         if costs > 0 { COSTS.into() } else { ExitCode::SUCCESS }
     }
 
-    /// The data directories, and the settings of tiered storage if it is on.
-    fn subjects(self) -> Result<(Vec<Directory>, Option<RemoteConfig>), Failure> {
+    /// The data directories, and tiered storage if the settings mention it.
+    fn subjects(self) -> Result<(Vec<Directory>, Option<Tiering>), Failure> {
         if self.dir.is_empty() {
-            let (config, _) = self.settings.with_file(self.file).read()?;
+            let (config, notices) = self.settings.with_file(self.file).read()?;
             let directories = config.log_dirs.iter().map(|name| Directory::of_settings(Path::new(name)));
-            return Ok((directories.collect::<Result<_, _>>()?, config.remote));
+            return Ok((directories.collect::<Result<_, _>>()?, Tiering::of(&config, &notices)));
         }
         let given = |path: &PathBuf| match path.canonicalize() {
             Ok(found) if found.is_dir() => Ok(Directory::existing(path, found)),

@@ -1,8 +1,9 @@
 //! Tries the object store of tiered storage with the broker's own settings and credentials.
 
+use std::sync::Arc;
 use std::time::Instant;
 
-use corelane_core::config::StoreConfig;
+use corelane_core::config::{BrokerConfig, Notice, StoreConfig, TIERING_IS_OFF};
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 use corelane_store::BlockingStore;
 use corelane_tools::support::random::random_bits;
@@ -11,8 +12,35 @@ use super::finding::{Finding, Outcome, Unknown};
 
 const CONTENTS: &[u8] = b"`corelane check` has written this object. It may be deleted.\n";
 
+/// Tiered storage in a broker's settings.
+pub(super) enum Tiering {
+    On(Arc<StoreConfig>),
+    /// Some of its settings are there, but not its switch.
+    Off,
+}
+
+impl Tiering {
+    pub(super) fn of(config: &BrokerConfig, notices: &[Notice]) -> Option<Self> {
+        match &config.remote {
+            Some(remote) => Some(Self::On(Arc::clone(&remote.store))),
+            None => notices.iter().any(|notice| notice.message.ends_with(TIERING_IS_OFF)).then_some(Self::Off),
+        }
+    }
+
+    pub(super) fn check(&self, may_write: bool) -> Outcome {
+        match self {
+            Self::On(store) => probe(store, may_write),
+            Self::Off => Ok(Finding::note(
+                "not tried, because tiered storage is off",
+                "The other settings of tiered storage have no effect.",
+                "set remote.log.storage.system.enable=true, or correct its spelling",
+            )),
+        }
+    }
+}
+
 /// Without `may_write`, it only asks for an object that does not exist.
-pub(super) fn probe(config: &StoreConfig, may_write: bool) -> Outcome {
+fn probe(config: &StoreConfig, may_write: bool) -> Outcome {
     // Nodes may be checked at the same time.
     let bits = random_bits().map_err(|failure| Unknown(failure.to_string()))?;
     let key = format!("{}corelane-check-{bits:032x}", config.key_prefix);
