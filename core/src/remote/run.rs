@@ -150,7 +150,7 @@ impl Assembler {
         let known = known.and_then(|known| usize::try_from(known).ok()).expect("ranges follow each other");
         let new = bytes.slice(known.min(bytes.len())..);
         drop(bytes);
-        let joined = if self.carry.is_empty() { new } else { [&self.carry[..], &{ new }[..]].concat().into() };
+        let joined = if self.carry.is_empty() { new } else { prepend(&self.carry, new) };
         let mut verified = Verified { bytes: 0..0, marks: Vec::new(), has_transactions: false };
         let result = self.verify(&joined, &mut verified);
         self.position += verified.bytes.end as u64;
@@ -234,6 +234,14 @@ impl Assembler {
         }
         verified.has_transactions |= !header.is_legacy() && header.attributes().is_transactional();
     }
+}
+
+/// Reuses the memory of `bytes`. New pages for a whole range would cost more than its copy.
+fn prepend(first: &[u8], bytes: Bytes) -> Bytes {
+    let mut joined = Vec::from(bytes);
+    joined.reserve_exact(first.len());
+    joined.splice(..0, first.iter().copied());
+    joined.into()
 }
 
 #[cfg(test)]

@@ -2,12 +2,14 @@
 //!
 //! An object is written as `name#number`, synced, and renamed. Then every folder up to the root is synced, because
 //! another call may have made one and not synced it yet. The root is never created: it may be a mount that is missing.
+//!
+//! Objects leave the page cache once they are synced or read. They would push out the records of hot partitions.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
+use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,6 +18,9 @@ use corelane_core::limits::{
     STORE_PART_BYTES, STORE_SILENCE_MS_MAX, STORE_SYNC_MS_MAX, STORE_THREADS_MAX, STORE_UPLOADS_MAX,
 };
 use corelane_core::remote::store::{StoreError, StoreFault};
+use rustix::buffer::spare_capacity;
+use rustix::fs::{Advice, fadvise};
+use rustix::io::{pread, retry_on_intr};
 
 use crate::bytes_to_read;
 use crate::lane::{Lane, Progress};
@@ -113,8 +118,20 @@ impl Root {
             _ => failed(error),
         })?;
         let size = file.metadata().map_err(failed)?.len();
-        let mut contents = vec![0; bytes_to_read(key, size, range.as_ref(), bytes_max)?];
-        file.read_exact_at(&mut contents, range.map_or(0, |range| range.start)).map_err(failed)?;
+        let bytes = bytes_to_read(key, size, range.as_ref(), bytes_max)?;
+        let start = range.map_or(0, |range| range.start);
+        let mut contents = Vec::with_capacity(bytes);
+        while contents.len() < bytes {
+            let position = start + contents.len() as u64;
+            if retry_on_intr(|| pread(&file, spare_capacity(&mut contents), position))
+                .map_err(|it| failed(it.into()))?
+                == 0
+            {
+                return Err(failed(ErrorKind::UnexpectedEof.into()));
+            }
+        }
+        contents.truncate(bytes);
+        let _ = fadvise(&file, start, NonZeroU64::new(bytes as u64), Advice::DontNeed);
         Ok(contents.into())
     }
 
@@ -212,6 +229,7 @@ impl Staged<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         if self.unsynced_bytes >= STORE_PART_BYTES {
             self.file.sync_data().map_err(|error| self.failed(&error))?;
+            let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
             self.unsynced_bytes = 0;
         }
         self.unsynced_bytes += bytes.len();
@@ -220,6 +238,7 @@ impl Staged<'_> {
 
     fn publish(mut self, bytes: u64, progress: &Progress) -> Result<(), StoreError> {
         self.file.sync_all().map_err(|error| self.failed(&error))?;
+        let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
         progress.step()?;
         self.rename(bytes).map_err(|error| self.failed(&error))
     }

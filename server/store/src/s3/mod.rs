@@ -66,7 +66,7 @@ impl Bucket {
             config.bucket_url.starts_with("https:") || source.url().is_some_and(|url| url.scheme() == "https");
         let tls = has_tls.then(|| network::tls(&variables as Variables<'_>)).transpose()?;
         let lookups = Lane::new("name lookups".to_owned(), STORE_THREADS_MAX, STORE_CONNECT_MS_MAX);
-        Self::on(HttpClient::new(Network::new(tls, lookups, STORE_SILENCE_MS_MAX)), config, source, pause)
+        Self::on(HttpClient::new(Network::new(tls, lookups, STORE_SILENCE_MS_MAX, pause)), config, source, pause)
     }
 
     fn on(network: HttpClient, config: &S3Config, source: Source, pause: fn()) -> Result<Self, StoreError> {

@@ -62,6 +62,7 @@ pub(super) struct Network {
     tls: Option<Arc<ClientConfig>>,
     lookups: Lane,
     silence_ms_max: u64,
+    pause: fn(),
     /// Those that are idle, or still receive a response. The lanes bound their number.
     connections: Mutex<Vec<Connection>>,
 }
@@ -75,8 +76,8 @@ struct Connection {
 }
 
 impl Network {
-    pub(super) fn new(tls: Option<Arc<ClientConfig>>, lookups: Lane, silence_ms_max: u64) -> Self {
-        Self { tls, lookups, silence_ms_max, connections: Mutex::default() }
+    pub(super) fn new(tls: Option<Arc<ClientConfig>>, lookups: Lane, silence_ms_max: u64, pause: fn()) -> Self {
+        Self { tls, lookups, silence_ms_max, pause, connections: Mutex::default() }
     }
 
     fn take_idle(&self, origin: &str) -> Option<Connection> {
@@ -94,7 +95,7 @@ impl Network {
             self.look_up(host.clone(), uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 })).await?;
         addresses.retain(|address| is_for_credentials || !is_metadata_address(address.ip()));
         let silence_ms_max = Arc::new(AtomicU64::new(self.silence_ms_max));
-        let socket = Watched::new(connect_to_any(&addresses).await?, Arc::clone(&silence_ms_max));
+        let socket = Watched::new(connect_to_any(&addresses).await?, Arc::clone(&silence_ms_max), self.pause);
         let stream: Box<dyn Stream> = if has_tls {
             let tls = self.tls.clone().ok_or_else(|| io::Error::other("no authority is trusted"))?;
             let name = ServerName::try_from(host).map_err(io::Error::other)?;

@@ -255,7 +255,7 @@ fn on_loopback(answer: &'static str, times: usize, silence_ms_max: u64) -> Block
         }
         let _ = socket.read_to_end(&mut Vec::new());
     });
-    let network = Network::new(None, Lane::new(String::new(), 1, 1_000), silence_ms_max);
+    let network = Network::new(None, Lane::new(String::new(), 1, 1_000), silence_ms_max, || ());
     open(network, &config(&[KEYS[0], KEYS[1], ("s3.endpoint.url", &url)], None), &[]).unwrap()
 }
 

@@ -1,4 +1,6 @@
 //! A socket that fails once no byte has moved in either direction for too long. That also closes an unused one.
+//!
+//! It moves bytes in steps, between which a shard on the same core can run.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use corelane_core::limits::STORE_STEP_BYTES;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
@@ -17,15 +20,17 @@ pub(super) struct Watched {
     silence_ms_max: Arc<AtomicU64>,
     moved_at: Instant,
     timer: Pin<Box<Sleep>>,
+    pause: fn(),
 }
 
 impl Watched {
-    pub(super) fn new(socket: TcpStream, silence_ms_max: Arc<AtomicU64>) -> Self {
-        Self { socket, silence_ms_max, moved_at: Instant::now(), timer: Box::pin(sleep(Duration::ZERO)) }
+    pub(super) fn new(socket: TcpStream, silence_ms_max: Arc<AtomicU64>, pause: fn()) -> Self {
+        Self { socket, silence_ms_max, moved_at: Instant::now(), timer: Box::pin(sleep(Duration::ZERO)), pause }
     }
 
     fn watch<T>(&mut self, polled: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
         if polled.is_ready() {
+            (self.pause)();
             self.moved_at = Instant::now();
         }
         let silence_max = Duration::from_millis(self.silence_ms_max.load(Relaxed));
@@ -57,6 +62,12 @@ impl AsyncWrite for Watched {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let mut bytes = 0;
+        let step = slices.iter().position(|slice| {
+            bytes += slice.len();
+            bytes >= STORE_STEP_BYTES
+        });
+        let slices = step.map_or(slices, |last| &slices[..=last]);
         let polled = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
         self.watch(polled, context)
     }
