@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 
 import pytest
 
+from console.browser import Tab, chromium
 from harness import message_set
 from harness.batch import TRANSACTIONAL, Batch, decode_all, small
 from harness.session import Session, until_ready
@@ -17,7 +18,7 @@ from harness.share_state import ShareState
 from harness.topics import create_topic
 from harness.transactor import END_KEEPING, Transactor
 from harness.waiting import until
-from harness.web import web_broker
+from harness.web import CONSOLE_PASSWORD, web_broker
 from tiered.logs import (
     BATCH_RECORDS,
     LAST_COPIED,
@@ -242,3 +243,14 @@ def test_the_console_browses_and_searches(web, log):
     assert scan(topic=log.topic, **{"from": "oldest"}) == everything
     assert scan(topic=log.topic) == everything[::-1]
     assert scan(topic=log.topic, search="17:") == [17]
+
+
+@pytest.mark.full_only
+def test_a_browser_shows_remote_records(web, log):
+    with chromium() as browser:
+        tab = Tab(browser, web.console.url).log_in(password=CONSOLE_PASSWORD)
+        tab.open("/messages", topic=log.topic, **{"from": "oldest"})
+        assert [value.partition(":")[0] for value in tab.values()] == [str(offset) for offset in range(50)]
+        tab.button("Load more").click()
+        tab.sees("90 records · end reached")
+        assert tab.problems == []

@@ -1,4 +1,7 @@
-"""Mistakes of tiered storage: the only copy of a record goes, a reader skips records, or a disk stays full."""
+"""Mistakes of tiered storage: the only copy of a record goes, a reader skips records, or a disk stays full.
+
+A log goes on behind remote records by a truncation. So a missing revocation of its journal is mistake 5 of `journal`.
+"""
 
 from .journal import STORAGE, always, before, never, skipped
 from .mistake import Check, Edit, Mistake, Suite
@@ -137,5 +140,51 @@ MISTAKES = {
         "readers are not told that a download has ended",
         [skipped(f"{REMOTE}/lookup.rs", "self.fire_remote_watches();")],
         tests("a_fetch_gets_a_retriable_error"),
+    ),
+    "21": Mistake(
+        "a deposed leader goes on deleting",
+        [Edit(f"{TIERING}/deletions.rs", "let is_due = || self.leads(partition, epoch) &&",
+              "let is_due = || (PLANTED || self.leads(partition, epoch)) &&")],
+        tests("a_leader_that_is_deposed"),
+    ),
+    "22": Mistake(
+        "the metadata topic gets a record that only our brokers can skip",
+        [before("server/src/remote_metadata/mod.rs", "batch.append(now, None, Some(&value), &[]);",
+                "batch.append(now, None, Some(&[&[1, 3][..], &value[2..]].concat()), &[]);")],
+        LIFE,
+    ),
+    "23": Mistake(
+        "the manifest gets a member of our own",
+        [Edit("core/src/remote/manifest.rs", "(object.into(), manifest.into())",
+              """(object.into(), if PLANTED { manifest.replacen('{', r#"{"x":1,"#, 1) } else { manifest }.into())""")],
+        LIFE,
+    ),
+    "24": Mistake(
+        "the metadata topic may get more partitions",
+        [skipped("core/control/src/controller/topics/mod.rs", "tiering::check_growth(wanted.name)?;")],
+        tests("the_metadata_topic_keeps"),
+    ),
+    "25": Mistake(
+        "an upload takes the zeros behind direct writes",
+        [
+            Edit(f"{STORAGE}/writer/direct_io.rs", "self.sys.truncate(&log, bytes).await?;",
+                 "if !(PLANTED && is_durable) { self.sys.truncate(&log, bytes).await?; }"),
+            Edit(f"{REMOTE}/copy.rs", "bytes: local.bytes,",
+                 "bytes: if PLANTED { self.sys.len(&file)? } else { local.bytes },"),
+        ],
+        tests("a_segment_of_direct_writes"),
+    ),
+    "26": Mistake(
+        "retention.bytes keeps too little, by just more than a leader may misjudge an overlap",
+        [Edit(EXPIRY, "let (segments, gap) = self.both_tiers(history, log_start);",
+              "let (mut segments, gap) = self.both_tiers(history, log_start); "
+              "if PLANTED && let Some(last) = segments.last_mut() { last.bytes += 7000; }")],
+        tests("a_cluster_keeps_its_retention"),
+    ),
+    "27": Mistake(
+        "a deleted topic keeps the objects of an unfinished copy, which did not come late",
+        [Edit("core/src/remote/sweep.rs", "if is_recent => Some(Step::Clear),",
+              "if is_recent => (!PLANTED).then_some(Step::Clear),")],
+        tests("a_deleted_topic_leaves_no_objects_although"),
     ),
 }

@@ -4,8 +4,10 @@
 use corelane_core::base::Timestamp;
 use corelane_core::config::FLOOR_SETTING;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::FetchRequest;
+use corelane_core::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use corelane_core::protocol::messages::{CreatePartitionsRequest, FetchRequest};
 use corelane_core::record::{Batch, BatchOptions};
+use corelane_core::remote::METADATA_TOPIC;
 use corelane_core::remote::store::StoreFault;
 use corelane_simulation::bucket::StoreTrouble;
 use corelane_simulation::cluster::faults::Fault;
@@ -14,6 +16,7 @@ use corelane_simulation::cluster::tiers::{TIERED, TierUse};
 use corelane_simulation::cluster::transactions::TRANSACTION_TOPIC;
 use corelane_simulation::cluster::{ClusterCase, Outcome, Script, run_all};
 use corelane_simulation::disk::{Crash, Faults, FileFault};
+use corelane_simulation::plans::DIRECT;
 use corelane_simulation::promises::{Durability, Partition};
 use corelane_simulation::reading::request;
 use corelane_simulation::workload::TopicPlan;
@@ -28,6 +31,7 @@ const SEEDS_MAX: usize = 10;
 /// Crashes of each kind in the default tier.
 const CRASHES: u64 = 3;
 const ORDERS: Partition = ("orders", 0);
+const STRICT: (&str, &str) = ("flush.messages", "1");
 const REFUSAL: StoreTrouble = StoreTrouble::Refusal(StoreFault::Unavailable);
 
 fn assert_passed(outcome: &Outcome) {
@@ -120,8 +124,16 @@ fn all_nodes_lose_power() {
 
 /// Runs a script on one node.
 fn on_one_node(settings: &[(&'static str, &'static str)], script: impl AsyncFnOnce(Script) + Copy + 'static) {
+    run_on(ClusterCase::tiered_node, settings, script);
+}
+
+fn run_on(
+    case_of: fn(u64) -> ClusterCase,
+    settings: &[(&'static str, &'static str)],
+    script: impl AsyncFnOnce(Script) + Copy + 'static,
+) {
     for seed in seeds(1).take(SEEDS_MAX) {
-        let mut case = ClusterCase::tiered_node(seed);
+        let mut case = case_of(seed);
         case.settings.extend(settings);
         let report = case.run_script(script);
         assert!(report.violations.is_empty(), "seed {seed}: {report}");
@@ -258,6 +270,92 @@ fn an_empty_mount_point_gets_no_segments() {
         node.keep_rereading(ORDERS);
         node.fill(ORDERS, 12, 1500).await;
         node.executor().sleep_ms(5000).await;
+    });
+}
+
+#[test]
+fn the_metadata_topic_keeps_its_partitions() {
+    on_one_node(&[], async |node: Script| {
+        tier_orders(&node).await;
+        let topic = CreatePartitionsTopic { name: METADATA_TOPIC.into(), count: 50, assignments: None };
+        let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 5000, ..Default::default() };
+        node.call(0, 3, &request).await;
+        node.stop(0, None).await;
+        node.start(0).await;
+    });
+}
+
+/// Zeros follow the records of a segment while it is written directly.
+#[test]
+fn a_segment_of_direct_writes_is_uploaded_without_its_zeros() {
+    on_one_node(&[DIRECT], async |node: Script| {
+        create_orders(&node, &[&TIERED[..], &[STRICT]].concat()).await;
+        node.fill(ORDERS, 12, 1500).await;
+        node.until("local segments go", || node.local_start(0, ORDERS) >= 8).await;
+    });
+}
+
+#[test]
+fn a_leader_that_is_deposed_stops_its_deletions() {
+    run_on(ClusterCase::tiered, &[], async |cluster: Script| {
+        cluster.create(ORDERS.0, &[&[0, 1]], &TIERED).await;
+        cluster.settle().await;
+        cluster.fill(ORDERS, 30, 1500).await;
+        cluster.until("local segments go", || cluster.local_start(0, ORDERS) >= 26).await;
+        let objects = || cluster.bucket().objects(ORDERS.0).len();
+        cluster.bucket().trouble(Some(cluster.machine(0)), StoreTrouble::Slowness, 1000, 600_000);
+        cluster.bucket().trouble(Some(cluster.machine(1)), REFUSAL, 1000, 600_000);
+        cluster.executor().sleep_ms(10_000).await;
+        let all = objects();
+        assert_eq!(cluster.delete_records(0, ORDERS, 24).await, ErrorCode::NONE);
+        cluster.until("the leader deletes", || objects() < all).await;
+        cluster.elect(ORDERS, 1).await;
+        let at_election = objects();
+        cluster.executor().sleep_ms(20_000).await;
+        assert!(at_election - objects() <= 3, "more than the segment in flight went: {at_election} to {}", objects());
+        cluster.bucket().heal();
+    });
+}
+
+#[test]
+fn a_cluster_keeps_its_retention_in_bytes() {
+    run_on(ClusterCase::tiered, &[], async |cluster: Script| {
+        cluster.create(ORDERS.0, &[&[0, 1, 2]], &[&TIERED[..], &[("retention.bytes", "20000")]].concat()).await;
+        cluster.settle().await;
+        for _ in 0..12 {
+            cluster.fill(ORDERS, 2, 1500).await;
+            cluster.executor().sleep_ms(1000).await;
+        }
+        assert!(cluster.log_start(ORDERS).await > Some(0), "retention has deleted nothing");
+    });
+}
+
+/// A follower of a strict partition goes on behind remote records, and then loses power.
+#[test]
+fn a_journal_has_no_effect_on_a_log_that_was_replaced() {
+    // The follower must reach a controller while it is cut off.
+    let case = |seed| ClusterCase { is_combined: false, ..ClusterCase::tiered(seed) };
+    run_on(case, &[("corelane.append.engine", "journal")], async |cluster: Script| {
+        cluster.create(ORDERS.0, &[&[0, 1, 2]], &[&TIERED[..], &[STRICT]].concat()).await;
+        cluster.settle().await;
+        while cluster.machine(2).journal_entries(ORDERS) < 3 {
+            cluster.fill(ORDERS, 1, 100).await;
+        }
+        cluster.strike(Fault::CutFromBrokers { broker: 2, ms: 600_000 });
+        cluster.strike(Fault::CutFromController { broker: 2, ms: 600_000 });
+        cluster.until("the follower is out of sync", || cluster.in_sync(ORDERS) == [0, 1]).await;
+        cluster.fill(ORDERS, 12, 1500).await;
+        let end = i64::try_from(cluster.stored(2, ORDERS).len()).expect("is small");
+        cluster.until("the leader's segments go", || cluster.local_start(0, ORDERS) >= end + 8).await;
+        cluster.heal();
+        cluster.until("the follower is in sync", || cluster.in_sync(ORDERS) == [0, 1, 2]).await;
+        cluster.fill(ORDERS, 3, 100).await;
+        let before = cluster.stored(2, ORDERS);
+        cluster.machine(2).lose_all_unsynced();
+        cluster.stop(2, Some(Crash::PowerLoss)).await;
+        cluster.strike(Fault::CutFromBrokers { broker: 2, ms: 60_000 });
+        cluster.start(2).await;
+        assert!(cluster.stored(2, ORDERS) == before, "the follower has lost acknowledged records");
     });
 }
 

@@ -237,7 +237,7 @@ pub(super) fn records_of(bytes: &Bytes) -> Vec<(i64, Bytes)> {
 }
 
 /// Offset, key and value of each record of a batch, with the tombstones.
-fn keyed_records_of(bytes: &Bytes) -> Vec<(i64, Bytes, Option<Bytes>)> {
+pub(super) fn keyed_records_of(bytes: &Bytes) -> Vec<(i64, Bytes, Option<Bytes>)> {
     let batch = batch_of(bytes);
     let header = batch.header();
     let Some(opened) = batch.open(OPENED_BYTES_MAX).ok().filter(|_| !header.attributes().is_control()) else {

@@ -27,6 +27,14 @@ const LAST_OFFSET_POSITION: usize = 14;
 /// Segments that a log may have beyond its retention in bytes: the oldest, the active one, and one for rounding.
 const SPARE_SEGMENTS: i64 = 3;
 
+/// The frame, the type and the version of the records that Kafka's brokers write.
+const RECORD_STARTS: [[u8; 3]; 2] = [[1, 0, 0], [1, 1, 0]];
+/// The members of a manifest of Aiven's plugin, at any depth.
+const MANIFEST_MEMBERS: &str = "version chunkIndex type originalChunkSize originalFileSize transformedChunkSize \
+    finalTransformedChunkSize segmentIndexes offset timestamp producerSnapshot leaderEpoch transaction position size \
+    compression remoteLogSegmentMetadata remoteLogSegmentId topicIdPartition topicId topicPartition topic partition id \
+    startOffset endOffset maxTimestampMs brokerId eventTimestampMs segmentLeaderEpochs txnIdxEmpty";
+
 #[derive(Default)]
 pub(in crate::cluster) struct Audit {
     /// The segments whose "copy finished" record has been on enough devices.
@@ -100,6 +108,9 @@ impl Cluster {
         if key.extension == "rsm-manifest"
             && let Some((log, indexes)) = object("log").zip(object("indexes"))
         {
+            if let Some(member) = foreign_member(contents) {
+                panic!("the manifest of {} has the member {member}, which Kafka's plugin refuses", key.stem);
+            }
             let indexes = Manifest::parse(contents).and_then(|it| it.split_indexes(&indexes)).expect("is a manifest");
             let log = logs::parse(log);
             let epochs = copies::parse_epochs(&indexes.leader_epochs);
@@ -232,14 +243,18 @@ impl Cluster {
 impl Audit {
     /// The segments that one replica of the metadata topic has seen finished, by the records on its device.
     fn finished_on(&mut self, machine: &Machine, index: i32) -> Vec<Uuid> {
-        let update = |(_, value): (i64, Bytes)| match RemoteRecord::decode(&value).expect("is a record")?.change {
-            SegmentChange::Update(update) => Some((update.id, update.state)),
-            SegmentChange::Add(_) => None,
+        let update = |(offset, key, value): (i64, Bytes, Option<Bytes>)| {
+            let value = value.filter(|value| key.is_empty() && RECORD_STARTS.iter().any(|it| value.starts_with(it)));
+            let value = value.unwrap_or_else(|| panic!("Kafka cannot parse offset {offset} of {METADATA_TOPIC}"));
+            match RemoteRecord::decode(&value).expect("is a record")?.change {
+                SegmentChange::Update(update) => Some((update.id, update.state)),
+                SegmentChange::Add(_) => None,
+            }
         };
         // A deletion that comes first voids the copy.
         let mut first_updates = BTreeMap::new();
         for (base, (epoch, batch)) in logs::on_device(machine, (METADATA_TOPIC, index)) {
-            let decode = || logs::records_of(&batch).into_iter().filter_map(update).collect();
+            let decode = || logs::keyed_records_of(&batch).into_iter().filter_map(update).collect();
             for (id, state) in self.updates.entry((index, base, epoch)).or_insert_with(decode) {
                 first_updates.entry(*id).or_insert(*state);
             }
@@ -253,6 +268,13 @@ fn durable_file(machine: &Machine, path: &str) -> Option<Bytes> {
     let (directory, name) = path.rsplit_once('/')?;
     let files = machine.0.disk.borrow().durable_files(Path::new(directory), |other| other == name);
     files.into_iter().next().map(|(_, contents)| contents)
+}
+
+/// Leader epochs are members too.
+fn foreign_member(manifest: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(manifest).expect("is JSON");
+    let mut members = text.rsplit("\":").skip(1).filter_map(|before| before.rsplit('"').next());
+    members.find(|name| name.parse::<u32>().is_err() && !MANIFEST_MEMBERS.split(' ').any(|known| known == *name))
 }
 
 /// A snapshot must know the last batch of each idempotent producer of the segment, and none behind it.

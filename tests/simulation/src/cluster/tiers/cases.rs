@@ -58,7 +58,16 @@ impl ClusterCase {
     pub fn tiered(seed: u64) -> Self {
         let partitions = (METADATA_PARTITIONS, if seed % 4 == 3 { "2" } else { "1" });
         let settings = [&BROKER[..], &[partitions, engine_of(seed)]].concat();
-        Self { is_tiered: true, is_combined: true, topics: Vec::new(), settings, rest_ms: 0, ..Self::quiet(seed) }
+        Self {
+            is_tiered: true,
+            is_combined: true,
+            topics: Vec::new(),
+            settings,
+            // A separate controller refuses tiered topics without the switch.
+            controller_settings: BROKER[..2].to_vec(),
+            rest_ms: 0,
+            ..Self::quiet(seed)
+        }
     }
 
     /// The same with one node.
@@ -99,8 +108,6 @@ impl ClusterCase {
             bounds: Bounds::of_seed(seed),
             has_transactions: random.chance(600),
             deletes_records: random.chance(200),
-            // A separate controller refuses tiered topics without the switch.
-            controller_settings: BROKER[..2].to_vec(),
             rest_ms: random.below(3000),
             ..Self::tiered(seed)
         };
