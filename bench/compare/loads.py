@@ -17,16 +17,17 @@ import struct
 import subprocess
 from array import array
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 import machine
 from brokers import KAFKA_JARS, STEADY_COMPILERS, Cluster
 
-from harness.batch import HEADER
+from harness.batch import HEADER, small
 from harness.connection import Connection
 from harness.paths import KAFKA
+from harness.session import Session
 from harness.topics import opened
 from harness.waiting import until
 
@@ -197,3 +198,9 @@ class Driver:
         if not self.is_java:
             settings["producer.queue.buffering.max.kbytes"] = int(settings.pop("producer.buffer.memory")) // 1024
         return settings | {"consumer.auto.offset.reset": "earliest"}
+
+
+def acknowledges(address: str, topic: str) -> bool:
+    with suppress(OSError, EOFError), Session(address) as session:
+        return bool(session.produce(topic, small(b"x")).error == 0)
+    return False

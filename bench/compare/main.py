@@ -34,6 +34,7 @@ COMMANDS = {
     "ordered": "share groups with order by key, back-off and delay",
     "failover": "the wait of clients when a node is lost",
     "balance": "latency while replicas move to a new node",
+    "tiering": "the costs of tiered storage, and its effect on other topics",
     "controller": "creating topics and failing over partitions",
     "overheads": "the costs of many shards",
     "first-record": "the time from `corelane start --dev` to the first record",

@@ -1,14 +1,12 @@
 """The time of a start without topics, and from kill -9 with data to the next acknowledgement."""
 
 import time
-from contextlib import suppress
 
 import brokers
 import loads
 import process
 from results import Figures, Results, new_parser, turns
 
-from harness.batch import small
 from harness.broker import READY_SECONDS_MAX
 from harness.session import Session
 from harness.waiting import until
@@ -25,19 +23,13 @@ def start(cluster: brokers.Cluster) -> Figures:
     }
 
 
-def acknowledges(address: str, topic: str) -> bool:
-    with suppress(OSError, EOFError), Session(address) as session:
-        return bool(session.produce(topic, small(b"x")).error == 0)
-    return False
-
-
 def recover(cluster: brokers.Cluster, records: int, partitions: int) -> Figures:
     with loads.topic(cluster, partitions) as topic:
         loads.perf("producer", "-b", cluster.address, "-t", topic, "--num-records", records, "--record-size", 1024)
         begun = time.monotonic()
         cluster.nodes[0].kill()
         cluster.nodes[0].spawn()
-        while not acknowledges(cluster.address, topic):
+        while not loads.acknowledges(cluster.address, topic):
             assert cluster.pids and time.monotonic() < begun + READY_SECONDS_MAX, "the broker acknowledges nothing"
             time.sleep(0.002)
         seconds = time.monotonic() - begun

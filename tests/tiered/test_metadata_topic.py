@@ -1,6 +1,5 @@
 """Is `__remote_log_metadata` read completely or not at all, written whenever space depends on it, and swept?"""
 
-import struct
 import time
 import uuid
 
@@ -19,10 +18,10 @@ from harness.toolbox import Toolbox
 from harness.topics import create_topic
 from harness.waiting import until, until_equal
 from tiered.logs import LAST_COPIED, LOCAL_START, LOG_START, TIERED_TOPIC, Log, tiered_settings
+from tiered.records import COPY_FINISHED, COPY_STARTED, DELETION_FINISHED, DELETION_STARTED, segment_records
 
 METADATA = "__remote_log_metadata"
 SKIP_LOST = "corelane.remote.metadata.skip.lost"
-COPY_STARTED, COPY_FINISHED, DELETION_STARTED, DELETION_FINISHED = range(4)
 FAILS = "the metadata topic of tiered storage fails"
 FLOOR = "corelane.log.dir.min.free.bytes"
 MIB = 1 << 20
@@ -84,15 +83,6 @@ def states(broker, topic):
     of_topic = [value for value in values if value[3:].startswith(name)]
     last = {value[id_at : id_at + 16]: value[-2] if value[1] == 1 else COPY_STARTED for value in of_topic}
     return list(last.values())
-
-
-def segment_records(topic, topic_id, start, last_state):
-    """The records that take a segment of one offset to that state. It has no objects."""
-    now = int(time.time() * 1000)
-    names = bytes([len(topic) + 1]) + topic.encode() + topic_id.bytes + bytes(5) + uuid.uuid4().bytes + b"\0"
-    added = struct.pack(">qqiqqBiqBiBBB", start, start, 1, now, now, 2, 0, start, 0, 100, 0, COPY_STARTED, 0)
-    updates = [struct.pack(">iqBBB", 1, now, 0, state, 0) for state in range(COPY_FINISHED, last_state + 1)]
-    return [(None, b"\1\0\0" + names + added), *((None, b"\1\1\0" + names + update) for update in updates)]
 
 
 def test_a_deleted_topic_is_swept_once_the_store_shows_its_marker(node, store):
