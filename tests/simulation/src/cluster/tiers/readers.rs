@@ -1,5 +1,8 @@
 //! Consumers that read tiered partitions from their log start, again and again, on any replica.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use corelane_core::base::Monotonic;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{FetchRequest, ListOffsetsRequest, fetch_response, list_offsets_request};
@@ -64,7 +67,12 @@ impl Cluster {
                     None => Err("it does not listen".to_owned()),
                 };
                 match read {
-                    Ok((from, read)) => break logs::difference(&read, log, from, Cleanup::Delete),
+                    Ok((from, mut read)) => {
+                        if let Some(departed) = self.clients.departed.borrow().get(&partition) {
+                            drop_expired(&mut read, log, departed);
+                        }
+                        break logs::difference(&read, log, from, Cleanup::Delete);
+                    }
                     Err(obstacle) if self.executor().now() >= give_up => break Some(obstacle),
                     Err(_) => self.executor().sleep_ms(RETRY_MS).await,
                 }
@@ -74,6 +82,12 @@ impl Cluster {
             }
         }
     }
+}
+
+/// A follower learns of a higher log start with its next fetch, and may serve the uploaded batches below it until then.
+fn drop_expired(read: &mut ReplicaLog, log: &ReplicaLog, departed: &BTreeMap<(i64, i32), Bytes>) {
+    let Some(start) = log.keys().next() else { return };
+    read.retain(|base, (epoch, batch)| base >= start || departed.get(&(*base, *epoch)) != Some(batch));
 }
 
 impl Pass<'_> {
@@ -224,5 +238,20 @@ impl Pass<'_> {
                 _ => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_uploaded_batch_below_the_log_is_excused() {
+        let batch = |contents: &'static str| (2, Bytes::from(contents));
+        let departed = BTreeMap::from([0, 1, 3].map(|base| ((base, 2), Bytes::from("uploaded"))));
+        let mut read = ReplicaLog::from([0, 2, 3].map(|base| (base, batch("uploaded"))));
+        read.insert(1, batch("other"));
+        drop_expired(&mut read, &ReplicaLog::from([(3, batch("uploaded"))]), &departed);
+        assert_eq!(Vec::from_iter(read.into_keys()), [1, 2, 3]);
     }
 }
