@@ -57,7 +57,7 @@ fn without_the_switch_or_a_broker_the_settings_only_get_notices() {
     let controller = "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@a:9093\n\
                       listeners=CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\
                       remote.log.storage.system.enable=true";
-    for (node, reason) in [("", OFF), (controller, BROKERS)] {
+    for (node, reason) in [("", TIERING_IS_OFF), (controller, BROKERS)] {
         let (config, notices) = read(&format!("{node}\n{lines}")).unwrap();
         assert_eq!((config.remote.is_some(), config.allows_tiering()), (false, node == controller));
         assert_eq!(notices.iter().filter(|notice| notice.ends_with(reason)).count(), 3, "{notices:?}");
