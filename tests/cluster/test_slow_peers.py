@@ -2,12 +2,18 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from threading import Barrier
 
 import pytest
 
 from harness.batch import decode_all, small
-from harness.errors import COORDINATOR_LOAD_IN_PROGRESS, REQUEST_TIMED_OUT, UNKNOWN_TOPIC_OR_PARTITION
+from harness.errors import (
+    COORDINATOR_LOAD_IN_PROGRESS,
+    NOT_LEADER_OR_FOLLOWER,
+    REQUEST_TIMED_OUT,
+    UNKNOWN_TOPIC_OR_PARTITION,
+)
 from harness.nodes import CONTROLLER_ID
 from harness.patient_cluster import GROUP_REPLICAS
 from harness.session import Session, until_ready
@@ -205,7 +211,8 @@ def test_a_broker_that_hears_late_of_a_topic_made_anew_keeps_its_records(patient
     cluster.settle()
     with Session(broker.address) as session:
         for name in names:
-            assert session.produce(name, small(b"kept")).error == 0
+            # The barrier does not wait for a log that takes more than 2 s to open, as it does on a busy disk.
+            assert until_ready(partial(session.produce, name, small(b"kept")), {NOT_LEADER_OR_FOLLOWER}).error == 0
             assert b"kept" in cluster.log(SLOW, name)
     assert not list(broker.directory.glob("twice-*-stray"))
 
