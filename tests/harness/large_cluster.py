@@ -35,6 +35,8 @@ SEQUENCE = 1_000
 OFFSETS_TOPIC = "__consumer_offsets"
 OFFSETS_PARTITIONS = 50
 STEP_SECONDS_MAX = 600
+# The default.
+REMOTE_CACHE_BYTES = 128 << 20
 TIERING: dict[str, object] = {
     "remote.log.storage.system.enable": "true",
     "remote.log.manager.task.interval.ms": 5_000,
@@ -69,7 +71,10 @@ class LargeCluster(FormedCluster):
     def __init__(self, machines: LargeMachines, partitions: int = FULL_PARTITIONS, store: Path | None = None):
         """With a `store`, the brokers have tiered storage. The topics are not tiered yet."""
         self.is_tiered = store is not None
-        self.node_settings: dict[str, object] = TIERING | {"rsm.config.storage.root": store} if store else {}
+        # Downloads get smaller as more readers share the cache, so it scales too.
+        cache_bytes = REMOTE_CACHE_BYTES * partitions // FULL_PARTITIONS
+        tiering = TIERING | {"rsm.config.storage.root": store, "corelane.remote.cache.bytes": cache_bytes}
+        self.node_settings: dict[str, object] = tiering if store else {}
         super().__init__(machines.form(settings=self.node_settings))
         self.machines = machines
         self.wide_node: LargeMachine = self.brokers[3]
