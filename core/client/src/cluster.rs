@@ -18,6 +18,7 @@ use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
 use corelane_core::protocol::{KafkaString, Request};
 use corelane_core::security::client::{Credentials, Nonces};
+use corelane_core::security::kerberos::{Initiator, KerberosError, Ticket};
 
 /// The longest wait for the handshake with a bootstrap address while others are left to try.
 const BOOTSTRAP_TIMEOUT_MS: u64 = 5_000;
@@ -387,6 +388,21 @@ impl Client {
             .find_map(|(id, link)| link.connection.poll_transmit().map(|bytes| (*id, bytes)))
     }
 
+    /// Takes the next connection that needs a Kerberos ticket, with its host. The driver reports the result with
+    /// [`handle_ticket`](Self::handle_ticket).
+    pub fn poll_ticket(&mut self) -> Option<(LinkId, Arc<Initiator>, String)> {
+        self.links
+            .iter_mut()
+            .find_map(|(id, link)| Some((*id, link.connection.poll_ticket()?, link.address.host.clone())))
+    }
+
+    pub fn handle_ticket(&mut self, now: Monotonic, id: LinkId, ticket: Result<Ticket, KerberosError>) {
+        if let Some(Err(error)) = self.links.get_mut(&id).map(|link| link.connection.handle_ticket(now, ticket)) {
+            self.to_close.push_back(id);
+            self.drop_link(now, id, &error);
+        }
+    }
+
     /// Takes the next connection to close. The client has already forgotten it.
     pub fn poll_close(&mut self) -> Option<LinkId> {
         self.to_close.pop_front()
@@ -472,15 +488,15 @@ impl Client {
 
     /// Closes connections that have timed out, and requests metadata if it is due.
     pub fn advance(&mut self, now: Monotonic) {
-        let late: Vec<LinkId> = self
+        let late: Vec<(LinkId, ConnectionError)> = self
             .links
             .iter()
             .filter(|(_, link)| link.connection.deadline().is_some_and(|deadline| deadline <= now))
-            .map(|(id, _)| *id)
+            .map(|(id, link)| (*id, link.connection.timeout()))
             .collect();
-        for id in late {
+        for (id, error) in late {
             self.to_close.push_back(id);
-            self.drop_link(now, id, &ConnectionError::TimedOut);
+            self.drop_link(now, id, &error);
         }
         if self.metadata_due().is_some_and(|due| due <= now) {
             self.request_metadata(now);

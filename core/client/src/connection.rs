@@ -27,6 +27,7 @@ use corelane_core::protocol::wire::{
 };
 use corelane_core::protocol::{ApiKey, ErrorCode, Message, Request};
 use corelane_core::security::client::{Credentials, HANDSHAKE_VERSION, Login, LoginStep, Nonces};
+use corelane_core::security::kerberos::{Initiator, KerberosError, Ticket};
 
 /// A type-erased request that can be encoded once the version is known.
 pub(crate) trait AnyRequest {
@@ -111,6 +112,9 @@ pub enum ConnectionError {
     /// TLS or the login failed, and a retry would fail too. The text gives the cause and the remedy.
     #[error("{0}")]
     Refused(String),
+    /// The client has no Kerberos ticket yet. The text gives the cause.
+    #[error("{0}")]
+    NoTicket(String),
     #[error("no answer in time")]
     TimedOut,
 }
@@ -144,12 +148,21 @@ pub(crate) struct Identity {
     pub(crate) nonces: Nonces,
 }
 
+/// The Kerberos ticket that a login waits for.
+#[derive(Debug)]
+struct WantedTicket {
+    /// `None` once the driver has been asked.
+    initiator: Option<Arc<Initiator>>,
+    deadline: Monotonic,
+}
+
 #[derive(Debug)]
 pub(crate) struct Connection {
     client_id: KafkaString,
     software_version: &'static str,
     identity: Option<Identity>,
     login: Option<Login>,
+    ticket: Option<WantedTicket>,
     /// When to reauthenticate, if the session expires.
     renewal_at: Option<Monotonic>,
 
@@ -182,6 +195,7 @@ impl Connection {
             software_version,
             identity,
             login: None,
+            ticket: None,
             renewal_at: None,
             next_correlation_id: 0,
             waiting: VecDeque::new(),
@@ -283,14 +297,47 @@ impl Connection {
         let Some(mut login) = self.login.take() else { return Ok(()) };
         let step = if sent.api == ApiKey::SaslHandshake {
             let answer = answer.decode::<SaslHandshakeRequest>().map_err(ConnectionError::Decode)?;
-            login.begin(&answer).map(LoginStep::Next)
+            login.begin(&answer)
         } else {
             login.step(answer.decode::<SaslAuthenticateRequest>().map_err(ConnectionError::Decode)?)
         };
-        match step.map_err(|error| ConnectionError::Refused(error.to_string()))? {
+        let step = step.map_err(|error| ConnectionError::Refused(error.to_string()))?;
+        self.take_step(now, login, step, sent.deadline)
+    }
+
+    pub(crate) fn poll_ticket(&mut self) -> Option<Arc<Initiator>> {
+        self.ticket.as_mut()?.initiator.take()
+    }
+
+    pub(crate) fn handle_ticket(
+        &mut self,
+        now: Monotonic,
+        ticket: Result<Ticket, KerberosError>,
+    ) -> Result<(), ConnectionError> {
+        let Some(wanted) = self.ticket.take() else { return Ok(()) };
+        let Some(mut login) = self.login.take() else { return Ok(()) };
+        let step = login.present(ticket.map_err(|error| match error.is_retriable {
+            true => ConnectionError::NoTicket(error.message),
+            false => ConnectionError::Refused(error.message),
+        })?);
+        self.take_step(now, login, step, wanted.deadline)
+    }
+
+    fn take_step(
+        &mut self,
+        now: Monotonic,
+        login: Login,
+        step: LoginStep,
+        deadline: Monotonic,
+    ) -> Result<(), ConnectionError> {
+        match step {
+            LoginStep::GetTicket(initiator) => {
+                self.ticket = Some(WantedTicket { initiator: Some(initiator), deadline });
+                self.login = Some(login);
+            }
             LoginStep::Next(request) => {
                 let version = self.version_for(&request, i16::MAX).unwrap_or_default();
-                let written = self.write(&request, None, version, true, sent.deadline);
+                let written = self.write(&request, None, version, true, deadline);
                 written.map_err(|error| ConnectionError::Refused(format!("the login cannot be written: {error}")))?;
                 self.login = Some(login);
             }
@@ -319,7 +366,16 @@ impl Connection {
     /// The earliest deadline of all requests. The connection times out then.
     pub(crate) fn deadline(&self) -> Option<Monotonic> {
         let waiting = self.waiting.iter().map(|outgoing| outgoing.deadline);
-        self.in_flight.iter().map(|request| request.deadline).chain(waiting).min()
+        let ticket = self.ticket.as_ref().map(|ticket| ticket.deadline);
+        self.in_flight.iter().map(|request| request.deadline).chain(waiting).chain(ticket).min()
+    }
+
+    /// Why the connection ends at its deadline.
+    pub(crate) fn timeout(&self) -> ConnectionError {
+        match self.ticket {
+            Some(_) => ConnectionError::NoTicket("the KDC has given no Kerberos ticket in time".to_owned()),
+            None => ConnectionError::TimedOut,
+        }
     }
 
     /// The requests in flight, and those that were not sent yet. Both are lost with the connection.

@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use super::broker::{ConfigError, Reader};
 use super::definition::elements;
+use super::kerberos::{PREFIX, SERVICE};
 use super::listener::Listener;
 use super::properties::{Setting, SettingSource};
 use super::roles::NodeKind;
 use super::security::{ListenerSecurity, SecurityProtocol};
+use crate::security::KERBEROS_MODULE;
 use crate::security::client::Credentials;
+use crate::security::kerberos::Initiator;
 
 const PROTOCOL: &str = "security.protocol";
 const MECHANISM: &str = "sasl.mechanism";
@@ -32,6 +35,15 @@ impl Access {
         Self { security: ListenerSecurity::of_client(SecurityProtocol::Plaintext, &[]), credentials: None }
     }
 
+    /// Present if the login is by GSSAPI.
+    #[must_use]
+    pub fn kerberos(&self) -> Option<&Initiator> {
+        match self.credentials.as_deref()? {
+            Credentials::Kerberos(initiator) => Some(initiator),
+            Credentials::Password(_) => None,
+        }
+    }
+
     /// Reads the settings of a client: `security.protocol`, `sasl.*` and `ssl.*`.
     ///
     /// # Errors
@@ -50,17 +62,25 @@ impl Access {
         if !protocol.has_sasl() {
             return Ok(Self { security, credentials: None });
         }
-        let known = Credentials::MECHANISMS.join(", ");
-        let mechanism = value(MECHANISM).ok_or_else(|| {
-            wrong(MECHANISM, format!("it is not set, and Kafka's default is Kerberos; set it to one of {known}"))
+        let has_kerberos = value(JAAS).is_some_and(|text| text.contains(KERBEROS_MODULE));
+        let mechanism = value(MECHANISM).or(has_kerberos.then_some(KERBEROS)).ok_or_else(|| {
+            let known = Credentials::MECHANISMS.join(", ");
+            let remedy = format!("set it to one of {known}, or to {KERBEROS} for the ticket from kinit");
+            wrong(MECHANISM, format!("it is not set, and Kafka's default is Kerberos; {remedy}"))
         })?;
-        if !Credentials::MECHANISMS.contains(&mechanism) {
-            return Err(wrong(MECHANISM, format!("this version cannot authenticate by {mechanism}, only by {known}")));
-        }
-        let text = value(JAAS).ok_or_else(|| {
-            wrong(JAAS, format!("it is not set, and says as whom to log in: {}", Credentials::example(mechanism)))
-        })?;
-        let credentials = Credentials::read(mechanism, JAAS, text).map_err(|why| wrong(JAAS, why.to_string()))?;
+        Credentials::check_mechanism(mechanism).map_err(|why| wrong(MECHANISM, why.to_string()))?;
+        let credentials = match value(JAAS) {
+            Some(text) => {
+                Credentials::read(mechanism, JAAS, text, value(SERVICE)).map_err(|why| wrong(JAAS, why.to_string()))?
+            }
+            None if mechanism == KERBEROS => {
+                Credentials::Kerberos(Arc::new(Initiator::of_ticket_cache(value(SERVICE))))
+            }
+            None => {
+                let example = Credentials::example(mechanism);
+                return Err(wrong(JAAS, format!("it is not set, and says as whom to log in: {example}")));
+            }
+        };
         Ok(Self { security, credentials: Some(Arc::new(credentials)) })
     }
 }
@@ -124,27 +144,26 @@ impl Reader {
     fn credentials(&mut self, listener: &Listener, security: &ListenerSecurity, setting: &str) -> Option<Credentials> {
         let known = Credentials::MECHANISMS.join(", ");
         let mechanism = self.text(setting).trim().to_owned();
-        if !self.set.contains_key(setting) {
+        let name = format!("{}.{JAAS}", mechanism.to_ascii_lowercase());
+        if !self.set.contains_key(setting) && security.set(&name).is_none() {
             self.lacks(&format!(
-                "{setting}, by which it logs in on {}: Kafka's default is Kerberos, which this version does not have; set \
-                 it to one of {known}",
+                "{setting}, by which it logs in on {}: Kafka's default is Kerberos, for which it has no keytab; set it to \
+                 one of {known}, {KERBEROS}",
                 listener.name
             ));
             return None;
         }
-        if !Credentials::MECHANISMS.contains(&mechanism.as_str()) {
-            let what = if mechanism == KERBEROS { "GSSAPI (Kerberos)" } else { &mechanism };
-            self.fail(setting, format!("this version cannot authenticate by {what}, only by {known}"));
+        if let Err(why) = Credentials::check_mechanism(&mechanism) {
+            self.fail(setting, why.to_string());
             return None;
         }
-        let name = format!("{}.{JAAS}", mechanism.to_ascii_lowercase());
         let key = format!("{}{name}", listener.settings_prefix());
         let Some(text) = security.set(&name) else {
             let example = Credentials::example(&mechanism);
             self.fail(setting, format!("it has no credentials; add a line {key}={example}"));
             return None;
         };
-        match Credentials::read(&mechanism, &key, text) {
+        match Credentials::read(&mechanism, &key, text, security.of_mechanism(PREFIX, SERVICE)) {
             Ok(credentials) => Some(credentials),
             Err(why) => {
                 self.errors.push(security.error(&name, &why.to_string()));
@@ -190,8 +209,8 @@ mod tests {
             ("security.protocol=TLS", "f:1: security.protocol: it is PLAINTEXT, SSL,"),
             ("security.protocol=SASL_SSL", "f:1: sasl.mechanism: it is not set, and Kafka's default is Kerberos"),
             (
-                "security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI",
-                "f:2: sasl.mechanism: this version cannot authenticate by GSSAPI",
+                "security.protocol=SASL_SSL\nsasl.mechanism=NTLM",
+                "f:2: sasl.mechanism: this version cannot authenticate by NTLM",
             ),
             ("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN", "f:1: sasl.jaas.config: it is not set"),
             (
@@ -235,7 +254,7 @@ mod tests {
             ),
             (
                 format!("{MAP}sasl.mechanism.controller.protocol=GSSAPI"),
-                "f:9: sasl.mechanism.controller.protocol: this version cannot authenticate by GSSAPI (Kerberos)",
+                "f:9: sasl.mechanism.controller.protocol: it has no credentials; add a line listener.name.controller.gssapi.sasl.jaas.config=com.sun.",
             ),
             (
                 format!("{MAP}sasl.mechanism.controller.protocol=PLAIN"),

@@ -39,7 +39,7 @@ const NO_JARS: &str = "tiered storage is built in, and loads no Java class";
 pub(super) const METADATA_CLIENT: &str = "brokers reach __remote_log_metadata as they reach each other";
 pub(super) const PREALLOCATION: &str = "log files grow as records arrive; their space is not preallocated";
 const BROKER_LOGIN: &str = "it belongs to login modules of Java's";
-const KERBEROS: &str = "Kerberos is not supported";
+const KERBEROS: &str = "a node gets a new Kerberos ticket whenever it needs one";
 const OAUTHBEARER: &str = "this broker gets no bearer tokens for itself";
 const JAVA_TLS: &str = "it chooses a part of Java";
 const ONE_SEARCH: &str = "the number of partitions in one response is fixed";
@@ -423,8 +423,8 @@ pub static BROKER: &[Definition] = &[
     password("sasl.jaas.config").per_broker().acts(),
     string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit").per_broker().idle(KERBEROS),
     long("sasl.kerberos.min.time.before.relogin").default("60000").per_broker().idle(KERBEROS),
-    list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").per_broker().idle(KERBEROS),
-    string("sasl.kerberos.service.name").per_broker().idle(KERBEROS),
+    list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").per_broker().acts(),
+    string("sasl.kerberos.service.name").per_broker().acts(),
     double("sasl.kerberos.ticket.renew.jitter").default("0.05").per_broker().idle(KERBEROS),
     double("sasl.kerberos.ticket.renew.window.factor").default("0.8").per_broker().idle(KERBEROS),
     class("sasl.login.callback.handler.class").idle(BROKER_LOGIN),

@@ -20,6 +20,7 @@ mod environment;
 mod foreign;
 mod group_rules;
 mod group_table;
+mod kerberos;
 mod listener;
 mod listener_lists;
 mod log_cleanup;
@@ -68,6 +69,7 @@ pub use group_table::{
     CLIENT_METRICS, DEAD_LETTER_TOPIC, GROUP, GroupOverrides, InvalidGroupConfig, RESERVED_PREFIX,
     validate_group_configs,
 };
+pub use kerberos::KerberosConfig;
 pub use listener::{InvalidListener, Listener};
 pub use log_cleanup::LogCleanupConfig;
 pub use log_levels::{LogLevel, LogLevelChange, LogLevels, ROOT_LOGGER};

@@ -2,12 +2,14 @@
 
 use super::broker::{BrokerConfig, Reader};
 use super::definition::elements;
+use super::kerberos::KerberosConfig;
 use super::listener::Listener;
 use super::oauth::{CALLBACK, OF_OAUTHBEARER, OauthConfig};
 use super::security::ListenerSecurity;
+use crate::security::kerberos::Acceptor;
 use crate::security::sasl::{Mechanism, PlainUsers};
 use crate::security::tokens::TokenRules;
-use crate::security::{JaasEntry, OAUTHBEARER_MODULE, PLAIN_MODULE, Principal, SCRAM_MODULE};
+use crate::security::{JaasEntry, KERBEROS_MODULE, OAUTHBEARER_MODULE, PLAIN_MODULE, Principal, SCRAM_MODULE};
 use std::collections::BTreeMap;
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
@@ -36,6 +38,8 @@ pub struct SaslConfig {
     pub plain_users: PlainUsers,
     /// How the tokens of OAUTHBEARER are checked, if clients may use it.
     pub oauth: Option<OauthConfig>,
+    /// How tickets are checked, if clients may use GSSAPI.
+    pub kerberos: Option<KerberosConfig>,
     /// Bytes of the largest request before the login (`sasl.server.max.receive.size`).
     pub request_bytes_max: usize,
     /// Delay of the response to a failed login (`connection.failed.authentication.delay.ms`).
@@ -72,7 +76,9 @@ impl Reader {
         };
         for name in elements(security.value(MECHANISMS).unwrap_or_default()) {
             let Some(mechanism) = Mechanism::parse(name) else {
-                self.refuse_mechanism(listener, security, name);
+                let known = Mechanism::ALL.map(Mechanism::name).join(", ");
+                let message = format!("this version does not have {name}, only {known}");
+                self.errors.push(security.error(MECHANISMS, &message));
                 continue;
             };
             let prefix = name.to_ascii_lowercase();
@@ -87,6 +93,7 @@ impl Reader {
                     let options = entry.map(|entry| entry.options).unwrap_or_default();
                     sasl.oauth = Some(self.oauth(listener, security, &options));
                 }
+                Some(entry) if mechanism == Mechanism::Gssapi => sasl.kerberos = self.kerberos(security, &entry),
                 Some(entry) if mechanism == Mechanism::Plain => {
                     sasl.plain_users = PlainUsers::from_options(entry.options);
                     if sasl.plain_users.is_empty() {
@@ -111,20 +118,6 @@ impl Reader {
         sasl
     }
 
-    /// Reports a mechanism that this version does not have.
-    fn refuse_mechanism(&mut self, listener: &Listener, security: &ListenerSecurity, name: &str) {
-        let known = Mechanism::ALL.map(Mechanism::name).join(", ");
-        if security.set(MECHANISMS).is_none() {
-            let message = format!(
-                "{listener} has SASL, whose default mechanism is Kerberos, and this version does not have that; add a line \
-                 like {MECHANISMS}=SCRAM-SHA-512 (it has {known})"
-            );
-            return self.fail("listeners", message);
-        }
-        let what = if name == "GSSAPI" { "GSSAPI (Kerberos)" } else { name };
-        self.errors.push(security.error(MECHANISMS, &format!("this version does not have {what}, only {known}")));
-    }
-
     /// The JAAS entry of a mechanism. SCRAM needs none, because its users are in the metadata.
     fn login_module(
         &mut self,
@@ -136,23 +129,30 @@ impl Reader {
             Mechanism::Plain => PLAIN_MODULE,
             Mechanism::Scram(_) => SCRAM_MODULE,
             Mechanism::OauthBearer => OAUTHBEARER_MODULE,
+            Mechanism::Gssapi => KERBEROS_MODULE,
         };
         let prefix = mechanism.name().to_ascii_lowercase();
         let Some(text) = security.set(&format!("{prefix}.{JAAS}")) else {
-            if mechanism == Mechanism::Plain {
-                let key = format!("{}{prefix}.{JAAS}", listener.settings_prefix());
-                let message = format!(
-                    "{listener} has no users for PLAIN; add a line {key}={module} required user_NAME=\"PASSWORD\";"
-                );
-                self.fail("listeners", message);
-            }
+            let key = format!("{}{prefix}.{JAAS}", listener.settings_prefix());
+            let problem = match mechanism {
+                Mechanism::Plain => {
+                    format!("has no users for PLAIN; add a line {key}={module} required user_NAME=\"PASSWORD\";")
+                }
+                Mechanism::Gssapi if security.set(MECHANISMS).is_none() => format!(
+                    "has SASL, whose default mechanism is Kerberos, and no keytab; add a line like \
+                     {MECHANISMS}=SCRAM-SHA-512, or {key}={}",
+                    Acceptor::EXAMPLE
+                ),
+                Mechanism::Gssapi => format!("has no keytab for Kerberos; add a line {key}={}", Acceptor::EXAMPLE),
+                Mechanism::Scram(_) | Mechanism::OauthBearer => return None,
+            };
+            self.fail("listeners", format!("{listener} {problem}"));
             return None;
         };
         let error = match JaasEntry::parse(text) {
             Ok(entry) if entry.module == module => return Some(entry),
             Ok(entry) => {
-                let what = if entry.module.ends_with("Krb5LoginModule") { " (Kerberos)" } else { "" };
-                format!("{}{what} cannot run here; the login module of {} is {module}", entry.module, mechanism.name())
+                format!("{} cannot run here; the login module of {} is {module}", entry.module, mechanism.name())
             }
             Err(error) => error.to_string(),
         };
@@ -217,8 +217,9 @@ mod tests {
             ("", "f:1: listeners: EXTERNAL://localhost:1 has SASL, whose default mechanism is Kerberos"),
             (
                 "sasl.enabled.mechanisms=GSSAPI",
-                "f:3: sasl.enabled.mechanisms: this version does not have GSSAPI (Kerberos)",
+                "f:1: listeners: EXTERNAL://localhost:1 has no keytab for Kerberos; add a line listener.name.external.gssapi.",
             ),
+            ("sasl.enabled.mechanisms=NTLM", "f:3: sasl.enabled.mechanisms: this version does not have NTLM"),
             (
                 "sasl.enabled.mechanisms=OAUTHBEARER",
                 "f:3: sasl.enabled.mechanisms: EXTERNAL://localhost:1 has OAUTHBEARER, and nothing says by which keys",
@@ -233,7 +234,7 @@ mod tests {
             ),
             (
                 "sasl.enabled.mechanisms=SCRAM-SHA-256\nlistener.name.external.scram-sha-256.sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required;",
-                "f:4: listener.name.external.scram-sha-256.sasl.jaas.config: com.sun.security.auth.module.Krb5LoginModule (Kerberos) cannot run here",
+                "f:4: listener.name.external.scram-sha-256.sasl.jaas.config: com.sun.security.auth.module.Krb5LoginModule cannot run here",
             ),
             (
                 "sasl.enabled.mechanisms=SCRAM-SHA-256\nprincipal.builder.class=my.Class",

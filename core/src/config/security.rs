@@ -260,6 +260,7 @@ impl Reader {
         let protocols: Vec<(Listener, SecurityProtocol)> = own.chain(controllers).collect();
         let has_oauth = all.iter().any(|security| security.sasl.as_ref().is_some_and(|sasl| sasl.oauth.is_some()));
         self.note_idle_logins(protocols.iter().any(|(_, protocol)| protocol.has_sasl()), has_oauth);
+        self.note_idle_kerberos();
         self.note_idle_tls(protocols.iter().any(|(_, protocol)| protocol.has_tls()));
         self.note_idle_of_listeners(&protocols);
         all

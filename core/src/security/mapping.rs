@@ -38,15 +38,25 @@ enum Rule {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Case {
+pub(super) enum Case {
     AsIs,
     Lower,
     Upper,
 }
 
+impl Case {
+    pub(super) fn apply(self, name: String) -> String {
+        match self {
+            Self::AsIs => name,
+            Self::Lower => name.to_lowercase(),
+            Self::Upper => name.to_uppercase(),
+        }
+    }
+}
+
 /// A part of a replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Part {
+pub(super) enum Part {
     Text(String),
     Group(usize),
 }
@@ -92,12 +102,7 @@ impl MappingRules {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
             Rule::Pattern { pattern, whole, replacement, case } => {
-                let name = whole.is_match(subject).then(|| replace_all(pattern, subject, replacement))?;
-                Some(match case {
-                    Case::AsIs => name,
-                    Case::Lower => name.to_lowercase(),
-                    Case::Upper => name.to_uppercase(),
-                })
+                whole.is_match(subject).then(|| case.apply(replace(pattern, subject, replacement, usize::MAX)))
             }
         })
     }
@@ -134,7 +139,7 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// `$1` refers to a group, which the pattern must have. A backslash escapes the next character.
-fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, MappingRuleError> {
+pub(super) fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, MappingRuleError> {
     let (mut parts, mut plain) = (Vec::new(), String::new());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
@@ -160,12 +165,15 @@ fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, MappingRule
     Ok(parts)
 }
 
-/// Replaces as Java's `replaceAll` does: an empty match directly after another match counts too.
-fn replace_all(pattern: &Regex, subject: &str, replacement: &[Part]) -> String {
+/// Replaces the first matches as Java's `replaceAll` does: an empty match directly after another match counts too.
+pub(super) fn replace(pattern: &Regex, subject: &str, replacement: &[Part], count_max: usize) -> String {
     let mut name = String::new();
     let mut copied = 0;
     let mut from = 0;
-    while let Some(captures) = (from <= subject.len()).then(|| pattern.captures_at(subject, from)).flatten() {
+    for _ in 0..count_max {
+        let Some(captures) = (from <= subject.len()).then(|| pattern.captures_at(subject, from)).flatten() else {
+            break;
+        };
         let Some(found) = captures.get(0) else { break };
         name.push_str(&subject[copied..found.start()]);
         replacement.iter().for_each(|part| name.push_str(text_of(part, &captures)));

@@ -5,6 +5,7 @@
 pub mod certificates;
 pub mod client;
 mod jaas;
+pub mod kerberos;
 pub mod mapping;
 pub mod oauth;
 mod principal;
@@ -13,7 +14,8 @@ pub mod stores;
 pub mod tokens;
 
 pub use jaas::{
-    JaasEntry, JaasError, JaasFile, JaasFileError, JaasSection, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE,
+    JaasEntry, JaasError, JaasFile, JaasFileError, JaasSection, KERBEROS_MODULE, OAUTHBEARER_MODULE, PLAIN_MODULE,
+    SCRAM_MODULE,
 };
 pub use principal::Principal;
 pub mod acl;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use corelane_blocking_client::secure::{Channel, Taken, random_bits};
+use corelane_blocking_client::secure::{Channel, Taken, await_ticket, random_bits};
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{Reader, Writer};
 use corelane_core::protocol::{KafkaString, Message, Request};
@@ -35,6 +35,7 @@ pub(crate) struct Link {
     channel: Channel,
     received: BytesMut,
     credentials: Option<Arc<Credentials>>,
+    host: String,
     /// When to reauthenticate, if the session expires.
     renewal_at: Option<Instant>,
     client_id: KafkaString,
@@ -53,6 +54,7 @@ impl Link {
             channel: Channel::new(access.tls.as_ref(), host).map_err(io::Error::other)?,
             received: BytesMut::new(),
             credentials: access.credentials.clone(),
+            host: host.to_owned(),
             renewal_at: None,
             client_id: client_id.to_owned().into(),
             next_correlation_id: 0,
@@ -69,11 +71,13 @@ impl Link {
         let Some(credentials) = &self.credentials else { return Ok(()) };
         let mut login = Login::new(Arc::clone(credentials), random_bits());
         let answer = self.exchange(HANDSHAKE_VERSION, &login.handshake())?;
-        let mut request = login.begin(&answer).map_err(io::Error::other)?;
+        let mut step = login.begin(&answer).map_err(io::Error::other)?;
         loop {
-            let answer = self.exchange(AUTHENTICATE_VERSION, &request)?;
-            match login.step(answer).map_err(io::Error::other)? {
-                LoginStep::Next(next) => request = next,
+            match step {
+                LoginStep::Next(request) => {
+                    step = login.step(self.exchange(AUTHENTICATE_VERSION, &request)?).map_err(io::Error::other)?;
+                }
+                LoginStep::GetTicket(initiator) => step = login.present(await_ticket(initiator, &self.host)?),
                 LoginStep::Done(renewal_ms) => {
                     self.renewal_at = renewal_ms.map(|ms| Instant::now() + Duration::from_millis(ms));
                     return Ok(());

@@ -1,7 +1,8 @@
 //! Drives a [`Client`] with non-blocking sockets, a clock and `poll`.
 //!
 //! The thread that runs the driver also reads and writes the sockets, so no handoff between threads distorts a
-//! measurement. Only connecting runs on a separate thread, because it may need a DNS lookup.
+//! measurement. Only connecting and getting Kerberos tickets run on other threads, because they may wait for DNS or
+//! the KDC.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -16,6 +17,7 @@ use corelane_client::{Address, AdminCall, Answer, Client, ClientConfig, LinkId, 
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::protocol::Request;
 use corelane_core::protocol::messages::MetadataRequest;
+use corelane_core::security::kerberos::{KerberosError, Ticket};
 use corelane_tls::TlsConnector;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
@@ -114,15 +116,19 @@ impl Socket {
     }
 }
 
-/// The result of a connection attempt, with the host name.
-type Connected = (LinkId, String, io::Result<TcpStream>);
+/// What another thread has done for a connection.
+enum Outcome {
+    /// With the host name.
+    Connected(String, io::Result<TcpStream>),
+    Ticket(Result<Ticket, KerberosError>),
+}
 
 /// A client with its sockets.
 pub struct Driver {
     pub client: Client,
     sockets: BTreeMap<LinkId, Socket>,
-    connector: Sender<Connected>,
-    connected: Receiver<Connected>,
+    connector: Sender<(LinkId, Outcome)>,
+    connected: Receiver<(LinkId, Outcome)>,
     waker: Waker,
     registration: Option<Registration>,
     buffers: SocketBuffers,
@@ -241,8 +247,11 @@ impl Driver {
         if is_woken {
             let _ = rustix::io::read(&self.waker.0, &mut [0; 8]);
         }
-        while let Ok((link, host, result)) = self.connected.try_recv() {
-            self.take_connected(link, host, result);
+        while let Ok((link, outcome)) = self.connected.try_recv() {
+            match outcome {
+                Outcome::Connected(host, result) => self.take_connected(link, host, result),
+                Outcome::Ticket(ticket) => self.client.handle_ticket(self.now(), link, ticket),
+            }
         }
         for &(link, flags) in ready {
             if flags.contains(PollFlags::OUT)
@@ -339,17 +348,31 @@ impl Driver {
         }
     }
 
+    /// The function by which another thread hands over its outcome.
+    fn reporter(&self, link: LinkId) -> impl FnOnce(Outcome) + Send + use<> {
+        let connector = self.connector.clone();
+        let waker = self.waker();
+        move |outcome| {
+            // The receiver is gone if the command has ended.
+            let _ = connector.send((link, outcome));
+            waker.wake();
+        }
+    }
+
     /// Opens, closes and writes.
     fn flush(&mut self) {
         self.close();
         while let Some((link, address)) = self.client.poll_connect(self.now()) {
-            let (connector, waker, buffers) = (self.connector.clone(), self.waker(), self.buffers);
+            let report = self.reporter(link);
+            let buffers = self.buffers;
             thread::spawn(move || {
                 let stream = connect(&address, buffers);
-                // The receiver is gone if the command has ended.
-                let _ = connector.send((link, address.host, stream));
-                waker.wake();
+                report(Outcome::Connected(address.host, stream));
             });
+        }
+        while let Some((link, initiator, host)) = self.client.poll_ticket() {
+            let report = self.reporter(link);
+            corelane_gssapi::get_ticket(initiator, host, move |ticket| report(Outcome::Ticket(ticket)));
         }
         while let Some((link, bytes)) = self.client.poll_transmit() {
             if let Some(socket) = self.sockets.get_mut(&link) {

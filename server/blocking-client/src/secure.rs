@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
+use std::sync::{Arc, mpsc};
 
 use bytes::{Bytes, BytesMut};
+use corelane_core::security::kerberos::{Initiator, Ticket};
 use corelane_tls::{ClientSide, Session, TlsConnector, TlsError};
 
 use crate::outgoing::{Outgoing, Written};
@@ -85,6 +87,13 @@ impl Channel {
         }
         self.outgoing.write(socket)
     }
+}
+
+/// Waits for a Kerberos ticket for the broker on `host`.
+pub fn await_ticket(initiator: Arc<Initiator>, host: &str) -> io::Result<Ticket> {
+    let (sender, receiver) = mpsc::channel();
+    corelane_gssapi::get_ticket(initiator, host.to_owned(), move |ticket| drop(sender.send(ticket)));
+    receiver.recv().map_err(io::Error::other)?.map_err(io::Error::other)
 }
 
 /// Random bits for logins. The keys of a hash map are the standard library's only source.

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use corelane_client::{Address, AdminCall, Answer, Client, ClientConfig, LinkId, RequestError};
 use corelane_core::base::{Monotonic, NodeId};
+use corelane_core::security::kerberos::KerberosError;
 use ring::rand::{SystemRandom, generate};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Cluster;
@@ -78,6 +80,7 @@ impl Driver {
     pub(crate) async fn exchange(&mut self, cluster: &Cluster, call_due: Option<Monotonic>) {
         let now = self.now();
         self.open_planned(cluster).await;
+        self.get_tickets().await;
         self.transmit().await;
         let due = self.client.poll_timeout().into_iter().chain(call_due).min().unwrap_or(now);
         // The next turn handles a timeout.
@@ -93,6 +96,17 @@ impl Driver {
                 }
                 Err(error) => self.close(link, error.to_string()),
             }
+        }
+    }
+
+    async fn get_tickets(&mut self) {
+        while let Some((link, initiator, host)) = self.client.poll_ticket() {
+            let (sender, receiver) = oneshot::channel();
+            corelane_gssapi::get_ticket(initiator, host, move |ticket| drop(sender.send(ticket)));
+            let due = self.start + Duration::from_nanos(self.client.poll_timeout().unwrap_or_default().0);
+            let ticket = timeout_at(due, receiver).await.ok().and_then(Result::ok);
+            let late = || Err(KerberosError::retriable("the KDC has given no Kerberos ticket in time".to_owned()));
+            self.client.handle_ticket(self.now(), link, ticket.unwrap_or_else(late));
         }
     }
 

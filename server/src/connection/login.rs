@@ -20,7 +20,7 @@ use corelane_core::protocol::{ApiKey, ErrorCode, KafkaString};
 use corelane_core::security::Principal;
 use corelane_core::security::oauth::{Bearer, KeySet, TokenError};
 use corelane_core::security::sasl::scram::hidden_salt;
-use corelane_core::security::sasl::{Exchange, Hash, Mechanism, PlainUsers, ScramCredential, Step, Users};
+use corelane_core::security::sasl::{Exchange, Hash, Mechanism, PlainUsers, ScramCredential, Step, Users, gssapi};
 use corelane_core::security::tokens::TokenLogin;
 
 use super::End;
@@ -85,6 +85,14 @@ impl Users for KnownUsers<'_> {
             }
         })
     }
+}
+
+/// Why a login has failed.
+struct Refusal {
+    /// `None` closes the connection without an answer. Clients then try again, as they do with Kafka.
+    client_message: Option<String>,
+    /// For the broker's log.
+    reason: String,
 }
 
 /// A login on one connection.
@@ -187,28 +195,16 @@ impl<S: ShardSys> Login<'_, S> {
                 }
                 (k36_sasl_authenticate::token(&request).map_err(malformed)?, Some(request))
             };
-            let mut users = self.users();
-            if let Some((id, hash)) = exchange.token_id(&token) {
-                users.token = self.token(id, hash).await;
-            }
-            let mut outcome = exchange.step(&token, &users);
-            if users.lacks_key.get() {
-                // The identity provider may have rotated its keys.
-                let keeper = if self.shard.is_control() { self.shard.sys.control() } else { FIRST_SHARD };
-                self.shard.call(keeper, RenewTokenKeys(self.peer.origin.listener)).await;
-                exchange = Exchange::new(mechanism, self.shard.random_bits());
-                outcome = exchange.step(&token, &self.users());
-            }
-            let outcome = outcome.map_err(|error| (error.client_message, error.reason));
+            let outcome = self.step(mechanism, &mut exchange, &token).await;
             let outcome = outcome.and_then(|step| self.check_same_principal(step));
             let (token, done) = match outcome {
                 Ok(Step::Continue(token)) => (token, None),
                 Ok(Step::Done(principal, token, ends_at)) => {
                     (token, Some((principal, self.lifetime_ms(reauth_ms, ends_at))))
                 }
-                Err((client_message, reason)) => {
+                Err(Refusal { client_message, reason }) => {
                     self.pause().await;
-                    if let Some(request) = &request {
+                    if let Some((request, client_message)) = request.as_ref().zip(client_message) {
                         self.respond(
                             request,
                             k36_sasl_authenticate::refuse(request, client_message).map_err(malformed)?,
@@ -226,6 +222,8 @@ impl<S: ShardSys> Login<'_, S> {
                         .map_err(malformed)?;
                     self.respond(request, answer).await;
                 }
+                // Without a request, the last step of GSSAPI has no answer.
+                None if done.is_some() && mechanism == Mechanism::Gssapi => {}
                 None => {
                     let size = i32::try_from(token.len()).unwrap_or(i32::MAX).to_be_bytes();
                     let pieces = [Bytes::copy_from_slice(&size), token].map(Piece::Bytes);
@@ -237,6 +235,32 @@ impl<S: ShardSys> Login<'_, S> {
                 return Ok((principal, LoginSession { mechanism, ends_at, renewed_at: None }));
             }
         }
+    }
+
+    /// Takes the client's next message.
+    async fn step(&self, mechanism: Mechanism, exchange: &mut Exchange, token: &Bytes) -> Result<Step, Refusal> {
+        if let (Exchange::Gssapi(exchange), Some(config)) = (&mut *exchange, &self.sasl.kerberos)
+            && exchange.awaits_ticket()
+        {
+            let tickets = &self.connections.services.security.tickets;
+            return tickets.check(self.shard, self.peer, config, exchange, token).await.map_err(|error| Refusal {
+                client_message: (!error.is_retriable).then(|| gssapi::REFUSAL.to_owned()),
+                reason: error.message,
+            });
+        }
+        let mut users = self.users();
+        if let Some((id, hash)) = exchange.token_id(token) {
+            users.token = self.token(id, hash).await;
+        }
+        let mut outcome = exchange.step(token, &users);
+        if users.lacks_key.get() {
+            // The identity provider may have rotated its keys.
+            let keeper = if self.shard.is_control() { self.shard.sys.control() } else { FIRST_SHARD };
+            self.shard.call(keeper, RenewTokenKeys(self.peer.origin.listener)).await;
+            *exchange = Exchange::new(mechanism, self.shard.random_bits());
+            outcome = exchange.step(token, &self.users());
+        }
+        outcome.map_err(|error| Refusal { client_message: Some(error.client_message), reason: error.reason.to_owned() })
     }
 
     fn users(&self) -> KnownUsers<'_> {
@@ -273,14 +297,17 @@ impl<S: ShardSys> Login<'_, S> {
     }
 
     /// Rejects a re-authentication that changes the principal.
-    fn check_same_principal(&self, step: Step) -> Result<Step, (String, &'static str)> {
+    fn check_same_principal(&self, step: Step) -> Result<Step, Refusal> {
         let before = self.peer.principal();
         match &step {
             Step::Done(now, ..) if self.peer.login.get().is_some() && *now != *before => {
                 let (before, now) = (&before.name, &now.name);
                 let client_message =
                     format!("Cannot change principals during re-authentication from User.{before}: User.{now}");
-                Err((client_message, "a client cannot become another user"))
+                Err(Refusal {
+                    client_message: Some(client_message),
+                    reason: "a client cannot become another user".into(),
+                })
             }
             _ => Ok(step),
         }

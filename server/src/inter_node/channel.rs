@@ -54,6 +54,8 @@ pub(crate) struct Channel<S: Sys> {
     tls: Option<Box<Secured>>,
     /// The SASL credentials, if a login is required.
     credentials: Option<Arc<Credentials>>,
+    /// The other node's host, which its Kerberos principal names.
+    host: Box<str>,
     /// When the next login is due, if the session has an end.
     renewal_at: Option<Monotonic>,
     client_id: KafkaString,
@@ -132,6 +134,7 @@ impl<S: Sys> Channel<S> {
             tls: access.begin_tls(sys, &connection, host).await?,
             connection,
             credentials: access.credentials.clone(),
+            host: host.into(),
             renewal_at: None,
             client_id,
             next_correlation_id: 0,
@@ -156,8 +159,20 @@ impl<S: Sys> Channel<S> {
         let mut login = Login::new(Arc::clone(credentials), nonce);
         let mut body = self.exchange(HANDSHAKE_VERSION, &login.handshake()).await?;
         let answer = Message::decode(&mut body, HANDSHAKE_VERSION).map_err(malformed)?;
-        let mut request = login.begin(&answer).map_err(refused)?;
+        let mut step = login.begin(&answer).map_err(refused)?;
         loop {
+            let request = match step {
+                LoginStep::Next(request) => request,
+                LoginStep::GetTicket(initiator) => {
+                    let ticket = self.sys.get_ticket(initiator, self.host.to_string()).await;
+                    step = login.present(ticket.map_err(|why| io::Error::new(io::ErrorKind::PermissionDenied, why))?);
+                    continue;
+                }
+                LoginStep::Done(renewal_ms) => {
+                    self.renewal_at = renewal_ms.map(|ms| self.sys.now().plus_ms(ms));
+                    return Ok(());
+                }
+            };
             let mut body = self.exchange(AUTHENTICATE_VERSION, &request).await?;
             let answer = Message::decode(&mut body, AUTHENTICATE_VERSION).map_err(malformed)?;
             // Hashing a password would block the shard for too long.
@@ -165,15 +180,9 @@ impl<S: Sys> Channel<S> {
                 let step = login.step(answer);
                 (login, step)
             });
-            let (continued, step) = stepped.await;
+            let (continued, next) = stepped.await;
             login = continued;
-            match step.map_err(refused)? {
-                LoginStep::Next(next) => request = next,
-                LoginStep::Done(renewal_ms) => {
-                    self.renewal_at = renewal_ms.map(|ms| self.sys.now().plus_ms(ms));
-                    return Ok(());
-                }
-            }
+            step = next.map_err(refused)?;
         }
     }
 

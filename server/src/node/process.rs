@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use corelane_core::base::ShardId;
 use corelane_core::compact::CompactSort;
-use corelane_core::config::{BrokerConfig, IoEngine, Listener};
+use corelane_core::config::{BrokerConfig, ConfigError, IoEngine, Listener};
 use corelane_core::limits::{
     ANSWER_MEMORY_BYTES_MAX, MachineLimits, REQUEST_MEMORY_BYTES_MAX, SERVED_BYTES_FREE, SHARD_ANSWER_MEMORY_BYTES_MIN,
 };
@@ -70,6 +70,7 @@ pub fn open_settings(config: BrokerConfig, shards: usize, log: Logging) -> Resul
         glommio::preflight().map_err(|problems| StartError(IoUringError::Preflight(problems).to_string()))?;
     }
     let addresses = config.listeners.iter().map(resolve).collect::<Result<_, _>>()?;
+    check_keytabs(&config).map_err(|error| StartError(error.to_string()))?;
     let machine = MachineLimits { memory_bytes: cgroup::memory_bytes_max(), descriptors: descriptors_max() };
     Ok(Settings {
         data_directory: absolute(config.metadata_log_dir())?,
@@ -89,6 +90,21 @@ pub fn open_settings(config: BrokerConfig, shards: usize, log: Logging) -> Resul
         boot_id: boot_id(),
         config,
     })
+}
+
+/// Loads the Kerberos library if the settings need it. A start does not depend on the KDC.
+fn check_keytabs(config: &BrokerConfig) -> Result<(), ConfigError> {
+    const SETTING: &str = "gssapi.sasl.jaas.config";
+    for security in &config.security {
+        let Some(acceptor) = security.kerberos().map(|it| &it.acceptor) else { continue };
+        let checked = corelane_gssapi::check_keytab(&acceptor.principal, &acceptor.keytab);
+        checked.map_err(|why| security.error(SETTING, &why.message))?;
+    }
+    for access in [&config.cluster.brokers, &config.cluster.controllers] {
+        let Some(initiator) = access.kerberos() else { continue };
+        corelane_gssapi::check_initiator(initiator).map_err(|why| access.security.error(SETTING, &why.message))?;
+    }
+    Ok(())
 }
 
 fn warn_of_large_buffers(settings: &Settings) {

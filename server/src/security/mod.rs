@@ -5,6 +5,7 @@
 
 pub(crate) mod key_renewal;
 pub(crate) mod known_clients;
+mod tickets;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -52,12 +53,18 @@ pub(crate) struct Security<S: ShardSys> {
     known_clients: KnownClients,
     /// The keys that sign bearer tokens.
     pub(crate) token_keys: RefCell<TokenKeys>,
+    pub(crate) tickets: tickets::Tickets,
 }
 
 impl<S: ShardSys> Security<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
         let token_keys = RefCell::new(shard.settings.token_keys.clone());
-        Rc::new(Self { shard: Rc::clone(shard), known_clients: KnownClients::default(), token_keys })
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            known_clients: KnownClients::default(),
+            token_keys,
+            tickets: Default::default(),
+        })
     }
 
     /// The rights of the client that sent a request.

@@ -34,6 +34,8 @@ use corelane_core::config::{StoreConfig, TrustStore};
 use corelane_core::limits::{BLOCK_BYTES, EXACT_RECEIVE_BYTES_MIN, RESUME_FREE_BYTES};
 use corelane_core::log::blocks::{Block, bytes_of_mut, zeros};
 use corelane_core::remote::store::{StoreCall, StoreError};
+use corelane_core::security::kerberos::{Accepted, Initiator, KerberosError, Ticket};
+pub use corelane_gssapi::TicketCheck;
 
 pub use self::scheduler::{Class, Flow};
 use self::scheduler::{Scheduler, Turn};
@@ -486,6 +488,15 @@ pub trait Sys: Clone + Sized + 'static {
     /// # Errors
     /// The last attempt has failed.
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static;
+
+    /// Gets a Kerberos ticket for the node on `host`, off the shard. A silent KDC takes about half a minute to fail.
+    fn get_ticket(
+        &self,
+        initiator: Arc<Initiator>,
+        host: String,
+    ) -> impl Future<Output = Result<Ticket, KerberosError>> + 'static;
+    /// Verifies the Kerberos ticket of a client, off the shard. This reads files, and needs no KDC.
+    fn accept_ticket(&self, check: TicketCheck) -> impl Future<Output = Result<Accepted, KerberosError>> + 'static;
 
     /// Calls the object store of tiered storage, off the shard. Every call ends: it fails once it makes no progress.
     ///

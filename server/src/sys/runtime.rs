@@ -18,6 +18,7 @@ use corelane_core::base::{FilePosition, Monotonic, ShardId, Timestamp};
 use corelane_core::config::StoreConfig;
 use corelane_core::log::blocks::{Block, zeros};
 use corelane_core::remote::store::{StoreCall, StoreError};
+use corelane_core::security::kerberos::{Accepted, Initiator, KerberosError, Ticket};
 use either::Either::{self, Left, Right};
 use either::{for_both, map_both};
 
@@ -25,9 +26,9 @@ use super::linux::jobs::Work;
 use super::linux::mailbox::Mailbox;
 use super::linux::signals::Signals;
 use super::linux::workers::Lane;
-use super::linux::{File, Host, Resources, Socket, StopSignal, clock, device, directory, file, store};
+use super::linux::{File, Host, Resources, Socket, StopSignal, clock, device, directory, file, kerberos, store};
 use super::scheduler::Scheduler;
-use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys, glommio, tokio};
+use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys, TicketCheck, glommio, tokio};
 
 /// A shard's handle on the runtime that the node chose at its start. Shards send each other messages of type `M`.
 pub struct RuntimeSys<M> {
@@ -170,6 +171,18 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         call: StoreCall<File>,
     ) -> impl Future<Output = Result<Bytes, StoreError>> + 'static {
         store::call(self.resources(), call)
+    }
+
+    fn get_ticket(
+        &self,
+        initiator: Arc<Initiator>,
+        host: String,
+    ) -> impl Future<Output = Result<Ticket, KerberosError>> + 'static {
+        kerberos::get_ticket(self.resources(), initiator, host)
+    }
+
+    fn accept_ticket(&self, check: TicketCheck) -> impl Future<Output = Result<Accepted, KerberosError>> + 'static {
+        kerberos::accept(self.resources(), check)
     }
 
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {

@@ -17,8 +17,9 @@ use corelane_core::config::StoreConfig;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
 use corelane_core::remote::store::{StoreCall, StoreError};
+use corelane_core::security::kerberos::{Accepted, Initiator, KerberosError, Ticket};
 use corelane_server::sys::scheduler::Scheduler;
-use corelane_server::sys::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
+use corelane_server::sys::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys, TicketCheck};
 
 use crate::bucket::Event;
 use crate::disk::names::Inode;
@@ -337,6 +338,18 @@ impl Sys for SimulatedSys {
             sys.pass_point().await;
             answer
         }
+    }
+
+    fn get_ticket(
+        &self,
+        _: Arc<Initiator>,
+        _: String,
+    ) -> impl Future<Output = Result<Ticket, KerberosError>> + 'static {
+        ready(Err(KerberosError::fatal("the simulation has no KDC".to_owned())))
+    }
+
+    fn accept_ticket(&self, _: TicketCheck) -> impl Future<Output = Result<Accepted, KerberosError>> + 'static {
+        ready(Err(KerberosError::fatal("the simulation has no KDC".to_owned())))
     }
 
     fn download(&self, _: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {

@@ -105,6 +105,7 @@ pub fn configure_with(
     match BrokerConfig::from_settings(&all) {
         Ok((mut config, mut notices)) => {
             notices.extend(metadata_directory::locate(&mut config, &all)?);
+            notices.extend(java.kerberos_notice().filter(|_| config.uses_kerberos()));
             store_directory::check(&config)?;
             Ok((config, [hints, notices].concat()))
         }

@@ -25,6 +25,7 @@ use corelane_tls::TlsConnector;
 use super::arguments::{ClusterArguments, parse_pair};
 use super::client_settings::{ClientSettings, SERVERS, parse_servers};
 use super::failure::Failure;
+use super::java_options::JavaOptions;
 use super::output::note;
 use super::producer_options::parse_acks;
 use super::time::parse_duration;
@@ -199,7 +200,12 @@ impl Properties {
         let mut settings: Vec<Setting> = self.given.iter().map(setting).collect();
         settings.extend(super::jaas_file::client_setting(&settings)?);
         let failed = |error: corelane_core::config::ConfigError| Failure::new(error.to_string());
-        let Access { security, credentials } = Access::of_client(&settings).map_err(failed)?;
+        let access = Access::of_client(&settings).map_err(failed)?;
+        if access.kerberos().is_some() {
+            self.given.remove("sasl.kerberos.service.name");
+            JavaOptions::of_process().kerberos_notice().inspect(|notice| note(format!("corelane: {notice}")));
+        }
+        let Access { security, credentials } = access;
         self.given.remove("security.protocol");
         let mut tls = None;
         if security.protocol.has_tls() {

@@ -7,7 +7,7 @@ use std::path::Path;
 use corelane_core::config::{
     Notice, SecurityProtocol, Setting, SettingSource, last_value, list_elements, listener_protocols,
 };
-use corelane_core::security::{JaasEntry, JaasFile, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
+use corelane_core::security::{JaasEntry, JaasFile, KERBEROS_MODULE, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 
 use super::broker_settings::read_small_text;
 use super::failure::Failure;
@@ -15,6 +15,8 @@ use super::java_options::JavaOptions;
 
 const JAAS: &str = "sasl.jaas.config";
 pub const MECHANISMS: &str = "sasl.enabled.mechanisms";
+/// Kafka's default mechanism.
+const KERBEROS: &str = "GSSAPI";
 pub const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
 /// A mechanism of a listener that has no `sasl.jaas.config` yet.
@@ -30,7 +32,7 @@ pub fn missing_logins(settings: &[Setting]) -> Vec<MissingLogin> {
     let mut missing = Vec::<MissingLogin>::new();
     for (listener, _) in listener_protocols(settings).into_iter().filter(|(_, protocol)| protocol.has_sasl()) {
         let own = last_value(settings, &format!("listener.name.{listener}.{MECHANISMS}"));
-        let enabled = list_elements(own.or(last_value(settings, MECHANISMS)).unwrap_or_default());
+        let enabled = list_elements(own.or(last_value(settings, MECHANISMS)).unwrap_or(KERBEROS));
         let outgoing = last_value(settings, CONTROLLER_MECHANISM).filter(|_| is_of_controllers(settings, &listener));
         for mechanism in enabled.chain(outgoing) {
             let setting = format!("listener.name.{listener}.{}.{JAAS}", mechanism.to_ascii_lowercase());
@@ -53,8 +55,13 @@ pub fn module_of(mechanism: &str) -> Option<&'static str> {
         "PLAIN" => Some(PLAIN_MODULE),
         "SCRAM-SHA-256" | "SCRAM-SHA-512" => Some(SCRAM_MODULE),
         "OAUTHBEARER" => Some(OAUTHBEARER_MODULE),
+        KERBEROS => Some(KERBEROS_MODULE),
         _ => None,
     }
+}
+
+pub fn has_password(module: &str) -> bool {
+    module == PLAIN_MODULE || module == SCRAM_MODULE
 }
 
 /// The logins that the JAAS file adds to a broker's settings.
@@ -68,7 +75,7 @@ pub(super) fn broker_settings(java: &JavaOptions, settings: &[Setting]) -> Resul
     for MissingLogin { listener, module, setting } in missing {
         let sections = [&format!("{listener}.KafkaServer"), "KafkaServer"];
         match source.setting(&file, &sections, module, setting)? {
-            None if module == PLAIN_MODULE => return Err(source.lacks(&sections)),
+            None if module == PLAIN_MODULE || module == KERBEROS_MODULE => return Err(source.lacks(&sections)),
             setting => found.extend(setting),
         }
     }
@@ -85,7 +92,8 @@ pub(super) fn client_setting(settings: &[Setting]) -> Result<Option<Setting>, Fa
     const SECTIONS: &[&str] = &["KafkaClient"];
     let value = |name| last_value(settings, name).map(str::trim);
     let has_sasl = value("security.protocol").and_then(SecurityProtocol::parse).is_some_and(SecurityProtocol::has_sasl);
-    let module = value("sasl.mechanism").and_then(module_of).filter(|_| has_sasl && value(JAAS).is_none());
+    let mechanism = value("sasl.mechanism");
+    let module = module_of(mechanism.unwrap_or(KERBEROS)).filter(|_| has_sasl && value(JAAS).is_none());
     let java = JavaOptions::of_process();
     let Some((module, source)) = module.zip(Source::of(&java)) else { return Ok(None) };
     let setting = source.read().and_then(|file| source.setting(&file, SECTIONS, module, JAAS.to_owned()));
@@ -147,13 +155,17 @@ impl<'a> Source<'a> {
 
 /// One entry with the options that Kafka finds in a section for `module`. The first value of an option wins.
 fn merge(entries: &[JaasEntry], module: &str) -> JaasEntry {
-    let has_password = |module: &str| module == PLAIN_MODULE || module == SCRAM_MODULE;
-    let is_of_kafka = |it: &str| has_password(it) || it == OAUTHBEARER_MODULE || it.ends_with(".Krb5LoginModule");
+    let is_of_kafka = |it: &str| has_password(it) || it == OAUTHBEARER_MODULE || it == KERBEROS_MODULE;
     // A class of the user's own may check the passwords. The validation says that it cannot run.
     if module == PLAIN_MODULE
         && let Some(foreign) = entries.iter().find(|entry| !is_of_kafka(&entry.module))
     {
         return foreign.clone();
+    }
+    if module == KERBEROS_MODULE
+        && let Some(other) = entries.first().filter(|_| entries.iter().all(|entry| entry.module != module))
+    {
+        return other.clone();
     }
     let mut merged = JaasEntry { module: module.to_owned(), options: [].into() };
     for entry in entries {

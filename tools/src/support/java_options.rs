@@ -9,6 +9,7 @@ const KAFKA_OPTS: &str = "KAFKA_OPTS";
 /// In the order in which a Java VM would see them. The last value of a property wins.
 const VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", KAFKA_OPTS, "EXTRA_ARGS"];
 const JAAS_FILE: &str = "java.security.auth.login.config";
+const KERBEROS_FILE: &str = "java.security.krb5.conf";
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 
 #[derive(Default)]
@@ -17,6 +18,8 @@ pub struct JavaOptions {
     /// Whether `KAFKA_OPTS` has options that act, and whether it has others.
     has_used: bool,
     has_unused: bool,
+    /// `KRB5_CONFIG`
+    kerberos_file: Option<String>,
 }
 
 impl JavaOptions {
@@ -25,7 +28,7 @@ impl JavaOptions {
     }
 
     pub fn of(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let mut options = Self::default();
+        let mut options = Self { kerberos_file: variable("KRB5_CONFIG"), ..Self::default() };
         for source in VARIABLES {
             for word in variable(source).unwrap_or_default().split_whitespace() {
                 // The list form of a compose file keeps quotes in the value.
@@ -79,6 +82,14 @@ impl JavaOptions {
             rest = after;
         }
         Some(expanded + rest)
+    }
+
+    /// A notice if Java would read another `krb5.conf` than the system's library does.
+    pub(super) fn kerberos_notice(&self) -> Option<Notice> {
+        let (path, location) = self.properties.get(KERBEROS_FILE)?;
+        let used = self.kerberos_file.as_deref().unwrap_or("/etc/krb5.conf");
+        let message = format!("-D{KERBEROS_FILE} has no effect, and Kerberos reads {used}; set KRB5_CONFIG={path}");
+        (path != used).then(|| Notice { location: location.clone(), message })
     }
 
     /// A notice if `KAFKA_OPTS` has options for the Java VM itself.

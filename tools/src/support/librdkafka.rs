@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use corelane_core::config::{SecurityProtocol, Setting};
+use corelane_core::security::{JaasEntry, KERBEROS_MODULE};
 
 use super::arguments::{parse_settings, read_text};
 use super::client_settings::ClientSettings;
@@ -21,6 +22,7 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
     ("schema.registry.basic.auth.user.info", "basic.auth.user.info"),
 ];
+const KEYTAB: &str = "sasl.kerberos.keytab";
 /// A file with one of these is not written for Java.
 const OWN_NAMES: &[&str] = &["sasl.username", "sasl.password", "ssl.ca.location", "ssl.key.location"];
 
@@ -68,7 +70,10 @@ pub(super) fn translate(settings: &mut ClientSettings) -> Result<(), Failure> {
     }
     let Some(protocol) = settings.get("security.protocol").and_then(SecurityProtocol::parse) else { return Ok(()) };
     if protocol.has_sasl() && !settings.has_any(&["sasl.jaas.config"]) {
-        translate_login(settings)?;
+        match settings.get("sasl.mechanism") {
+            Some("GSSAPI") | None if settings.has_any(&[KEYTAB]) => translate_keytab(settings)?,
+            _ => translate_login(settings)?,
+        }
     }
     if protocol.has_tls() && !settings.has_any(&["ssl.truststore.location", "ssl.truststore.certificates"]) {
         translate_authorities(settings)?;
@@ -94,6 +99,18 @@ fn translate_login(settings: &mut ClientSettings) -> Result<(), Failure> {
         quoted(&password.value)
     );
     settings.set("sasl.jaas.config", &jaas, &user.location);
+    Ok(())
+}
+
+fn translate_keytab(settings: &mut ClientSettings) -> Result<(), Failure> {
+    const PRINCIPAL: &str = "sasl.kerberos.principal";
+    let Some(keytab) = settings.remove(KEYTAB) else { return Ok(()) };
+    let principal = settings.remove(PRINCIPAL).ok_or_else(|| incomplete(&keytab, PRINCIPAL))?;
+    let mut entry = JaasEntry { module: KERBEROS_MODULE.to_owned(), options: [].into() };
+    for (name, value) in [("useKeyTab", "true"), ("keyTab", &keytab.value), ("principal", &principal.value)] {
+        entry.options.insert(name.to_owned(), value.trim().to_owned());
+    }
+    settings.set("sasl.jaas.config", &entry.to_text(), &keytab.location);
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The caller owns the connection. It is a tool, a load generator, or a broker that connects to another node.
 
+mod gssapi;
 mod scram;
 
 use std::fmt;
@@ -10,7 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::scram::{Exchange, ITERATIONS};
-use super::sasl::Hash;
+use super::kerberos::{Acceptor, Initiator, KerberosError, KerberosLoginError, Ticket};
+use super::sasl::{Hash, Mechanism};
 use super::{JaasEntry, JaasError, PLAIN_MODULE, SCRAM_MODULE};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
@@ -24,11 +26,12 @@ pub const HANDSHAKE_VERSION: i16 = 1;
 const RENEWAL_PERCENT: u64 = 85;
 
 const PLAIN: &str = "PLAIN";
+const GSSAPI: &str = Mechanism::Gssapi.name();
 
 /// Why a client's login settings cannot be used. The text never contains the value of an option.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialsError {
-    #[error("this version cannot authenticate by {0}, only by {known}", known = Credentials::MECHANISMS.join(", "))]
+    #[error("this version cannot authenticate by {0}, only by {known}, {GSSAPI}", known = Credentials::MECHANISMS.join(", "))]
     UnsupportedMechanism(String),
     #[error(transparent)]
     Jaas(#[from] JaasError),
@@ -36,6 +39,8 @@ pub enum CredentialsError {
     WrongModule { named: String, mechanism: String, expected: &'static str },
     #[error("it has no credentials; add {0}=\"…\" to it")]
     MissingOption(&'static str),
+    #[error(transparent)]
+    Kerberos(#[from] KerberosLoginError),
 }
 
 /// Why a client's login failed. In the texts, "it" is the broker.
@@ -49,6 +54,10 @@ pub enum ClientLoginError {
     Handshake(ErrorCode),
     #[error("it refuses the login of {name}: {message}; correct the name or the password in {setting}")]
     Rejected { name: String, message: String, setting: String },
+    #[error("it refuses the Kerberos ticket of {name}: {message}; its log names the cause")]
+    TicketRejected { name: String, message: String },
+    #[error("its Kerberos answer is invalid: {0}")]
+    Kerberos(#[from] KerberosError),
     #[error("it answers the login in another way than by SCRAM")]
     MalformedScram,
     #[error(
@@ -61,9 +70,16 @@ pub enum ClientLoginError {
     WrongServerSignature,
 }
 
+/// Who a client is, and how it proves that.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Credentials {
+    Password(Password),
+    Kerberos(Arc<Initiator>),
+}
+
 /// A client's name, password and mechanism.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Credentials {
+pub struct Password {
     /// The hash function of SCRAM; `None` is PLAIN.
     hash: Option<Hash>,
     name: String,
@@ -77,12 +93,16 @@ pub struct Credentials {
 /// The password is not shown.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} by {}", self.name, self.mechanism())
+        let name = match self {
+            Self::Password(password) => &password.name,
+            Self::Kerberos(initiator) => initiator.name(),
+        };
+        write!(f, "{name} by {}", self.mechanism())
     }
 }
 
 impl Credentials {
-    /// Names of all mechanisms that a client can log in by.
+    /// Names of the mechanisms that take a name and a password.
     pub const MECHANISMS: [&str; 3] = [PLAIN, Hash::Sha256.mechanism(), Hash::Sha512.mechanism()];
 
     /// A name and a password that a user has entered. `None` if the mechanism is not one of [`Self::MECHANISMS`].
@@ -92,20 +112,33 @@ impl Credentials {
         let name = name.to_owned();
         let password = password.to_owned();
         let setting = "your login".to_owned();
-        (hash.is_some() || mechanism == PLAIN).then_some(Self { hash, name, password, is_token: false, setting })
+        let password = Password { hash, name, password, is_token: false, setting };
+        (hash.is_some() || mechanism == PLAIN).then_some(Self::Password(password))
     }
 
-    /// Reads `username` and `password` from a login module's options. `text` is the value of `setting`.
+    /// # Errors
+    /// A client cannot log in by this mechanism.
+    pub fn check_mechanism(mechanism: &str) -> Result<(), CredentialsError> {
+        if mechanism == GSSAPI || Self::MECHANISMS.contains(&mechanism) {
+            return Ok(());
+        }
+        Err(CredentialsError::UnsupportedMechanism(mechanism.to_owned()))
+    }
+
+    /// Reads a login module's options. `text` is the value of `setting`, and `service` that of
+    /// `sasl.kerberos.service.name`.
     ///
     /// # Errors
     /// The mechanism is unsupported, or the JAAS entry is invalid or incomplete.
-    pub fn read(mechanism: &str, setting: &str, text: &str) -> Result<Self, CredentialsError> {
-        let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism);
-        if hash.is_none() && mechanism != PLAIN {
-            return Err(CredentialsError::UnsupportedMechanism(mechanism.to_owned()));
+    pub fn read(mechanism: &str, setting: &str, text: &str, service: Option<&str>) -> Result<Self, CredentialsError> {
+        Self::check_mechanism(mechanism)?;
+        let entry = JaasEntry::parse(text)?;
+        if mechanism == GSSAPI {
+            return Ok(Self::Kerberos(Arc::new(Initiator::read(&entry, service)?)));
         }
+        let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism);
         let module = if hash.is_some() { SCRAM_MODULE } else { PLAIN_MODULE };
-        let JaasEntry { module: named, mut options } = JaasEntry::parse(text)?;
+        let JaasEntry { module: named, mut options } = entry;
         // In Java, both modules only hand a name and a password to the mechanism.
         if named != PLAIN_MODULE && named != SCRAM_MODULE {
             return Err(CredentialsError::WrongModule { named, mechanism: mechanism.to_owned(), expected: module });
@@ -117,22 +150,27 @@ impl Credentials {
         let (name, password) = (option("username")?, option("password")?);
         let is_token =
             hash.is_some() && options.get("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        Ok(Self { hash, name, password, is_token, setting: setting.to_owned() })
+        Ok(Self::Password(Password { hash, name, password, is_token, setting: setting.to_owned() }))
     }
 
     /// How a login module's line is written, for errors about one that is missing.
     #[must_use]
     pub fn example(mechanism: &str) -> String {
-        let module = if mechanism == PLAIN { PLAIN_MODULE } else { SCRAM_MODULE };
+        let module = match mechanism {
+            GSSAPI => return Acceptor::EXAMPLE.to_owned(),
+            PLAIN => PLAIN_MODULE,
+            _ => SCRAM_MODULE,
+        };
         format!("{module} required username=\"NAME\" password=\"PASSWORD\";")
     }
 
     /// The mechanism's name.
     #[must_use]
     pub const fn mechanism(&self) -> &'static str {
-        match self.hash {
-            Some(hash) => hash.mechanism(),
-            None => PLAIN,
+        match self {
+            Self::Password(Password { hash: Some(hash), .. }) => hash.mechanism(),
+            Self::Password(_) => PLAIN,
+            Self::Kerberos(_) => GSSAPI,
         }
     }
 }
@@ -141,6 +179,8 @@ impl Credentials {
 pub struct Login {
     credentials: Arc<Credentials>,
     exchange: Exchange,
+    /// Present once the client has sent a ticket.
+    kerberos: Option<gssapi::Exchange>,
 }
 
 impl fmt::Debug for Login {
@@ -153,6 +193,8 @@ impl fmt::Debug for Login {
 pub enum LoginStep {
     /// Send this request.
     Next(SaslAuthenticateRequest),
+    /// Get a Kerberos ticket for the broker's host, and pass it to [`Login::present`].
+    GetTicket(Arc<Initiator>),
     /// The login succeeded. If the session expires, the client must re-authenticate after this many milliseconds.
     Done(Option<u64>),
 }
@@ -161,7 +203,7 @@ impl Login {
     /// Begins a login. `nonce` is random.
     #[must_use]
     pub fn new(credentials: Arc<Credentials>, nonce: u128) -> Self {
-        Self { credentials, exchange: Exchange::new(nonce) }
+        Self { credentials, exchange: Exchange::new(nonce), kerberos: None }
     }
 
     /// The first request, to be sent in [`HANDSHAKE_VERSION`].
@@ -170,12 +212,11 @@ impl Login {
         SaslHandshakeRequest { mechanism: self.credentials.mechanism().into() }
     }
 
-    /// Handles the SaslHandshake response, and returns the first SaslAuthenticate request.
+    /// Handles the SaslHandshake response.
     ///
     /// # Errors
     /// The broker rejected the handshake.
-    pub fn begin(&mut self, answer: &SaslHandshakeResponse) -> Result<SaslAuthenticateRequest, ClientLoginError> {
-        let Credentials { hash, name, password, is_token, .. } = &*self.credentials;
+    pub fn begin(&mut self, answer: &SaslHandshakeResponse) -> Result<LoginStep, ClientLoginError> {
         match answer.error_code {
             ErrorCode::NONE => {}
             ErrorCode::UNSUPPORTED_SASL_MECHANISM => {
@@ -185,11 +226,20 @@ impl Login {
             ErrorCode::ILLEGAL_SASL_STATE => return Err(ClientLoginError::NoSasl),
             error => return Err(ClientLoginError::Handshake(error)),
         }
-        let token = match hash {
-            Some(_) => self.exchange.first(name, *is_token),
-            None => format!("\0{name}\0{password}").into(),
+        let token = match &*self.credentials {
+            Credentials::Kerberos(initiator) => return Ok(LoginStep::GetTicket(Arc::clone(initiator))),
+            Credentials::Password(Password { hash: Some(_), name, is_token, .. }) => {
+                self.exchange.first(name, *is_token)
+            }
+            Credentials::Password(Password { name, password, .. }) => format!("\0{name}\0{password}").into(),
         };
-        Ok(SaslAuthenticateRequest { auth_bytes: token })
+        Ok(LoginStep::Next(SaslAuthenticateRequest { auth_bytes: token }))
+    }
+
+    /// Goes on after [`LoginStep::GetTicket`].
+    pub fn present(&mut self, ticket: Ticket) -> LoginStep {
+        self.kerberos = Some(gssapi::Exchange::new(ticket.context));
+        LoginStep::Next(SaslAuthenticateRequest { auth_bytes: ticket.token })
     }
 
     /// Handles a SaslAuthenticate response. SCRAM hashes the password here, which takes milliseconds.
@@ -197,21 +247,36 @@ impl Login {
     /// # Errors
     /// The broker rejected the login, or cannot be trusted.
     pub fn step(&mut self, answer: SaslAuthenticateResponse) -> Result<LoginStep, ClientLoginError> {
-        let Credentials { hash, name, password, setting, .. } = &*self.credentials;
         if !answer.error_code.is_none() {
             let message = answer.error_message.unwrap_or_default();
             let message = if message.is_empty() { answer.error_code.to_string() } else { message.to_string() };
-            return Err(ClientLoginError::Rejected { name: name.clone(), message, setting: setting.clone() });
+            return Err(self.rejected(message));
         }
-        let next = match hash {
-            Some(hash) => self.exchange.step(*hash, password, &answer.auth_bytes)?,
-            None => None,
+        let next = match (&*self.credentials, &mut self.kerberos) {
+            (Credentials::Password(Password { hash: Some(hash), password, .. }), _) => {
+                self.exchange.step(*hash, password, &answer.auth_bytes)?
+            }
+            (Credentials::Password(_), _) => None,
+            (Credentials::Kerberos(_), Some(exchange)) => exchange.step(&answer.auth_bytes)?,
+            (Credentials::Kerberos(initiator), None) => return Ok(LoginStep::GetTicket(Arc::clone(initiator))),
         };
         let Some(token) = next else {
             let lifetime_ms = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
             return Ok(LoginStep::Done(lifetime_ms.map(|ms| ms.saturating_mul(RENEWAL_PERCENT) / 100)));
         };
         Ok(LoginStep::Next(SaslAuthenticateRequest { auth_bytes: token }))
+    }
+
+    fn rejected(&mut self, message: String) -> ClientLoginError {
+        match &*self.credentials {
+            Credentials::Password(Password { name, setting, .. }) => {
+                ClientLoginError::Rejected { name: name.clone(), message, setting: setting.clone() }
+            }
+            Credentials::Kerberos(initiator) => {
+                self.kerberos.iter_mut().for_each(gssapi::Exchange::refused);
+                ClientLoginError::TicketRejected { name: initiator.name().to_owned(), message }
+            }
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 
 use super::*;
 use crate::security::Principal;
+use crate::security::kerberos::Signing;
 use crate::security::sasl::scram::{salt_password, salt_text};
 use crate::security::sasl::{self, Mechanism, PlainUsers, ScramCredential, Step, Users};
 
@@ -36,7 +37,7 @@ fn credentials(mechanism: &str, password: &str) -> Arc<Credentials> {
     let module = if mechanism == PLAIN { PLAIN_MODULE } else { SCRAM_MODULE };
     let password = password.replace('"', "\\\"");
     let text = format!("{module} required username=\"{NAME}\" password=\"{password}\";");
-    Arc::new(Credentials::read(mechanism, "sasl.jaas.config", &text).unwrap())
+    Arc::new(Credentials::read(mechanism, "sasl.jaas.config", &text, None).unwrap())
 }
 
 /// Runs a login until it succeeds or fails. `change` may tamper with the broker's messages.
@@ -50,7 +51,7 @@ fn log_in(
     let users = Known { plain, password: known };
     let mut login = Login::new(credentials(mechanism.name(), password), 1);
     assert_eq!(&*login.handshake().mechanism, mechanism.name());
-    let mut request = login.begin(&SaslHandshakeResponse::default())?;
+    let LoginStep::Next(mut request) = login.begin(&SaslHandshakeResponse::default())? else { panic!("no request") };
     let mut broker = sasl::Exchange::new(mechanism, 2);
     loop {
         let (token, done) = match broker.step(&request.auth_bytes, &users) {
@@ -100,6 +101,24 @@ fn a_broker_that_does_not_know_the_password_is_no_broker() {
 }
 
 #[test]
+fn a_broker_without_the_key_of_its_service_is_no_broker() {
+    let is_done = |answers: [&'static [u8]; 3]| {
+        let mut login = Login::new(Arc::new(Credentials::Kerberos(Arc::new(Initiator::of_ticket_cache(None)))), 1);
+        assert!(matches!(login.begin(&SaslHandshakeResponse::default()), Ok(LoginStep::GetTicket(_))));
+        let mut step = login.present(Ticket { token: Bytes::new(), context: Box::new(Signing) });
+        for answer in answers {
+            assert!(matches!(step, LoginStep::Next(_)));
+            step = login.step(SaslAuthenticateResponse { auth_bytes: answer.into(), ..Default::default() })?;
+        }
+        Ok::<_, ClientLoginError>(matches!(step, LoginStep::Done(None)))
+    };
+    assert_eq!(is_done([b"signed", b"signed\x07\x01\0\0", b""]), Ok(true));
+    assert!(is_done([b"", b"signed\x01\0\0\0", b""]).is_err());
+    assert!(is_done([b"signed", b"\x01\0\0\0", b""]).is_err());
+    assert!(is_done([b"signed", b"signed\x04\0\0\0", b""]).is_err());
+}
+
+#[test]
 fn a_listener_without_the_mechanism_is_told_from_one_without_logins() {
     let mut login = Login::new(credentials(PLAIN, PASSWORD), 1);
     let mut error = |error_code| {
@@ -113,7 +132,7 @@ fn a_listener_without_the_mechanism_is_told_from_one_without_logins() {
 #[test]
 fn lines_that_say_too_little_are_refused_without_a_word_of_them() {
     for (mechanism, text, expected) in [
-        ("GSSAPI", "x", "cannot authenticate by GSSAPI, only by PLAIN, SCRAM-SHA-256, SCRAM-SHA-512"),
+        ("OAUTHBEARER", "x", "by OAUTHBEARER, only by PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, GSSAPI"),
         ("PLAIN", "a.Module required username=\"Secret\" password=\"Secret\";", "a.Module cannot run here"),
         (
             "PLAIN",
@@ -127,7 +146,7 @@ fn lines_that_say_too_little_are_refused_without_a_word_of_them() {
         ),
         ("PLAIN", "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"Secret\"", "semicolon"),
     ] {
-        let error = Credentials::read(mechanism, "s", text).unwrap_err().to_string();
+        let error = Credentials::read(mechanism, "s", text, None).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("Secret"), "{error}");
     }
     assert_eq!(format!("{:?}", credentials(PLAIN, PASSWORD)), "a=b,c by PLAIN");

@@ -1,5 +1,6 @@
 //! The broker side of the SASL mechanisms. The server handles the framing of their messages.
 
+pub mod gssapi;
 mod new_user;
 mod oauthbearer;
 mod plain;
@@ -25,11 +26,14 @@ pub enum Mechanism {
     Scram(Hash),
     /// A token that an identity provider has signed (RFC 7628).
     OauthBearer,
+    /// A Kerberos ticket (RFC 4752).
+    Gssapi,
 }
 
 impl Mechanism {
     /// All that this version has.
-    pub const ALL: [Self; 4] = [Self::Plain, Self::Scram(Hash::Sha256), Self::Scram(Hash::Sha512), Self::OauthBearer];
+    pub const ALL: [Self; 5] =
+        [Self::Plain, Self::Scram(Hash::Sha256), Self::Scram(Hash::Sha512), Self::OauthBearer, Self::Gssapi];
 
     /// Its name in the protocol and in `sasl.enabled.mechanisms`.
     #[must_use]
@@ -38,6 +42,7 @@ impl Mechanism {
             Self::Plain => "PLAIN",
             Self::Scram(hash) => hash.mechanism(),
             Self::OauthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 
@@ -81,6 +86,8 @@ pub enum Exchange {
     Scram(scram::Exchange),
     /// By OAUTHBEARER.
     OauthBearer(oauthbearer::Exchange),
+    /// By GSSAPI.
+    Gssapi(gssapi::Exchange),
 }
 
 /// The result of a client's message.
@@ -110,6 +117,7 @@ impl Exchange {
             Mechanism::Plain => Self::Plain,
             Mechanism::Scram(hash) => Self::Scram(scram::Exchange::new(hash, nonce)),
             Mechanism::OauthBearer => Self::OauthBearer(oauthbearer::Exchange::default()),
+            Mechanism::Gssapi => Self::Gssapi(gssapi::Exchange::default()),
         }
     }
 
@@ -119,7 +127,7 @@ impl Exchange {
     pub fn token_id(&self, message: &[u8]) -> Option<(String, Hash)> {
         match self {
             Self::Scram(exchange) => exchange.token_id(message),
-            Self::Plain | Self::OauthBearer(_) => None,
+            Self::Plain | Self::OauthBearer(_) | Self::Gssapi(_) => None,
         }
     }
 
@@ -132,6 +140,7 @@ impl Exchange {
             Self::Plain => users.plain().check(message).map(|user| Step::Done(user, Bytes::new(), None)),
             Self::Scram(exchange) => exchange.step(message, users),
             Self::OauthBearer(exchange) => exchange.step(message, users),
+            Self::Gssapi(exchange) => exchange.step(message),
         }
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod download;
 pub(super) mod file;
 mod job_queue;
 pub(super) mod jobs;
+pub(super) mod kerberos;
 pub(super) mod mailbox;
 mod page_cache;
 pub(super) mod panics;

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use corelane_core::config::{BrokerConfig, ListenerSecurity, STORES, list_elements};
+use corelane_core::security::KERBEROS_MODULE;
 use corelane_tools::support::failure::Failure;
 use corelane_tools::support::jaas_file::{MECHANISMS, module_of};
 use corelane_tools::support::output::note;
@@ -47,7 +48,8 @@ pub(super) fn write(secrets: &Secrets, config: &BrokerConfig) -> Result<(), Fail
 fn properties(security: &ListenerSecurity, mechanism: Option<&str>, login: Login<'_>) -> String {
     // The names sort by strength: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512.
     let mechanism = mechanism.or(list_elements(security.value(MECHANISMS).unwrap_or_default()).max());
-    let jaas = mechanism.and_then(module_of).map(|module| users::jaas_entry(module, Some(login)).to_text());
+    let module = mechanism.and_then(module_of).filter(|module| *module != KERBEROS_MODULE);
+    let jaas = module.map(|module| users::jaas_entry(module, Some(login)).to_text());
     let mut settings = vec![
         ("security.protocol", Some(security.protocol.name())),
         ("sasl.mechanism", mechanism),

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::{BrokerConfig, Notice, Setting, last_value, list_elements, listener_protocols};
 use corelane_core::security::sasl::{Hash, NewUser};
-use corelane_core::security::{JaasEntry, OAUTHBEARER_MODULE, PLAIN_MODULE};
+use corelane_core::security::{JaasEntry, PLAIN_MODULE};
 use corelane_tools::support::failure::Failure;
-use corelane_tools::support::jaas_file::{CONTROLLER_MECHANISM, MECHANISMS, is_of_controllers, missing_logins};
+use corelane_tools::support::jaas_file::{
+    CONTROLLER_MECHANISM, MECHANISMS, has_password, is_of_controllers, missing_logins,
+};
 use corelane_tools::support::java_options::JavaOptions;
 use corelane_tools::support::random::random_bits;
 
@@ -118,7 +120,7 @@ pub(super) fn add(
 
 fn add_logins(secrets: &Secrets, has_users: bool, settings: &mut Vec<Setting>) -> Result<Vec<Notice>, Failure> {
     let (clients, mut notices) = (clients(secrets)?, Vec::new());
-    for missing in missing_logins(settings).into_iter().filter(|missing| missing.module != OAUTHBEARER_MODULE) {
+    for missing in missing_logins(settings).into_iter().filter(|missing| has_password(missing.module)) {
         let node = NodeLogin::on_listener(settings, &missing.listener);
         let has_clients = !is_of_controllers(settings, &missing.listener);
         let own = node.and_then(|node| node.get(secrets));

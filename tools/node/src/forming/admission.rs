@@ -25,6 +25,7 @@ const OF_TLS: &[&str] = &[CIPHER_SUITES, "ssl.enabled.protocols", "ssl.principal
 const OF_SASL: &[&str] = &[
     "connections.max.reauth.ms",
     "sasl.enabled.mechanisms",
+    "sasl.kerberos.principal.to.local.rules",
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",
 ];
