@@ -3,6 +3,8 @@
 import pytest
 from logins import secure
 
+from harness.kerberos import BROKER, Kdc
+
 
 @pytest.fixture(scope="module")
 def secure_broker(module_brokers, broker_kind, tmp_path_factory):
@@ -11,3 +13,11 @@ def secure_broker(module_brokers, broker_kind, tmp_path_factory):
         folder = tmp_path_factory.mktemp("clients")
         module_brokers.shared[broker_kind] = secure(module_brokers, broker_kind, folder)
     return module_brokers.shared[broker_kind]
+
+
+@pytest.fixture(scope="module")
+def kdc(tmp_path_factory):
+    kdc = Kdc(tmp_path_factory.mktemp("kdc"))
+    kdc.keytab(BROKER)
+    yield kdc
+    kdc.end()
