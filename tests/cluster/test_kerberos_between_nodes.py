@@ -94,7 +94,8 @@ def test_nodes_outlive_their_tickets_their_keys_and_the_kdc(kdc, cluster_toolbox
                 for _ in range(2 * broker.shards):
                     connection = connections.enter_context(Connection(broker.address, ANSWER_SECONDS))
                     assert connection.call("Metadata", 1, topics=None).topics
-            cluster.brokers[3].stop()
+            # A clean stop would wait for the controller, as in Kafka.
+            cluster.kill(3)
             cluster.spawn(cluster.brokers[3])
         cluster.brokers[3].wait_until_ready()
         cluster.repair()
