@@ -36,5 +36,10 @@ pub const KERBEROS_TARGETS_MAX: usize = 4_096;
 /// Age from which a ticket is replaced if a node refuses it. This spares the KDC a request for each retry.
 pub const KERBEROS_TICKET_AGE_MS_MIN: u64 = 5_000;
 
+/// Time between two attempts to renew a ticket. Within these limits, it is a quarter of the ticket's remaining life.
+pub const KERBEROS_RENEWAL_PAUSE_MS_MIN: u64 = 1_000;
+/// See [`KERBEROS_RENEWAL_PAUSE_MS_MIN`].
+pub const KERBEROS_RENEWAL_PAUSE_MS_MAX: u64 = 60_000;
+
 /// Time between two warnings of a shard about refused tickets.
 pub const KERBEROS_WARNING_MS_MIN: u64 = 10_000;

@@ -1,6 +1,5 @@
 //! Verifies the tickets of clients. That needs the keytab, which each login reads anew, and no KDC.
 
-use std::ffi::CStr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,12 +7,13 @@ use bytes::Bytes;
 use corelane_core::security::kerberos::{Accepted, Acceptor, KerberosError};
 
 use crate::Session;
-use crate::handles::{Credential, Failure, Krb5, SecurityContext, Usage};
-use crate::library::library;
+use crate::files::{keys, settings};
+use crate::handles::{Failure, SecurityContext};
 use crate::queues::Queues;
 
-/// The values of `errno` for a disk that is broken, full, read-only or over its quota.
-const DISK_ERRORS: [i32; 4] = [5, 28, 30, 122];
+/// The values of `errno` for a file that is forbidden or a folder, and for a disk that is broken, full, read-only or
+/// over its quota.
+const DISK_ERRORS: [i32; 6] = [13, 21, 5, 28, 30, 122];
 
 /// One queue for each listener, so that clients cannot delay the logins of controllers.
 static QUEUES: Queues<usize> = Queues::new("the keytab or the replay cache");
@@ -32,25 +32,9 @@ pub fn accept(check: TicketCheck, deliver: impl FnOnce(Result<Accepted, Kerberos
     QUEUES.submit(check.listener, Box::new(move |admitted| deliver(admitted.and_then(|()| verify(&check)))));
 }
 
-/// Checks that the library can be loaded, and that a keytab has a key of its principal. It blocks.
-///
-/// # Errors
-/// The text names the cause.
-pub fn check_keytab(principal: &str, keytab: &str) -> Result<(), KerberosError> {
-    keys(principal, keytab, None).map(drop)
-}
-
-fn keys(principal: &str, keytab: &str, replay_cache: Option<&str>) -> Result<Credential, KerberosError> {
-    library()?;
-    let name = format!("FILE:{keytab}");
-    let mut store: Vec<(&CStr, &str)> = vec![(c"keytab", &name)];
-    store.extend(replay_cache.map(|cache| (c"rcache", cache)));
-    let what = || format!("the keytab {keytab} gives no key of {principal}");
-    Credential::acquire(Some(principal), Usage::Accept, &store).map_err(|failure| failure.during(&what()))
-}
-
 fn verify(TicketCheck { acceptor, replay_cache, token, .. }: &TicketCheck) -> Result<Accepted, KerberosError> {
     let Acceptor { principal, keytab } = &**acceptor;
+    let default_realm = settings()?.default_realm();
     let attempt = |cache| Ok(SecurityContext::accept(&keys(principal, keytab, cache)?, token));
     let own_cache = std::env::var_os("KRB5RCACHENAME").is_none().then(|| format!("file2:{}", replay_cache.display()));
     let outcome = match attempt(own_cache.as_deref())? {
@@ -59,6 +43,5 @@ fn verify(TicketCheck { acceptor, replay_cache, token, .. }: &TicketCheck) -> Re
         outcome => outcome,
     };
     let (context, client, reply) = outcome.map_err(|it| it.during(&format!("{principal} refuses the ticket")))?;
-    let default_realm = Krb5::new().and_then(|krb5| krb5.default_realm());
     Ok(Accepted { client, default_realm, reply, context: Box::new(Session { context, client: None }) })
 }

@@ -5,6 +5,7 @@
 
 use std::ffi::{CStr, CString, c_int};
 use std::ptr::{null, null_mut};
+use std::time::Duration;
 
 use bytes::Bytes;
 use corelane_core::security::kerberos::KerberosError;
@@ -38,6 +39,10 @@ impl Failure {
     /// The error with `what` was attempted in front.
     pub(crate) fn during(self, what: &str) -> KerberosError {
         KerberosError { message: format!("{what}: {}", self.text), is_retriable: RETRIABLE.contains(&self.code) }
+    }
+
+    pub(crate) fn with_remedy(self, remedy: &str) -> Self {
+        Self { text: format!("{}; {remedy}", self.text), ..self }
     }
 }
 
@@ -229,11 +234,12 @@ impl SecurityContext {
         Ok((context, client.text()?, reply.bytes()))
     }
 
-    /// Makes a client's first token. This asks the KDC, unless the credential has a ticket for `target`.
-    pub(crate) fn initiate(credential: &Credential, target: &Name) -> Result<(Self, Bytes), Failure> {
+    /// Makes a client's first token, and tells the rest of its ticket's life. This asks the KDC, unless the credential
+    /// has a ticket for `target`.
+    pub(crate) fn initiate(credential: &Credential, target: &Name) -> Result<(Self, Bytes, Duration), Failure> {
         let mut context = Self(credential.0, null_mut());
-        let token = context.init(credential.1, target, &[], CONTINUE_NEEDED)?;
-        Ok((context, token))
+        let (token, seconds) = context.init(credential.1, target, &[], CONTINUE_NEEDED)?;
+        Ok((context, token, Duration::from_secs(seconds.into())))
     }
 
     /// Checks the reply to that token. The library needs no credential for it.
@@ -241,8 +247,15 @@ impl SecurityContext {
         self.init(null_mut(), target, reply, COMPLETE).map(drop)
     }
 
-    fn init(&mut self, credential: Handle, target: &Name, token: &[u8], expected: u32) -> Result<Bytes, Failure> {
+    fn init(
+        &mut self,
+        credential: Handle,
+        target: &Name,
+        token: &[u8],
+        expected: u32,
+    ) -> Result<(Bytes, u32), Failure> {
         let mut output = Output::new(self.0);
+        let mut seconds = 0;
         let mut minor = 0;
         // SAFETY: each handle is null or live, and the null pointers are optional.
         let major = unsafe {
@@ -259,10 +272,10 @@ impl SecurityContext {
                 null_mut(),
                 &mut output.1,
                 &mut 0,
-                null_mut(),
+                &mut seconds,
             )
         };
-        check(self.0, expected, major, minor).map(|()| output.bytes())
+        check(self.0, expected, major, minor).map(|()| (output.bytes(), seconds))
     }
 
     pub(crate) fn wrap(&mut self, message: &[u8]) -> Result<Bytes, Failure> {
@@ -292,16 +305,26 @@ impl Drop for SecurityContext {
     }
 }
 
-/// A context of libkrb5, for the two things that GSS-API cannot do.
+/// A context of libkrb5, for the few things that GSS-API cannot do.
 pub(crate) struct Krb5(&'static Library, Handle);
 
 impl Krb5 {
-    /// Reads `krb5.conf`. `None` if that is invalid.
-    pub(crate) fn new() -> Option<Self> {
-        let library = library().ok()?;
+    /// Reads `krb5.conf`.
+    pub(crate) fn new() -> Result<Self, Failure> {
+        let library = library()?;
         let mut context = null_mut();
         // SAFETY: the argument is a reference.
-        (unsafe { (library.krb5_init_context)(&mut context) } == 0).then(|| Self(library, context))
+        let code = unsafe { (library.krb5_init_context)(&mut context) };
+        if code == 0 {
+            return Ok(Self(library, context));
+        }
+        // SAFETY: both calls allow a null context. The first always returns a C string, which is copied and then freed.
+        unsafe {
+            let message = (library.krb5_get_error_message)(null_mut(), code);
+            let text = CStr::from_ptr(message).to_string_lossy().into_owned();
+            (library.krb5_free_error_message)(null_mut(), message);
+            Err(Failure { code, text })
+        }
     }
 
     pub(crate) fn default_realm(&self) -> Option<String> {

@@ -4,8 +4,10 @@
 //! or ask the KDC run on threads of this crate. Those of a [`Context`] only compute.
 
 mod accepting;
+mod files;
 mod handles;
 mod initiating;
+mod kept;
 mod library;
 mod queues;
 
@@ -15,7 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use corelane_core::security::kerberos::{Context, KerberosError};
 
-pub use accepting::{TicketCheck, accept, check_keytab};
+pub use accepting::{TicketCheck, accept};
+pub use files::check_keytab;
 use handles::{Name, SecurityContext};
 pub use initiating::{check_initiator, get_ticket};
 

@@ -73,7 +73,7 @@ functions! {
     gss_init_sec_context(
         minor: &mut u32, credential: Handle, context: &mut Handle, target: Handle, mechanism: &Oid, flags: u32,
         seconds: u32, bindings: Handle, input: &Buffer, actual_mechanism: *mut *const Oid, output: &mut Buffer,
-        actual_flags: &mut u32, actual_seconds: *mut u32
+        actual_flags: &mut u32, actual_seconds: &mut u32
     ) -> u32;
     gss_accept_sec_context(
         minor: &mut u32, context: &mut Handle, credential: Handle, input: &Buffer, bindings: Handle,
@@ -95,6 +95,8 @@ functions! {
     gss_release_buffer(minor: &mut u32, buffer: &mut Buffer) -> u32;
     krb5_init_context(context: &mut Handle) -> i32;
     krb5_free_context(context: Handle);
+    krb5_get_error_message(context: Handle, code: i32) -> *const c_char;
+    krb5_free_error_message(context: Handle, message: *const c_char);
     krb5_get_default_realm(context: Handle, realm: &mut *mut c_char) -> i32;
     krb5_free_default_realm(context: Handle, realm: *mut c_char);
     krb5_cc_resolve(context: Handle, name: *const c_char, cache: &mut Handle) -> i32;

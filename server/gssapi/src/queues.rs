@@ -22,7 +22,7 @@ struct Queue {
 
 pub(crate) struct Queues<K> {
     queues: Mutex<BTreeMap<K, Queue>>,
-    /// What a slow job waits for.
+    /// The likely cause of a slow job.
     slow_part: &'static str,
 }
 
