@@ -6,6 +6,7 @@ the ISR have their default timers.
 """
 
 import os
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -83,7 +84,9 @@ class SoakCluster(FormedCluster):
         for topic in ("orders", "copies", "latest", TOPIC):
             for index in range(self.partitions(topic)):
                 self.await_isr(topic, *self.brokers, index=index)
-        self.run("cluster", "elect")
+        # That needs the replicas of the internal topics too.
+        elect = partial(subprocess.run, self.line("cluster", "elect"), capture_output=True, timeout=300, check=False)
+        until("the preferred replicas lead", lambda: elect().returncode == 0)
 
 
 def kill(cluster, *numbers):
