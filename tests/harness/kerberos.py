@@ -80,6 +80,9 @@ class Kdc:
         """What goes before a command that is to use these realms."""
         return ["env", *(f"{name}={value}" for name, value in (self.environment | further).items())]
 
+    def log(self) -> str:
+        return (self.directory / "kdc.log").read_text()
+
     def administer(self, realm: str, *command: object) -> None:
         self._run("kadmin.local", "-r", realm, "-p", "root/admin", *command)
 
@@ -109,7 +112,7 @@ class Kdc:
         return self.directory / f"{principal.replace('/', '-')}.{ending}"
 
     def _is_listening(self) -> bool:
-        assert self.process.poll() is None, (self.directory / "kdc.log").read_text()
+        assert self.process.poll() is None, self.log()
         with socket.create_connection(("127.0.0.1", self.port)):
             return True
 

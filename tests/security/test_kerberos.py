@@ -1,10 +1,14 @@
 """Do Java's client, kcat and our commands log in by Kerberos, and do ACLs apply to the names that the rules give?"""
 
+import subprocess
+
 import pytest
 from kerberized import JAAS, prepare
+from logins import SCRAM_MODULE
 
+from harness.broker import Corelane, free_port
 from harness.connection import Connection
-from harness.kerberos import AWAY, BROKER, HOME, HOST, MODULE
+from harness.kerberos import AWAY, BROKER, HOME, HOST, MODULE, SECONDS_MAX
 from harness.toolbox import in_own_vm
 from harness.topics import create_topic
 from harness.waiting import until
@@ -88,10 +92,14 @@ def test_our_commands_log_in(node, kdc, topic, tmp_path, way):
 
 
 def test_a_command_says_why_it_has_no_ticket(node, kdc, tmp_path):
+    stale = kdc.login(f"stale@{HOME}")
+    kdc.renew_key(f"stale@{HOME}", tmp_path / "elsewhere")
     for login, cause in [
         (f"{MODULE} required useTicketCache=true;", "run kinit"),
         (kdc.login(ALICE).replace(f'"{ALICE}"', '"carol"'), "gives no key of carol"),
         (kdc.login(ALICE).replace(";", " serviceName=other;"), "its serviceName is other"),
+        (f"{kdc.login(ALICE)}\nsasl.kerberos.service.name=none", "must advertise the host name of its principal"),
+        (stale, "the KDC has another key than"),
     ]:
         done = node.corelane(node.properties(tmp_path / "client", login), "topics", "list")
         assert done.returncode == 1 and cause in done.stderr, done
@@ -99,12 +107,51 @@ def test_a_command_says_why_it_has_no_ticket(node, kdc, tmp_path):
 
 def test_a_silent_kdc_keeps_out_only_clients_without_a_ticket(node, kdc, tmp_path):
     cache = kdc.kinit(ALICE)
-    properties = node.properties(tmp_path / "client", f"{kdc.login(ALICE)}\nrequest.timeout.ms=3000")
+    properties = node.properties(tmp_path / "client", kdc.login(ALICE))
     with kdc.stopped():
         assert node.kcat(cache, "-L", "-m", "30").returncode == 0
         refused = node.corelane(properties, "topics", "list")
-        until("the command names the KDC", lambda: "KDC" in node.corelane(properties, "topics", "list").stderr)
-    assert refused.returncode == 1, refused
+    assert refused.returncode == 1 and "KDC" in refused.stderr, refused
+
+
+def test_a_ticket_is_renewed_without_a_login(brokers, kdc, tmp_path):
+    node = prepare(brokers.create("corelane-1"), kdc).start()
+    create_topic(node.broker, "quiet")
+    user = f"brief@{HOME}"
+    properties = node.properties(tmp_path / "client", kdc.login(user))
+    kdc.administer(HOME, "modprinc", "-maxlife", "6 seconds", user)
+    line = [Corelane.binary, "consume", "--topic", "quiet", "--partition", "0", "-b", node.address]
+    with subprocess.Popen([*kdc.before(), *line, "--command-config", properties]) as consumer:
+        try:
+            until("the KDC gives a third ticket", lambda: kdc.log().count(f"{user} for {BROKER}") >= 3)
+        finally:
+            consumer.kill()
+
+
+def test_a_jaas_file_counts_only_where_a_broker_needs_it(kdc, tmp_path):
+    """The broker does not listen on the listener of the controllers."""
+    settings = tmp_path / "settings"
+    jaas = tmp_path / "jaas.conf"
+
+    def check(section, *lines):
+        jaas.write_text(f"{section} {{\n{kdc.login(BROKER)}\n}};\n")
+        settings.write_text("\n".join([
+            "process.roles=broker", "node.id=1", f"listeners=PLAINTEXT://127.0.0.1:{free_port()}",
+            f"controller.quorum.bootstrap.servers=127.0.0.1:{free_port()}", "controller.listener.names=CONTROLLER",
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+            f"log.dirs={tmp_path}/data", *lines,
+        ]))
+        before = kdc.before(KAFKA_OPTS=f"-Djava.security.auth.login.config={jaas}")
+        line = [*before, Corelane.binary, "check", "--config", settings]
+        done = subprocess.run(line, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+        return done.stdout + done.stderr
+
+    login = f'{SCRAM_MODULE} required username="a" password="b";'
+    scram = f"listener.name.controller.scram-sha-512.sasl.jaas.config={login}"
+    assert "has no section" in check("KafkaClient")
+    # Only valid settings get as far as the checks of the machine.
+    assert "open files" in check("KafkaClient", "sasl.mechanism.controller.protocol=SCRAM-SHA-512", scram)
+    assert "open files" in check("controller.KafkaServer", "sasl.enabled.mechanisms=SCRAM-SHA-512")
 
 
 def test_a_broker_reads_a_jaas_file_and_names_a_java_option_without_effect(brokers, kdc, tmp_path):

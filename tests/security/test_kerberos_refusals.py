@@ -148,13 +148,18 @@ def test_a_keytab_is_renewed_and_lost_without_a_restart(brokers, kdc, context_of
 
 @pytest.mark.parametrize(
     ("fault", "cause"),
-    [("missing", "not found"), ("forbidden", "Permission denied"), ("text", "key table"), ("other", "No key")],
+    [
+        ("missing", "not found"), ("forbidden", "Permission denied"), ("text", "key table"), ("other", "No key"),
+        ("pipe", "not a regular file"),
+    ],
 )
 def test_a_broker_does_not_start_with_an_unusable_keytab(brokers, kdc, tmp_path, fault, cause):
     keytab = tmp_path / "keytab"
     node = prepare(brokers.create("corelane-1", **{JAAS: keytab_login(BROKER, keytab)}), kdc)
     if fault == "text":
         keytab.write_text("kafka\n")
+    elif fault == "pipe":
+        os.mkfifo(keytab)
     elif fault != "missing":
         shutil.copy(kdc.keytab(ALICE if fault == "other" else BROKER), keytab)
     if fault == "forbidden":
@@ -164,6 +169,15 @@ def test_a_broker_does_not_start_with_an_unusable_keytab(brokers, kdc, tmp_path,
     with pytest.raises(AssertionError, match="ended with status 1"):
         node.start()
     assert f"{JAAS}: the keytab {keytab} gives no key of {BROKER}" in node.log() and cause in node.log(), node.log()
+
+
+@pytest.mark.parametrize(("text", "cause"), [(None, "does not exist"), ("[libdefaults\n", "unusable: Improper format")])
+def test_a_broker_does_not_start_with_an_unusable_krb5_conf(brokers, kdc, tmp_path, text, cause):
+    if text:
+        (tmp_path / "own.conf").write_text(text)
+    node = prepare(brokers.create("corelane-1"), kdc, KRB5_CONFIG=tmp_path / "own.conf")
+    with pytest.raises(AssertionError, match=f"own.conf.* {cause}"):
+        node.start()
 
 
 def test_only_kerberos_needs_the_library(brokers, kdc, tmp_path):

@@ -463,6 +463,7 @@ impl Client {
         let Some(link) = self.links.remove(&id) else { return };
         self.failed_at.insert(link.address.clone(), now);
         self.next_bootstrap = self.next_bootstrap.wrapping_add(1);
+        let error = link.connection.lack_of_ticket().unwrap_or_else(|| error.clone());
         let (sent, unsent) = link.connection.into_unanswered();
         let address = link.address.to_string();
         let failure = || RequestError::Connection { address: address.clone(), error: error.clone() };
@@ -488,15 +489,15 @@ impl Client {
 
     /// Closes connections that have timed out, and requests metadata if it is due.
     pub fn advance(&mut self, now: Monotonic) {
-        let late: Vec<(LinkId, ConnectionError)> = self
+        let late: Vec<LinkId> = self
             .links
             .iter()
             .filter(|(_, link)| link.connection.deadline().is_some_and(|deadline| deadline <= now))
-            .map(|(id, link)| (*id, link.connection.timeout()))
+            .map(|(id, _)| *id)
             .collect();
-        for (id, error) in late {
+        for id in late {
             self.to_close.push_back(id);
-            self.drop_link(now, id, &error);
+            self.drop_link(now, id, &ConnectionError::TimedOut);
         }
         if self.metadata_due().is_some_and(|due| due <= now) {
             self.request_metadata(now);

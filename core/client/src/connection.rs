@@ -370,12 +370,11 @@ impl Connection {
         self.in_flight.iter().map(|request| request.deadline).chain(waiting).chain(ticket).min()
     }
 
-    /// Why the connection ends at its deadline.
-    pub(crate) fn timeout(&self) -> ConnectionError {
-        match self.ticket {
-            Some(_) => ConnectionError::NoTicket("the KDC has given no Kerberos ticket in time".to_owned()),
-            None => ConnectionError::TimedOut,
-        }
+    /// The cause of a close or a timeout, if the login waits for the KDC.
+    pub(crate) fn lack_of_ticket(&self) -> Option<ConnectionError> {
+        self.ticket
+            .as_ref()
+            .map(|_| ConnectionError::NoTicket("the KDC has given no Kerberos ticket in time".to_owned()))
     }
 
     /// The requests in flight, and those that were not sent yet. Both are lost with the connection.

@@ -89,7 +89,7 @@ pub use throttled::{ReplicaList, ReplicationRates, ThrottledReplicas};
 pub use tls::STORES;
 pub use topic::{InvalidTopicConfig, TopicConfig, TopicOverrides, validate_topic_config, validate_topic_configs};
 pub use topic_table::TOPIC;
-pub use unchecked::{last_value, listener_protocols};
+pub use unchecked::{last_value, listener_names, listener_protocols};
 pub use web::{CONNECT_PREFIX, WebAccess, WebConfig};
 
 #[cfg(test)]

@@ -76,7 +76,8 @@ fn every_broker_setting_can_be_given_at_its_default() {
         let Some(default) = row.default.filter(|text| !text.is_empty()) else { continue };
         let (_, notices) = broker(&format!("{}={default}", row.name));
         // Nobody logs in on a plain listener.
-        let is_of_logins = [super::sasl::OF_SASL, super::oauth::OF_OAUTHBEARER].concat().contains(&row.name);
+        let is_of_logins = [super::sasl::OF_SASL, super::oauth::OF_OAUTHBEARER].concat().contains(&row.name)
+            || row.name.starts_with("sasl.kerberos.");
         // The console and the registry are off without their addresses.
         let is_of_web = row.name.starts_with("corelane.console.") || row.name.starts_with("corelane.registry.");
         let is_idle = row.effect != Effect::Acts || is_of_logins || is_of_web || remote::needs_switch(row.name);

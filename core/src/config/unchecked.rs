@@ -14,11 +14,17 @@ pub fn last_value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
     settings.iter().rfind(|setting| setting.name == name).map(|setting| setting.value.as_str())
 }
 
+/// The names of the node's own listeners, in upper case.
+pub fn listener_names(settings: &[Setting]) -> impl Iterator<Item = String> {
+    elements(last_value(settings, "listeners").unwrap_or_default())
+        .filter_map(|it| Some(Listener::parse(it).ok()?.name))
+}
+
 /// The protocols of the node's listeners and of the one by which it reaches the controllers, by lower-case name.
 #[must_use]
 pub fn listener_protocols(settings: &[Setting]) -> BTreeMap<String, SecurityProtocol> {
     let list = |name| elements(last_value(settings, name).unwrap_or_default());
-    let own = list("listeners").filter_map(|text| Some(Listener::parse(text).ok()?.name));
+    let own = listener_names(settings);
     let with_protocol = |listener: String| {
         let mapped = list("listener.security.protocol.map").filter_map(|entry| entry.rsplit_once(':'));
         let mapped = mapped.filter(|(name, _)| name.trim().eq_ignore_ascii_case(&listener)).last();

@@ -76,7 +76,7 @@ fn with_ascii_classes(pattern: &str) -> String {
 }
 
 /// Escapes the literal text from `\Q` to `\E` or the end. The `regex` crate does not support this syntax.
-fn without_quotes(pattern: &str) -> String {
+pub(crate) fn without_quotes(pattern: &str) -> String {
     let (mut plain, mut rest) = (String::with_capacity(pattern.len()), pattern);
     while let Some(at) = rest.find('\\') {
         let (before, escaped) = rest.split_at(at);

@@ -116,7 +116,7 @@ impl Socket {
     }
 }
 
-/// What another thread has done for a connection.
+/// The result of another thread's work for a connection.
 enum Outcome {
     /// With the host name.
     Connected(String, io::Result<TcpStream>),

@@ -100,8 +100,9 @@ fn check_keytabs(config: &BrokerConfig) -> Result<(), ConfigError> {
         let checked = corelane_gssapi::check_keytab(&acceptor.principal, &acceptor.keytab);
         checked.map_err(|why| security.error(SETTING, &why.message))?;
     }
-    for access in [&config.cluster.brokers, &config.cluster.controllers] {
-        let Some(initiator) = access.kerberos() else { continue };
+    // Other connections use the keytab of one of the node's own listeners.
+    let access = &config.cluster.controllers;
+    if let Some(initiator) = access.kerberos().filter(|_| config.controller.is_none()) {
         corelane_gssapi::check_initiator(initiator).map_err(|why| access.security.error(SETTING, &why.message))?;
     }
     Ok(())

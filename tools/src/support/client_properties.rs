@@ -185,6 +185,12 @@ impl Properties {
         without_login.name().clone_into(protocol);
         let unknown = || ValueError::UnknownMechanism { supported: Credentials::MECHANISMS.to_vec() };
         let missing = Failure::new(format!("{origin}: sasl.mechanism is missing; {}", unknown()));
+        if let Some((_, origin)) = self.given.get("sasl.mechanism").filter(|(text, _)| text.contains("GSSAPI")) {
+            return Err(Failure::new(format!(
+                "{origin}: sasl.mechanism: web users cannot log in by Kerberos; use a listener with passwords, or give \
+                 this program a login of its own in sasl.jaas.config"
+            )));
+        }
         let known = |name: &str| Credentials::MECHANISMS.contains(&name).then(|| name.to_owned()).ok_or_else(unknown);
         self.take("sasl.mechanism", |text| text.split(',').map(str::trim).map(known).collect())?.ok_or(missing)
     }

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use corelane_core::config::{
-    Notice, SecurityProtocol, Setting, SettingSource, last_value, list_elements, listener_protocols,
+    Notice, SecurityProtocol, Setting, SettingSource, last_value, list_elements, listener_names, listener_protocols,
 };
 use corelane_core::security::{JaasEntry, JaasFile, KERBEROS_MODULE, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 
@@ -32,8 +32,12 @@ pub fn missing_logins(settings: &[Setting]) -> Vec<MissingLogin> {
     let mut missing = Vec::<MissingLogin>::new();
     for (listener, _) in listener_protocols(settings).into_iter().filter(|(_, protocol)| protocol.has_sasl()) {
         let own = last_value(settings, &format!("listener.name.{listener}.{MECHANISMS}"));
-        let enabled = list_elements(own.or(last_value(settings, MECHANISMS)).unwrap_or(KERBEROS));
-        let outgoing = last_value(settings, CONTROLLER_MECHANISM).filter(|_| is_of_controllers(settings, &listener));
+        // A broker only connects to the listener of the controllers.
+        let listens = listener_names(settings).any(|name| name.eq_ignore_ascii_case(&listener));
+        let enabled = own.or(last_value(settings, MECHANISMS)).or(listens.then_some(KERBEROS)).unwrap_or_default();
+        let enabled = list_elements(enabled).filter(|mechanism| listens || *mechanism != KERBEROS);
+        let outgoing = last_value(settings, CONTROLLER_MECHANISM).or((!listens).then_some(KERBEROS));
+        let outgoing = outgoing.filter(|_| is_of_controllers(settings, &listener));
         for mechanism in enabled.chain(outgoing) {
             let setting = format!("listener.name.{listener}.{}.{JAAS}", mechanism.to_ascii_lowercase());
             let is_new = last_value(settings, &setting).is_none() && missing.iter().all(|it| it.setting != setting);

@@ -70,7 +70,7 @@ pub enum ClientLoginError {
     WrongServerSignature,
 }
 
-/// Who a client is, and how it proves that.
+/// The identity of a client, and its proof.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credentials {
     Password(Password),

@@ -4,7 +4,7 @@ use regex::{Regex, RegexBuilder, RegexSet};
 
 use super::KerberosError;
 use crate::limits::MAPPING_RULE_BYTES_MAX;
-use crate::pattern::whole_match;
+use crate::pattern::{whole_match, without_quotes};
 use crate::security::mapping::{Case, MappingRuleError, Part, parse_replacement, replace};
 
 /// The rules of a listener. The first one that applies counts.
@@ -110,13 +110,14 @@ impl Rule {
         let unsupported = |pattern: &str, source| MappingRuleError::Pattern { pattern: pattern.to_owned(), source };
         let mut condition = None;
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|it| it.split_once(')')) {
-            condition = Some(whole_match(pattern, MAPPING_RULE_BYTES_MAX).map_err(|it| unsupported(pattern, it))?);
+            let explain = |error| if pattern.contains('(') { malformed() } else { unsupported(pattern, error).into() };
+            condition = Some(whole_match(pattern, MAPPING_RULE_BYTES_MAX).map_err(explain)?);
             rest = after;
         }
         let mut substitution = None;
         if let Some((pattern, after)) = rest.strip_prefix("s/").and_then(|it| it.split_once('/')) {
             let (to, after) = after.split_once('/').ok_or_else(malformed)?;
-            let from = RegexBuilder::new(pattern).size_limit(MAPPING_RULE_BYTES_MAX).build();
+            let from = RegexBuilder::new(&without_quotes(pattern)).size_limit(MAPPING_RULE_BYTES_MAX).build();
             let from = from.map_err(|it| unsupported(pattern, it))?;
             let to = parse_replacement(to, from.captures_len())?;
             let count_max = if after.starts_with('g') { usize::MAX } else { 1 };
@@ -192,6 +193,7 @@ mod tests {
             ("RULE:[2:$1/$2],DEFAULT", "kafka/host@HOME", None),
             ("RULE:[1:$1](lic),RULE:[1:guest]", "alice@HOME", Some("guest")),
             ("RULE:[1:$1](ali|bob),RULE:[1:guest]", "alice@HOME", Some("guest")),
+            (r"RULE:[1:$1@$0](.*@\QA.B\E$)s/@\QA.B\E$//", "alice@A.B", Some("alice")),
             ("RULE:[1:$1]s/a/o/", "anna@HOME", Some("onna")),
             ("RULE:[1:$1]s/a/o/g", "anna@HOME", Some("onno")),
             ("RULE:[1:$1]s/a/o/g/U", "anna@HOME", Some("ONNO")),

@@ -234,7 +234,9 @@ fn anchors_number_repeats_and_skip_code() {
 fn links_lead_somewhere() {
     let mut broken = Vec::new();
     for (path, text) in files(&["md"]) {
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+        // A name rule of Kerberos looks like a link.
+        let lines = text.lines().filter(|line| !line.contains("RULE:["));
+        for link in lines.flat_map(|line| line.split("](").skip(1)).filter_map(|rest| rest.split(')').next()) {
             if !link.contains("://") && !target_exists(&root().join(&path), link) {
                 broken.push(format!("{path}: {link}"));
             }
