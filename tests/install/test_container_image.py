@@ -5,9 +5,11 @@ import os
 import re
 import subprocess
 import tarfile
+from pathlib import Path
 
 import pytest
 
+from harness.kerberos import keytab_login
 from harness.paths import KAFKA
 from install.release import assert_notices
 
@@ -48,6 +50,14 @@ def test_a_record_survives_the_container(containers):
     container.wait_for("ready in", broker)
     assert consume(container, "greetings", 2) == "hello\nagain\n"
     assert container.stop(broker) == 0
+
+
+def test_the_image_has_the_library_of_kerberos(containers):
+    login = keytab_login("kafka/host@HOME", Path("/none"))
+    settings = f"listeners=SASL_PLAINTEXT://:9092\nlistener.name.sasl_plaintext.gssapi.sasl.jaas.config={login}\n"
+    script = "cat >/tmp/settings; ! corelane start --config /tmp/settings 2>&1"
+    said = containers().run("sh", "-c", script, given=settings)
+    assert "Key table file '/none' not found" in said, said
 
 
 def test_every_start_takes_the_volume_unless_its_former_directory_has_data(containers, image, monkeypatch):
