@@ -76,7 +76,9 @@ def producer_epochs(cluster, topic: str) -> dict[tuple[str, int], dict[int, int]
     """
     found = {}
     for partition in range(cluster.partitions(topic)):
-        batches = decode_all(cluster.await_equal_logs(topic, partition))
+        local = decode_all(cluster.await_equal_logs(topic, partition))
+        remote = decode_all(cluster.remote_log(topic, partition))
+        batches = {batch.base_offset: batch for batch in [*remote, *local]}.values()
         numbers = Counter((batch.producer_id, batch.producer_epoch, batch.base_sequence) for batch in batches)
         assert max(numbers.values()) == 1, f"a batch is there twice: {numbers.most_common(3)}"
         found[topic, partition] = {batch.base_offset: batch.producer_epoch for batch in batches}

@@ -11,8 +11,8 @@ from math import inf
 from pathlib import Path
 
 from crash.work import Work
+from harness.cluster import Cluster
 from harness.copier import Copier
-from harness.voting_cluster import VotingCluster
 
 FATAL = ("InvalidTxnStateException", "ProducerFencedException")
 STATE_TOPIC = "__transaction_state"
@@ -29,12 +29,12 @@ def state_partition(transactional_id: str, partitions: int) -> int:
 
 
 class SupervisedWork(Work):
-    def __init__(self, cluster: VotingCluster, directory: Path, records_per_second: int):
-        super().__init__(cluster, directory, records_per_second)
+    def __init__(self, cluster: Cluster, directory: Path, records_per_second: int, **configs: object):
+        super().__init__(cluster, directory, records_per_second, **configs)
         self.restarts = 0
         # The coordinator's epoch when the job last made progress.
         self._epoch = inf
-        self._job = (cluster.address, *self.topics, directory, 500, cluster.client_properties)
+        self._job = (cluster.address, *self.topics, directory, 500, getattr(cluster, "client_properties", None))
 
     def await_progress(self) -> None:
         try:

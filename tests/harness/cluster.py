@@ -51,6 +51,8 @@ class Cluster:
 
     # A broker of Kafka or of an earlier release has run in it.
     has_had_other_brokers = False
+    # The directory to which it tiers.
+    store: Path | None = None
 
     def __init__(
         self,
@@ -351,6 +353,11 @@ class Cluster:
         """All batches that a broker has on disk, whatever its segments are."""
         folders = (directory / f"{topic}-{index}" for directory in self.brokers[number].data_directories)
         return b"".join(batches(segment.read_bytes()) for folder in folders for segment in sorted(folder.glob("*.log")))
+
+    def remote_log(self, topic: str, index: int = 0) -> bytes:
+        """The batches in the store of a tiered cluster. Its segments may overlap."""
+        segments = sorted(self.store.glob(f"{topic}-*/{index}/*.log")) if self.store else []
+        return b"".join(batches(segment.read_bytes()) for segment in segments)
 
     def await_equal_logs(self, topic: str, index: int = 0) -> bytes:
         """Waits until all replicas have the same bytes, and returns them."""

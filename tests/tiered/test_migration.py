@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from crash.work import Work
+from crash.supervised_work import SupervisedWork
 from harness.session import Session
 from harness.tiered_kafka import TieredCluster
 from harness.waiting import until
@@ -53,7 +53,7 @@ def assert_verified(cluster):
 @pytest.mark.alone
 def test_a_tiered_cluster_moves_to_corelane_and_back(tmp_path, toolbox):
     with TieredCluster(tmp_path, ["kafka"] * 3, toolbox) as cluster:
-        work = Work(cluster.start(), tmp_path, RECORDS_PER_SECOND, **ROLLING)
+        work = SupervisedWork(cluster.start(), tmp_path, RECORDS_PER_SECOND, **ROLLING)
         try:
             cluster.create_topic("ledger", [1, 2, 3], **TIERED_TOPIC)
             ledger = Ledger(cluster.address, "ledger")
