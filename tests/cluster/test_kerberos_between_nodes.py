@@ -1,6 +1,7 @@
 """Do nodes of both kinds replicate with Kerberos, and what does a silent KDC hold up?"""
 
 import os
+import shutil
 import subprocess
 from contextlib import ExitStack
 from functools import partial
@@ -11,7 +12,7 @@ from harness.batch import small
 from harness.broker import Corelane
 from harness.connection import Connection
 from harness.errors import NOT_LEADER_OR_FOLLOWER
-from harness.kerberos import BROKER, HOME, SECONDS_MAX, Kdc
+from harness.kerberos import BROKER, HOME, SECONDS_MAX, Kdc, keytab_login
 from harness.secure_cluster import SecureCluster, Security
 from harness.session import Session, until_ready
 from harness.waiting import until
@@ -27,7 +28,7 @@ def kdc(tmp_path):
     kdc.end()
 
 
-def cluster_with(kdc, directory, kinds, toolbox, controller):
+def cluster_with(kdc, directory, kinds, toolbox, controller, of_all=None, of_controller=None):
     """Every listener with SASL has Kafka's default mechanism. The nodes' user has only the rights that it needs."""
 
     class Kerberos(Security):
@@ -37,11 +38,13 @@ def cluster_with(kdc, directory, kinds, toolbox, controller):
                 "sasl.kerberos.service.name": "kafka",
                 "sasl.kerberos.principal.to.local.rules": "RULE:[2:$1](kafka)s/kafka/nodes/,DEFAULT",
                 "listener.name.controller.gssapi.sasl.jaas.config": kdc.login(BROKER),
+                **(of_all or {}),
             }
             self.of_brokers = self.of_all | {
                 f"listener.name.{name}.gssapi.sasl.jaas.config": kdc.login(BROKER)
                 for name in ("replication", "clients")
             }
+            self.of_all |= of_controller or {}
 
         def properties(self, user, path, **further):
             login = {"sasl_jaas_config": kdc.login(f"{user}@{HOME}"), "sasl_kerberos_service_name": "kafka"}
@@ -100,3 +103,31 @@ def test_nodes_outlive_their_tickets_their_keys_and_the_kdc(kdc, cluster_toolbox
         cluster.brokers[3].wait_until_ready()
         cluster.repair()
         replicate(cluster, "last")
+
+
+def test_a_refused_ticket_is_kept_while_the_kdc_is_down(kdc, cluster_toolbox, tmp_path):
+    keytab = tmp_path / "controller.keytab"
+    shutil.copy(kdc.keytab(BROKER), keytab)
+    login = {"listener.name.controller.gssapi.sasl.jaas.config": keytab_login(BROKER, keytab)}
+    with cluster_with(kdc, tmp_path, ["corelane"], cluster_toolbox, "corelane", of_controller=login) as cluster:
+        (broker,) = cluster.start().brokers.values()
+        kdc.end()
+        keytab.unlink()
+        until("the broker has tried to replace its ticket", lambda: "any KDC" in broker.log_path.read_text())
+        shutil.copy(kdc.keytab(BROKER), keytab)
+        # The broker may be fenced for a while. A change returns when the broker has fetched it.
+        topic = {"name": "without-a-kdc", "assignments": [{"index": 0, "broker_ids": [broker.node_id]}]}
+        until("the topic is created", lambda: cluster.change("CreateTopics", 7, topics=[topic]).topics[0].error == 0)
+
+
+def test_an_expired_ticket_is_renewed_without_a_login(kdc, cluster_toolbox, tmp_path):
+    kdc.keytab(BROKER)
+    kdc.administer(HOME, "modprinc", "-maxlife", "8 seconds", BROKER)
+    endless = {"connections.max.reauth.ms": 0}
+    with cluster_with(kdc, tmp_path, ["corelane"], cluster_toolbox, "corelane", of_all=endless) as cluster:
+        (broker,) = cluster.start().brokers.values()
+        kdc.end()
+        until("the ticket has expired", lambda: "not renewed, and has expired" in broker.log_path.read_text())
+        known = len(kdc.log())
+        kdc.start()
+        until("the broker has a new ticket", lambda: f"{BROKER} for {BROKER}" in kdc.log()[known:])

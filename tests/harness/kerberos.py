@@ -59,6 +59,9 @@ class Kdc:
         for realm in (HOME, AWAY):
             self._run("kdb5_util", "-r", realm, "-P", "master", "create", "-s")
             self.administer(realm, "addprinc", "-pw", "trust", f"krbtgt/{HOME}@{AWAY}")
+        self.start()
+
+    def start(self) -> None:
         line = ["setpriv", "--pdeathsig", "KILL", self._program("krb5kdc"), "-n", "-r", HOME, "-r", AWAY]
         self.process = subprocess.Popen(line, env=self._own_environment)
         until("the KDC listens", self._is_listening)

@@ -15,9 +15,9 @@ use crate::{ClientSide, Session, kept};
 pub(crate) type Target = (Arc<Initiator>, String);
 
 /// Codes of `krb5.h`.
-const UNKNOWN_SERVICE: i32 = -1_765_328_377;
-const PREAUTHENTICATION_FAILED: i32 = -1_765_328_360;
-const BAD_INTEGRITY: i32 = -1_765_328_353;
+pub(crate) const UNKNOWN_SERVICE: i32 = -1_765_328_377;
+pub(crate) const PREAUTHENTICATION_FAILED: i32 = -1_765_328_360;
+pub(crate) const BAD_INTEGRITY: i32 = -1_765_328_353;
 const TICKET_EXPIRED: i32 = -1_765_328_352;
 
 static QUEUES: Queues<Target> = Queues::new("the KDC, or for DNS");
@@ -55,15 +55,7 @@ fn ticket_for(target: &Target) -> Result<Ticket, KerberosError> {
     let cached = initiator.cache.as_ref().map(|cache| from_cache(target, cache));
     let ticket = match (cached, &initiator.keytab) {
         (Some(Ok(ticket)), _) => Ok(ticket),
-        (_, Some(keytab)) => {
-            check_keytab(initiator.name(), keytab)?;
-            kept::ticket_for(target).map_err(|failure| match failure.code {
-                BAD_INTEGRITY | PREAUTHENTICATION_FAILED => {
-                    failure.with_remedy(&format!("the KDC has another key than {keytab}, so export that again"))
-                }
-                _ => failure,
-            })
-        }
+        (_, Some(_)) => kept::ticket_for(target),
         (Some(Err(failure)), None) => Err(failure),
         (None, None) => return Err(KerberosError::fatal(format!("{what}: it has no credentials"))),
     };

@@ -14,8 +14,9 @@ use corelane_core::limits::{
 };
 use corelane_core::security::kerberos::Ticket;
 
+use crate::files::check_keytab;
 use crate::handles::{Credential, Failure, Krb5, Usage};
-use crate::initiating::{Target, begin};
+use crate::initiating::{BAD_INTEGRITY, PREAUTHENTICATION_FAILED, Target, UNKNOWN_SERVICE, begin};
 
 const PAUSE_MIN: Duration = Duration::from_millis(KERBEROS_RENEWAL_PAUSE_MS_MIN);
 const PAUSE_MAX: Duration = Duration::from_millis(KERBEROS_RENEWAL_PAUSE_MS_MAX);
@@ -59,32 +60,42 @@ impl Drop for MemoryCache {
 
 /// Begins a login with the kept ticket, or else with a new one.
 pub(crate) fn ticket_for(target: &Target) -> Result<Ticket, Failure> {
-    let kept = lock().remove(target);
+    let Some(kept) = lock().remove(target) else { return buy(target) };
     // An expired ticket fails here without a request to the KDC.
-    if let Some(kept) = kept.filter(Kept::is_usable)
-        && let Ok((ticket, _)) = begin(target, &kept.credential, Arc::clone(&kept.is_refused))
-    {
-        keep(target, kept);
-        return Ok(ticket);
-    }
-    buy(target)
+    let begun = kept.is_usable().then(|| begin(target, &kept.credential, Arc::clone(&kept.is_refused)).ok()).flatten();
+    let ticket = match begun {
+        Some((ticket, _)) => Ok(ticket),
+        // The refusal may have had another cause, so the next login tries the old ticket again.
+        None => buy(target).inspect_err(|_| kept.is_refused.store(false, Ordering::Relaxed)),
+    };
+    keep(target, kept);
+    ticket
 }
 
 /// Asks the KDC.
 fn buy(target: &Target) -> Result<Ticket, Failure> {
     let (initiator, _) = target;
     let cache = MemoryCache::new();
-    let keytab = format!("FILE:{}", initiator.keytab.as_deref().unwrap_or_default());
+    let path = initiator.keytab.as_deref().unwrap_or_default();
+    check_keytab(initiator.name(), path)?;
+    let explained = |failure: Failure| match failure.code {
+        BAD_INTEGRITY | PREAUTHENTICATION_FAILED => {
+            failure.with_remedy(&format!("the KDC has another key than {path}, so export that again"))
+        }
+        _ => failure,
+    };
+    let keytab = format!("FILE:{path}");
     let store = [(c"client_keytab", keytab.as_str()), (c"ccache", &cache.0)];
-    let credential = Credential::acquire(initiator.principal.as_deref(), Usage::Initiate, &store)?;
+    let credential = Credential::acquire(initiator.principal.as_deref(), Usage::Initiate, &store).map_err(explained)?;
     let is_refused = Arc::default();
-    let (ticket, life) = begin(target, &credential, Arc::clone(&is_refused))?;
+    let (ticket, life) = begin(target, &credential, Arc::clone(&is_refused)).map_err(explained)?;
     let since = Instant::now();
     let renewal_at = since + (life / 2).max(PAUSE_MIN);
     keep(target, Kept { credential, since, renewal_at, expires_at: since + life, is_refused, _cache: cache });
     Ok(ticket)
 }
 
+/// Of two tickets for a target, the younger one stays.
 fn keep(target: &Target, kept: Kept) {
     static RENEWER: OnceLock<()> = OnceLock::new();
     RENEWER.get_or_init(|| {
@@ -93,19 +104,33 @@ fn keep(target: &Target, kept: Kept) {
         }
     });
     let mut all = lock();
-    if all.len() >= KERBEROS_TARGETS_MAX {
-        all.pop_first();
-    }
-    all.insert(target.clone(), kept);
+    let unwanted = if all.get(target).is_some_and(|other| other.since > kept.since) {
+        Some(kept)
+    } else {
+        all.insert(target.clone(), kept)
+    };
+    let evicted = (all.len() > KERBEROS_TARGETS_MAX).then(|| all.pop_first());
     CHANGED.notify_one();
+    // To destroy a cache, the library reads `krb5.conf`.
+    drop(all);
+    drop((unwanted, evicted));
 }
 
 fn renew() {
     loop {
         let (target, left) = next_due();
-        if let Err(failure) = buy(&target) {
-            let why = failure.text;
-            tracing::warn!(host = target.1, seconds_left = left.as_secs(), why, "a Kerberos ticket is not renewed");
+        let Err(failure) = buy(&target) else { continue };
+        let host = &target.1;
+        let why = &failure.text;
+        if !left.is_zero() {
+            tracing::warn!(host, seconds_left = left.as_secs(), why, "a Kerberos ticket is not renewed");
+            continue;
+        }
+        tracing::warn!(host, why, "a Kerberos ticket is not renewed, and has expired");
+        // That node has left the cluster.
+        if failure.code == UNKNOWN_SERVICE {
+            let removed = lock().remove(&target);
+            drop(removed);
         }
     }
 }
@@ -115,11 +140,11 @@ fn next_due() -> (Target, Duration) {
     let mut all = lock();
     loop {
         let now = Instant::now();
-        all.retain(|_, kept| now < kept.expires_at);
         let pause = match all.iter_mut().min_by_key(|(_, kept)| kept.renewal_at) {
             Some((target, kept)) if kept.renewal_at <= now => {
-                let left = kept.expires_at - now;
-                kept.renewal_at = now + (left / 4).clamp(PAUSE_MIN, PAUSE_MAX);
+                let left = kept.expires_at.saturating_duration_since(now);
+                let overdue = now.saturating_duration_since(kept.expires_at);
+                kept.renewal_at = now + ((left + overdue) / 4).clamp(PAUSE_MIN, PAUSE_MAX);
                 return (target.clone(), left);
             }
             Some((_, kept)) => kept.renewal_at - now,
