@@ -37,6 +37,8 @@ const CAUGHT_UP_MS: i64 = 2_000;
 /// may have ended its join long ago, so it gets only this long.
 const TURN: Duration = Duration::from_secs(2);
 const TURNS_MAX: usize = 5;
+/// A rival that stays fenced for this long has died after its registration replaced this broker's.
+const FENCED_RIVAL_WAIT: Duration = Duration::from_secs(15);
 /// Elections and changes of the voters cause a few failures, which are not reported.
 const QUIET_FAILURES: u32 = 10;
 
@@ -105,11 +107,14 @@ impl FirstJoin {
     }
 
     fn run(mut self, is_ready: &Receiver<()>, has_lost_id: &AtomicBool) {
+        let mut rival_since = None;
         loop {
             match is_ready.recv_timeout(POLL) {
                 Ok(()) => break,
                 Err(RecvTimeoutError::Disconnected) => return,
-                Err(RecvTimeoutError::Timeout) if self.stage == Stage::Register && self.is_id_lost() => {
+                Err(RecvTimeoutError::Timeout)
+                    if self.stage == Stage::Register && self.is_id_lost(&mut rival_since) =>
+                {
                     has_lost_id.store(true, Ordering::Release);
                     return node::request_stop();
                 }
@@ -139,8 +144,13 @@ impl FirstJoin {
     }
 
     /// The controllers refuse this broker as a duplicate for as long as the other one runs.
-    fn is_id_lost(&mut self) -> bool {
-        self.peers.members().is_ok_and(|members| members.rival_of(&self.config).is_some_and(|rival| !rival.is_fenced))
+    fn is_id_lost(&mut self, rival_since: &mut Option<Instant>) -> bool {
+        let Ok(members) = self.peers.members() else { return false };
+        let Some(rival) = members.rival_of(&self.config) else {
+            *rival_since = None;
+            return false;
+        };
+        !rival.is_fenced || rival_since.get_or_insert_with(Instant::now).elapsed() >= FENCED_RIVAL_WAIT
     }
 
     /// Returns when the join has ended, or at the first failure.
