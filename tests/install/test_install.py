@@ -14,8 +14,8 @@ from harness.machine import own_mounts
 from harness.paths import REPOSITORY
 from install.release import assert_notices
 
-# Without debug information the program has about 50 MB, and with it over 90.
-PROGRAM_BYTES_MAX = 65_000_000
+# Without debug information the program has about 66 MB.
+PROGRAM_BYTES_MAX = 75_000_000
 
 
 def run(*command, **how) -> str:
@@ -199,9 +199,10 @@ def test_setup_makes_the_service_a_member(machine, tmp_path):
 def test_cargo_install(machine, brokers, tmp_path):
     run("git", "clone", "--bare", "--quiet", REPOSITORY, tmp_path / "corelane.git")
     source = ["--git", f"file://{tmp_path}/corelane.git"]
-    run("cargo", "install", "--locked", "--quiet", *source, "--root", tmp_path, cwd="/")
+    run("cargo", "install", "--locked", "--quiet", *source, "--root", tmp_path, "corelane", cwd="/")
     (program,) = (tmp_path / "bin").iterdir()
     assert program.name == "corelane" and program.stat().st_size < PROGRAM_BYTES_MAX
+    assert ".debug_" not in run("readelf", "--section-headers", "--wide", program)
     put(machine, "/usr/local/bin/corelane", "755", program.read_bytes())
     broker = brokers.create("corelane-1")
     listeners = f"listeners=PLAINTEXT://localhost:{broker.port}"
