@@ -32,8 +32,9 @@ def build(commit: str) -> Path:
     target = WORK / f"released-{commit}-target"
     if not source.exists():
         subprocess.run(["git", "worktree", "add", "--detach", source, commit], cwd=REPOSITORY, check=True)
-    subprocess.run(
-        ["cargo", "build", "--locked", "--bin", "corelane"],
-        cwd=source, env={**os.environ, "CARGO_TARGET_DIR": str(target)}, check=True,
-    )
+    # `tests/run` lints its own build. A newer Clippy may reject an old commit.
+    lints = ("RUSTC_WORKSPACE_WRAPPER", "RUSTFLAGS")
+    environment = {name: value for name, value in os.environ.items() if name not in lints}
+    environment["CARGO_TARGET_DIR"] = str(target)
+    subprocess.run(["cargo", "build", "--locked", "--bin", "corelane"], cwd=source, env=environment, check=True)
     return target / "debug" / "corelane"
