@@ -25,6 +25,8 @@ from harness.errors import INVALID_REQUEST
 UNKNOWN_SERVER_ERROR, DUPLICATE_RESOURCE = -1, 92
 # The highest `min.insync.replicas` that is drawn.
 MIN_ISR_MAX = 3
+# The ids of a replica whose directory is not known yet.
+NO_DIRECTORY = (UUID(int=0), UUID(int=1))
 
 
 @dataclass
@@ -253,6 +255,27 @@ def eligible_without_the_feature(model: Model, request: Request) -> bool:
     return may_change and has_eligible and not model.features.get(ELR)
 
 
+def registration_before_an_election(model: Model, request: Request) -> bool:
+    """Our brokers register again when a directory has come back. Soon after its answer, our controller therefore looks
+    at all leaderless partitions. Kafka's leaves them to the next unfencing."""
+    broker = model.brokers.get(request.fields["broker_id"]) if request.api == "BrokerRegistration" else None
+    if broker is None or broker.incarnation_id != request.fields["incarnation_id"]:
+        return False
+
+    def is_online(number: int, directory: UUID) -> bool:
+        listed = request.fields["log_dirs"] if number == broker.broker_id else model.brokers[number].log_dirs
+        return directory in (*NO_DIRECTORY, *listed) or not listed
+
+    return any(
+        number in (*each.isr, *(each.elr or each.last_known_elr or []))
+        and model.is_active(number)
+        and is_online(number, directory)
+        for each in model.partitions.values()
+        if each.leader == NO_LEADER
+        for number, directory in zip(each.replicas, each.directories, strict=True)
+    )
+
+
 UNSENT = [
     repeated_setting,
     invalid_broker_setting,
@@ -263,4 +286,5 @@ UNSENT = [
     deletion_without_isr,
     narrow_first_partition,
     eligible_without_the_feature,
+    registration_before_an_election,
 ]
