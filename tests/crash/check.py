@@ -90,6 +90,18 @@ def producer_epochs(cluster, topic: str) -> dict[tuple[str, int], dict[int, int]
     return found
 
 
+def epochs_of_reference(broker, topics: dict[str, int]) -> dict[tuple[str, int], dict[int, int]] | None:
+    """As `producer_epochs`, for a single node. Only Kafka has that excuse."""
+    if not broker.is_reference:
+        return None
+    found = {}
+    for place in [(topic, partition) for topic, count in topics.items() for partition in range(count)]:
+        segments = sorted(broker.directory.glob("{}-{}/*.log".format(*place)))
+        batches = [batch for segment in segments for batch in decode_all(segment.read_bytes())]
+        found[place] = {batch.base_offset: batch.producer_epoch for batch in batches}
+    return found
+
+
 def values_of(cluster, topic: str) -> Counter[bytes]:
     """How often each value is in a topic, for those who read committed records."""
     reader = Confluent()

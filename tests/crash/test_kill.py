@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from crash.check import assert_nothing_lost, consume_all, read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, epochs_of_reference, read_acknowledged
 from harness.waiting import until
 from harness.paths import TESTS
 from harness.records import assert_same, by_partition, numbered, random_bytes
@@ -136,7 +136,7 @@ def test_kills_under_load(brokers, broker_kind, loads, tmp_path, full, way, caps
 
     acknowledged = read_acknowledged(load.path)
     logs = consume_all(broker.address, topics)
-    assert_nothing_lost(acknowledged, logs)
+    assert_nothing_lost(acknowledged, logs, epochs_of_reference(broker, topics))
     with capsys.disabled():
         print(
             f"\n{broker_kind} {way}: {cycles} kills, {len(acknowledged)} records "

@@ -6,7 +6,7 @@ import time
 
 import confluent_kafka
 import pytest
-from crash.check import read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, epochs_of_reference, read_acknowledged
 from crash.test_kill import Load, create_topics
 from harness.members import Group
 from harness.session import NOT_READY
@@ -105,20 +105,19 @@ def test_kills_with_groups(brokers, broker_kind, tmp_path, groups, full, capsys,
         load.end()
 
     acknowledged = read_acknowledged(load.path)
-    # The offset is None where the broker has recognised a repeated batch and has not said where it is.
-    places = {(record.partition, record.producer, record.sequence): record.offset for record in acknowledged}
+    logs = consume_all(broker.address, {TOPIC: partitions})
+    assert_nothing_lost(acknowledged, logs, epochs_of_reference(broker, {TOPIC: partitions}))
+    places = {(partition, at): f"{producer}:{sequence}" for (_, partition), log in logs.items() for at, producer, sequence in log}
     for group in groups:
         group.wait("everything is read", lambda group=group: group.records_read() >= len(places), PROGRESS_SECONDS_MAX)
         group.check_story()
         for partition, offsets in group.read().items():
             for offset, value in offsets.items():
-                producer, sequence, _ = value.split(":", 2)
-                assert places[partition, producer, int(sequence)] in (offset, None), f"{group.name} {partition} {offset}"
-        assert group.records_read() == len(places), f"{group.name}: a record is in the log twice"
+                assert value.startswith(f"{places[partition, offset]}:"), f"{group.name} {partition} {offset}"
         for member in group.members:
             member.leave()
         ends = {partition: len(offsets) for partition, offsets in group.read().items()}
         assert committed(broker, group.name, partitions) == ends
     with capsys.disabled():
         told = ", ".join(f"{group.client} {len(group.events)} events" for group in groups)
-        print(f"\n{broker_kind}, {protocol}: {cycles} kills, {len(places)} records acknowledged, {told}")
+        print(f"\n{broker_kind}, {protocol}: {cycles} kills, {len(acknowledged)} records acknowledged, {told}")
