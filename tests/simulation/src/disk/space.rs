@@ -36,6 +36,10 @@ impl Disk {
         if self.fits(inode, end).is_some() {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        // Files have no holes here. Noted as reserved, these blocks would outlive a length that a loss of power undoes.
+        if end <= self.len(inode) {
+            return Ok(());
+        }
         let reserved = self.reserved.entry(inode).or_default();
         *reserved = end.next_multiple_of(BLOCK_BYTES).max(*reserved);
         Ok(())
@@ -51,5 +55,33 @@ impl Disk {
 
     fn blocks_end(&self, inode: Inode) -> usize {
         self.len(inode).next_multiple_of(BLOCK_BYTES).max(self.reserved.get(&inode).copied().unwrap_or(0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelane_server::sys::OpenMode;
+
+    use super::*;
+    use crate::disk::Crash;
+    use crate::random::Random;
+
+    /// The bytes that a file takes after a loss of power has undone its length of two blocks.
+    fn taken_after_reserving(end: usize) -> u64 {
+        let mut disk = Disk::new(Random::new(0, "disk"));
+        let inode = disk.open("/file".as_ref(), OpenMode::Create).unwrap();
+        disk.file(inode).truncate(2 * BLOCK_BYTES);
+        disk.reserve(inode, end).unwrap();
+        disk.keeps_only_names = true;
+        disk.crash_now(Crash::PowerLoss);
+        disk.crash();
+        assert_eq!(disk.len(inode), 0);
+        disk.taken_bytes()
+    }
+
+    #[test]
+    fn only_blocks_past_the_end_outlive_a_lost_length() {
+        assert_eq!(taken_after_reserving(2 * BLOCK_BYTES), 0);
+        assert_eq!(taken_after_reserving(2 * BLOCK_BYTES + 1), 3 * BLOCK_BYTES as u64);
     }
 }
