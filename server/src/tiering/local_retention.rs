@@ -68,7 +68,8 @@ impl<S: ShardSys> Tiering<S> {
         if !log.machine.borrow().has_all_epochs() {
             // A follower has no epochs for a moment while it replaces its log.
             return Ok(partition.led_in().map(|_| {
-                "the leader epochs do not cover the oldest records, so nothing is copied until those are deleted"
+                "the leader epochs do not cover the oldest records, so nothing is copied; restart this broker, and if \
+                 that does not help, delete those records"
                     .to_owned()
             }));
         }

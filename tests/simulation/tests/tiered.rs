@@ -1,8 +1,9 @@
 //! Tiered storage, while the bucket fails together with disks, power and elections.
 //! [`corelane_simulation::cluster::tiers`] lists the checks, and `chosen` has the variables that select runs.
 
-use corelane_core::base::Timestamp;
+use corelane_core::base::{Offset, Timestamp};
 use corelane_core::config::FLOOR_SETTING;
+use corelane_core::log::epochs::LeaderEpochs;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use corelane_core::protocol::messages::{CreatePartitionsRequest, FetchRequest};
@@ -226,14 +227,49 @@ fn producers_go_on_above_the_floor_once_the_bucket_is_back() {
             node.executor().sleep_ms(100).await;
         }
         assert!(refusals > 0, "the floor has refused nothing");
+        let held_from = node.local_start(0, ORDERS);
         node.bucket().heal();
-        node.until("copied segments make room", || node.local_start(0, ORDERS) > 10).await;
+        // Only as many go as the producers need.
+        node.until("copied segments make room", || node.local_start(0, ORDERS) > held_from).await;
         let give_up = node.executor().now().plus_ms(20_000);
         while !node.produce(ORDERS, -1, RECORD_BYTES).await.is_none() {
             assert!(node.executor().now() < give_up, "producers are still refused");
             node.executor().sleep_ms(200).await;
         }
     });
+}
+
+#[test]
+fn a_log_is_uploaded_after_a_crash_that_left_its_epochs_trimmed_and_its_start_not() {
+    fn after_trimming_to<const OFFSET: i64>() {
+        on_one_node(&[], async |node: Script| {
+            node.bucket().trouble(None, REFUSAL, 1000, 600_000);
+            create_orders(&node, &TIERED).await;
+            node.fill(ORDERS, 6, 1500).await;
+            node.stop(0, None).await;
+            node.start(0).await;
+            node.until("the node leads", || node.leader(ORDERS).is_some()).await;
+            node.executor().sleep_ms(300).await;
+            node.fill(ORDERS, 6, 1500).await;
+            node.stop(0, Some(Crash::Kill)).await;
+            let path = node.path("orders-0/leader-epoch-checkpoint");
+            let read = || LeaderEpochs::parse(str::from_utf8(&node.machine(0).file(&path).unwrap()).unwrap()).unwrap();
+            let whole = read();
+            assert_eq!(whole.entries().len(), 2);
+            let mut trimmed = whole.clone();
+            trimmed.advance_to(Offset(OFFSET));
+            node.machine(0).put(&path, Some(trimmed.to_text().into()));
+            node.bucket().heal();
+            node.start(0).await;
+            node.until("local segments go", || node.local_start(0, ORDERS) >= 8).await;
+            assert_eq!(node.log_start(ORDERS).await, Some(0));
+            assert_eq!(read().within(Offset(0), Offset(12)), whole.entries());
+        });
+    }
+    // In the first segment, in the second epoch, and at the log's end.
+    after_trimming_to::<1>();
+    after_trimming_to::<7>();
+    after_trimming_to::<12>();
 }
 
 #[test]

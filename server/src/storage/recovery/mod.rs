@@ -1,5 +1,6 @@
 //! Recovers a log from its files, as [`corelane_core::log::recovery`] plans. Afterwards the files and the state agree.
 
+mod first_epochs;
 pub(crate) mod open;
 pub(crate) mod producer_recovery;
 pub(crate) mod segment_scan;

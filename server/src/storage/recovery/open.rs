@@ -12,6 +12,7 @@ use corelane_core::log::recovery::CrashScope;
 use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
+use super::first_epochs::restore_first_epochs;
 use super::producer_recovery::restore_batches_of_stop;
 use super::unusable::{is_unusable_log, lost_remote_epochs};
 use super::{RecoveredLog, recover, rewrite_unsynced};
@@ -131,6 +132,9 @@ pub(crate) fn open<'a, S: Sys>(
             }
         }
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
+        if settings.tiering.is_some() {
+            restore_first_epochs(sys, &directory, &mut recovered).await?;
+        }
         // Retention writes the epochs last. A follower cannot truncate its log to an epoch that ends below the log's
         // start.
         recovered.epochs.advance_to(recovered.log_start);
