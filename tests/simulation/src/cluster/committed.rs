@@ -47,7 +47,8 @@ impl Cluster {
     /// The first offset that was read, and the batches from there to `end`.
     async fn read_committed(&self, broker: usize, partition: Partition, end: i64) -> Result<(i64, ReplicaLog), String> {
         self.clients.allow_retention(partition);
-        let first = copies::both_tiers(self.nodes[broker].machine(), partition).into_keys().next().unwrap_or(end);
+        let machine = self.nodes[broker].machine();
+        let first = copies::both_tiers(machine, partition).into_keys().next().unwrap_or(end);
         let from = first.max(self.clients.history.borrow().deleted_below(partition));
         let mut read = ReplicaLog::new();
         let mut offset = from;
@@ -60,6 +61,10 @@ impl Cluster {
             }
             let batches = logs::parse(part.records.clone().unwrap_or_default());
             if logs::end(&batches) <= offset {
+                // A fetch waits only for a time for its downloads. A consumer then asks again.
+                if offset < copies::local_start(machine, partition) {
+                    return Err(format!("the remote records at {offset} do not come"));
+                }
                 break;
             }
             offset = logs::end(&batches);

@@ -253,6 +253,11 @@ pub(super) fn batch_of(bytes: &Bytes) -> Batch {
     Batch::split_from(&mut bytes.clone()).expect("was read as a batch")
 }
 
+pub(super) fn has_gap(log: &ReplicaLog) -> bool {
+    let ends = log.values().map(|(_, bytes)| batch_of(bytes).header().last_offset().0 + 1);
+    ends.zip(log.keys().skip(1)).any(|(end, next)| end < *next)
+}
+
 /// The offset behind the last batch.
 pub(super) fn end(log: &ReplicaLog) -> i64 {
     log.values().next_back().map_or(0, |(_, bytes)| batch_of(bytes).header().last_offset().0 + 1)
@@ -296,6 +301,13 @@ pub(super) fn transactions(log: &ReplicaLog) -> BTreeMap<Bytes, Option<bool>> {
     found
 }
 
+/// The batches before the first transaction that has no marker.
+pub(super) fn stable(log: ReplicaLog) -> ReplicaLog {
+    let outcomes = transactions(&log);
+    let is_open = |bytes: &Bytes| records_of(bytes).iter().any(|(_, value)| outcomes.get(value) == Some(&None));
+    log.into_iter().take_while(|(_, (_, bytes))| !is_open(bytes)).collect()
+}
+
 /// A log without its markers, and without the batches that they abort.
 pub(super) fn committed(log: &ReplicaLog) -> ReplicaLog {
     let outcomes = transactions(log);
@@ -308,8 +320,34 @@ pub(super) fn committed(log: &ReplicaLog) -> ReplicaLog {
 
 #[cfg(test)]
 mod tests {
+    use corelane_core::base::{Offset, Timestamp};
+    use corelane_core::record::{BatchBuilder, BatchOptions};
+
     use super::*;
     use crate::machine::Simulation;
+
+    /// One record at each offset. The flag says whether it is transactional.
+    fn log_of(records: &[(i64, bool)]) -> ReplicaLog {
+        let batch = |&(offset, transactional): &(i64, bool)| {
+            let options = BatchOptions { base_offset: Offset(offset), transactional, ..BatchOptions::default() };
+            let mut builder = BatchBuilder::new(options);
+            builder.append(Timestamp(0), None, Some(&offset.to_be_bytes()), &[]);
+            (offset, (0, builder.build().unwrap().bytes().clone()))
+        };
+        records.iter().map(batch).collect()
+    }
+
+    #[test]
+    fn only_a_missing_offset_between_batches_is_a_gap() {
+        assert!(!has_gap(&log_of(&[(5, false), (6, false)])));
+        assert!(has_gap(&log_of(&[(5, false), (7, false)])));
+    }
+
+    #[test]
+    fn the_batches_before_an_open_transaction_are_stable() {
+        assert_eq!(end(&stable(log_of(&[(0, false), (1, false), (2, true), (3, false)]))), 2);
+        assert_eq!(end(&stable(log_of(&[(0, false), (1, false)]))), 2);
+    }
 
     #[test]
     fn only_an_offset_that_goes_back_at_the_end_of_a_sector_counts_as_torn() {

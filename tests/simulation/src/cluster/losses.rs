@@ -93,7 +93,8 @@ impl Losses {
         is.replicas.iter().map(synced).collect()
     }
 
-    /// The records of each replica that the controller could have elected; `None` until a live broker leads.
+    /// The records of each replica that the controller could have elected; `None` until a live broker leads
+    /// and the logs are recovered.
     pub(super) fn electable_copies(
         &self,
         partition: Partition,
@@ -107,6 +108,11 @@ impl Losses {
                 && !self.machines[&id].has_failed_directory()
         };
         let electable = is.replicas.iter().filter(|id| **id == leader || can_lead(**id));
+        // A start opens its logs late, and only then truncates one at the gap that a loss of power has left.
+        let has_gap = |id| logs::has_gap(&logs::read(&self.machines[id], partition));
+        if logs::Cleanup::of(image, partition.0) == logs::Cleanup::Delete && electable.clone().any(has_gap) {
+            return None;
+        }
         Some(electable.map(|id| logs::records(&copies::both_tiers(&self.machines[id], partition)).collect()).collect())
     }
 }

@@ -223,7 +223,10 @@ impl Cluster {
         partitions.into_iter().find_map(|partition| {
             let setting = |name| self.clients.topic_setting(partition.0, name);
             let spare_bytes = SPARE_SEGMENTS * setting("internal.segment.bytes")?;
+            let may_hang = !self.clients.history.borrow().keeps_transactions(partition);
             let exceeds = |log: ReplicaLog, bytes_max: Option<i64>| {
+                // Nothing behind a hanging transaction is uploaded.
+                let log = if may_hang { logs::stable(log) } else { log };
                 let bytes = i64::try_from(log.values().map(|(_, batch)| batch.len()).sum::<usize>()).expect("is small");
                 bytes_max.is_some_and(|bytes_max| bytes > bytes_max + spare_bytes)
             };
