@@ -148,6 +148,8 @@ def test_a_restart_that_fails_without_its_command(machines, health_of):
     assert found["brokers"] == [3] and "log.retention.ms" in found["cause"]
     health.exits_with(0)
     cluster.brokers[3].file.write_text("")
+    # The node reports its failure at once. The restart runs until the controller has ended the node's maintenance.
+    until("the maintenance has ended", lambda: report(first)["nodes"][2]["state"] != "maintenance")
     run(first, found["command"])
     health.ends("restart_failed")
     until_equal(lambda: starts(cluster), [1, 2, 2])
