@@ -1,7 +1,9 @@
 //! A bucket with S3's API. The crate `object_store` builds and signs the requests.
 //!
-//!     Bucket ──▶ object_store ──▶ guard (admits, repeats, explains) ──▶ network
-//!                     └── credentials ──▶ guard
+//! ```text
+//! Bucket ──▶ object_store ──▶ guard (admits, repeats, explains) ──▶ network
+//!                 └── credentials ──▶ guard
+//! ```
 //!
 //! The builder of that crate falls back to the instance metadata service. So it always gets its credentials from
 //! `credentials`, and the guard admits no host that the settings do not name.
