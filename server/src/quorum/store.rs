@@ -191,7 +191,13 @@ impl<S: ShardSys> MetadataStore<S> {
                     }
                 }
             }
-            LogChange::Truncate(_) => self.change(change).await?,
+            LogChange::Truncate(offset) => {
+                // A full disk may have no room for the mark, and the truncation may be what frees some.
+                if let Err(error) = self.mark(UnfinishedWrite::Append(offset)).await {
+                    tracing::debug!(target: LOGGER, %error, "the metadata log is truncated without a mark");
+                }
+                self.change(change).await?;
+            }
             LogChange::Snapshot { end_offset, .. } => {
                 self.mark(UnfinishedWrite::Snapshot(end_offset)).await?;
                 self.change(change).await?;

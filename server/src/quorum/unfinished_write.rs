@@ -1,8 +1,8 @@
 //! The file `unfinished-write` beside a controller's metadata log.
 //!
-//! A start takes a broken batch before a whole one for damage, and a log without segments for lost. A crash can leave
-//! both while a follower writes many batches at once or loads a snapshot. The file marks such a change. It is durable
-//! before the change begins, and gone for good before the next Fetch acknowledges anything.
+//! A start takes a broken batch or a gap before a whole batch for damage, and a log without segments for lost. A crash
+//! can leave these while a follower writes many batches at once, truncates, or loads a snapshot. The file marks such a
+//! change. It is durable before the change begins, and gone for good before the next Fetch acknowledges anything.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::sys::Sys;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum UnfinishedWrite {
-    /// Batches are appended from this offset on.
+    /// Batches are appended or removed from this offset on.
     Append(Offset),
     /// The log is replaced with the snapshot that ends here.
     Snapshot(Offset),
@@ -53,7 +53,7 @@ impl UnfinishedWrite {
     }
 }
 
-/// Undoes an append, or completes the load of a snapshot, that a crash has interrupted.
+/// Undoes an append, or completes a truncation or the load of a snapshot, that a crash has interrupted.
 pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
     let sys = &shard.sys;
     let directory = store::directory(shard);

@@ -8,7 +8,7 @@ use corelane_core::protocol::messages::AlterClientQuotasRequest;
 use corelane_core::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use corelane_core::record::Batches;
 use corelane_simulation::controller::NO_FAST_FAILOVER;
-use corelane_simulation::disk::Crash;
+use corelane_simulation::disk::{AfterTruncation, Crash};
 use corelane_simulation::plans::RESTLESS_METADATA;
 use corelane_simulation::quorum::{Body, Message, Plan, Quorum, QuorumCase, Report};
 
@@ -184,6 +184,33 @@ fn voters_that_lose_power_at_every_point() {
 #[ignore = "slow: tests/run --wide"]
 fn voters_that_are_killed_at_every_point_and_then_lose_power() {
     crash_at_every_point(true);
+}
+
+/// A former leader truncates changes that fill several segments. A start refuses a metadata log with a gap.
+#[test]
+fn a_loss_of_power_in_a_truncation_leaves_no_gap() {
+    let leader = NODES[0];
+    let run = |seed: &u64| {
+        let settings = vec![("internal.metadata.log.segment.bytes", "400")];
+        Plan { settings, ..Plan::of_corelane(*seed, 3, false) }.run(async move |quorum| {
+            appoint(&quorum, leader).await;
+            quorum.partition(&[leader]);
+            for _ in 0..12 {
+                let client = quorum.clone();
+                quorum.executor().spawn_client("client", async move { assert!(!client.propose(leader).await) });
+                quorum.executor().sleep_ms(20).await;
+            }
+            quorum.commit_change().await;
+            let machine = quorum.node(leader).machine.clone();
+            machine.after_truncation(AfterTruncation::Kill);
+            quorum.heal();
+            quorum.until("it truncates a segment", || !machine.awaits_truncation()).await;
+            machine.crash(Crash::PowerLoss);
+            quorum.commit_change().await;
+            quorum.caught_up(&NODES).await;
+        })
+    };
+    run_all((0..40).collect(), run);
 }
 
 /// Whether a message carries records of that epoch or a later one.
