@@ -9,7 +9,7 @@ use corelane_client::{
     Address, AdminCall, AdminRequest, Answer, ConnectionError, Destination, ErrorCode, RawRequest, RequestError, admin,
 };
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex, Timestamp};
-use corelane_core::compact::{CompactCollect, CompactSort};
+use corelane_core::compact::CompactSort;
 use corelane_core::protocol::Request;
 use corelane_core::protocol::messages::MetadataResponse;
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
@@ -348,23 +348,30 @@ impl Admin {
         wanted: &BTreeMap<TopicPartition, i64>,
         committed_only: bool,
     ) -> Result<BTreeMap<TopicPartition, Result<FoundOffset, ErrorCode>>, Failure> {
-        let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
-        let (led, leaderless) = self.by_leader(&partitions)?;
-        let mut found: BTreeMap<TopicPartition, Result<FoundOffset, ErrorCode>> =
-            leaderless.into_iter().map(|(at, code)| (at, Err(code))).collect_map();
-        for (node, partitions) in led {
-            let timestamps = partitions.iter().map(|at| at.with(wanted.get(at).copied().unwrap_or(LATEST))).collect();
-            for topic in self.run(admin::list_offsets(node, timestamps, committed_only, CHANGE_TIMEOUT_MS))?.topics {
-                for part in topic.partitions {
-                    let code = part.error_code;
-                    let offset = (part.offset >= Offset(0)).then_some(part.offset);
-                    let offset = FoundOffset { offset, timestamp: part.timestamp };
-                    let at = TopicPartition::new(&topic.name, part.partition_index);
-                    found.insert(at, if code.is_none() { Ok(offset) } else { Err(code) });
+        let deadline = self.deadline();
+        let mut open: Vec<TopicPartition> = wanted.keys().cloned().collect();
+        let mut found = BTreeMap::new();
+        loop {
+            let (led, leaderless) = self.by_leader(&open)?;
+            found.extend(leaderless.into_iter().map(|(at, code)| (at, Err(code))));
+            for (node, partitions) in led {
+                let times = partitions.iter().map(|at| at.with(wanted.get(at).copied().unwrap_or(LATEST))).collect();
+                for topic in self.run(admin::list_offsets(node, times, committed_only, CHANGE_TIMEOUT_MS))?.topics {
+                    for part in topic.partitions {
+                        let code = part.error_code;
+                        let offset = (part.offset >= Offset(0)).then_some(part.offset);
+                        let offset = FoundOffset { offset, timestamp: part.timestamp };
+                        let at = TopicPartition::new(&topic.name, part.partition_index);
+                        found.insert(at, if code.is_none() { Ok(offset) } else { Err(code) });
+                    }
                 }
             }
+            // The leader has changed, or has not opened a new log yet.
+            open.retain(|at| found.get(at) == Some(&Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)));
+            if open.is_empty() || !self.back_off(deadline) {
+                return Ok(found);
+            }
         }
-        Ok(found)
     }
 }
 
