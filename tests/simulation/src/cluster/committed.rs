@@ -31,7 +31,7 @@ impl Cluster {
         let Some(is) = self.clients.state_of(partition) else { return };
         for id in &is.replicas {
             let fault = loop {
-                match self.read_committed(broker_of(*id), partition, logs::end(log)).await {
+                match self.read_committed(broker_of(*id), partition, logs::end(log), cleanup).await {
                     Ok((from, read)) => break logs::difference(&read, &expected, from, cleanup),
                     Err(obstacle) if self.executor().now() >= give_up => break Some(obstacle),
                     Err(_) => self.executor().sleep_ms(RETRY_MS).await,
@@ -44,14 +44,27 @@ impl Cluster {
         }
     }
 
-    /// The first offset that was read, and the batches from there to `end`.
-    async fn read_committed(&self, broker: usize, partition: Partition, end: i64) -> Result<(i64, ReplicaLog), String> {
+    /// The first offset that counts, and the batches from there to `end`.
+    async fn read_committed(
+        &self,
+        broker: usize,
+        partition: Partition,
+        end: i64,
+        cleanup: Cleanup,
+    ) -> Result<(i64, ReplicaLog), String> {
         self.clients.allow_retention(partition);
         let machine = self.nodes[broker].machine();
         let first = copies::both_tiers(machine, partition).into_keys().next().unwrap_or(end);
         let from = first.max(self.clients.history.borrow().deleted_below(partition));
         let mut read = ReplicaLog::new();
         let mut offset = from;
+        if cleanup == Cleanup::Compact {
+            // Retention removes a segment that compaction has emptied, and followers take the leader's log start. The
+            // last record of a key must not lie below it, so `from` stays.
+            let fetch = request(partition, end, 0);
+            let response = self.clients.call(broker, FETCH_VERSION, &fetch).await.ok_or("a fetch has no answer")?;
+            offset = from.max(response.responses[0].partitions[0].log_start_offset.0);
+        }
         while offset < end {
             let fetch = FetchRequest { isolation_level: READ_COMMITTED, ..request(partition, offset, 1) };
             let response = self.clients.call(broker, FETCH_VERSION, &fetch).await.ok_or("a fetch has no answer")?;

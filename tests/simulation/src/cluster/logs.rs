@@ -344,6 +344,19 @@ mod tests {
     }
 
     #[test]
+    fn a_compacted_log_may_begin_later_only_if_each_key_keeps_its_last_record() {
+        let batch = |offset: i64, key: &[u8]| {
+            let mut builder =
+                BatchBuilder::new(BatchOptions { base_offset: Offset(offset), ..BatchOptions::default() });
+            builder.append(Timestamp(0), Some(key), Some(&offset.to_be_bytes()), &[]);
+            (offset, (0, builder.build().unwrap().bytes().clone()))
+        };
+        let log = ReplicaLog::from([batch(0, b"a"), batch(1, b"b"), batch(2, b"a")]);
+        let differs_from = |start| difference(&log.clone().split_off(&start), &log, 0, Cleanup::Compact).is_some();
+        assert_eq!([1, 2].map(differs_from), [false, true]);
+    }
+
+    #[test]
     fn the_batches_before_an_open_transaction_are_stable() {
         assert_eq!(end(&stable(log_of(&[(0, false), (1, false), (2, true), (3, false)]))), 2);
         assert_eq!(end(&stable(log_of(&[(0, false), (1, false)]))), 2);
