@@ -66,11 +66,20 @@ def grow_segments(broker, session, disk, batch):
     return stored
 
 
+def set_floor(broker, floor_bytes, logged):
+    change = ["configs", "alter", "--broker-defaults", "--add-config", f"{FLOOR}={floor_bytes}"]
+    subprocess.run([broker.binary, *change, "-b", broker.address], check=True, timeout=60)
+    until(f"the log says '{logged}'", lambda: logged in broker.log_path.read_text())
+
+
 def test_the_preallocation_of_xfs_counts_as_free(start_on, batch):
-    broker, disk = start_on(512 * MIB, "xfs", **{FLOOR: 16 * MIB})
+    broker, disk = start_on(512 * MIB, "xfs")
     with Session(broker.address) as session:
         stored = grow_segments(broker, session, disk, batch)
         disk.leave(4 * MIB)
+        # Only the next measurement shows the broker what another program has taken.
+        set_floor(broker, 128 * MIB, "producers are refused")
+        set_floor(broker, 16 * MIB, "room for producers again")
         usable = described(session).usable_bytes
         assert usable > 56 * MIB
         assert usable_in_metrics(broker) == [pytest.approx(usable, abs=2 * MIB)]
