@@ -23,7 +23,7 @@ use super::coordinator::GroupCoordinator;
 use super::kind::Committer;
 use super::log_record::{CommittedOffset, OffsetKey, offset_record};
 use super::message::{Answer, Request, RequestContext, detached_text};
-use super::offsets::is_of_another_topic;
+use super::offsets::{Offsets, is_of_another_topic};
 use super::versions::no_offset;
 use crate::coordinator::{LogRecord, Now, RequestId, is_too_long};
 
@@ -272,34 +272,12 @@ impl GroupCoordinator {
     pub(super) fn fetched(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
         let topics = match &request.topics {
             None => self.all_topics(&request.group_id, require_stable),
-            Some(topics) => topics.iter().map(|topic| self.fetched_topic(request, topic, require_stable)).collect(),
+            Some(topics) => {
+                let offsets = self.groups.get(&request.group_id).map(|group| &group.offsets);
+                topics.iter().map(|topic| fetched_topic(offsets, topic, require_stable)).collect()
+            }
         };
         OffsetFetchResponseGroup { group_id: request.group_id.clone(), topics, error_code: ErrorCode::NONE }
-    }
-
-    fn fetched_topic(
-        &self,
-        request: &OffsetFetchRequestGroup,
-        topic: &OffsetFetchRequestTopics,
-        require_stable: bool,
-    ) -> OffsetFetchResponseTopics {
-        let offsets = self.groups.get(&request.group_id).map(|group| &group.offsets);
-        let partition = |index: &i32| {
-            let partition = PartitionIndex(*index);
-            if require_stable && offsets.is_some_and(|offsets| offsets.is_unstable(&topic.name, partition)) {
-                return no_offset(*index, ErrorCode::UNSTABLE_OFFSET_COMMIT);
-            }
-            let stored = offsets.and_then(|offsets| offsets.get(&topic.name, partition));
-            match stored.map(|stored| &stored.committed) {
-                Some(known) if !is_of_another_topic(known, topic.topic_id) => found(partition, known),
-                _ => no_offset(*index, ErrorCode::NONE),
-            }
-        };
-        OffsetFetchResponseTopics {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partitions: topic.partition_indexes.iter().map(partition).collect(),
-        }
     }
 
     fn all_topics(&self, group_id: &KafkaString, require_stable: bool) -> Vec<OffsetFetchResponseTopics> {
@@ -318,6 +296,29 @@ impl GroupCoordinator {
             }
         };
         offsets.committed().map(topic).collect()
+    }
+}
+
+fn fetched_topic(
+    offsets: Option<&Offsets>,
+    topic: &OffsetFetchRequestTopics,
+    require_stable: bool,
+) -> OffsetFetchResponseTopics {
+    let partition = |index: &i32| {
+        let partition = PartitionIndex(*index);
+        if require_stable && offsets.is_some_and(|offsets| offsets.is_unstable(&topic.name, partition)) {
+            return no_offset(*index, ErrorCode::UNSTABLE_OFFSET_COMMIT);
+        }
+        let stored = offsets.and_then(|offsets| offsets.get(&topic.name, partition));
+        match stored.map(|stored| &stored.committed) {
+            Some(known) if !is_of_another_topic(known, topic.topic_id) => found(partition, known),
+            _ => no_offset(*index, ErrorCode::NONE),
+        }
+    };
+    OffsetFetchResponseTopics {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partitions: topic.partition_indexes.iter().map(partition).collect(),
     }
 }
 
