@@ -66,6 +66,8 @@ def test_a_replay_passes_over_a_silent_leader(cluster, topic, target, tab):
     cluster.pause(1)
     assert ends(tab) == len(VALUES)
     cluster.resume(1)
+    # Until then it may take itself for the leader, and tell a reader its old end.
+    cluster.await_equal_logs(target)
     assert values(cluster, target) == VALUES
 
 
