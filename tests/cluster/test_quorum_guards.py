@@ -82,6 +82,54 @@ def test_a_voter_that_has_lost_a_part_of_its_log_does_not_start(quorum_with, is_
     cluster.await_caught_up()
 
 
+def killed_with_snapshots(quorum_with):
+    """A standby with many segments, which snapshots cover. It cannot fetch them again, since no other voter runs."""
+    small = {"internal.metadata.log.segment.bytes": 1000, "metadata.log.max.record.bytes.between.snapshots": 2000}
+    cluster = quorum_with(is_combined=False, settings=small).start()
+    voter = cluster.standbys()[0]
+    for rate in range(1, 60):
+        quota = {"entity": [{"type": "user", "name": "alice"}], "ops": [{"key": "producer_byte_rate", "value": rate}]}
+        assert cluster.change("AlterClientQuotas", 1, entries=[quota]).entries[0].error == 0
+    until("it has a late snapshot", lambda: newest_snapshot(voter) > 40)
+    for node in cluster.voters.values():
+        node.kill()
+    return cluster, voter
+
+
+def newest_snapshot(voter) -> int:
+    return max((int(path.name[:20]) for path in voter.metadata_directory.glob("0*.checkpoint")), default=0)
+
+
+def log_of(voter) -> bytes:
+    return b"".join(batches(path.read_bytes()) for path in sorted(voter.metadata_directory.glob("*.log")))
+
+
+def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_with):
+    _, voter = killed_with_snapshots(quorum_with)
+    damaged = sorted(voter.metadata_directory.glob("*.log"))[1]
+    content = bytearray(damaged.read_bytes())
+    content[70] ^= 1
+    damaged.write_bytes(content)
+    before = log_of(voter)
+    for mark in (None, f"append {newest_snapshot(voter)}\n"):
+        if mark:
+            (voter.metadata_directory / "unfinished-write").write_text(mark)
+        said = voter.refusal()
+        assert damaged.name in said and "Replace a dead voter" in said
+        assert log_of(voter) == before
+
+
+def test_the_mark_of_an_unfinished_write_removes_no_whole_batch(quorum_with):
+    """Apache Kafka leaves the mark in place, and acknowledges further records."""
+    cluster, voter = killed_with_snapshots(quorum_with)
+    before, mark = log_of(voter), voter.metadata_directory / "unfinished-write"
+    mark.write_text(f"append {newest_snapshot(voter) - 5}\n")
+    cluster.spawn(voter)
+    until("the mark is gone", lambda: not mark.exists())
+    voter.kill()
+    assert log_of(voter) == before
+
+
 @pytest.mark.parametrize("was_static", [False, True], ids=["single", "only static voter"])
 def test_the_only_voter_refuses_settings_with_more_voters(quorum_with, was_static):
     cluster = quorum_with()

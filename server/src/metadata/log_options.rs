@@ -33,6 +33,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         checkpoints,
         // A broker fetches missing records from the leader.
         is_cache: !is_synced,
+        synced_to: None,
         is_sole: false,
         // A start reads and checks every batch of this log, wherever its recovery point is.
         lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),

@@ -109,7 +109,7 @@ impl<S: ShardSys> Quorum<S> {
     async fn open_as_broker(&self, config: ReplicaConfig) -> io::Result<()> {
         let shard = &self.shard;
         let sys = &self.shard.sys;
-        let partition = open_log(shard, LogState::Unsynced).await?;
+        let partition = open_log(shard, LogState::Unsynced, None).await?;
         let (log, found) = read_uncommitted(shard).await?;
         if partition.machine.borrow().log_end() != log.end() {
             // A crash came after a snapshot was stored and before the log was reset to its end.
@@ -156,7 +156,9 @@ impl<S: ShardSys> Quorum<S> {
         if let Some(epoch) = recovered_in {
             replica.set_recovered_in(epoch);
         }
-        let partition = open_log(shard, LogState::Synced).await.map_err(broken)?;
+        // This also reads segments that a snapshot covers.
+        let opened = open_log(shard, LogState::Synced, Some(end)).await;
+        let partition = opened.map_err(|error| damaged(&directory, &error, has_run))?;
         let log_end = partition.machine.borrow().log_end();
         if [end, replica.status().log_end] != [log_end; 2] {
             let message = format!("the log ends at offset {log_end}, and its records or a snapshot reach {end}");
@@ -180,10 +182,7 @@ impl<S: ShardSys> Quorum<S> {
         let shard = &self.shard;
         let directory = store::directory(&self.shard);
         let broken = |error: io::Error| unusable(&directory, &error);
-        let damaged = |error| match broken(error) {
-            StartError(why) if has_run => StartError(format!("{why}. {REPLACE_VOTER}")),
-            error => error,
-        };
+        let damaged = |error: io::Error| damaged(&directory, &error, has_run);
         unfinished_write::repair(shard).await.map_err(damaged)?;
         let mut found = snapshots::read(&shard.sys, &directory).await.map_err(damaged)?;
         let has_had_log = has_run || (previous.state.is_some() && shard.settings.config.takes_members());
@@ -241,6 +240,13 @@ async fn check_complete<S: ShardSys>(
 
 pub(super) fn unusable(directory: &Path, error: &io::Error) -> StartError {
     StartError(format!("the metadata log in {} cannot be used: {}", directory.display(), WithRemedy(error)))
+}
+
+fn damaged(directory: &Path, error: &io::Error, has_run: bool) -> StartError {
+    match unusable(directory, error) {
+        StartError(why) if has_run => StartError(format!("{why}. {REPLACE_VOTER}")),
+        error => error,
+    }
 }
 
 /// A new log under the same cluster id would make the brokers put all their partitions aside.

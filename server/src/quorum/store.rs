@@ -69,12 +69,17 @@ pub(super) fn directory<S: ShardSys>(shard: &Shard<S>) -> PathBuf {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LogState {
     Synced,
-    /// The log is truncated at any damage.
+    /// The log is truncated at any damage that a caller does not rule out.
     Unsynced,
 }
 
-/// Opens the log's segments, and creates the first if there is none.
-pub(super) async fn open_log<S: ShardSys>(shard: &Shard<S>, state: LogState) -> io::Result<Rc<PartitionLog<S>>> {
+/// Opens the log's segments, and creates the first if there is none. Damage below `synced_to` is refused, and no file is
+/// changed then.
+pub(super) async fn open_log<S: ShardSys>(
+    shard: &Shard<S>,
+    state: LogState,
+    synced_to: Option<Offset>,
+) -> io::Result<Rc<PartitionLog<S>>> {
     let is_synced = state == LogState::Synced;
     let start = shard.catalog().start.clone();
     let mut checkpoints = Cow::Borrowed(&start.directories.metadata().checkpoints);
@@ -82,7 +87,7 @@ pub(super) async fn open_log<S: ShardSys>(shard: &Shard<S>, state: LogState) -> 
         // A voter writes this log while the record of its last clean stop still exists.
         checkpoints.to_mut().previous = PreviousRun::OtherBoot;
     }
-    open::open(&shard.sys, metadata_log(shard, &checkpoints, is_synced)).await
+    open::open(&shard.sys, open::OpenOptions { synced_to, ..metadata_log(shard, &checkpoints, is_synced) }).await
 }
 
 impl<S: ShardSys> MetadataStore<S> {

@@ -3,12 +3,15 @@
 //! A start takes a broken batch or a gap before a whole batch for damage, and a log without segments for lost. A crash
 //! can leave these while a follower writes many batches at once, truncates, or loads a snapshot. The file marks such a
 //! change. It is durable before the change begins, and gone for good before the next Fetch acknowledges anything.
+//!
+//! Apache Kafka ignores the file, and may have acknowledged later records since. So a repair removes no batch of a whole
+//! log.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use corelane_core::base::Offset;
-use corelane_core::log::names::parse_metadata_snapshot_name;
+use corelane_core::log::names::{FileStage, SegmentFile, SegmentFileKind, parse_metadata_snapshot_name};
 
 use super::store::{self, LogState, open_log};
 use crate::shard::{Shard, ShardSys};
@@ -53,7 +56,7 @@ impl UnfinishedWrite {
     }
 }
 
-/// Undoes an append, or completes a truncation or the load of a snapshot, that a crash has interrupted.
+/// Truncates the log at the damage that an interrupted change has left, or completes the load of a snapshot.
 pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
     let sys = &shard.sys;
     let directory = store::directory(shard);
@@ -65,18 +68,21 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
     sys.sync_directory(directory.clone()).await?;
     let names = sys.list(directory.clone()).await?;
     let has_snapshot = |end| names.iter().filter_map(|it| parse_metadata_snapshot_name(&it.name)).any(|it| it.0 == end);
+    let files = names.iter().filter_map(|it| SegmentFile::parse(&it.name));
+    let logs = files.filter(|it| (it.kind, it.stage) == (SegmentFileKind::Log, FileStage::Live));
+    let first_base = logs.map(|it| it.base_offset).min();
     match unfinished {
         UnfinishedWrite::Append(from) => {
-            let log = open_log(shard, LogState::Unsynced).await?;
+            let log = open_log(shard, LogState::Unsynced, Some(from)).await?;
             let end = log.machine.borrow().log_end();
             if end < from {
                 return Err(damaged(format!("it was fsynced up to offset {from}, and is corrupt at offset {end}")));
             }
-            log.truncate_to(from).await?;
+            // Order: the batches that stay are synced before the mark goes.
             log.close().await?;
         }
-        UnfinishedWrite::Snapshot(end) if has_snapshot(end) => {
-            let log = open_log(shard, LogState::Unsynced).await?;
+        UnfinishedWrite::Snapshot(end) if has_snapshot(end) && first_base.is_none_or(|base| base < end) => {
+            let log = open_log(shard, LogState::Unsynced, None).await?;
             log.truncate_fully_and_start_at(end).await?;
             log.close().await?;
         }

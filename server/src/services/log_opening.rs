@@ -353,6 +353,7 @@ impl<S: ShardSys> Services<S> {
             node: self.shard.settings.config.node_id,
             checkpoints: &directory.checkpoints,
             is_cache: false,
+            synced_to: None,
             is_sole: topic.image.partition(key.index).is_some_and(|partition| partition.replicas.len() == 1),
             lower_entries: lower_entries(&self.shard, directory_index),
             stages: Rc::clone(&self.shard.counters.stages),

@@ -90,6 +90,8 @@ pub struct CrashScope {
     pub recovery_point: Offset,
     /// No crash has touched the batches below.
     intact_to: Offset,
+    /// The log is never truncated below this offset. Unlike `intact_to`, it says nothing about the indexes.
+    kept_to: Offset,
     /// Compaction may have left gaps between the segments up to here.
     compacted_to: Offset,
     /// The checkpoint of the log cleaner.
@@ -116,7 +118,13 @@ impl CrashScope {
         // Kafka, so the only replica is never truncated on this evidence.
         let is_known = high_watermark.is_some() && recovery_point > log_start;
         let compacted_to = if is_known { recovery_point } else { Offset(i64::MAX) };
-        Self { previous, recovery_point, intact_to, compacted_to, cleaned_to: None }
+        Self { previous, recovery_point, intact_to, kept_to: Offset(i64::MIN), compacted_to, cleaned_to: None }
+    }
+
+    /// For a log whose batches below `offset` are known to have been synced, whatever its checkpoint says.
+    #[must_use]
+    pub fn keeping(self, offset: Offset) -> Self {
+        Self { kept_to: offset, ..self }
     }
 
     /// For a replica that the checkpoint file lists. Its recovery point then counts even at the log's start.
@@ -172,6 +180,7 @@ impl CrashScope {
         match self.previous {
             PreviousRun::Stopped => Some(NotTorn::CleanStop),
             _ if damage.next_offset < self.intact_to => Some(NotTorn::Synced(self.intact_to)),
+            _ if damage.next_offset < self.kept_to => Some(NotTorn::Synced(self.kept_to)),
             PreviousRun::OtherBoot => None,
             PreviousRun::SameBoot if is_last_segment && damage.is_unfinished_write(examined) => None,
             PreviousRun::SameBoot => Some(NotTorn::Written),
@@ -184,7 +193,8 @@ impl CrashScope {
     pub fn has_lost_batches(&self, base: Offset, end: Offset, next_base: Offset) -> bool {
         // A replica leaves an empty segment in front of a gap that no index can span.
         let is_skipped = base == end && next_base - end >= SKIPPED_OFFSETS_MIN;
-        self.previous == PreviousRun::OtherBoot && next_base > self.recovery_point && next_base != end && !is_skipped
+        let may_be_unsynced = next_base > self.recovery_point && end >= self.kept_to;
+        self.previous == PreviousRun::OtherBoot && may_be_unsynced && next_base != end && !is_skipped
     }
 }
 

@@ -396,6 +396,7 @@ mod tests {
             node: NodeId(1),
             checkpoints: &Checkpoints::default(),
             is_cache: false,
+            synced_to: None,
             is_sole: false,
             lower_entries: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             stages: Rc::default(),

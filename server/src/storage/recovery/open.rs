@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, Offset};
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::log::recovery::CrashScope;
@@ -69,6 +69,8 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) checkpoints: &'a Checkpoints,
     /// The log is only a cache of one that other nodes have, so it is truncated at any damage.
     pub(crate) is_cache: bool,
+    /// The batches below were synced, so damage among them is refused. A checkpoint may say so too.
+    pub(crate) synced_to: Option<Offset>,
     /// No other broker has a replica. At its start, a broker of a cluster does not lead such a log yet.
     pub(crate) is_sole: bool,
     pub(crate) lower_entries: LowerEntries,
@@ -107,6 +109,7 @@ pub(crate) fn open<'a, S: Sys>(
         let scope =
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
         let scope = if options.is_sole { scope.of_sole_replica() } else { scope };
+        let scope = options.synced_to.map_or(scope, |offset| scope.keeping(offset));
         let reserve = Reserve::beside(sys, &directory, Priority::of(key));
         let log = reserve.write(|| recover(sys, &directory, &settings, scope)).await?;
         let RecoveredLog {
