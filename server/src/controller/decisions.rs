@@ -325,7 +325,7 @@ impl<S: ShardSys> Change<S> for DeleteAcls {
     type Outcome = Vec<Result<Vec<Acl>, ApiError>>;
 
     fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        decided(controller::delete_acls(image, &self.0))
+        decided(controller::delete_acls(image, &self.0, self.1))
     }
 }
 

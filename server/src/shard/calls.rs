@@ -239,8 +239,8 @@ calls! { <File>
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
     /// Adds access control lists.
     CreateAcls(Vec<Acl>) -> Changed<Vec<Result<(), ApiError>>>;
-    /// Removes the access control lists that filters select. Returns those of each filter.
-    DeleteAcls(Vec<AclFilter>) -> Changed<Vec<Result<Vec<Acl>, ApiError>>>;
+    /// Removes the access control lists that filters select. Returns those of each filter, if all fit into the number.
+    DeleteAcls(Vec<AclFilter>, usize) -> Changed<Vec<Result<Vec<Acl>, ApiError>>>;
     /// Finalizes levels of features; all of them or none. The flag says that they are only validated.
     UpdateFeatures(Vec<FeatureUpdate>, bool) -> Changed<Vec<Result<(), ApiError>>>;
     /// Sets and deletes credentials of users for SCRAM.

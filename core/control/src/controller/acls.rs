@@ -43,9 +43,9 @@ pub fn create_acls(
 }
 
 /// Removes the ACLs that the filters match, and returns them per filter. An ACL is listed under every filter that
-/// matches it.
+/// matches it. `room` is the number that fits into the response's memory.
 #[must_use]
-pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Result<Vec<Acl>, ApiError>> {
+pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter], room: usize) -> Decision<Result<Vec<Acl>, ApiError>> {
     let search = AclSearch::new(&image.acls, filters);
     if filters.iter().map(|filter| search.cost(filter)).sum::<usize>() > ACL_COMPARISONS_MAX {
         let message = format!(
@@ -55,6 +55,7 @@ pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Res
         let answers = vec![Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message)); filters.len()];
         return Decision { records: Vec::new(), answers };
     }
+    let listed_max = room.clamp(METADATA_CHANGE_RECORDS_MAX, DELETED_ACLS_LISTED_MAX);
     let (mut removed, mut listed) = (BTreeSet::new(), 0);
     let answers = filters.iter().map(|filter| {
         filter.check()?;
@@ -63,8 +64,8 @@ pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Res
         if removed.len() + more > METADATA_CHANGE_RECORDS_MAX {
             return Err(too_many("delete"));
         }
-        if listed + selected.len() > DELETED_ACLS_LISTED_MAX {
-            let message = format!("The filters of one request can match at most {DELETED_ACLS_LISTED_MAX} times.");
+        if listed + selected.len() > listed_max {
+            let message = format!("The filters of one request can match at most {listed_max} times.");
             return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
         listed += selected.len();
@@ -153,7 +154,7 @@ mod tests {
         assert_eq!(copy, image, "a snapshot has them");
         assert!(create_acls(&image, &wanted[..3], &mut || unreachable!("nothing is new")).records.is_empty());
 
-        let deleted = delete_acls(&image, &[filter(Some("a")), filter(None), filter(Some("x"))]);
+        let deleted = delete_acls(&image, &[filter(Some("a")), filter(None), filter(Some("x"))], usize::MAX);
         let counts: Vec<_> = deleted.answers.iter().map(|answer| answer.as_ref().unwrap().len()).collect();
         assert_eq!(counts, [1, 3, 0]);
         assert_eq!(deleted.records.len(), 3);
@@ -176,7 +177,7 @@ mod tests {
         assert!(made.answers[METADATA_CHANGE_RECORDS_MAX].is_err());
         made.records.iter().for_each(|record| apply(&mut image, record).unwrap());
         create_acls(&image, &wanted, &mut random).records.iter().for_each(|it| apply(&mut image, it).unwrap());
-        let deleted = delete_acls(&image, &[filter(None), filter(Some("7"))]);
+        let deleted = delete_acls(&image, &[filter(None), filter(Some("7"))], usize::MAX);
         assert!(deleted.answers[0].is_err() && deleted.answers[1].is_ok());
         assert_eq!(deleted.records.len(), 1);
     }
@@ -189,13 +190,17 @@ mod tests {
         let made = create_acls(&image, &wanted, &mut || ids.next().unwrap());
         made.records.iter().for_each(|record| apply(&mut image, record).unwrap());
         let answered = DELETED_ACLS_LISTED_MAX / wanted.len();
-        let deleted = delete_acls(&image, &vec![filter(None); answered + 1]);
+        let deleted = delete_acls(&image, &vec![filter(None); answered + 1], usize::MAX);
         assert_eq!(deleted.answers.iter().position(Result::is_err), Some(answered));
         assert_eq!(deleted.records.len(), wanted.len());
+        for (room, answered) in [(0, METADATA_CHANGE_RECORDS_MAX / wanted.len()), (20_500, 20)] {
+            let deleted = delete_acls(&image, &vec![filter(None); answered + 1], room);
+            assert_eq!(deleted.answers.iter().position(Result::is_err), Some(answered));
+        }
 
         let too_many = ACL_COMPARISONS_MAX / wanted.len() + 1;
-        assert!(delete_acls(&image, &vec![filter(None); too_many]).answers.iter().all(Result::is_err));
-        assert!(delete_acls(&image, &vec![filter(Some("7")); too_many]).answers.iter().all(Result::is_ok));
+        assert!(delete_acls(&image, &vec![filter(None); too_many], usize::MAX).answers.iter().all(Result::is_err));
+        assert!(delete_acls(&image, &vec![filter(Some("7")); too_many], usize::MAX).answers.iter().all(Result::is_ok));
     }
 
     #[test]
@@ -217,7 +222,7 @@ mod tests {
         let (mut image, mut ids) = (MetadataImage::default(), 1..);
         let made = create_acls(&image, &wanted, &mut || ids.next().unwrap());
         made.records.iter().for_each(|record| apply(&mut image, record).unwrap());
-        for (filter, found) in filters.iter().zip(delete_acls(&image, &filters).answers) {
+        for (filter, found) in filters.iter().zip(delete_acls(&image, &filters, usize::MAX).answers) {
             let scanned = image.acls.iter().map(|(_, acl)| Acl::clone(acl)).filter(|acl| filter.selects(acl));
             assert_eq!(found, Ok(scanned.collect()), "{filter:?}");
         }
