@@ -247,16 +247,18 @@ def test_a_slow_creation_delays_only_its_own_log(cluster):
     assert "log is slow to open" in cluster.brokers[2].log_path.read_text()
 
 
-def test_a_command_waits_for_a_log_that_is_being_created(cluster):
+def test_a_command_waits_some_seconds_for_a_log_that_is_being_created(cluster):
     broker = cluster.brokers[2]
-    command = [broker.binary, "offsets", "awaited", "-b", broker.address]
+    # The timeout of requests does not prolong that wait.
+    command = [broker.binary, "offsets", "awaited", "-b", broker.address, f"--request-timeout-ms={HOUR_MS}"]
     folder(cluster, 2, "awaited").mkdir()
     with stalling(folder(cluster, 2, "awaited") / TOPIC_ID_IN_WRITING):
         create_without_waiting(cluster, "awaited", 2)
-        patient = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-        hasty = subprocess.run([*command, "--request-timeout-ms=2000"], capture_output=True, text=True, check=False)
-        assert "NOT_LEADER_OR_FOLLOWER" in hasty.stderr, hasty
-    assert (patient.communicate(timeout=60)[0], patient.returncode) == ("awaited:0:0\n", 0)
+        began = time.monotonic()
+        refused = subprocess.run(command, capture_output=True, text=True, timeout=40, check=False)
+        assert "NOT_LEADER_OR_FOLLOWER" in refused.stderr, refused
+        assert time.monotonic() - began >= 3
+    until("it answers", lambda: subprocess.run(command, capture_output=True, check=False).stdout == b"awaited:0:0\n")
 
 
 def test_a_log_that_is_deleted_during_its_creation_leaves_its_name_to_the_next(cluster):

@@ -23,6 +23,8 @@ pub(crate) const CHANGE_TIMEOUT_MS: i32 = 30_000;
 const LOOKUP_TIMEOUT_MS: u64 = 5_000;
 /// The longest wait for one broker to learn of a new topic.
 const PROPAGATION_TIMEOUT_MS: u64 = 2_000;
+/// How long all offset lookups of a client together wait for leaders. One that restores a log may refuse for hours.
+const LEADER_WAIT_MS_MAX: u64 = 3_000;
 /// Stands for a controller of which only the address is known.
 const UNNAMED: NodeId = NodeId(-2);
 
@@ -83,13 +85,20 @@ pub struct Admin {
     /// The active controller, if this client talks to controllers and not to brokers (KIP-919).
     controller: Option<NodeId>,
     has_sought_coordinator: bool,
+    leader_wait_ms_left: u64,
 }
 
 impl Admin {
     /// Retriable errors are retried until the client's request timeout has passed.
     pub(crate) fn new(driver: Driver) -> Self {
         let timeout_ms = driver.client.config().request_timeout_ms;
-        Self { driver, timeout_ms, controller: None, has_sought_coordinator: false }
+        Self {
+            driver,
+            timeout_ms,
+            controller: None,
+            has_sought_coordinator: false,
+            leader_wait_ms_left: LEADER_WAIT_MS_MAX,
+        }
     }
 
     /// Takes the bootstrap addresses for those of controllers, and sends further requests to the active one.
@@ -368,9 +377,11 @@ impl Admin {
             }
             // The leader has changed, or has not opened a new log yet.
             open.retain(|at| found.get(at) == Some(&Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)));
-            if open.is_empty() || !self.back_off(deadline) {
+            if open.is_empty() || self.leader_wait_ms_left == 0 || !self.back_off(deadline) {
                 return Ok(found);
             }
+            let waited_ms = self.driver.client.config().retry_backoff_ms.max(1);
+            self.leader_wait_ms_left = self.leader_wait_ms_left.saturating_sub(waited_ms);
         }
     }
 }
