@@ -43,10 +43,13 @@ fn aborted_records_stay_aborted_after_a_kill_a_clean_stop_and_a_loss_of_power() 
 
 #[test]
 fn a_clean_stop_syncs_the_files_of_a_roll_that_a_kill_has_interrupted() {
-    let mut case = ClusterCase::for_sequences(base_seed(), Durability::Plain);
     let kill = busy(Cause::CrashAfter { step: LogStep::Roll, topic: ROLLING_LEDGER, crash: Crash::Kill, points: 0 });
-    case.add_sequence(0, false, &[kill, IDLE_STOP]);
-    withstands(&case);
+    // Only in about half of the seeds does no other step sync the producer snapshot.
+    for seed in base_seed()..base_seed() + 8 {
+        let mut case = ClusterCase::for_sequences(seed, Durability::Plain);
+        case.add_sequence(0, false, &[kill, IDLE_STOP]);
+        withstands(&case);
+    }
 }
 
 /// The name of the new segment may survive without the records of the old one, which looks like compaction.
