@@ -117,13 +117,18 @@ def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_wit
         said = voter.refusal()
         assert damaged.name in said and "Replace a dead voter" in said
         assert log_of(voter) == before
+    damaged.unlink()
+    before = log_of(voter)
+    assert "are missing" in voter.refusal()
+    assert log_of(voter) == before
 
 
-def test_the_mark_of_an_unfinished_write_removes_no_whole_batch(quorum_with):
+@pytest.mark.parametrize("kind", ["append", "snapshot"])
+def test_the_mark_of_an_unfinished_write_removes_no_whole_batch(quorum_with, kind):
     """Apache Kafka leaves the mark in place, and acknowledges further records."""
     cluster, voter = killed_with_snapshots(quorum_with)
     before, mark = log_of(voter), voter.metadata_directory / "unfinished-write"
-    mark.write_text(f"append {newest_snapshot(voter) - 5}\n")
+    mark.write_text(f"{kind} {newest_snapshot(voter) - 5 * (kind == 'append')}\n")
     cluster.spawn(voter)
     until("the mark is gone", lambda: not mark.exists())
     voter.kill()

@@ -87,7 +87,9 @@ pub(super) async fn open_log<S: ShardSys>(
         // A voter writes this log while the record of its last clean stop still exists.
         checkpoints.to_mut().previous = PreviousRun::OtherBoot;
     }
-    open::open(&shard.sys, open::OpenOptions { synced_to, ..metadata_log(shard, &checkpoints, is_synced) }).await
+    // A controller's log is strict, so its recovery writes and syncs all that it keeps.
+    let options = metadata_log(shard, &checkpoints, shard.has_controller());
+    open::open(&shard.sys, open::OpenOptions { synced_to, is_cache: !is_synced, ..options }).await
 }
 
 impl<S: ShardSys> MetadataStore<S> {

@@ -10,8 +10,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use corelane_core::base::Offset;
-use corelane_core::log::names::{FileStage, SegmentFile, SegmentFileKind, parse_metadata_snapshot_name};
+use corelane_core::base::{LeaderEpoch, Offset};
+use corelane_core::log::names::parse_metadata_snapshot_name;
+use corelane_core::partition::Partition;
 
 use super::store::{self, LogState, open_log};
 use crate::shard::{Shard, ShardSys};
@@ -67,10 +68,7 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
     // Order: the marker and the snapshot are durable before a segment is removed.
     sys.sync_directory(directory.clone()).await?;
     let names = sys.list(directory.clone()).await?;
-    let has_snapshot = |end| names.iter().filter_map(|it| parse_metadata_snapshot_name(&it.name)).any(|it| it.0 == end);
-    let files = names.iter().filter_map(|it| SegmentFile::parse(&it.name));
-    let logs = files.filter(|it| (it.kind, it.stage) == (SegmentFileKind::Log, FileStage::Live));
-    let first_base = logs.map(|it| it.base_offset).min();
+    let newest = names.iter().filter_map(|it| parse_metadata_snapshot_name(&it.name)).max();
     match unfinished {
         UnfinishedWrite::Append(from) => {
             let log = open_log(shard, LogState::Unsynced, Some(from)).await?;
@@ -78,15 +76,23 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
             if end < from {
                 return Err(damaged(format!("it was fsynced up to offset {from}, and is corrupt at offset {end}")));
             }
-            // Order: the batches that stay are synced before the mark goes.
             log.close().await?;
         }
-        UnfinishedWrite::Snapshot(end) if has_snapshot(end) && first_base.is_none_or(|base| base < end) => {
-            let log = open_log(shard, LogState::Unsynced, None).await?;
-            log.truncate_fully_and_start_at(end).await?;
-            log.close().await?;
+        UnfinishedWrite::Snapshot(end) => {
+            if let Some((_, epoch)) = newest.filter(|(newest_end, _)| *newest_end == end) {
+                let log = open_log(shard, LogState::Unsynced, None).await?;
+                if !continues_snapshot(&log.machine.borrow(), end, epoch) {
+                    log.truncate_fully_and_start_at(end).await?;
+                }
+                log.close().await?;
+            }
         }
-        UnfinishedWrite::Snapshot(_) => {}
     }
     UnfinishedWrite::end(sys, &directory).await
+}
+
+/// A follower loads a snapshot only if its log ends before it, or in an earlier epoch.
+fn continues_snapshot(log: &Partition, end: Offset, epoch: LeaderEpoch) -> bool {
+    let has_epoch = log.epochs().entries().last().is_some_and(|last| last.epoch >= epoch);
+    has_epoch && (log.segments()[0].base..=log.log_end()).contains(&end)
 }

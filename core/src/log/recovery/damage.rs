@@ -91,7 +91,7 @@ pub struct CrashScope {
     /// No crash has touched the batches below.
     intact_to: Offset,
     /// The log is never truncated below this offset. Unlike `intact_to`, it says nothing about the indexes.
-    kept_to: Offset,
+    pub kept_to: Offset,
     /// Compaction may have left gaps between the segments up to here.
     compacted_to: Offset,
     /// The checkpoint of the log cleaner.
@@ -193,8 +193,7 @@ impl CrashScope {
     pub fn has_lost_batches(&self, base: Offset, end: Offset, next_base: Offset) -> bool {
         // A replica leaves an empty segment in front of a gap that no index can span.
         let is_skipped = base == end && next_base - end >= SKIPPED_OFFSETS_MIN;
-        let may_be_unsynced = next_base > self.recovery_point && end >= self.kept_to;
-        self.previous == PreviousRun::OtherBoot && may_be_unsynced && next_base != end && !is_skipped
+        self.previous == PreviousRun::OtherBoot && next_base > self.recovery_point && next_base != end && !is_skipped
     }
 }
 

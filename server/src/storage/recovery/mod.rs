@@ -25,6 +25,7 @@ use corelane_core::record::{BatchHeader, EndMarker};
 
 use self::producer_recovery::restore_batches;
 use self::segment_scan::{SegmentToScan, trusted_segment};
+use self::unusable::unusable_log;
 use super::cleanup::segment_swap;
 use super::files::leader_epoch_file::LeaderEpochFile;
 use super::files::segments::{SEGMENT_FILES, open_active, path_of, remove_segments_durably, sync_file};
@@ -292,6 +293,11 @@ impl<S: Sys> Recovery<'_, S> {
         self.is_truncated = scanned.is_truncated;
         if !self.is_truncated && self.has_gap_behind(segment_index, scanned.next_offset) {
             let (next_offset, segments) = (scanned.next_offset.0, later.len());
+            if scanned.next_offset < scope.kept_to {
+                return Err(unusable_log(format!(
+                    "its batches from offset {next_offset} on are missing, and were fsynced"
+                )));
+            }
             tracing::warn!(directory = %directory.display(), next_offset, segments, "log truncated where batches are missing");
             remove_segments_durably(sys, directory, later).await?;
             self.is_truncated = true;
