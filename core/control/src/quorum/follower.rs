@@ -220,6 +220,11 @@ impl Replica {
         let snapshot = partition.snapshot_id;
         let end = self.log.end();
         if diverging.epoch >= LeaderEpoch(0) {
+            // A leader has every record of its own epoch, whether this node knows it to be committed or not.
+            if self.log.last_epoch() == self.state.epoch {
+                let loss = QuorumFault::LostRecords { agreed: diverging.end_offset.min(end.plus(-1)), committed: end };
+                return Err(self.reject_leader(leader, loss));
+            }
             self.log
                 .truncate(diverging.epoch, diverging.end_offset)
                 .map_err(|loss| self.reject_leader(leader, loss))?;

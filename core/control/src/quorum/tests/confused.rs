@@ -43,6 +43,23 @@ fn a_voter_that_has_forgotten_the_others_stops_and_they_go_on() {
     }
 }
 
+/// The followers know nothing to be committed, and the restored leader has the epoch of their records again.
+#[test]
+fn a_leader_that_lacks_records_of_its_own_epoch_truncates_nobody() {
+    let mut nodes = cluster();
+    let leader = nodes.elect();
+    let before = nodes.status(leader);
+    let followers = nodes.followers();
+    for id in &followers {
+        nodes.get(*id).restart(controller(*id));
+    }
+    forget_others(&mut nodes, leader, usize::try_from(before.epoch.0 - 1).unwrap());
+    let restored = nodes.status(leader);
+    assert!(restored.epoch == before.epoch && restored.log_end < before.log_end);
+    nodes.run(2 * FALSE_LEADER_WAIT_MS_MAX);
+    assert_others_go_on(&mut nodes, leader);
+}
+
 #[test]
 fn a_leader_without_a_majority_does_not_stop_the_only_voter_of_a_later_epoch() {
     let mut nodes = cluster();
