@@ -27,8 +27,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 operation: Operation(filter.operation),
                 permission: Permission(filter.permission_type),
             });
-            let room = services.shard.settings.response_bytes_max() / size_of::<DeleteAclsMatchingAcl>();
-            match services.shard.call(services.shard.sys.control(), DeleteAcls(filters.collect(), room)).await {
+            let bytes_max = services.shard.settings.response_bytes_max();
+            match services.shard.call(services.shard.sys.control(), DeleteAcls(filters.collect(), bytes_max)).await {
                 Ok(answers) => answers
                     .into_iter()
                     .map(|answer| match answer {

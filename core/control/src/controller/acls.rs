@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use corelane_core::base::Uuid;
 use corelane_core::limits::{ACL_COMPARISONS_MAX, DELETED_ACLS_LISTED_MAX, METADATA_CHANGE_RECORDS_MAX};
 use corelane_core::metadata::{MetadataImage, MetadataRecord};
+use corelane_core::protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
 use corelane_core::protocol::records::RemoveAccessControlEntryRecord;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::{Acl, AclFilter, AclSearch};
@@ -43,9 +44,13 @@ pub fn create_acls(
 }
 
 /// Removes the ACLs that the filters match, and returns them per filter. An ACL is listed under every filter that
-/// matches it. `room` is the number that fits into the response's memory.
+/// matches it. A filter is refused if its ACLs do not fit into a response of `bytes_max`.
 #[must_use]
-pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter], room: usize) -> Decision<Result<Vec<Acl>, ApiError>> {
+pub fn delete_acls(
+    image: &MetadataImage,
+    filters: &[AclFilter],
+    bytes_max: usize,
+) -> Decision<Result<Vec<Acl>, ApiError>> {
     let search = AclSearch::new(&image.acls, filters);
     if filters.iter().map(|filter| search.cost(filter)).sum::<usize>() > ACL_COMPARISONS_MAX {
         let message = format!(
@@ -55,8 +60,9 @@ pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter], room: usize) ->
         let answers = vec![Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message)); filters.len()];
         return Decision { records: Vec::new(), answers };
     }
-    let listed_max = room.clamp(METADATA_CHANGE_RECORDS_MAX, DELETED_ACLS_LISTED_MAX);
-    let (mut removed, mut listed) = (BTreeSet::new(), 0);
+    let fitting = bytes_max / size_of::<DeleteAclsMatchingAcl>();
+    let listed_max = fitting.clamp(METADATA_CHANGE_RECORDS_MAX, DELETED_ACLS_LISTED_MAX);
+    let (mut removed, mut listed, mut listed_bytes) = (BTreeSet::new(), 0, 0);
     let answers = filters.iter().map(|filter| {
         filter.check()?;
         let selected = search.select(filter);
@@ -68,13 +74,25 @@ pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter], room: usize) ->
             let message = format!("The filters of one request can match at most {listed_max} times.");
             return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
+        let bytes: usize = selected.iter().map(|(_, acl)| listed_size(acl)).sum();
+        if listed_bytes + bytes > bytes_max {
+            let message = "The matching ACLs exceed corelane.response.max.bytes. Delete fewer at a time.";
+            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message.to_owned()));
+        }
         listed += selected.len();
+        listed_bytes += bytes;
         removed.extend(selected.iter().map(|(id, _)| *id));
         Ok(selected.into_iter().map(|(_, acl)| Acl::clone(acl)).collect())
     });
     let answers = answers.collect();
     let records = removed.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into()).collect();
     Decision { records, answers }
+}
+
+/// The bytes of an ACL in a DeleteAcls response, at most.
+fn listed_size(acl: &Acl) -> usize {
+    const FIXED_BYTES: usize = 20;
+    FIXED_BYTES + acl.resource_name.len() + acl.principal.len() + acl.host.len()
 }
 
 fn too_many(what: &str) -> ApiError {
@@ -193,8 +211,9 @@ mod tests {
         let deleted = delete_acls(&image, &vec![filter(None); answered + 1], usize::MAX);
         assert_eq!(deleted.answers.iter().position(Result::is_err), Some(answered));
         assert_eq!(deleted.records.len(), wanted.len());
-        for (room, answered) in [(0, METADATA_CHANGE_RECORDS_MAX / wanted.len()), (20_500, 20)] {
-            let deleted = delete_acls(&image, &vec![filter(None); answered + 1], room);
+        let for_20_500 = 20_500 * size_of::<DeleteAclsMatchingAcl>();
+        for (bytes_max, answered) in [(70_000, 2), (1 << 20, 10), (for_20_500, 20)] {
+            let deleted = delete_acls(&image, &vec![filter(None); answered + 1], bytes_max);
             assert_eq!(deleted.answers.iter().position(Result::is_err), Some(answered));
         }
 
