@@ -3,6 +3,7 @@
 import json
 import socket
 import tarfile
+from functools import partial
 
 import pytest
 
@@ -36,9 +37,9 @@ class ReleasedNode(Broker):
 
 @pytest.fixture
 def nodes(tmp_path):
-    # These ports cannot be chosen, so no other program may listen there.
+    # These ports cannot be chosen, so no other program may listen there. A killed node's io_uring may for a moment.
     for port in RELEASED_PORTS:
-        socket.create_server(("127.0.0.1", port)).close()
+        until(f"port {port} is free", partial(socket.create_server, ("127.0.0.1", port))).close()
     with tarfile.open(RELEASED / "f29572a-cluster.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
     nodes = [ReleasedNode(tmp_path / "data", node_id) for node_id in (1, 2, 3)]

@@ -96,7 +96,9 @@ def test_an_id_that_nobody_uses_is_forgotten(brokers, broker_kind):
         producer = producer_of(session, "idle")
         assert end(session, "idle", producer, True, END).error == INVALID_TXN_STATE, "nothing was begun"
         forgotten = until_ready(
-            lambda: session.call("EndTxn", END, committed=True, **named("idle", producer)), NOT_READY | {INVALID_TXN_STATE}
+            lambda: session.call("EndTxn", END, committed=True, **named("idle", producer)),
+            # Kafka answers the second code while it writes the tombstone.
+            NOT_READY | {INVALID_TXN_STATE, CONCURRENT_TRANSACTIONS},
         )
         assert forgotten.error == INVALID_PRODUCER_ID_MAPPING
         assert producer_of(session, "idle") != producer
