@@ -1,12 +1,15 @@
 //! The first start with `--cluster` or `--join`, and a move. It checks all that it can before it writes a file.
 
 use std::fs;
+use std::io::{self, ErrorKind};
 use std::net::{TcpListener, ToSocketAddrs};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use corelane_client::Address;
 use corelane_core::base::NodeId;
 use corelane_core::config::{BrokerConfig, Setting};
+use corelane_core::limits::PORT_WAIT_MS_MAX;
 use corelane_tools::authority::cluster::{ClusterAuthority, NodeStores};
 use corelane_tools::storage::Directories;
 use corelane_tools::storage::member::directory::{
@@ -168,7 +171,7 @@ impl NewMember<'_> {
         })?;
         let bound = config.listeners.iter().map(|listener| {
             let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
-            TcpListener::bind((host, listener.port)).map_err(|error| {
+            bind(host, listener.port).map_err(|error| {
                 Failure::new(format!("listener {listener} cannot be opened: {error}"))
                     .remedy("A node needs three ports in a row. Choose the first with --port.")
             })
@@ -224,4 +227,17 @@ fn scan<'a>(config: &'a BrokerConfig, cluster_id: &'a str, expected: &[&Path]) -
 pub(super) fn of_other_cluster(directory: &Directory, own: &str, wanted: &str) -> Failure {
     Failure::new(format!("{} belongs to cluster {own}, and the join file to {wanted}", directory.path.display()))
         .remedy("A node joins with an empty directory; name one with --override log.dirs=DIRECTORY.")
+}
+
+/// Waits for a port that is in use: the io_uring of a node that has just ended may hold it for a moment.
+fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
+    let deadline = Instant::now() + Duration::from_millis(PORT_WAIT_MS_MAX);
+    loop {
+        match TcpListener::bind((host, port)) {
+            Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            other => return other,
+        }
+    }
 }
