@@ -73,8 +73,8 @@ pub(super) enum LogState {
     Unsynced,
 }
 
-/// Opens the log's segments, and creates the first if there is none. Damage below `synced_to` is refused, and no file is
-/// changed then.
+/// Opens the log's segments, and creates the first if there is none. Damage below `synced_to` is refused, and no file
+/// is changed then.
 pub(super) async fn open_log<S: ShardSys>(
     shard: &Shard<S>,
     state: LogState,

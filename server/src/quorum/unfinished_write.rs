@@ -4,8 +4,8 @@
 //! can leave these while a follower writes many batches at once, truncates, or loads a snapshot. The file marks such a
 //! change. It is durable before the change begins, and gone for good before the next Fetch acknowledges anything.
 //!
-//! Apache Kafka ignores the file, and may have acknowledged later records since. So a repair removes no batch of a whole
-//! log.
+//! Apache Kafka ignores the file, and may have acknowledged later records since. So a repair removes no batch of a
+//! whole log.
 
 use std::io;
 use std::path::{Path, PathBuf};

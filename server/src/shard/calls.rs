@@ -239,7 +239,7 @@ calls! { <File>
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
     /// Adds access control lists.
     CreateAcls(Vec<Acl>) -> Changed<Vec<Result<(), ApiError>>>;
-    /// Removes the access control lists that filters select. Returns those of each filter, in a response of so many bytes.
+    /// Removes the access control lists that filters select. Returns those of each filter, up to so many bytes.
     DeleteAcls(Vec<AclFilter>, usize) -> Changed<Vec<Result<Vec<Acl>, ApiError>>>;
     /// Finalizes levels of features; all of them or none. The flag says that they are only validated.
     UpdateFeatures(Vec<FeatureUpdate>, bool) -> Changed<Vec<Result<(), ApiError>>>;
