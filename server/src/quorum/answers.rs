@@ -81,7 +81,8 @@ impl<S: ShardSys> Quorum<S> {
         let sys = &self.shard.sys;
         let deadline = sys.now().plus_ms(self.config().request_timeout_ms);
         while !self.replica().is_state_written() {
-            if sys.now() >= deadline {
+            // A node that stops begins no further write, and its stop waits for this answer.
+            if sys.now() >= deadline || self.shard.stopping.get() {
                 return VoteResponse { error_code: ErrorCode::BROKER_NOT_AVAILABLE, ..Default::default() };
             }
             first_of(self.driven.next(), sys.sleep_until(deadline)).await;

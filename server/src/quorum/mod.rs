@@ -335,8 +335,9 @@ impl<S: ShardSys> Quorum<S> {
         self.store().tend(contents.map(|(image, voters)| Contents { image, voters }));
     }
 
-    /// Ends the fetches that wait for records and the waits for a publication, once `shard.stopping` is set.
+    /// Ends the waits of fetches, of votes and for a publication, once `shard.stopping` is set.
     pub(crate) fn stop_waiting(&self) {
+        self.driven.raise();
         self.advanced.raise();
         self.published.raise();
     }
