@@ -318,7 +318,8 @@ impl Producer {
         for key in keys {
             let expired =
                 self.queues.get_mut(&key).map(|queue| queue.take_expired(Monotonic(since_ns))).unwrap_or_default();
-            let is_numbered = !expired.is_empty() && self.identity != Identity::Unneeded;
+            // A producer id that is on its way is new, and renumbers the batches.
+            let is_numbered = !expired.is_empty() && matches!(self.identity, Identity::Known(_));
             for batch in expired {
                 let last = self.last_error.clone().or_else(|| client.metadata_failure().map(ToString::to_string));
                 self.deliver(&key, batch, Err(DeliveryError::TimedOut(last)));
