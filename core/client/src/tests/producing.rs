@@ -212,6 +212,20 @@ fn what_cannot_be_delivered_in_time_says_why() {
 }
 
 #[test]
+fn a_batch_that_expires_leaves_the_request_for_a_producer_id_running() {
+    let mut world = World::new(FakeBroker::new(2));
+    world.connect();
+    let mut producer = Producer::new(ProducerOptions { delivery_timeout_ms: 1_000, ..options() });
+    world.append(&mut producer, Some(0), b"late").unwrap();
+    producer.advance(world.now, &mut world.client);
+    world.now = world.now.plus_ms(1_000);
+    world.append(&mut producer, Some(1), b"in time").unwrap();
+    let stored: Vec<bool> = world.settle(&mut producer).iter().map(|delivery| delivery.result.is_ok()).collect();
+    assert_eq!(stored, [false, true]);
+    assert_eq!(world.broker.seen.iter().filter(|(api, _)| *api == ApiKey::InitProducerId).count(), 1);
+}
+
+#[test]
 fn a_producer_takes_no_more_than_its_buffer_and_no_record_that_cannot_be_sent() {
     let mut world = World::new(FakeBroker::new(1));
     let mut producer =
