@@ -4,6 +4,8 @@ use corelane_core::protocol::messages::UnregisterBrokerRequest;
 use corelane_core::test_support::{Random, seeds};
 
 use super::*;
+use crate::controller::log_reports::are_compared;
+use crate::controller::partition_change::without;
 
 const PARTITIONS: i32 = 3;
 const BROKERS: [i32; 4] = [1, 2, 3, 4];
@@ -89,6 +91,12 @@ fn broken_rule(
     let needs_epoch = *leader != before.leader || before.replicas.iter().any(|id| !replicas.contains(id));
     // The change that completes a reassignment may bring the next leader into the ISR.
     let was_moved = before.leader.is_some_and(|id| before.removing_replicas.contains(&id));
+    // Kafka sets no mark when it cancels a move that has only new replicas in sync, and the first old one leads.
+    let was_cancelled = before.isr.iter().all(|id| before.adding_replicas.contains(id))
+        && !before.adding_replicas.is_empty()
+        && *replicas == without(&before.replicas, &before.adding_replicas)
+        && leader.as_ref() == replicas.first()
+        && !are_compared(image, replicas);
     let rules = [
         ("the ISR consists of replicas", !replicas.is_empty() && isr.iter().all(|id| replicas.contains(id))),
         ("the ISR is empty only with an ELR or reports", has_elr || (has_reports || !isr.is_empty()) && elr.is_empty()),
@@ -99,10 +107,35 @@ fn broken_rule(
         ("the leader is unfenced", leader.is_none_or(|id| image.broker(id).is_some_and(|broker| !broker.fenced))),
         (
             "an unclean election is marked",
-            leader.is_none_or(|id| was_complete(&id) || was_moved || after.leader_recovery_state == 1),
+            leader.is_none_or(|id| was_complete(&id) || was_moved || was_cancelled || after.leader_recovery_state == 1),
         ),
     ];
     rules.into_iter().find(|(_, holds)| !holds).map(|(rule, _)| rule)
+}
+
+#[test]
+fn only_a_cancelled_move_without_a_comparison_of_logs_may_lack_the_mark() {
+    let broken = |has_reports, isr: &[i32], leader| {
+        let moving = Partition {
+            replicas: ids(&[2, 3, 4]),
+            adding_replicas: ids(&[2]),
+            isr: ids(isr),
+            leader: Some(NodeId(2)),
+            ..Partition::default()
+        };
+        let cancelled = Partition {
+            replicas: ids(&[3, 4]),
+            isr: ids(&[leader]),
+            leader: Some(NodeId(leader)),
+            leader_epoch: LeaderEpoch(moving.leader_epoch.0 + 1),
+            ..Partition::default()
+        };
+        broken_rule(&World::serving_with(false, has_reports).image, &moving, &cancelled, has_reports)
+    };
+    assert_eq!(broken(false, &[2], 3), None);
+    for found in [broken(true, &[2], 3), broken(false, &[2, 4], 3), broken(false, &[2], 4)] {
+        assert_eq!(found, Some("an unclean election is marked"));
+    }
 }
 
 #[test]
