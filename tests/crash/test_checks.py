@@ -1,10 +1,14 @@
 """Each excuse of a checker has a case just outside it, which still fails."""
 
+from itertools import chain, count, repeat
+from types import SimpleNamespace
+
 import pytest
 
 from crash.check import assert_nothing_lost
 from crash.queue_check import BUFFERED_RECORDS_MAX, Attempt, Fault, History
 from crash.supervised_work import is_excused
+from harness import copier
 
 
 def delivered_twice(value, opened_at=0):
@@ -41,3 +45,18 @@ def test_a_fenced_job_is_excused_only_by_a_new_coordinator():
     assert is_excused(fenced, epoch_before=3, epoch=4)
     assert not is_excused(fenced, epoch_before=3, epoch=3)
     assert not is_excused("the job has ended: OutOfOrderSequenceException", epoch_before=3, epoch=4)
+
+
+def test_a_copy_may_be_slow_but_must_not_stall(monkeypatch):
+    clock = count(step=copier.STALL_SECONDS_MAX / 4)
+    monkeypatch.setattr(copier, "time", SimpleNamespace(monotonic=clock.__next__, sleep=lambda _: None))
+
+    def finish(counts):
+        class Job(SimpleNamespace):
+            copied = property(lambda _: next(counts))
+
+        copier.Copier.finish(Job(told=str, end=str), 100)
+
+    finish(count())
+    with pytest.raises(AssertionError, match="99 of 100"):
+        finish(chain(range(99), repeat(99, 10), [100]))

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from harness.drivers import Java
 
-FINISH_SECONDS_MAX = 120
+STALL_SECONDS_MAX = 120
 
 
 class Program(Java):
@@ -42,10 +42,14 @@ class Copier:
         """The last that it printed."""
         return self._output.read_text()[-2_000:]
 
-    def finish(self, wanted: int, seconds_max: float = FINISH_SECONDS_MAX) -> None:
-        """Returns once so many records were copied in all."""
-        deadline = time.monotonic() + seconds_max
+    def finish(self, wanted: int) -> None:
+        """Returns once so many records were copied in all. A backlog may take long, but the job must not stall."""
+        furthest = -1
+        deadline = 0.0
         while (copied := self.copied) < wanted:
+            if copied > furthest:
+                furthest = copied
+                deadline = time.monotonic() + STALL_SECONDS_MAX
             assert time.monotonic() < deadline, f"{copied} of {wanted} records copied: {self.told()}"
             time.sleep(0.05)
         self.end()
