@@ -4,7 +4,7 @@ use super::connection::ConnectionError;
 use corelane_core::base::NodeId;
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::wire::{DecodeError, EncodeError};
+use corelane_core::protocol::wire::{DecodeError, EncodeError, EncodeErrorKind};
 
 /// Identifies a request within one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,8 +40,8 @@ pub enum RequestError {
     /// The broker serves no version of this API that we know.
     #[error("the broker does not serve {} in a version that we know", .0.name())]
     Unsupported(ApiKey),
-    /// The broker's version of the API cannot carry the request.
-    #[error("the broker is too old for this: {0}")]
+    /// The protocol, or the broker's version of the API, cannot carry the request.
+    #[error("{why}: {0}", why = why_unwritable(.0))]
     Unwritable(#[source] EncodeError),
     #[error("the broker's answer is malformed: {0}")]
     Malformed(#[source] DecodeError),
@@ -52,6 +52,14 @@ pub enum RequestError {
         /// The broker's error message, which may be empty.
         message: String,
     },
+}
+
+fn why_unwritable(error: &EncodeError) -> &'static str {
+    match error.kind {
+        EncodeErrorKind::TooLong { .. } => "a text in Kafka's protocol has at most 32,767 bytes",
+        EncodeErrorKind::OverLimit => "the request must be sent in parts",
+        _ => "the broker is too old for this",
+    }
 }
 
 impl RequestError {

@@ -33,6 +33,13 @@ fn what_the_broker_does_not_serve_is_told_and_nothing_is_sent() {
 }
 
 #[test]
+fn a_text_that_is_too_long_is_not_blamed_on_the_broker() {
+    let request = InitProducerIdRequest { transactional_id: Some("x".repeat(40_000).into()), ..Default::default() };
+    let text = World::new(FakeBroker::new(1)).call(request).unwrap_err().to_string();
+    assert!(text.contains("at most 32,767 bytes") && !text.contains("too old"), "{text}");
+}
+
+#[test]
 fn answers_arrive_whole_however_the_network_cuts_them() {
     for chunk_bytes in [1, 2, 3, 5, 7, 100] {
         let mut world = World::new(FakeBroker::new(3));
