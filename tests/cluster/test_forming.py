@@ -231,6 +231,7 @@ def test_machines_that_join_at_once_get_different_ids_and_three_votes(machines):
         machine.wait_until_ready()
     until("all joins have ended", lambda: all(re.search("is a voter|stays a broker", it.output()) for it in others))
     assert len({machine.node_id for machine in machines.all}) == 6
+    assert not any("no longer know this registration" in machine.output() for machine in others)
     assert len(first.voters()) == 3
 
 

@@ -22,6 +22,10 @@ const UNREGISTERED: &str = "the controllers no longer know this registration: so
                             another one has its node.id; start it again to register anew, unless `corelane cluster \
                             remove` has removed it";
 
+/// Only a heartbeat opens the session, so until then the controllers take another registration of the same id.
+const REPLACED: &str = "another node has registered with this node.id at the same moment; a node that got its id from \
+                        --join now takes another one, and otherwise you must give one of them another";
+
 /// The cordoned directories. Kafka's controllers expect an empty list if they know the field. Ours would only write a
 /// record for it.
 fn cordons<S: ShardSys>(shard: &Shard<S>) -> Option<Vec<Uuid>> {
@@ -61,6 +65,7 @@ pub(super) async fn send<S: ShardSys>(
     if shard.settings.config.takes_members() {
         shard.sys.spawn("pulse of the shards", Rc::clone(&pulse).take(Rc::clone(&shard), interval_ms));
     }
+    let mut had_session = false;
     let mut is_unregistered = false;
     // Data directories that the controllers may consider offline.
     let mut known_offline = BTreeSet::new();
@@ -86,6 +91,7 @@ pub(super) async fn send<S: ShardSys>(
         match channel.decide(&shard, &request, interval_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => {
+                    had_session = true;
                     cluster.lifecycle.on_heartbeat_response(desired, &response);
                     known_offline.extend(&offline);
                 }
@@ -96,7 +102,11 @@ pub(super) async fn send<S: ShardSys>(
                 }
                 ErrorCode::STALE_BROKER_EPOCH if is_leaving(&shard) => {}
                 ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => {
-                    tracing::error!("{UNREGISTERED}");
+                    if had_session {
+                        tracing::error!("{UNREGISTERED}");
+                    } else {
+                        tracing::warn!("{REPLACED}");
+                    }
                 }
                 error => tracing::debug!(%error, "heartbeat refused"),
             },
