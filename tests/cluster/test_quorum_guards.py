@@ -1,6 +1,7 @@
 """Does a voter refuse to start or to vote when it could make the quorum lose committed records?"""
 
 import shutil
+import struct
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from harness.topics import create_topic
 from harness.waiting import until
 
 OVERRIDE = "corelane.quorum.empty.voter.may.vote"
+SMALL_SEGMENTS = {"internal.metadata.log.segment.bytes": 1000, "metadata.log.max.record.bytes.between.snapshots": 2000}
 WITHHOLDS = "votes only for a candidate with an empty log"
 
 
@@ -82,15 +84,22 @@ def test_a_voter_that_has_lost_a_part_of_its_log_does_not_start(quorum_with, is_
     cluster.await_caught_up()
 
 
+def set_quota(cluster, rate: int) -> int:
+    quota = {"entity": [{"type": "user", "name": "alice"}], "ops": [{"key": "producer_byte_rate", "value": rate}]}
+    return cluster.change("AlterClientQuotas", 1, entries=[quota]).entries[0].error
+
+
+def write_snapshots(cluster, voter) -> None:
+    for rate in range(1, 60):
+        assert set_quota(cluster, rate) == 0
+    until("it has a late snapshot", lambda: newest_snapshot(voter) > 40)
+
+
 def killed_with_snapshots(quorum_with):
     """A standby with many segments, which snapshots cover. It cannot fetch them again, since no other voter runs."""
-    small = {"internal.metadata.log.segment.bytes": 1000, "metadata.log.max.record.bytes.between.snapshots": 2000}
-    cluster = quorum_with(is_combined=False, settings=small).start()
+    cluster = quorum_with(is_combined=False, settings=SMALL_SEGMENTS).start()
     voter = cluster.standbys()[0]
-    for rate in range(1, 60):
-        quota = {"entity": [{"type": "user", "name": "alice"}], "ops": [{"key": "producer_byte_rate", "value": rate}]}
-        assert cluster.change("AlterClientQuotas", 1, entries=[quota]).entries[0].error == 0
-    until("it has a late snapshot", lambda: newest_snapshot(voter) > 40)
+    write_snapshots(cluster, voter)
     for node in cluster.voters.values():
         node.kill()
     return cluster, voter
@@ -111,7 +120,7 @@ def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_wit
     content[70] ^= 1
     damaged.write_bytes(content)
     before = log_of(voter)
-    for mark in (None, f"append {newest_snapshot(voter)}\n"):
+    for mark in (None, f"snapshot {newest_snapshot(voter)}\n", f"append {newest_snapshot(voter)}\n"):
         if mark:
             (voter.metadata_directory / "unfinished-write").write_text(mark)
         said = voter.refusal()
@@ -121,6 +130,48 @@ def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_wit
     before = log_of(voter)
     assert "are missing" in voter.refusal()
     assert log_of(voter) == before
+
+
+@pytest.mark.parametrize("ending", ["kill", "stop"])
+def test_a_voter_with_a_gap_behind_a_snapshot_gives_a_follower_the_snapshot(quorum_with, ending):
+    cluster = quorum_with(is_combined=False, settings=SMALL_SEGMENTS).start()
+    lagging, voter = cluster.standbys()
+    lagging.kill()
+    write_snapshots(cluster, voter)
+    getattr(voter, ending)()
+    for node in cluster.running_voters():
+        node.kill()
+    segments = sorted(voter.metadata_directory.glob("*.log"))
+    missing = max(at for at, path in enumerate(segments) if int(path.stem) <= newest_snapshot(voter)) - 1
+    segments[missing].unlink()
+    cluster.spawn(voter)
+    cluster.spawn(lagging)
+    voter.await_output("a gap that a snapshot covers")
+    assert min(voter.metadata_directory.glob("*.log")) == segments[missing + 1]
+    until("the follower has the snapshot", lambda: newest_snapshot(lagging) > 40)
+    assert set_quota(cluster, 100) == 0
+
+
+def test_a_load_is_completed_if_the_log_ends_at_the_snapshot_in_a_later_epoch(quorum_with):
+    cluster, voter = killed_with_snapshots(quorum_with)
+    folder, end = voter.metadata_directory, newest_snapshot(voter)
+    for path in folder.glob("*.log"):
+        kept = bytearray()
+        content = batches(path.read_bytes())
+        while content and struct.unpack_from(">q", content)[0] < end:
+            size = 12 + struct.unpack_from(">i", content, 8)[0]
+            # No checksum covers the epoch.
+            kept += content[:12] + struct.pack(">i", 1_000) + content[16:size]
+            content = content[size:]
+        path.write_bytes(kept)
+        if not kept:
+            path.unlink()
+    (folder / "committed-offset").unlink(missing_ok=True)
+    mark = folder / "unfinished-write"
+    mark.write_text(f"snapshot {end}\n")
+    cluster.spawn(voter)
+    until("the mark is gone", lambda: not mark.exists())
+    assert int(segment(folder).stem) == end
 
 
 @pytest.mark.parametrize("kind", ["append", "snapshot"])

@@ -9,6 +9,7 @@ mod interrupted_moves;
 pub(crate) mod log_options;
 mod log_search;
 pub(crate) mod publication;
+pub(crate) mod segments;
 pub(crate) mod snapshots;
 
 use corelane_core::base::PartitionIndex;

@@ -25,7 +25,6 @@ use bytes::Bytes;
 use corelane_control::quorum::{ReplicatedLog, SnapshotPart};
 use corelane_core::base::{FilePosition, LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::limits::METADATA_CLEAN_INTERVAL_MS;
-use corelane_core::log::index::OffsetIndex;
 use corelane_core::log::names::{
     SegmentFile, SegmentFileKind, is_metadata_snapshot_remnant, metadata_snapshot_name, parse_metadata_snapshot_name,
 };
@@ -34,9 +33,8 @@ use corelane_core::metadata::{
     SnapshottedSegment, Voter, encode_snapshot, last_contained_timestamp,
 };
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::BatchHeader;
-use corelane_core::record::header::HEADER_BYTES;
 
+use super::segments::{base_of, remove_before_gap, tail_start};
 use crate::logging::loggers;
 use crate::storage::PartitionLog;
 use crate::sys::{OpenMode, Sys};
@@ -78,8 +76,16 @@ pub(crate) struct FoundSnapshots {
     files: BTreeMap<(Offset, LeaderEpoch), SnapshotFile>,
     /// Bytes of the log that were read because no snapshot has them.
     bytes_since: u64,
-    /// The directory has a segment of the log, if only an empty one.
-    pub(crate) has_segments: bool,
+    /// The base offsets of the log's segments, empty ones included.
+    pub(crate) bases: Vec<Offset>,
+}
+
+impl FoundSnapshots {
+    /// Shortens the log to the part behind its last gap, if the newest snapshot covers that gap.
+    pub(crate) async fn trim_log<S: Sys>(&self, sys: &S, directory: &Path) -> io::Result<()> {
+        let Some(((end, _), _)) = self.files.last_key_value() else { return Ok(()) };
+        remove_before_gap(sys, directory, &self.bases, *end).await
+    }
 }
 
 /// The contents of a snapshot: the committed metadata and the voters.
@@ -305,10 +311,7 @@ pub(crate) async fn read_into<S: Sys>(
     let mut segments: Vec<(Offset, u64)> = Vec::new();
     let mut snapshots = BTreeMap::new();
     for entry in sys.list(directory.to_owned()).await? {
-        let file = SegmentFile::parse(&entry.name);
-        if let Some(base) = file.map(|file| file.base_offset)
-            && file == Some(SegmentFile::live(base, SegmentFileKind::Log))
-        {
+        if let Some(base) = base_of(&entry.name) {
             segments.push((base, entry.len));
         } else if let Some((end_offset, epoch)) = parse_metadata_snapshot_name(&entry.name) {
             let file = SnapshotFile { end_offset, epoch, bytes: entry.len, last_contained: Timestamp(0) };
@@ -346,20 +349,5 @@ pub(crate) async fn read_into<S: Sys>(
         bytes_since += bytes.len() as u64;
         reader.records(&name, from, bytes, next_base.is_none())?;
     }
-    Ok(FoundSnapshots { files: snapshots, bytes_since, has_segments: !segments.is_empty() })
-}
-
-/// The position of the last indexed batch at or below `offset`. Falls back to the start of the segment if the index is
-/// missing or wrong.
-async fn tail_start<S: Sys>(sys: &S, directory: &Path, base: Offset, offset: Offset) -> io::Result<FilePosition> {
-    let path = |kind| directory.join(SegmentFile::live(base, kind).name());
-    let Some(index) = sys.read_file(path(SegmentFileKind::OffsetIndex)).await? else { return Ok(FilePosition(0)) };
-    let log = sys.open(path(SegmentFileKind::Log), OpenMode::Read).await?;
-    let index = OffsetIndex::new(base, &index).ascending_prefix(FilePosition(sys.len(&log)?));
-    let position = index.walk_start(offset);
-    let Some(entry) = index.at_or_before(position) else { return Ok(FilePosition(0)) };
-    let header = sys.read_at(&log, position, HEADER_BYTES).await?;
-    let is_right = BatchHeader::parse(&header)
-        .is_some_and(|header| header.last_offset() == entry.offset && header.base_offset() <= offset);
-    Ok(if is_right { position } else { FilePosition(0) })
+    Ok(FoundSnapshots { files: snapshots, bytes_since, bases: segments.iter().map(|(base, _)| *base).collect() })
 }

@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | an empty log gets `bootstrap.checkpoint` and its first snapshot | an empty log; the next start writes what is missing |
 //! | a recovery writes `recovered-epoch` | a file whose epoch the log has not reached; the next start removes it |
+//! | segments before a gap that a snapshot covers are removed | some of them; the next start removes those before a gap |
 //! | the log is opened, and its first segment created | a log without the new epoch |
 //! | `quorum-state` is written; the only voter names its new epoch there | an epoch without records, which is never used again |
 //! | in a cluster, the data directory gets `.corelane_controller` | the same |
@@ -156,6 +157,7 @@ impl<S: ShardSys> Quorum<S> {
         if let Some(epoch) = recovered_in {
             replica.set_recovered_in(epoch);
         }
+        found.trim_log(sys, &directory).await.map_err(broken)?;
         // This also reads segments that a snapshot covers.
         let opened = open_log(shard, LogState::Synced, Some(end)).await;
         let partition = opened.map_err(|error| damaged(&directory, &error, has_run))?;
@@ -186,7 +188,7 @@ impl<S: ShardSys> Quorum<S> {
         unfinished_write::repair(shard).await.map_err(damaged)?;
         let mut found = snapshots::read(&shard.sys, &directory).await.map_err(damaged)?;
         let has_had_log = has_run || (previous.state.is_some() && shard.settings.config.takes_members());
-        if has_had_log && !found.snapshots.has_segments {
+        if has_had_log && found.snapshots.bases.is_empty() {
             return Err(lost_log(&directory));
         }
         let has_begun = !found.recovered.image.features.is_empty();

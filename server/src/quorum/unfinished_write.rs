@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::log::names::parse_metadata_snapshot_name;
-use corelane_core::partition::Partition;
 
 use super::store::{self, LogState, open_log};
+use crate::metadata::segments::{base_of, last_header};
 use crate::shard::{Shard, ShardSys};
 use crate::sys::Sys;
 
@@ -79,11 +79,12 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
             log.close().await?;
         }
         UnfinishedWrite::Snapshot(end) => {
-            if let Some((_, epoch)) = newest.filter(|(newest_end, _)| *newest_end == end) {
+            let bases = Vec::from_iter(names.iter().filter_map(|it| base_of(&it.name)));
+            if let Some(snapshot) = newest.filter(|(newest_end, _)| *newest_end == end)
+                && !continues_snapshot(sys, &directory, &bases, snapshot).await?
+            {
                 let log = open_log(shard, LogState::Unsynced, None).await?;
-                if !continues_snapshot(&log.machine.borrow(), end, epoch) {
-                    log.truncate_fully_and_start_at(end).await?;
-                }
+                log.truncate_fully_and_start_at(end).await?;
                 log.close().await?;
             }
         }
@@ -91,8 +92,20 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
     UnfinishedWrite::end(sys, &directory).await
 }
 
-/// A follower loads a snapshot only if its log ends before it, or in an earlier epoch.
-fn continues_snapshot(log: &Partition, end: Offset, epoch: LeaderEpoch) -> bool {
-    let has_epoch = log.epochs().entries().last().is_some_and(|last| last.epoch >= epoch);
-    has_epoch && (log.segments()[0].base..=log.log_end()).contains(&end)
+/// Whether a segment has a batch that the log before the load cannot have had. That log ended before the snapshot, in
+/// an earlier epoch, or at the snapshot's end in another epoch. Damage elsewhere in the log does not hide the batch.
+async fn continues_snapshot<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    bases: &[Offset],
+    (end, epoch): (Offset, LeaderEpoch),
+) -> io::Result<bool> {
+    for base in bases.iter().rev() {
+        let Some(last) = last_header(sys, directory, *base).await? else { continue };
+        let (its_end, its_epoch) = (last.last_offset().plus(1), last.leader_epoch());
+        if (its_end > end && its_epoch >= epoch) || (its_end, its_epoch) == (end, epoch) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
