@@ -217,13 +217,16 @@ impl Writer {
         self.varint_groups(((value << 1) ^ (value >> 63)).cast_unsigned());
     }
 
-    /// Text.
+    /// Text. An error message is truncated to fit, because it may quote a text of the request.
     ///
     /// # Errors
     /// More than 32767 bytes.
     pub fn string(&mut self, text: &str, flexible: bool) -> Result<(), EncodeError> {
         let length = text.len();
         if length > STRING_BYTES_MAX {
+            if self.field.ends_with(".error_message") {
+                return self.string(&text[..text.floor_char_boundary(STRING_BYTES_MAX)], flexible);
+            }
             return Err(self.error(EncodeErrorKind::TooLong { length }));
         }
         if self.bytes_max.is_some_and(|max| self.small.len() + length > max.get()) {
@@ -462,6 +465,14 @@ mod tests {
 
     fn payload(length: usize) -> Bytes {
         vec![7; length].into()
+    }
+
+    #[test]
+    fn only_an_error_message_is_truncated() {
+        let text = "é".repeat(20_000);
+        let bytes = written(|writer| writer.field("Response.error_message").string(&text, false).unwrap());
+        assert_eq!(bytes[2..], text.as_bytes()[..32_766]);
+        assert!(Writer::new().field("Response.name").string(&text, false).is_err());
     }
 
     #[test]
