@@ -120,7 +120,7 @@ def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_wit
     content[70] ^= 1
     damaged.write_bytes(content)
     before = log_of(voter)
-    for mark in (None, f"snapshot {newest_snapshot(voter)}\n", f"append {newest_snapshot(voter)}\n"):
+    for mark in (None, f"snapshot {newest_snapshot(voter)}\n", f"append {newest_snapshot(voter)}\n", "append 1\n"):
         if mark:
             (voter.metadata_directory / "unfinished-write").write_text(mark)
         said = voter.refusal()

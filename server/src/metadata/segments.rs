@@ -7,7 +7,7 @@ use corelane_core::base::{FilePosition, Offset};
 use corelane_core::log::index::OffsetIndex;
 use corelane_core::log::names::{SegmentFile, SegmentFileKind};
 use corelane_core::record::BatchHeader;
-use corelane_core::record::header::{HEADER_BYTES, MAGIC};
+use corelane_core::record::header::HEADER_BYTES;
 
 use crate::logging::loggers;
 use crate::sys::{OpenMode, Sys};
@@ -38,14 +38,18 @@ pub(super) async fn tail_start<S: Sys>(
     Ok(if is_right { position } else { FilePosition(0) })
 }
 
-/// The last header that a walk through a segment reaches. No checksum is verified.
+/// The last header that a walk through a segment reaches. It may be damaged, since no checksum is verified.
 pub(crate) async fn last_header<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<Option<BatchHeader>> {
     let mut position = tail_start(sys, directory, base, Offset(i64::MAX)).await?;
     let log = sys.open(directory.join(SegmentFile::live(base, SegmentFileKind::Log).name()), OpenMode::Read).await?;
-    let mut last = None;
+    let mut last: Option<BatchHeader> = None;
     loop {
         let bytes = sys.read_at(&log, position, HEADER_BYTES).await?;
-        let Some(header) = BatchHeader::parse(&bytes).filter(|it| it.magic() == MAGIC) else { return Ok(last) };
+        let is_next = |header: &BatchHeader| match &last {
+            Some(last) => header.base_offset() == last.last_offset().plus(1),
+            None => header.bytes() != &[0; HEADER_BYTES],
+        };
+        let Some(header) = BatchHeader::parse(&bytes).filter(is_next) else { return Ok(last) };
         let Some(batch_bytes) = header.batch_bytes() else { return Ok(Some(header)) };
         position = position.plus(batch_bytes as u64);
         last = Some(header);
@@ -67,7 +71,7 @@ pub(super) async fn remove_before_gap<S: Sys>(
             continue;
         }
         tracing::warn!(target: loggers::SNAPSHOTS, from = end.0, to = bases[next].0,
-            "the metadata log has a gap that a snapshot covers, so the segments before it are removed");
+            "the metadata log has damage or a gap that a snapshot covers, so the segments before it are removed");
         // Order: the snapshot is durable before a segment is removed. The recovery removes their indexes.
         sys.sync_directory(directory.to_owned()).await?;
         for base in &bases[..next] {

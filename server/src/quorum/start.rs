@@ -164,7 +164,7 @@ impl<S: ShardSys> Quorum<S> {
         let log_end = partition.machine.borrow().log_end();
         if [end, replica.status().log_end] != [log_end; 2] {
             let message = format!("the log ends at offset {log_end}, and its records or a snapshot reach {end}");
-            return Err(broken(io::Error::new(io::ErrorKind::InvalidData, message)));
+            return Err(damaged(&directory, &io::Error::new(io::ErrorKind::InvalidData, message), has_run));
         }
         self.install(replica, MetadataStore::new(shard, partition, found));
         self.write_state().await.map_err(broken)?;

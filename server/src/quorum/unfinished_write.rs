@@ -71,6 +71,8 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
     let newest = names.iter().filter_map(|it| parse_metadata_snapshot_name(&it.name)).max();
     match unfinished {
         UnfinishedWrite::Append(from) => {
+            // A later snapshot shows that the mark is stale, and that the log was synced up to there.
+            let from = newest.map_or(from, |(end, _)| from.max(end));
             let log = open_log(shard, LogState::Unsynced, Some(from)).await?;
             let end = log.machine.borrow().log_end();
             if end < from {
