@@ -471,7 +471,7 @@ mod tests {
     fn only_an_error_message_is_truncated() {
         let text = "é".repeat(20_000);
         let bytes = written(|writer| writer.field("Response.error_message").string(&text, false).unwrap());
-        assert_eq!(bytes[2..], text.as_bytes()[..32_766]);
+        assert_eq!(bytes.get(2..), text.as_bytes().get(..32_766));
         assert!(Writer::new().field("Response.name").string(&text, false).is_err());
     }
 
