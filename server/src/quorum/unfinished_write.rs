@@ -104,7 +104,8 @@ async fn continues_snapshot<S: Sys>(
 ) -> io::Result<bool> {
     for base in bases.iter().rev() {
         let Some(last) = last_header(sys, directory, *base).await? else { continue };
-        let (its_end, its_epoch) = (last.last_offset().plus(1), last.leader_epoch());
+        let its_end = last.last_offset().plus(1);
+        let its_epoch = last.leader_epoch();
         if (its_end > end && its_epoch >= epoch) || (its_end, its_epoch) == (end, epoch) {
             return Ok(true);
         }
