@@ -149,7 +149,8 @@ def test_a_voter_with_a_gap_behind_a_snapshot_gives_a_follower_the_snapshot(quor
     voter.await_output("a gap that a snapshot covers")
     assert min(voter.metadata_directory.glob("*.log")) == segments[missing + 1]
     until("the follower has the snapshot", lambda: newest_snapshot(lagging) > 40)
-    assert set_quota(cluster, 100) == 0
+    # A new leader answers NOT_CONTROLLER until its controller is active.
+    until("the two commit a change", lambda: set_quota(cluster, 100) == 0)
 
 
 def test_a_load_is_completed_if_the_log_ends_at_the_snapshot_in_a_later_epoch(quorum_with):
