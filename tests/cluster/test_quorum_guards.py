@@ -147,8 +147,8 @@ def test_a_voter_with_a_gap_behind_a_snapshot_gives_a_follower_the_snapshot(quor
     cluster.spawn(voter)
     cluster.spawn(lagging)
     voter.await_output("a gap that a snapshot covers")
-    assert min(voter.metadata_directory.glob("*.log")) == segments[missing + 1]
     until("the follower has the snapshot", lambda: newest_snapshot(lagging) > 40)
+    assert min(voter.metadata_directory.glob("*.log")) == segments[missing + 1]
     # A new leader answers NOT_CONTROLLER until its controller is active.
     until("the two commit a change", lambda: set_quota(cluster, 100) == 0)
 
