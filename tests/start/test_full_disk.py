@@ -323,6 +323,25 @@ def test_deleting_a_topic_gives_a_full_disk_room(disk, broker_on, kind):
 
 
 @CORELANE
+def test_a_stop_names_the_full_disk_that_kept_a_log_from_opening(disk, broker_on, kind, tmp_path):
+    broker = broker_on(kind, **{"metadata.log.dir": str(tmp_path / "metadata")}).start()
+    create_topic(broker, "old")
+    ledger = Ledger(("old", 0), ("new", 0))
+    with Session(broker.address) as session:
+        assert ledger.produce(session, "old", 0) == 0
+        disk.fill()
+        assert create(session, "new") == KAFKA_STORAGE_ERROR
+    with pytest.raises(AssertionError, match=r"could not be opened: 1 \(no storage space\);.*make room"):
+        broker.stop()
+    disk.free()
+    broker.start()
+    with Session(broker.address) as session:
+        until_it_takes_records(ledger, session, ("old", 0), ("new", 0))
+        ledger.check(session)
+    broker.stop()
+
+
+@CORELANE
 def test_coordinators_go_on_when_there_is_room(disk, broker_on, kind):
     broker = broker_on(
         kind, **{"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}

@@ -141,7 +141,9 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
             // records.
             Availability::Refused => return None,
             _ if is_gone && !knows_losses && awaits_successor(partition, node) => directory::LOST,
-            Availability::Open | Availability::Failed => catalog.start.directories.0.get(log.directory)?.id,
+            Availability::Open | Availability::Failed | Availability::NoSpace => {
+                catalog.start.directories.0.get(log.directory)?.id
+            }
         };
         survey.has_lost_assignment |= directory == directory::LOST;
         (assigned != Some(directory)).then_some((

@@ -46,7 +46,7 @@ pub(super) async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>)
         errors.extend(failures);
     }
     let of_node = |error| failed(&shard.settings.data_directory, UNCLEAN, &error);
-    check_recovered(shard.catalog().held_partitions().saturating_sub(logs.len())).map_err(of_node)?;
+    check_recovered(shard.catalog().held_partitions().saturating_sub(logs.len()), 0).map_err(of_node)?;
     let (metadata_offsets, broker_epoch) = metadata_log.map_err(of_node)?;
     // The operator may remove a refused log. The controllers must not go on trusting that replica to be complete.
     let are_all_open = logs.iter().all(|log| log.availability == Availability::Open);
@@ -87,7 +87,8 @@ async fn close_directory<S: ShardSys>(
     for log in logs {
         unrecovered += usize::from(needs_recovery(sys, directory, log).await);
     }
-    check_recovered(unrecovered)?;
+    let without_space = logs.iter().filter(|log| log.availability == Availability::NoSpace).count();
+    check_recovered(unrecovered, without_space)?;
     let texts = CheckpointTexts::new(logs, CheckpointScope::All);
     shard.open_files.retry(sys, || texts.write(sys, &directory.path)).await?;
     let path = directory.path.join(CLEAN_SHUTDOWN);
@@ -96,18 +97,24 @@ async fn close_directory<S: ShardSys>(
 }
 
 /// A clean-shutdown file would make the next start skip logs that were not recovered since the last crash.
-fn check_recovered(unrecovered: usize) -> io::Result<()> {
+///
+/// The error names a full disk only if room is all that these logs lack.
+fn check_recovered(unrecovered: usize, without_space: usize) -> io::Result<()> {
     if unrecovered == 0 {
         return Ok(());
     }
-    Err(io::Error::other(format!("logs that could not be opened: {unrecovered}; the next start checks all logs again")))
+    let full = io::ErrorKind::StorageFull;
+    let (kind, cause) =
+        if without_space == unrecovered { (full, format!(" ({full})")) } else { (io::ErrorKind::Other, String::new()) };
+    let message = format!("logs that could not be opened: {unrecovered}{cause}; the next start checks all logs again");
+    Err(io::Error::new(kind, message))
 }
 
 /// Whether a log must be recovered by the next start, although all open logs are closed.
 async fn needs_recovery<S: ShardSys>(sys: &S, directory: &LogDirectory, log: &CheckpointOffsets) -> bool {
     match log.availability {
         Availability::Open => false,
-        Availability::Failed | Availability::Lost => true,
+        Availability::Failed | Availability::NoSpace | Availability::Lost => true,
         // A refused log is as the last run left it.
         Availability::Refused if directory.checkpoints.previous == PreviousRun::Stopped => false,
         // A topic that was always tiered has no files here.

@@ -262,6 +262,7 @@ impl<S: ShardSys> Partitions<S> {
             let (directory, availability) = match log.cause {
                 OpenFailure::Content => (log.directory_index, Availability::Refused),
                 OpenFailure::Lost => (log.directory_index, Availability::Lost),
+                OpenFailure::Device if log.lacks_space => (log.directory_index, Availability::NoSpace),
                 OpenFailure::Device => (log.directory_index, Availability::Failed),
                 OpenFailure::Busy => (start.log_locations.get(*key).directory?, Availability::Failed),
             };

@@ -37,6 +37,8 @@ pub enum Availability {
     Open,
     /// It could not be opened, which is tried again.
     Failed,
+    /// The same, because its disk is full.
+    NoSpace,
     /// It was refused for its content, and stays offline until the next start.
     Refused,
     /// It has lost records, and is opened once the controllers know that.
