@@ -1,5 +1,6 @@
 """Does a voter refuse to start or to vote when it could make the quorum lose committed records?"""
 
+import itertools
 import shutil
 import struct
 from pathlib import Path
@@ -130,6 +131,57 @@ def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_wit
     before = log_of(voter)
     assert "are missing" in voter.refusal()
     assert log_of(voter) == before
+
+
+def test_a_raised_base_offset_behind_a_snapshot_truncates_nothing(quorum_with):
+    """No checksum covers that field, and the wrong offset lies beyond all that is known to be synced."""
+    _, voter = killed_with_snapshots(quorum_with)
+    damaged = sorted(voter.metadata_directory.glob("*.log"))[1]
+    content = bytearray(damaged.read_bytes())
+    content[5] ^= 1
+    damaged.write_bytes(content)
+    before = log_of(voter)
+    (voter.metadata_directory / "unfinished-write").write_text("append 1\n")
+    assert f"{damaged.name} is corrupt at byte 0" in voter.refusal()
+    assert log_of(voter) == before
+
+
+def with_records_beyond_a_snapshot(quorum_with):
+    """A killed standby with one segment and one snapshot, of which the segment has later records."""
+    settings = {"metadata.log.max.record.bytes.between.snapshots": 4000, "metadata.max.idle.interval.ms": 0}
+    cluster = quorum_with(is_combined=False, settings=settings).start()
+    voter = cluster.standbys()[0]
+    rates = itertools.count(1)
+    until("it has a snapshot", lambda: set_quota(cluster, next(rates)) == 0 and newest_snapshot(voter))
+    for _ in range(10):
+        assert set_quota(cluster, next(rates)) == 0
+    cluster.await_caught_up()
+    for node in cluster.voters.values():
+        node.kill()
+    (voter.metadata_directory / "committed-offset").unlink()
+    return voter, newest_snapshot(voter)
+
+
+def test_a_segment_that_overlaps_the_next_is_no_gap(quorum_with):
+    voter, end = with_records_beyond_a_snapshot(quorum_with)
+    before = log_of(voter)
+    (voter.metadata_directory / f"{end:020}.log").touch()
+    assert f"overlaps {end:020}.log" in voter.refusal()
+    assert log_of(voter) == before
+
+
+def test_damage_does_not_make_a_loaded_snapshot_look_unfinished(quorum_with):
+    voter, end = with_records_beyond_a_snapshot(quorum_with)
+    folder, later = voter.metadata_directory, log_of(voter)
+    while struct.unpack_from(">q", later)[0] < end:
+        later = later[12 + struct.unpack_from(">i", later, 8)[0] :]
+    for damaged in (bytes(512) + later[512:], struct.pack(">q", 1) + later[8:]):
+        for path in [*folder.glob("*.log"), *folder.glob("*index")]:
+            path.unlink()
+        (folder / f"{end:020}.log").write_bytes(damaged)
+        (folder / "unfinished-write").write_text(f"snapshot {end}\n")
+        assert "Replace a dead voter" in voter.refusal()
+        assert segment(folder).read_bytes() == damaged
 
 
 @pytest.mark.parametrize("ending", ["kill", "stop"])

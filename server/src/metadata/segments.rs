@@ -3,7 +3,8 @@
 use std::io;
 use std::path::Path;
 
-use corelane_core::base::{FilePosition, Offset};
+use corelane_core::base::{FilePosition, LeaderEpoch, Offset};
+use corelane_core::limits::RECOVERY_CHUNK_BYTES;
 use corelane_core::log::index::OffsetIndex;
 use corelane_core::log::names::{SegmentFile, SegmentFileKind};
 use corelane_core::record::BatchHeader;
@@ -56,19 +57,56 @@ pub(crate) async fn last_header<S: Sys>(sys: &S, directory: &Path, base: Offset)
     }
 }
 
-/// Removes the segments before a gap that the snapshot with this end covers. A follower could not read across the gap,
-/// and gets the snapshot instead. Kafka leaves such a gap if it crashes while it loads a snapshot.
+/// Whether a segment shows that it has no batch of `epoch` or later. One that cannot be walked to its end does not.
+pub(crate) async fn is_before_epoch<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    base: Offset,
+    epoch: LeaderEpoch,
+) -> io::Result<bool> {
+    let log = sys.open(directory.join(SegmentFile::live(base, SegmentFileKind::Log).name()), OpenMode::Read).await?;
+    let mut position = FilePosition(0);
+    let mut next_offset = base;
+    while let Some(header) = BatchHeader::parse(&sys.read_at(&log, position, HEADER_BYTES).await?)
+        && let Some(batch_bytes) = header.batch_bytes()
+        && header.base_offset() == next_offset
+        && header.leader_epoch() < epoch
+    {
+        position = position.plus(batch_bytes as u64);
+        next_offset = header.last_offset().plus(1);
+    }
+    // Only the zeros of reserved space may follow.
+    let end = FilePosition(sys.len(&log)?);
+    let mut is_clean = position <= end;
+    while is_clean && position < end {
+        is_clean = sys.read_at(&log, position, RECOVERY_CHUNK_BYTES).await?.iter().all(|byte| *byte == 0);
+        position = position.plus(RECOVERY_CHUNK_BYTES as u64);
+    }
+    Ok(is_clean)
+}
+
+/// Removes the segments before a gap that this snapshot covers. A follower could not read across the gap, and gets the
+/// snapshot instead. Kafka leaves such a gap if it crashes while it loads a snapshot.
+///
+/// # Errors
+/// The segment before the gap has records beyond the snapshot, and they have not diverged from it.
 pub(super) async fn remove_before_gap<S: Sys>(
     sys: &S,
     directory: &Path,
     bases: &[Offset],
-    snapshot_end: Offset,
+    (snapshot_end, snapshot_epoch): (Offset, LeaderEpoch),
 ) -> io::Result<()> {
     for next in (1..bases.partition_point(|base| *base <= snapshot_end)).rev() {
         let base = bases[next - 1];
-        let end = last_header(sys, directory, base).await?.map_or(base, |last| last.last_offset().plus(1));
+        let last = last_header(sys, directory, base).await?;
+        let end = last.as_ref().map_or(base, |last| last.last_offset().plus(1));
         if end == bases[next] {
             continue;
+        }
+        if end > snapshot_end && last.is_some_and(|last| last.leader_epoch() >= snapshot_epoch) {
+            let [first, second] = [base, bases[next]].map(|base| SegmentFile::live(base, SegmentFileKind::Log).name());
+            let message = format!("segment {first} ends at offset {end}, and so overlaps {second}");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         tracing::warn!(target: loggers::SNAPSHOTS, from = end.0, to = bases[next].0,
             "the metadata log has damage or a gap that a snapshot covers, so the segments before it are removed");

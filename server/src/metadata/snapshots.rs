@@ -83,8 +83,8 @@ pub(crate) struct FoundSnapshots {
 impl FoundSnapshots {
     /// Shortens the log to the part behind its last gap, if the newest snapshot covers that gap.
     pub(crate) async fn trim_log<S: Sys>(&self, sys: &S, directory: &Path) -> io::Result<()> {
-        let Some(((end, _), _)) = self.files.last_key_value() else { return Ok(()) };
-        remove_before_gap(sys, directory, &self.bases, *end).await
+        let Some((newest, _)) = self.files.last_key_value() else { return Ok(()) };
+        remove_before_gap(sys, directory, &self.bases, *newest).await
     }
 }
 

@@ -14,7 +14,7 @@ use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::log::names::parse_metadata_snapshot_name;
 
 use super::store::{self, LogState, open_log};
-use crate::metadata::segments::{base_of, last_header};
+use crate::metadata::segments::{base_of, is_before_epoch, last_header};
 use crate::shard::{Shard, ShardSys};
 use crate::sys::Sys;
 
@@ -94,8 +94,8 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
     UnfinishedWrite::end(sys, &directory).await
 }
 
-/// Whether a segment has a batch that the log before the load cannot have had. That log ended before the snapshot, in
-/// an earlier epoch, or at the snapshot's end in another epoch. Damage elsewhere in the log does not hide the batch.
+/// Whether a segment may have a batch that the log before the load cannot have had. That log ended before the snapshot,
+/// in an earlier epoch, or at the snapshot's end in another epoch. A damaged segment behind the snapshot counts too.
 async fn continues_snapshot<S: Sys>(
     sys: &S,
     directory: &Path,
@@ -103,6 +103,9 @@ async fn continues_snapshot<S: Sys>(
     (end, epoch): (Offset, LeaderEpoch),
 ) -> io::Result<bool> {
     for base in bases.iter().rev() {
+        if *base >= end && !is_before_epoch(sys, directory, *base, epoch).await? {
+            return Ok(true);
+        }
         let Some(last) = last_header(sys, directory, *base).await? else { continue };
         let its_end = last.last_offset().plus(1);
         let its_epoch = last.leader_epoch();

@@ -224,7 +224,7 @@ impl Writer {
     pub fn string(&mut self, text: &str, flexible: bool) -> Result<(), EncodeError> {
         let length = text.len();
         if length > STRING_BYTES_MAX {
-            if self.field.ends_with(".error_message") {
+            if self.field.ends_with("error_message") {
                 return self.string(&text[..text.floor_char_boundary(STRING_BYTES_MAX)], flexible);
             }
             return Err(self.error(EncodeErrorKind::TooLong { length }));

@@ -49,6 +49,10 @@ pub struct SegmentScan {
     good_end: FilePosition,
     /// Least offset that the next batch may begin with.
     next_offset: Offset,
+    /// If the last good batch has skipped offsets: its position, and the offset that was next before it.
+    jump: Option<(FilePosition, Offset)>,
+    /// The header that ended the scan has an offset within that jump.
+    is_jump_refuted: bool,
     batch: Option<OpenBatch>,
     end: Option<ScanEnd>,
 }
@@ -170,6 +174,8 @@ impl SegmentScan {
             index,
             unproven_entry,
             next_offset: base_offset,
+            jump: None,
+            is_jump_refuted: false,
             batch: None,
             end: None,
         }
@@ -239,6 +245,15 @@ impl SegmentScan {
         })
     }
 
+    /// The last good batch, if the [damage](Self::damage) behind it shows that its base offset is too high. No checksum
+    /// covers that field, and a gap in the offsets is valid by itself.
+    #[must_use]
+    pub fn raised_batch(&self) -> Option<Damage> {
+        let (position, next_offset) = self.jump.filter(|_| self.is_jump_refuted)?;
+        let damage = self.damage()?;
+        Some(Damage { position, next_offset, bytes: damage.bytes + (damage.position.0 - position.0), ..damage })
+    }
+
     /// The indexes of the good part.
     #[must_use]
     pub fn into_index(self) -> IndexBuilder {
@@ -265,6 +280,8 @@ impl SegmentScan {
             return Err(DamageKind::Torn);
         }
         if !self.continues_offsets(&header) {
+            let base = header.base_offset();
+            self.is_jump_refuted = self.jump.is_some_and(|(_, from)| from < base && base < self.next_offset);
             return Err(DamageKind::OffsetOrder);
         }
         let (read, checksum) = if header.is_legacy() {
@@ -319,7 +336,9 @@ impl SegmentScan {
             self.end = Some(if is_unproven { ScanEnd::WrongIndex } else { ScanEnd::Damaged(DamageKind::Checksum) });
             return;
         }
-        self.unproven_entry = None;
+        let is_proven_by_index = self.unproven_entry.take().is_some();
+        let jumps = !is_proven_by_index && header.base_offset() > self.next_offset;
+        self.jump = jumps.then_some((self.good_end, self.next_offset));
         let bytes = batch.end.0 - self.good_end.0;
         self.index.add_batch(self.good_end, bytes, header.last_offset(), header.max_timestamp());
         self.good_end = batch.end;

@@ -234,6 +234,31 @@ fn offsets_that_go_back_end_the_log_though_their_checksums_are_right() {
 }
 
 #[test]
+fn the_batch_behind_a_raised_base_offset_points_to_it() {
+    let (log, batches) = segment(&mut Random::new(4), 4);
+    let mut start = 0;
+    for (number, batch) in batches.iter().enumerate() {
+        let mut damaged = log.clone();
+        damaged[start + 5] ^= 1;
+        let raised = run(&damaged, (MIN, MIN), (&[], &[]), 256).1.raised_batch();
+        let expected = (number + 1 < batches.len()).then(|| (FilePosition(start as u64), batch.header().base_offset()));
+        assert_eq!(raised.map(|it| (it.position, it.next_offset)), expected);
+        start += batch.bytes().len();
+    }
+}
+
+#[test]
+fn a_gap_before_a_torn_or_an_older_batch_is_no_raised_offset() {
+    let (_, batches) = segment(&mut Random::new(4), 2);
+    let far = batches[1].stamped(BASE.plus(5_000), LeaderEpoch(0));
+    for tail in [&[0; 100], &batches[1].bytes()[..70], &batches[0].bytes()[..]] {
+        let log = [&batches[0].bytes()[..], far.bytes(), tail].concat();
+        let (_, scan, _) = run(&log, (MIN, MIN), (&[], &[]), 256);
+        assert!(scan.damage().is_some() && scan.raised_batch().is_none());
+    }
+}
+
+#[test]
 fn only_the_first_batch_may_be_too_far_ahead_for_the_index() {
     let (_, batches) = segment(&mut Random::new(4), 2);
     let far = batches[1].stamped(BASE.plus(i64::from(i32::MAX) + 1), LeaderEpoch(0));

@@ -298,6 +298,13 @@ impl<S: Sys> Recovery<'_, S> {
                     "its batches from offset {next_offset} on are missing, and were fsynced"
                 )));
             }
+            if let Some(next) = later.first().filter(|next| next.base_offset <= scope.kept_to) {
+                return Err(unusable_log(format!(
+                    "{} is corrupt: it ends at offset {next_offset}, but the next segment begins at {}",
+                    path_of(directory, base, SegmentFileKind::Log).display(),
+                    next.base_offset
+                )));
+            }
             tracing::warn!(directory = %directory.display(), next_offset, segments, "log truncated where batches are missing");
             remove_segments_durably(sys, directory, later).await?;
             self.is_truncated = true;

@@ -91,7 +91,12 @@ impl SegmentToScan<'_> {
         let good_end = scan.good_end();
         let next_offset = scan.next_offset();
         let damage = scan.damage();
+        if let Some(raised) = scan.raised_batch() {
+            // Its wrong offset would make the damage behind it seem to lie beyond all that was synced.
+            self.refuse_unless_torn(sys, &log, raised).await?;
+        }
         if let Some(damage) = damage {
+            self.refuse_unless_torn(sys, &log, damage).await?;
             self.truncate_at_damage(sys, &log, damage).await?;
         }
         // Order: once the other indexes exist, no start looks for the aborts again.
@@ -172,11 +177,8 @@ impl SegmentToScan<'_> {
         Ok((open(SegmentFileKind::OffsetIndex).await?, open(SegmentFileKind::TimeIndex).await?))
     }
 
-    /// Truncates the log in front of `damage`.
-    ///
-    /// # Errors
-    /// The log is [refused](super::unusable) if no crash explains the damage. No file is changed then.
-    async fn truncate_at_damage<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
+    /// [Refuses](super::unusable) the log if no crash explains the damage.
+    async fn refuse_unless_torn<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
         let path = path_of(self.directory, self.base, SegmentFileKind::Log);
         let Damage { kind, position, next_offset, .. } = damage;
         let examined = sys.read_at(log, position, damage.examined_bytes()).await?;
@@ -190,6 +192,13 @@ impl SegmentToScan<'_> {
                 path.display()
             )));
         }
+        Ok(())
+    }
+
+    /// Truncates the log in front of `damage`.
+    async fn truncate_at_damage<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
+        let path = path_of(self.directory, self.base, SegmentFileKind::Log);
+        let Damage { kind, position, next_offset, .. } = damage;
         tracing::warn!(
             target: LOGGER, segment = %path.display(),
             bytes = sys.len(log)?.saturating_sub(position.0),
