@@ -105,7 +105,7 @@ pub(super) async fn remove_before_gap<S: Sys>(
         }
         if end > snapshot_end && last.is_some_and(|last| last.leader_epoch() >= snapshot_epoch) {
             let [first, second] = [base, bases[next]].map(|base| SegmentFile::live(base, SegmentFileKind::Log).name());
-            let message = format!("segment {first} ends at offset {end}, and so overlaps {second}");
+            let message = format!("segment {first} ends at offset {end}, so it is corrupt or overlaps {second}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         tracing::warn!(target: loggers::SNAPSHOTS, from = end.0, to = bases[next].0,

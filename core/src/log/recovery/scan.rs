@@ -49,10 +49,10 @@ pub struct SegmentScan {
     good_end: FilePosition,
     /// Least offset that the next batch may begin with.
     next_offset: Offset,
-    /// If the last good batch has skipped offsets: its position, and the offset that was next before it.
-    jump: Option<(FilePosition, Offset)>,
-    /// The header that ended the scan has an offset within that jump.
-    is_jump_refuted: bool,
+    /// If nothing vouches for the offsets of the last good batch: its position, and the offset that was next before it.
+    doubtful: Option<(FilePosition, Offset)>,
+    /// The header that ended the scan has an offset that this batch has passed.
+    is_contradicted: bool,
     batch: Option<OpenBatch>,
     end: Option<ScanEnd>,
 }
@@ -174,8 +174,8 @@ impl SegmentScan {
             index,
             unproven_entry,
             next_offset: base_offset,
-            jump: None,
-            is_jump_refuted: false,
+            doubtful: None,
+            is_contradicted: false,
             batch: None,
             end: None,
         }
@@ -245,11 +245,11 @@ impl SegmentScan {
         })
     }
 
-    /// The last good batch, if the [damage](Self::damage) behind it shows that its base offset is too high. No checksum
-    /// covers that field, and a gap in the offsets is valid by itself.
+    /// The last good batch, if the [damage](Self::damage) behind it shows that its offsets are too high. No checksum
+    /// covers the base offset, and a gap is valid by itself. The count is unproven where checksums are not computed.
     #[must_use]
     pub fn raised_batch(&self) -> Option<Damage> {
-        let (position, next_offset) = self.jump.filter(|_| self.is_jump_refuted)?;
+        let (position, next_offset) = self.doubtful.filter(|_| self.is_contradicted)?;
         let damage = self.damage()?;
         Some(Damage { position, next_offset, bytes: damage.bytes + (damage.position.0 - position.0), ..damage })
     }
@@ -281,7 +281,7 @@ impl SegmentScan {
         }
         if !self.continues_offsets(&header) {
             let base = header.base_offset();
-            self.is_jump_refuted = self.jump.is_some_and(|(_, from)| from < base && base < self.next_offset);
+            self.is_contradicted = self.doubtful.is_some_and(|(_, from)| from < base && base < self.next_offset);
             return Err(DamageKind::OffsetOrder);
         }
         let (read, checksum) = if header.is_legacy() {
@@ -337,8 +337,8 @@ impl SegmentScan {
             return;
         }
         let is_proven_by_index = self.unproven_entry.take().is_some();
-        let jumps = !is_proven_by_index && header.base_offset() > self.next_offset;
-        self.jump = jumps.then_some((self.good_end, self.next_offset));
+        let is_doubtful = !is_proven_by_index && (header.base_offset() > self.next_offset || batch.checksum.is_none());
+        self.doubtful = is_doubtful.then_some((self.good_end, self.next_offset));
         let bytes = batch.end.0 - self.good_end.0;
         self.index.add_batch(self.good_end, bytes, header.last_offset(), header.max_timestamp());
         self.good_end = batch.end;

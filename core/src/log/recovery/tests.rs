@@ -234,15 +234,18 @@ fn offsets_that_go_back_end_the_log_though_their_checksums_are_right() {
 }
 
 #[test]
-fn the_batch_behind_a_raised_base_offset_points_to_it() {
+fn the_batch_behind_a_raised_offset_points_to_it() {
     let (log, batches) = segment(&mut Random::new(4), 4);
     let mut start = 0;
     for (number, batch) in batches.iter().enumerate() {
-        let mut damaged = log.clone();
-        damaged[start + 5] ^= 1;
-        let raised = run(&damaged, (MIN, MIN), (&[], &[]), 256).1.raised_batch();
         let expected = (number + 1 < batches.len()).then(|| (FilePosition(start as u64), batch.header().base_offset()));
-        assert_eq!(raised.map(|it| (it.position, it.next_offset)), expected);
+        // A byte of the base offset, and one of the last offset's delta.
+        for (at, checksums_from) in [(5, MIN), (24, MAX)] {
+            let mut damaged = log.clone();
+            damaged[start + at] ^= 1;
+            let raised = run(&damaged, (MIN, checksums_from), (&[], &[]), 256).1.raised_batch();
+            assert_eq!(raised.map(|it| (it.position, it.next_offset)), expected, "byte {at} of batch {number}");
+        }
         start += batch.bytes().len();
     }
 }
