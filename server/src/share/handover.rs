@@ -91,6 +91,8 @@ impl<S: ShardSys> Shares<S> {
         let now = self.shard.sys.now();
         let longest_ms = DRAIN_MS_MAX + DRAIN_HOLD_MS;
         let (since, until) = match drain {
+            // A last step may follow the change. It must not use up the drain of this broker's next leadership.
+            Drain::Partitions(_) if self.led_log(entry.partition).is_err() => return entry.has_task.get().into(),
             Drain::Partitions(_) => {
                 let recent = entry.drain.get().filter(|(since, _)| now < since.plus_ms(DRAIN_PERIOD_MS));
                 let (since, until) = recent.unwrap_or((now, now));
