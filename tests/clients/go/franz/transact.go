@@ -2,13 +2,26 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"corelane/tests/clients/lines"
 )
+
+// initialize asks again if a connection is refused. franz-go gives up once two lookups of the coordinator in a row have
+// gone to brokers that are down, even if another one runs.
+func initialize(ctx context.Context, client *kgo.Client) (err error) {
+	for range 3 {
+		if _, _, err = client.ProducerID(ctx); !errors.Is(err, syscall.ECONNREFUSED) {
+			break
+		}
+	}
+	return err
+}
 
 // transact closes the client without ending a transaction that is left open. Without rounds it initializes the producer
 // nevertheless, which franz-go otherwise does when something is written.
@@ -34,7 +47,7 @@ func transact(ctx context.Context, asked lines.Request) error {
 		return err
 	}
 	defer client.Close()
-	if _, _, err := client.ProducerID(ctx); err != nil {
+	if err := initialize(ctx, client); err != nil {
 		return err
 	}
 	for _, round := range asked.Rounds {
