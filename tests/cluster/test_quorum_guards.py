@@ -114,12 +114,17 @@ def log_of(voter) -> bytes:
     return b"".join(batches(path.read_bytes()) for path in sorted(voter.metadata_directory.glob("*.log")))
 
 
+def flip_in_second_segment(voter, position: int) -> Path:
+    path = sorted(voter.metadata_directory.glob("*.log"))[1]
+    content = bytearray(path.read_bytes())
+    content[position] ^= 1
+    path.write_bytes(content)
+    return path
+
+
 def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_with):
     _, voter = killed_with_snapshots(quorum_with)
-    damaged = sorted(voter.metadata_directory.glob("*.log"))[1]
-    content = bytearray(damaged.read_bytes())
-    content[70] ^= 1
-    damaged.write_bytes(content)
+    damaged = flip_in_second_segment(voter, 70)
     before = log_of(voter)
     for mark in (None, f"snapshot {newest_snapshot(voter)}\n", f"append {newest_snapshot(voter)}\n", "append 1\n"):
         if mark:
@@ -136,10 +141,7 @@ def test_damage_behind_a_snapshot_is_refused_and_nothing_is_truncated(quorum_wit
 def test_a_raised_base_offset_behind_a_snapshot_truncates_nothing(quorum_with):
     """No checksum covers that field, and the wrong offset lies beyond all that is known to be synced."""
     _, voter = killed_with_snapshots(quorum_with)
-    damaged = sorted(voter.metadata_directory.glob("*.log"))[1]
-    content = bytearray(damaged.read_bytes())
-    content[5] ^= 1
-    damaged.write_bytes(content)
+    damaged = flip_in_second_segment(voter, 5)
     before = log_of(voter)
     (voter.metadata_directory / "unfinished-write").write_text("append 1\n")
     assert f"{damaged.name} is corrupt at byte 0" in voter.refusal()
