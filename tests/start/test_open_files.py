@@ -3,7 +3,7 @@
 import os
 import resource
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
@@ -33,6 +33,15 @@ def limited(brokers, kind: str, files_max: int = FILES_MAX):
 
 def open_files(broker) -> int:
     return len(os.listdir(f"/proc/{broker.process.pid}/fd"))
+
+
+def open_paths(broker) -> set[str]:
+    directory = f"/proc/{broker.process.pid}/fd"
+    paths = set()
+    for name in os.listdir(directory):
+        with suppress(FileNotFoundError):
+            paths.add(os.readlink(f"{directory}/{name}"))
+    return paths
 
 
 def allow_files(broker, count: int) -> None:
@@ -125,8 +134,8 @@ def test_a_clean_stop_needs_few_descriptors(brokers, kind):
 @CORELANE
 def test_logs_give_up_files_for_connections(brokers, kind):
     """The first shard accepts connections, and needs the files of the other shard too."""
-    # An eighth of the limit stays open for readers.
-    broker = limited(brokers, kind, 2048)
+    # An eighth of the limit stays open. That must hold the indexes too, which are written at any time after a roll.
+    broker = limited(brokers, kind, 8192)
     needed = open_files(broker) + PARTITIONS
     create_topic(broker, "t", partitions=PARTITIONS, segment_ms=1000)
     now_ms = int(time.time() * 1000)
@@ -135,7 +144,8 @@ def test_logs_give_up_files_for_connections(brokers, kind):
         write_to_each(session, PARTITIONS, base_timestamp=now_ms - 5_000)
         write_to_each(session, PARTITIONS, base_timestamp=now_ms)
         assert read_all(session, PARTITIONS) == {(0, 1)}
-        assert open_files(broker) >= needed + PARTITIONS, "the segments that have ended are open"
+        ended = {str(broker.directory / f"t-{index}" / f"{0:020}.log") for index in range(PARTITIONS)}
+        assert ended <= open_paths(broker), "the segments that have ended are open"
         allow_files(broker, needed + PARTITIONS)
         for _ in range(PARTITIONS - OTHER_FILES_MAX):
             assert stack.enter_context(Session(broker.address)).end_offset("t") == 2
