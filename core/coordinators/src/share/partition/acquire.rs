@@ -172,7 +172,7 @@ impl SharePartition {
     }
 
     /// Only the available offsets among these can be acquired.
-    fn reach(&self) -> Range<Offset> {
+    pub(super) fn reach(&self) -> Range<Offset> {
         let start = self.takeover().map_or(self.window.start(), |takeover| takeover.end);
         start..self.order.as_ref().map_or(Offset(i64::MAX), |order| order.deliverable_end()).min(self.horizon())
     }

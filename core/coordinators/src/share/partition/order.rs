@@ -184,6 +184,18 @@ impl SharePartition {
         }
     }
 
+    /// After a load, the window also counts the records that are not admitted yet, and those of a takeover.
+    fn has_ready(&self, records: i64) -> bool {
+        let (reach, mut left) = (self.reach(), records);
+        let reaches_all = reach.start <= self.window.start() && self.window.end() <= reach.end;
+        self.window.count(Kind::Available) >= records
+            && (reaches_all
+                || self.ready().any(|(offsets, _)| {
+                    left -= length(&offsets);
+                    left <= 0
+                }))
+    }
+
     /// The batches to open before a fetch: that of the next record if its bytes are not cached, or else new ones while
     /// fewer than `ready_min` records are ready.
     pub fn next_opening(&mut self, ready_min: i64) -> Option<Opening> {
@@ -194,7 +206,7 @@ impl SharePartition {
         let first = self.ready().next().map(|(offsets, _)| offsets.start);
         let (from, end) = match first.filter(|first| is_missing(*first)) {
             Some(first) => (first, order.known_end),
-            None if first.is_some() && self.window.count(Kind::Available) >= ready_min => return None,
+            None if first.is_some() && self.has_ready(ready_min) => return None,
             None => (self.admissible()?, Offset(i64::MAX)),
         };
         let open_end = self.window.first(Kind::Final, from..end).map_or(end, |(finished, _)| finished.start);

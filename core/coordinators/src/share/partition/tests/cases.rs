@@ -72,6 +72,15 @@ fn ten_thousand_records_of_a_stuck_key_stop_the_partition_until_it_goes_on() {
 }
 
 #[test]
+fn after_a_load_a_key_does_not_wait_for_the_backlog_of_another() {
+    let mut leader = filled(ORDERED, 3_502, |offset| offset / 3_500);
+    assert_eq!(work(&mut leader, |offset| offset != 3_500), [0, 3_500, 3_501]);
+    leader.load(None);
+    let delivered = work(&mut leader, |_| false);
+    assert!(delivered[..5].contains(&3_501), "{:?}", delivered.iter().position(|offset| *offset == 3_501));
+}
+
+#[test]
 fn pauses_between_finished_records_store_at_most_twenty_thousand_ranges() {
     let mut leader = filled(BACKING_OFF, 21_000, |_| 0);
     assert_eq!(work(&mut leader, |offset| offset % 2 == 0).len(), 19_999);
