@@ -100,6 +100,46 @@ def test_damage_that_no_crash_explains_is_refused(brokers, broker_kind, ending, 
         assert session.produce("t", batch()).base_offset == 3
 
 
+@pytest.mark.parametrize(
+    ("byte", "is_copied", "cause"),
+    [
+        pytest.param(5, False, f"{SEGMENT} is corrupt at byte {BATCH_BYTES}, where offset 1 is next", id="base offset"),
+        pytest.param(24, False, f"{SEGMENT} is corrupt at byte {BATCH_BYTES}, where offset 1 is next", id="count"),
+        pytest.param(5, True, "but the active segment begins at 3; remove the .swap files", id="in the cleaner's copy"),
+    ],
+)
+def test_a_raised_offset_at_the_end_of_a_segment_costs_no_later_one(brokers, broker_kind, byte, is_copied, cause):
+    broker = with_records(brokers, broker_kind)
+    broker.stop()
+    partition = broker.directory / "t-0"
+    replace_segments(partition, {0: batch(0) + batch(1), 2: batch(2), 3: batch(3)})
+    flip(partition / SEGMENT, BATCH_BYTES + byte)
+    if is_copied:
+        shutil.copy(partition / SEGMENT, partition / f"{SEGMENT}.swap")
+    before = files(partition)
+    assert_only_t_is_offline(broker.start())
+    assert files(partition) == before
+    assert cause in broker.log_path.read_text()
+
+
+def test_a_torn_base_offset_does_not_blame_the_synced_batch_before_it(brokers, broker_kind):
+    broker = brokers.create(broker_kind).start()
+    create_topic(broker, "t")
+    first = Batch([(None, b"x")] * 300).encode()
+    with Session(broker.address) as session:
+        assert session.produce("t", first).error == 0
+    broker.stop()
+    with Session(broker.start().address) as session:
+        assert session.end_offset("t") == 300
+    end(broker, "loss of power")
+    # Only the last byte of the base offset has reached the disk, so it names an offset of the first batch.
+    with open(broker.directory / "t-0" / SEGMENT, "r+b") as segment:
+        segment.seek(len(first))
+        segment.write(bytes(7) + batch(300)[7:])
+    with Session(broker.start().address) as session:
+        assert session.produce("t", batch()).base_offset == 300
+
+
 def with_a_refused_log(brokers, broker_kind):
     broker = with_records(brokers, broker_kind)
     broker.stop()

@@ -33,6 +33,9 @@ pub enum DamageKind {
     /// Its offsets lie below those before it, or too far from the segment's first for an index entry.
     #[error("the offsets of the batch do not continue those of the segment")]
     OffsetOrder,
+    /// The segment is whole, but the next one begins at one of its offsets.
+    #[error("the segment ends beyond the first offset of the next one")]
+    Overlap,
 }
 
 /// The first damage in a segment.
@@ -54,6 +57,16 @@ impl Damage {
     #[must_use]
     pub fn examined_bytes(&self) -> usize {
         usize::try_from(self.bytes).unwrap_or(usize::MAX).min(DAMAGE_EXAMINED_BYTES_MAX)
+    }
+
+    /// Whether these bytes begin with a batch whose offsets are right: it leaves no gap, and its checksum matches.
+    #[must_use]
+    pub fn begins_intact(&self, examined: &[u8]) -> bool {
+        BatchHeader::parse(examined).is_some_and(|header| {
+            let payload = header.stored_bytes().and_then(|bytes| examined.get(HEADER_BYTES..bytes));
+            header.base_offset() == self.next_offset
+                && payload.is_some_and(|payload| crc32c::crc32c_append(header.covered_crc(), payload) == header.crc())
+        })
     }
 
     fn is_unfinished_write(&self, examined: &[u8]) -> bool {

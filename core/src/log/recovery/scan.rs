@@ -245,12 +245,24 @@ impl SegmentScan {
         })
     }
 
-    /// The last good batch, if the [damage](Self::damage) behind it shows that its offsets are too high. No checksum
-    /// covers the base offset, and a gap is valid by itself. The count is unproven where checksums are not computed.
+    /// The end of a whole segment, if it lies beyond the first offset of the next one.
     #[must_use]
-    pub fn raised_batch(&self) -> Option<Damage> {
-        let (position, next_offset) = self.doubtful.filter(|_| self.is_contradicted)?;
-        let damage = self.damage()?;
+    pub fn overlap(&self, next_base: Offset) -> Option<Damage> {
+        (self.step() == ScanStep::Done(ScanEnd::Whole) && self.next_offset > next_base).then_some(Damage {
+            kind: DamageKind::Overlap,
+            position: self.good_end,
+            bytes: 0,
+            next_offset: self.next_offset,
+            has_indexed_successor: false,
+        })
+    }
+
+    /// The last good batch, if the `damage` behind it suggests that its offsets are too high. No checksum covers the
+    /// base offset, and a gap is valid by itself. The count is unproven where checksums are not computed.
+    #[must_use]
+    pub fn raised_batch(&self, damage: Damage) -> Option<Damage> {
+        let is_contradicted = self.is_contradicted || damage.kind == DamageKind::Overlap;
+        let (position, next_offset) = self.doubtful.filter(|_| is_contradicted)?;
         Some(Damage { position, next_offset, bytes: damage.bytes + (damage.position.0 - position.0), ..damage })
     }
 

@@ -236,15 +236,19 @@ fn offsets_that_go_back_end_the_log_though_their_checksums_are_right() {
 #[test]
 fn the_batch_behind_a_raised_offset_points_to_it() {
     let (log, batches) = segment(&mut Random::new(4), 4);
+    let next_base = batches[3].header().last_offset().plus(1);
+    assert_eq!(run(&log, (MIN, MAX), (&[], &[]), 256).1.overlap(next_base), None);
     let mut start = 0;
     for (number, batch) in batches.iter().enumerate() {
-        let expected = (number + 1 < batches.len()).then(|| (FilePosition(start as u64), batch.header().base_offset()));
+        let expected = (FilePosition(start as u64), batch.header().base_offset());
         // A byte of the base offset, and one of the last offset's delta.
         for (at, checksums_from) in [(5, MIN), (24, MAX)] {
             let mut damaged = log.clone();
             damaged[start + at] ^= 1;
-            let raised = run(&damaged, (MIN, checksums_from), (&[], &[]), 256).1.raised_batch();
-            assert_eq!(raised.map(|it| (it.position, it.next_offset)), expected, "byte {at} of batch {number}");
+            let scan = run(&damaged, (MIN, checksums_from), (&[], &[]), 256).1;
+            let raised = scan.raised_batch(scan.damage().or(scan.overlap(next_base)).unwrap()).unwrap();
+            assert_eq!((raised.position, raised.next_offset), expected, "byte {at} of batch {number}");
+            assert!(!raised.begins_intact(&damaged[start..]) && raised.begins_intact(&log[start..]));
         }
         start += batch.bytes().len();
     }
@@ -257,7 +261,7 @@ fn a_gap_before_a_torn_or_an_older_batch_is_no_raised_offset() {
     for tail in [&[0; 100], &batches[1].bytes()[..70], &batches[0].bytes()[..]] {
         let log = [&batches[0].bytes()[..], far.bytes(), tail].concat();
         let (_, scan, _) = run(&log, (MIN, MIN), (&[], &[]), 256);
-        assert!(scan.damage().is_some() && scan.raised_batch().is_none());
+        assert_eq!(scan.raised_batch(scan.damage().unwrap()), None);
     }
 }
 

@@ -23,6 +23,7 @@ use crate::storage::recovery::unusable::unusable_log;
 use crate::sys::{OpenMode, Sys};
 
 const LOGGER: &str = "corelane_server::storage::segment_swap";
+const SWAP_REMEDY: &str = "remove the .swap files of the directory if the segments that they replace are still there";
 
 /// A segment whose files are complete and synced, as `.cleaned`.
 pub(in crate::storage) struct CleanedSegment {
@@ -145,6 +146,17 @@ pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &
         let (first, last) = span.unwrap_or((base, end));
         span = Some((first.min(base), last.max(end)));
     }
+    let live = files.iter().filter(|file| file.stage == FileStage::Live && file.kind == SegmentFileKind::Log);
+    // No cleaner copies the active segment. Kafka may split it, but those copies begin where it does.
+    if let Some(((first, end), active)) = span.zip(live.map(|file| file.base_offset).max())
+        && first < active
+        && active < end
+    {
+        return Err(unusable_log(format!(
+            "a .swap file in {} is corrupt: it ends at offset {end}, but the active segment begins at {active}; {SWAP_REMEDY}",
+            directory.display()
+        )));
+    }
     tracing::info!(target: LOGGER, directory = %directory.display(), swaps = swap.swaps.len(), "finishing an interrupted cleaning");
     // Order: each step is on the device before the next begins.
     remove_durably(sys, directory, &swap.incomplete).await?;
@@ -176,11 +188,7 @@ async fn end_of<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<O
         ScanEnd::Whole => Ok(scan.next_offset()),
         end => {
             let path = directory.join(name);
-            let message = format!(
-                "{}: corrupt at byte {} ({end:?}); remove the .swap files of the directory if the segments that they replace are still there",
-                path.display(),
-                scan.good_end()
-            );
+            let message = format!("{}: corrupt at byte {} ({end:?}); {SWAP_REMEDY}", path.display(), scan.good_end());
             Err(unusable_log(message))
         }
     }

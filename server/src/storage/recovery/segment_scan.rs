@@ -91,12 +91,16 @@ impl SegmentToScan<'_> {
         let good_end = scan.good_end();
         let next_offset = scan.next_offset();
         let damage = scan.damage();
-        if let Some(raised) = scan.raised_batch() {
-            // Its wrong offset would make the damage behind it seem to lie beyond all that was synced.
-            self.refuse_unless_torn(sys, &log, raised).await?;
+        if let Some(found) = damage.or_else(|| scan.overlap(self.later.first()?.base_offset)) {
+            // A wrong offset would make the damage behind it seem to lie beyond all that was synced.
+            if let Some(raised) = scan.raised_batch(found)
+                && !begins_intact(sys, &log, raised).await?
+            {
+                self.refuse_unless_torn(sys, &log, raised).await?;
+            }
+            self.refuse_unless_torn(sys, &log, found).await?;
         }
         if let Some(damage) = damage {
-            self.refuse_unless_torn(sys, &log, damage).await?;
             self.truncate_at_damage(sys, &log, damage).await?;
         }
         // Order: once the other indexes exist, no start looks for the aborts again.
@@ -211,6 +215,11 @@ impl SegmentToScan<'_> {
         sys.truncate(log, position.0).await?;
         sys.sync_data(log).await
     }
+}
+
+async fn begins_intact<S: Sys>(sys: &S, log: &S::File, suspected: Damage) -> io::Result<bool> {
+    let examined = sys.read_at(log, suspected.position, suspected.examined_bytes()).await?;
+    Ok(sys.spawn_blocking(move || suspected.begins_intact(&examined)).await)
 }
 
 /// A segment whose files are taken as they are.
