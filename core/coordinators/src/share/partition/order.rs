@@ -186,7 +186,8 @@ impl SharePartition {
 
     /// After a load, the window also counts the records that are not admitted yet, and those of a takeover.
     fn has_ready(&self, records: i64) -> bool {
-        let (reach, mut left) = (self.reach(), records);
+        let reach = self.reach();
+        let mut left = records;
         let reaches_all = reach.start <= self.window.start() && self.window.end() <= reach.end;
         self.window.count(Kind::Available) >= records
             && (reaches_all
