@@ -122,6 +122,18 @@ def test_a_raised_offset_at_the_end_of_a_segment_costs_no_later_one(brokers, bro
     assert cause in broker.log_path.read_text()
 
 
+def test_a_compacted_log_that_keeps_overlapping_segments_warns(brokers, broker_kind):
+    broker = brokers.create(broker_kind).start()
+    create_topic(broker, "t", cleanup_policy="compact")
+    with Session(broker.address) as session:
+        assert session.end_offset("t") == 0
+    end(broker, "loss of power")
+    replace_segments(broker.directory / "t-0", {0: batch(0) + batch(5), 2: batch(2), 3: batch(3)})
+    with Session(broker.start().address) as session:
+        assert session.end_offset("t") == 4
+    assert broker.log_path.read_text().count("it ends beyond the first offset of the next one") == 1
+
+
 def test_a_torn_base_offset_does_not_blame_the_synced_batch_before_it(brokers, broker_kind):
     broker = brokers.create(broker_kind).start()
     create_topic(broker, "t")

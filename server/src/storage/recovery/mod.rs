@@ -309,6 +309,13 @@ impl<S: Sys> Recovery<'_, S> {
             remove_segments_durably(sys, directory, later).await?;
             self.is_truncated = true;
         }
+        if !self.is_truncated && later.first().is_some_and(|next| scanned.next_offset > next.base_offset) {
+            tracing::warn!(
+                segment = %path_of(directory, base, SegmentFileKind::Log).display(),
+                next_offset = scanned.next_offset.0,
+                "a segment is corrupt: it ends beyond the first offset of the next one, and a later start may refuse the log"
+            );
+        }
         self.segments.push(scanned.segment);
         self.last = Some(ScannedEnd { log: scanned.log, index: scanned.index, next_offset: scanned.next_offset });
         Ok(())
