@@ -23,7 +23,7 @@ from harness.history import History
 from harness.network import Network
 from harness.toolbox import Toolbox
 from harness.voting_cluster import BROKERS, VotingCluster
-from harness.waiting import until
+from harness.waiting import until, until_equal
 from harness.witness import METADATA_LOG, Witness
 
 RECORDS_PER_SECOND = 60
@@ -72,8 +72,19 @@ def at_work(network, tmp_path):
 def recover(cluster, work, witness):
     cluster.repair()
     cluster.await_sync(*work.topics)
+    await_each_leader(work)
     work.await_progress()
     witness.await_agreement()
+
+
+def await_each_leader(work):
+    """Producers that still send everything to one former leader would wait for their timeout if it paused next."""
+    begun = time.monotonic_ns()
+
+    def acknowledging():
+        return {record.partition for record in read_acknowledged(work.load.path) if record.time_ns > begun}
+
+    until_equal(acknowledging, set(range(len(BROKERS))))
 
 
 @dataclass
