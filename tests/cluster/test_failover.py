@@ -64,6 +64,8 @@ def death(shared_cluster, request):
     for topic in death.topics:
         cluster.await_isr(topic, survivor)
     cluster.await_leader(death.led, survivor)
+    # Kafka shows a new ISR in its metadata before its partitions use it.
+    cluster.settle()
     yield death
     cluster.repair()
 
