@@ -53,6 +53,23 @@ def test_killed_nodes_are_replaced_and_return(quorum_with):
 
 
 @pytest.mark.full_only
+def test_a_paused_leader_keeps_only_its_partition_with_acks_1(quorum_with):
+    cluster = quorum_with(settings={"broker.session.timeout.ms": 27_000}).start()
+    leader = cluster.active().node_id
+    others = sorted(cluster.brokers.keys() - {leader})
+    for topic in ("orders", "events"):
+        cluster.create_topic(topic, [leader, *others])
+    await_watches(cluster)
+    with Session(cluster.brokers[leader].address) as session:
+        assert session.produce("events", small(b"value"), acks=1).error == 0
+    cluster.pause(leader)
+    produce(cluster, *others)
+    assert cluster.partition("events", told_by=cluster.brokers[others[0]]).leader_id == leader
+    cluster.resume(leader)
+    cluster.await_isr("orders", *cluster.brokers)
+
+
+@pytest.mark.full_only
 @pytest.mark.parametrize("kind", ["corelane", "kafka"])
 def test_dedicated_controllers_replace_a_killed_broker(quorum_with, kind):
     cluster = quorum_with(is_combined=False, brokers=[kind, "corelane"], settings=ENDLESS).start()

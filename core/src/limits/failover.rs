@@ -49,6 +49,15 @@ pub const FORCED_REFRESH_MS_MAX: u64 = 10_000;
 /// timers would have replaced it by then too.
 pub const CUT_OFF_MS_MAX: u64 = 15_000;
 
+/// Time between two whole reports of the partitions that have writes with `acks=1`, and between two sweeps of them.
+pub const WRITE_REPORT_INTERVAL_MS: u64 = 5_000;
+
+/// The longest time for which the first such write of a partition waits until its report is sent.
+pub const WRITE_REPORT_WAIT_MS_MAX: u64 = 100;
+
+/// The partitions in the reports of one broker. With more, it counts as having such writes in all.
+pub const WRITE_REPORT_PARTITIONS_MAX: usize = 10_000;
+
 const _: () = assert!(LIVENESS_INTERVAL_MS * 4 <= SILENCE_MS_MIN / 2, "a healthy node never seems half silent");
 const _: () = assert!(PROBE_MS_MIN + EARLY_ELECTION_STEP_MS < FAILOVER_HOLD_MS_MAX);
 

@@ -1,5 +1,6 @@
 //! The periodic work of the active controller.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_control::controller::drains::defer_elections;
@@ -15,6 +16,7 @@ use super::turns::{Proposed, job, typed};
 use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
+use crate::storage::PartitionKey;
 use crate::task_sync::first_of;
 
 impl<S: ShardSys> Controller<S> {
@@ -53,8 +55,10 @@ impl<S: ShardSys> Controller<S> {
             let check_due = self.failover.check_due.next();
             let turn = self.turn.lock().await;
             let lost = self.failover.take_lost();
+            let written =
+                lost.and_then(|it| self.failover.write_reports.borrow().of(it.node, it.broker_epoch).cloned());
             let due_work = job(move |cluster, context| match lost {
-                Some(lost) => (fence_lost(cluster, context, lost), Vec::new()),
+                Some(lost) => (fence_lost(cluster, context, lost, written.as_ref()), Vec::new()),
                 None => {
                     let mut records = tick(cluster, context);
                     let deferred = defer_elections(context.image, &mut records);
@@ -102,12 +106,23 @@ impl<S: ShardSys> Controller<S> {
     }
 }
 
-/// The records that fence one broker on evidence.
-fn fence_lost(cluster: &mut ClusterControl, context: &Context<'_>, lost: Suspicion) -> Vec<MetadataRecord> {
-    let records = cluster.fence_early(context, lost);
-    if !records.is_empty() {
+/// The records that fence one broker on evidence, or move some of its partitions.
+fn fence_lost(
+    cluster: &mut ClusterControl,
+    context: &Context<'_>,
+    lost: Suspicion,
+    written: Option<&BTreeSet<PartitionKey>>,
+) -> Vec<MetadataRecord> {
+    let records = cluster.fence_early(context, lost, written);
+    if matches!(records.last(), Some(MetadataRecord::BrokerRegistrationChange(_))) {
         let what = if lost.evidence == Some(Evidence::Silent) { "fallen silent" } else { "closed its connection" };
         tracing::warn!(target: loggers::CONTROLLER, broker = %lost.node, "a broker has {what}, and is fenced");
+    } else if !records.is_empty() {
+        tracing::warn!(
+            target: loggers::CONTROLLER,
+            broker = %lost.node,
+            "a broker has fallen silent; until its session ends, it keeps only the partitions that could lose records"
+        );
     }
     records
 }

@@ -10,15 +10,16 @@
 //! | forced refresh: one NOT_LEADER_OR_FOLLOWER on each connection | after any other loss of a leader | Clients wait on a dead socket, and would ask for no metadata. |
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
+use corelane_core::compact::CompactCollect;
 use corelane_core::failover::{Evidence, Suspicion};
 use corelane_core::limits::{
     CUT_OFF_MS_MAX, FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS, FORCED_REFRESH_MS_MAX, KILLED_BROKER_LISTED_MS,
 };
-use corelane_core::metadata::{MetadataDelta, MetadataImage};
+use corelane_core::metadata::{BrokerRegistration, MetadataDelta, MetadataImage};
 
 use super::forced_refresh;
 use super::leader_check::LeaderCheck;
@@ -111,8 +112,9 @@ impl<S: ShardSys> ClientFailover<S> {
         let mut is_any_lost = false;
         self.held_until.borrow_mut().retain(|_, until| now < *until);
         self.listed_until.borrow_mut().retain(|_, until| now < *until);
-        for (id, broker) in before.brokers.iter().filter(|(id, it)| !it.fenced && !serves(after, **id, it.broker_epoch))
-        {
+        let deposed = deposed_leaders(after, delta, &self.suspects.borrow());
+        let is_lost = |id, it: &BrokerRegistration| !serves(after, id, it.broker_epoch) || deposed.contains(&id);
+        for (id, broker) in before.brokers.iter().filter(|(id, it)| !it.fenced && is_lost(**id, it)) {
             let suspect = self.suspects.borrow_mut().remove(id).filter(|it| it.broker_epoch == broker.broker_epoch);
             self.release(*id);
             // After a controlled shutdown, the broker itself has sent its clients away.
@@ -184,6 +186,24 @@ impl<S: ShardSys> ClientFailover<S> {
     pub(crate) fn note_informed(&self, peer: &Peer) {
         peer.informed_at.set(self.shard.sys.now());
     }
+}
+
+/// The brokers that seem to have lost a lead for their silence, although they are not fenced. Only the active
+/// controller notices the silence of a broker that is no voter. The others see it leave the lead and the ISR together.
+fn deposed_leaders(
+    after: &MetadataImage,
+    delta: &MetadataDelta,
+    suspects: &BTreeMap<NodeId, Suspect>,
+) -> BTreeSet<NodeId> {
+    let changes = delta.topics.iter().flat_map(|change| change.partitions.iter().map(move |index| (change, *index)));
+    let deposed = changes.filter_map(|(change, index)| {
+        let id = change.before.as_ref()?.partition(index)?.leader?;
+        let now = change.after.as_ref()?.partition(index).filter(|it| it.leader.is_some_and(|next| next != id))?;
+        let has_left = now.replicas.contains(&id) && !now.isr.contains(&id);
+        let is_silent = suspects.get(&id).map_or(has_left, |suspect| !suspect.has_closed);
+        (is_silent && !after.broker(id)?.in_controlled_shutdown).then_some(id)
+    });
+    deposed.collect_set()
 }
 
 /// Whether a broker led one of the partitions that have changed.

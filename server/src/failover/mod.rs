@@ -3,7 +3,7 @@
 //! | to | which then |
 //! | --- | --- |
 //! | the quorum replica | begins an election, if the suspect leads |
-//! | the active controller | fences the suspect's broker |
+//! | the active controller | fences the suspect's broker, unless that is silent and has [`recent_writes`] to lose |
 //! | every shard | helps its [`clients`] to find the new leaders |
 
 pub(crate) mod clients;
@@ -11,6 +11,8 @@ pub(crate) mod clock;
 pub(crate) mod forced_refresh;
 mod leader_check;
 pub(crate) mod own_pause;
+pub(crate) mod recent_writes;
+mod reporting;
 mod targets;
 mod watch;
 
@@ -21,11 +23,13 @@ use std::rc::Rc;
 use corelane_control::controller::maintenance::Presence;
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
 use corelane_core::compact::CompactCollect;
+use corelane_core::failover::write_reports::WriteReports;
 use corelane_core::failover::{Detector, Evidence, Suspicion, is_fast_broker, is_fast_controller};
 use corelane_core::metadata::BrokerRegistration;
 
 use self::clock::SessionClock;
 use self::own_pause::PauseDetector;
+use self::reporting::Reporting;
 use self::targets::Target;
 use self::watch::Pings;
 use crate::quorum::Quorum;
@@ -50,6 +54,9 @@ pub(crate) struct Failover<S: ShardSys> {
     pinged: Signal,
     /// Raised when the active controller has somebody to fence or to elect before its next regular check.
     pub(crate) check_due: Signal,
+    pub(crate) reporting: Reporting,
+    /// The reports of the other brokers, if this node is a voter.
+    pub(crate) write_reports: RefCell<WriteReports>,
 }
 
 /// The watched nodes, each with the slot that ends its task.
@@ -69,6 +76,8 @@ impl<S: ShardSys> Failover<S> {
             pings: RefCell::default(),
             pinged: Signal::default(),
             check_due: Signal::default(),
+            reporting: Reporting::default(),
+            write_reports: RefCell::default(),
         })
     }
 
@@ -112,6 +121,7 @@ impl<S: ShardSys> Failover<S> {
                 self.stop_expecting(*id);
                 self.pings.borrow_mut().remove(id);
                 self.logged.borrow_mut().remove(id);
+                self.reporting.forget(*id);
                 // Pings that nobody sends must not be missed.
                 self.detect(|detector, now| detector.answered(*id, false, now));
             }
@@ -123,11 +133,20 @@ impl<S: ShardSys> Failover<S> {
                 let pings = Rc::clone(self.pings.borrow_mut().entry(id).or_default());
                 let ended = Rc::clone(&end).take();
                 let watched = watch::run(Rc::clone(self), id, target.clone(), pings);
+                let reported = Rc::clone(self).report_to(id, target.clone());
                 self.shard.sys.spawn("watch of a node", async move {
-                    first_of(ended, watched).await;
+                    first_of(ended, first_of(watched, reported)).await;
                 });
                 (target, end)
             });
+        }
+    }
+
+    /// Runs until it is dropped.
+    async fn report_to(self: Rc<Self>, id: NodeId, target: Target) {
+        match target.route.filter(|_| target.gets_reports) {
+            Some((address, _)) => self.reporting.run(&self.shard, id, &address).await,
+            None => std::future::pending().await,
         }
     }
 

@@ -9,7 +9,7 @@ use corelane_control::quorum::Address;
 use corelane_core::base::{BrokerEpoch, NodeId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::BrokerConfig;
-use corelane_core::failover::{is_fast_broker, is_fast_controller};
+use corelane_core::failover::{is_fast_broker, is_fast_controller, takes_write_reports};
 use corelane_core::metadata::{BrokerRegistration, Endpoint};
 
 use crate::quorum::Quorum;
@@ -23,6 +23,8 @@ pub(super) struct Target {
     pub(super) is_voter: bool,
     /// It takes part in fast failover.
     pub(super) is_fast: bool,
+    /// It is a voter that gets this broker's reports of writes.
+    pub(super) gets_reports: bool,
 }
 
 /// The security settings for a connection.
@@ -36,16 +38,15 @@ pub(super) fn all<S: ShardSys>(shard: &Shard<S>, quorum: &Quorum<S>) -> BTreeMap
     let (config, image) = (&shard.settings.config, quorum.committed());
     let brokers = image.brokers.iter().map(|(id, broker)| {
         let route = route_to_broker(config, broker);
-        (
-            *id,
-            Target { broker_epoch: broker.broker_epoch, route, is_voter: false, is_fast: is_fast_broker(&image, *id) },
-        )
+        let is_fast = is_fast_broker(&image, *id);
+        (*id, Target { broker_epoch: broker.broker_epoch, route, is_voter: false, is_fast, gets_reports: false })
     });
     let mut targets = brokers.collect_map();
     targets.extend(quorum.voter_addresses().into_iter().map(|(id, address)| {
         let broker_epoch = image.broker(id).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch);
         let route = Some((address, Login::AsToControllers));
-        (id, Target { broker_epoch, route, is_voter: true, is_fast: is_fast_controller(&image, id) })
+        let gets_reports = config.is_broker && takes_write_reports(&image, id);
+        (id, Target { broker_epoch, route, is_voter: true, is_fast: is_fast_controller(&image, id), gets_reports })
     }));
     targets.remove(&config.node_id);
     targets

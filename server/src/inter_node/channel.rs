@@ -219,6 +219,33 @@ impl<S: Sys> Channel<S> {
         answer.await.map(drop)
     }
 
+    /// Sends requests that get no response, until the next login is due. `next` is called again once its last request
+    /// is in the socket.
+    ///
+    /// # Errors
+    /// The node has closed the connection or has answered, or a request has found no room within `timeout_ms`.
+    pub(crate) async fn send_unanswered<R: Request>(
+        mut self,
+        version: i16,
+        timeout_ms: u64,
+        mut next: impl AsyncFnMut() -> R,
+    ) -> io::Result<()> {
+        let correlation_id = self.take_correlation_id();
+        let sending = async {
+            loop {
+                let request = next().await;
+                if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
+                    return Ok(());
+                }
+                within(&self.sys, timeout_ms, self.send(correlation_id, version, &request)).await?;
+            }
+        };
+        match first_of(self.receive(correlation_id, &mut BytesMut::new()), sending).await {
+            Either::First(answer) => answer.and(Err(io::Error::new(io::ErrorKind::InvalidData, "the node refuses"))),
+            Either::Second(sent) => sent,
+        }
+    }
+
     /// The other node's API versions, by API key.
     pub(crate) fn versions(&self) -> &BTreeMap<i16, RangeInclusive<i16>> {
         &self.versions

@@ -58,7 +58,7 @@ pub(super) fn serve<S: ShardSys>(
             | Call::DescribeQuorum(_) | Call::AllocateProducerIds(_) | Call::Forward(_) | Call::AlterPartition(_)
             | Call::Join(_) | Call::AwaitFailure(_) | Call::Leave(_) | Call::CloseMetadataLog(_) | Call::CheckNodes(_)
             | Call::MoveLog(_) | Call::RunMove(_) | Call::GetCurrentImage(_) | Call::GetRemoteHistory(_)
-            | Call::AppendRemoteRecords(_) | Call::SampleRemoteSegments(_)
+            | Call::AppendRemoteRecords(_) | Call::SampleRemoteSegments(_) | Call::ReportWrites(_)
         ) => serve_control(connections, from, other),
         |services, shard|
         Append(append) => services.append(append).await,
@@ -209,6 +209,7 @@ pub(super) fn serve_control<S: ShardSys>(
         SampleRemoteSegments(_) => services.node().remote_metadata.sample().await,
         MoveLog(call) => log_moves::request(shard, call).await,
         RunMove(RunMove(id)) => log_moves::run(shard, id).await,
+        ReportWrites(call) => services.control().failover.reporting.change(&shard.sys, call).await,
         CheckNodes(CheckNodes(nodes, deadline)) => services.control().failover.check_nodes(&nodes, deadline).await,
     }
 }

@@ -33,6 +33,7 @@ use self::node::NodeServices;
 use crate::coordination::Coordination;
 use crate::dead_letters::DeadLetters;
 use crate::failover::clients::ClientFailover;
+use crate::failover::recent_writes::{RecentWrites, Writes};
 use crate::metrics::Metrics;
 use crate::metrics::queries::MetricsInbox;
 use crate::quota::state::{ConnectionQuotas, Quotas};
@@ -65,6 +66,7 @@ pub(crate) struct Services<S: ShardSys> {
     pub(crate) coordination: Rc<Coordination<S>>,
     pub(crate) dead_letters: Rc<DeadLetters<S>>,
     pub(crate) failover: ClientFailover<S>,
+    recent_writes: Rc<RecentWrites>,
     pub(crate) quotas: Rc<Quotas<S>>,
     pub(crate) security: Rc<Security<S>>,
     pub(crate) metrics: Metrics,
@@ -91,6 +93,7 @@ impl<S: ShardSys> Services<S> {
             coordination,
             dead_letters,
             failover: ClientFailover::new(&shard),
+            recent_writes: Rc::default(),
             quotas: Quotas::new(&shard),
             metrics: Metrics::new(&shard.settings.config, queries),
             node: (shard.sys.shard() == FIRST_SHARD).then(|| NodeServices::new(&shard, &security)),
@@ -142,9 +145,13 @@ impl<S: ShardSys> Services<S> {
                 None => std::future::pending().await,
             }
         };
-        let results = self.shard.partitions.append(items, are_coordinators_relocated, timeout).await;
+        let writes = self.recent_writes.note(&self.shard, &items);
+        let mut results = self.shard.partitions.append(items, are_coordinators_relocated, timeout).await;
         // Consumers get new records before their producer gets its response.
         self.fetches.send_due_notices();
+        if let Some(writes) = writes.filter(Writes::need_report) {
+            Box::pin(self.recent_writes.confirm(&self.shard, &self.failover.pause, writes, &mut results)).await;
+        }
         results
     }
 

@@ -292,6 +292,8 @@ calls! { <File>
     CloseMetadataLog -> io::Result<(CheckpointOffsets, BrokerEpoch)>;
     /// Has the control thread ping these nodes, until the deadline at most. Any suspicion arrives before the reply.
     CheckNodes(BTreeSet<NodeId>, Monotonic) -> ();
+    /// Has the control thread tell the voters that these partitions have writes with `acks=1`, and those no longer.
+    ReportWrites(Vec<PartitionKey>, Vec<PartitionKey>) -> ();
     /// Shows that the shard runs.
     Ping -> ();
 

@@ -14,6 +14,7 @@ use corelane_core::metadata::healing::DIVERGED;
 use corelane_core::metadata::{BrokerRegistration, ELR_VERSION, MetadataImage, MetadataRecord};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, ElectLeadersRequest};
+use corelane_core::replication::PartitionKey;
 
 use super::known_logs::KnownLogs;
 use super::partition_change::is_unclean;
@@ -22,7 +23,7 @@ use super::sessions::{Sessions, registered};
 use super::suspects::Suspects;
 use super::{
     alter_partition, directories, diverged, elections, floor, heartbeats, producer_ids, queues, reassignment,
-    registration, unclean,
+    registration, silence, unclean,
 };
 
 /// Sessions are checked this many times in their timeout, and also when one ends.
@@ -215,8 +216,14 @@ impl ClusterControl {
         }
     }
 
-    /// Fences a broker before the end of its session. Only clean elections follow.
-    pub fn fence_early(&mut self, context: &Context<'_>, lost: Suspicion) -> Vec<MetadataRecord> {
+    /// Fences a broker before the end of its session, unless it is silent and [keeps](silence) something. `written` is
+    /// its report of writes. Only clean elections follow.
+    pub fn fence_early(
+        &mut self,
+        context: &Context<'_>,
+        lost: Suspicion,
+        written: Option<&BTreeSet<PartitionKey>>,
+    ) -> Vec<MetadataRecord> {
         // Silence is often a mistake. Without an ELR, the last member of a shrunken ISR leads even after a power loss.
         // Nor may a live broker leave its partitions to one that is dead.
         let is_enough = lost.evidence == Some(Evidence::Closed)
@@ -224,9 +231,14 @@ impl ClusterControl {
         let broker = registered(context.image, lost.node, lost.broker_epoch);
         let Some(broker) = broker.filter(|broker| is_enough && !broker.fenced) else { return Vec::new() };
         self.suspect(context, broker);
-        self.logs.end_start(broker.broker_id);
-        self.expired_sessions += 1;
-        let records = heartbeats::fence_silent(&Context { suspects: &self.suspects.ids(), ..*context }, broker);
+        let context = &Context { suspects: &self.suspects.ids(), ..*context };
+        let is_silent = lost.evidence != Some(Evidence::Closed);
+        let partly = is_silent.then(|| silence::move_partly(context, lost.node, written)).flatten();
+        let records = partly.unwrap_or_else(|| {
+            self.logs.end_start(broker.broker_id);
+            self.expired_sessions += 1;
+            heartbeats::fence_silent(context, broker)
+        });
         self.note_elections(context, &records);
         records
     }

@@ -125,12 +125,15 @@ fn refused(wanted: TopicPartitions, error_code: ErrorCode, message: &KafkaString
     ReplicaElectionResult { topic: wanted.topic, partition_result: wanted.partitions.into_iter().map(result).collect() }
 }
 
-/// Returns partitions to their preferred leaders, unless those would refuse producers.
+/// Returns partitions to their preferred leaders, unless those would refuse producers, or are silent.
 pub(super) fn elect_preferred(context: &Context<'_>, sessions: &Sessions) -> Vec<MetadataRecord> {
     let has_room = |partition: &Partition| {
         partition.replicas.first().and_then(|id| floor::is_below(context.image, sessions, partition, *id)) != Some(true)
     };
-    elect_where_needed(context, Election::Preferred, PERIODIC_ELECTIONS_MAX, &has_room)
+    let is_silent = |partition: &Partition| {
+        partition.replicas.first().and_then(|id| context.image.broker(*id)).is_some_and(|it| sessions.is_suspected(it))
+    };
+    elect_where_needed(context, Election::Preferred, PERIODIC_ELECTIONS_MAX, &|it| has_room(it) && !is_silent(it))
 }
 
 /// Elects any replica for the leaderless partitions whose topics allow that, and whose logs are not compared.

@@ -38,6 +38,7 @@ mod requests;
 mod scram;
 mod sessions;
 mod share_state_topic;
+mod silence;
 mod suspects;
 pub mod tiering;
 mod tokens;

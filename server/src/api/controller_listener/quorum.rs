@@ -2,6 +2,7 @@
 
 use corelane_control::controller::log_reports::has_reports;
 use corelane_control::controller::mover::sizes::has_sizes;
+use corelane_core::failover::write_reports;
 use corelane_core::protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
     RemoveRaftVoterResponse, VoteRequest,
@@ -13,6 +14,7 @@ use super::{check_node, members, refuse};
 use crate::api::{HandlerResult, operation_log};
 use crate::quorum::Quorum;
 use crate::request::Request;
+use crate::request::response::Response;
 use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -21,6 +23,11 @@ pub(in crate::api) async fn fetch<S: ShardSys>(services: &Services<S>, request: 
     let body: FetchRequest = request.decode()?;
     if let Err(code) = check_node(services, request) {
         return refuse::<S, FetchRequest>(request, code);
+    }
+    if write_reports::is_report(&body) {
+        let control = services.control();
+        control.failover.write_reports.borrow_mut().add(&control.quorum.committed(), &body);
+        return Ok(Response::Nothing);
     }
     if has_reports(&body) || has_sizes(&body) {
         return members::decide(services, request, body).await;

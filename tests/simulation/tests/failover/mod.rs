@@ -1,5 +1,6 @@
 //! Fast failover. Times are virtual, so a bound on them holds on any machine. `--nocapture` prints them.
 
+mod acks;
 mod clients;
 mod disks;
 mod false_evidence;

@@ -61,18 +61,18 @@ fn a_record_that_waited_for_a_paused_leader_is_refused() {
     for_each_role(async |trial: &Trial| {
         let cluster = &trial.cluster;
         let mut link = cluster.connect(trial.victim);
-        let mut produce = async || {
-            let response = link.call(9, &cluster.produce_request(MOVED, 1, BatchOptions::default())).await;
+        let mut produce = async |acks| {
+            let response = link.call(9, &cluster.produce_request(MOVED, acks, BatchOptions::default())).await;
             response.expect("the broker answers").responses[0].partition_responses[0].error_code
         };
-        assert_eq!(produce().await, ErrorCode::NONE);
+        assert_eq!(produce(-1).await, ErrorCode::NONE);
         // The answer to the victim's waiting Fetch then has metadata from before its fencing.
         cluster.strike(Fault::Pause { broker: trial.victim, ms: PAUSE_MS });
         let creator = cluster.clone();
         let survivors = trial.survivors;
         cluster.executor().spawn_client("creator", async move { creator.create("new", &[&survivors], &[]).await });
         trial.sleep_ms(PAUSE_MS - 500).await;
-        assert_eq!(produce().await, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        assert_eq!(produce(1).await, ErrorCode::NOT_LEADER_OR_FOLLOWER);
     });
 }
 

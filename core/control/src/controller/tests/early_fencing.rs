@@ -1,6 +1,7 @@
 //! Decisions on evidence, before the end of a session.
 
 use corelane_core::failover::{Evidence, Suspicion};
+use corelane_core::replication::PartitionKey;
 
 use super::*;
 
@@ -12,8 +13,16 @@ impl World {
     }
 
     fn lose(&mut self, id: i32, evidence: Evidence) {
+        self.lose_writer(id, evidence, Some(&[]));
+    }
+
+    /// `written` has the partitions in the broker's report of writes.
+    fn lose_writer(&mut self, id: i32, evidence: Evidence, written: Option<&[i32]>) {
+        let key = |index: &i32| PartitionKey { topic: TOPIC, index: PartitionIndex(*index) };
+        let written = written.map(|indexes| indexes.iter().map(key).collect());
         let lost = Suspicion { node: NodeId(id), broker_epoch: self.epoch(id), evidence: Some(evidence) };
-        let records = self.control.fence_early(&Context::new(&self.image, &self.config, self.now), lost);
+        let records =
+            self.control.fence_early(&Context::new(&self.image, &self.config, self.now), lost, written.as_ref());
         self.write(records);
     }
 }
@@ -78,4 +87,52 @@ fn silence_fences_nobody_while_another_broker_is_overdue() {
     world.pass(SESSION_MS / 2, &[1, 3, 4]);
     world.lose(1, Evidence::Silent);
     assert_eq!(world.state(), "1 123 - -");
+}
+
+#[test]
+fn a_silent_leader_keeps_the_partitions_with_recent_writes_for_its_session() {
+    for (evidence, written, leaders) in [
+        (Evidence::Silent, Some(&[0][..]), [1, 2]),
+        (Evidence::Silent, None, [1, 1]),
+        (Evidence::Silent, Some(&[2]), [2, 2]),
+        (Evidence::Closed, Some(&[0]), [2, 2]),
+        (Evidence::Closed, None, [2, 2]),
+    ] {
+        for has_new_controller in [false, true] {
+            let mut world = World::fast(true);
+            world.add_partition(&[1, 2, 3]);
+            world.add_partition(&[2, 1, 3]);
+            world.add_partition(&[1]);
+            world.lose_writer(1, evidence, written);
+            if has_new_controller {
+                world.restart_controller();
+            }
+            world.pass(SESSION_MS - 1, &[2, 3, 4]);
+            let keeps_any = leaders.contains(&1);
+            assert_eq!([0, 1].map(|index| world.partition(index).leader), leaders.map(|id| Some(NodeId(id))));
+            assert_eq!(world.partition(2).isr, ids(&[2, 3]));
+            assert_eq!(world.partition(3).leader.is_some(), keeps_any);
+            assert_eq!(world.broker(1).fenced, !keeps_any);
+            world.pass(2, &[2, 3, 4]);
+            assert_eq!(world.state(), "2 23 - -");
+            assert!(world.broker(1).fenced);
+        }
+    }
+}
+
+#[test]
+fn silence_never_leaves_acks_all_with_one_copy() {
+    for (min_isr, lost, evidence, state) in [
+        ("1", 2, Evidence::Silent, "1 12 - -"),
+        ("1", 1, Evidence::Silent, "2 12 - -"),
+        ("1", 2, Evidence::Closed, "1 1 - -"),
+        ("2", 2, Evidence::Silent, "1 1 2 -"),
+    ] {
+        let mut world = World::fast(true);
+        world.set("min.insync.replicas", min_isr);
+        world.lose(3, Evidence::Silent);
+        assert_eq!(world.state(), "1 12 - -");
+        world.lose(lost, evidence);
+        assert_eq!(world.state(), state);
+    }
 }
