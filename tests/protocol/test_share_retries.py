@@ -76,6 +76,24 @@ def test_a_crash_does_not_count_a_last_attempt_that_was_fetched_ahead(broker, to
         until_equal(queue.states[0].start, 1)
 
 
+@pytest.mark.parametrize("partition", [0, 1])
+@pytest.mark.one_of("order")
+def test_a_hang_does_not_count_a_last_attempt_that_was_fetched_ahead(broker, topic, order, partition):
+    with Queue(broker, topic, 2) as queue:
+        queue.configure(order=order, delivery_count_limit=2)
+        member, hanging = queue.member(), queue.member("hanging")
+        queue.append(keyed(["poison"]))
+        [poison] = jobs(member.poll())
+        queue.append(keyed(["healthy"]), partition=partition)
+        [healthy] = jobs(member.poll())
+        queue.configure(record_lock_duration_ms=2000)
+        for job in (poison, healthy):
+            settle(member, [job], RELEASE)
+            assert jobs(hanging.poll()) == {job: 2}
+        assert jobs(member.poll()) == {healthy: 2}
+        until_equal(queue.states[0].start, 1)
+
+
 def test_a_last_attempt_that_is_always_fetched_ahead_is_spared_only_once(queue, order):
     queue.configure(order=order, order_takeover_ms=0, delivery_count_limit=2)
     queue.append(keyed(["poison", "b", "c"]))

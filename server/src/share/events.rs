@@ -3,14 +3,14 @@
 use std::ops::Bound;
 use std::rc::{Rc, Weak};
 
-use corelane_coordinators::share::partition::Ending;
+use corelane_coordinators::share::partition::{Ending, Holder};
 use corelane_coordinators::share::session::Session;
 use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, Uuid};
 use corelane_core::limits::HANDOVER_IDLE_POLL_MS;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ErrorCode;
 
-use super::state::{Entry, EntryKey, Group};
+use super::state::{Active, Entry, EntryKey, Group};
 use super::{Shares, error_of};
 use crate::request::pacer::Pacer;
 use crate::shard::ShardSys;
@@ -193,6 +193,28 @@ impl<S: ShardSys> Shares<S> {
         }
     }
 
+    /// A last attempt does not count if a client has only fetched it ahead, while its worker hung in an earlier job.
+    fn expire(&self, active: &Active<S>) {
+        let now = self.shard.sys.recent();
+        let feeds = self.feeds.borrow();
+        let session = |holder: &Holder| feeds.get(&holder.session).map(|feed| &feed.session);
+        let mut machine = active.machine.borrow_mut();
+        let mut is_any_overdue = false;
+        for (holder, held) in machine.overdue(now) {
+            is_any_overdue = true;
+            if let Some(session) = session(holder) {
+                session.note_expiry(held);
+            }
+        }
+        let hung = |holder: &Holder, at| session(holder).is_some_and(|session| session.hung_at(at));
+        // The earlier job may be on a shard whose turn is still to come, so that verdict waits for the next one.
+        let waits = is_any_overdue && machine.spare_overdue(now, &hung) && !active.has_put_off_expiry.get();
+        active.has_put_off_expiry.set(waits);
+        if !waits {
+            self.counts.borrow_mut().lock_timeouts += machine.expire(now);
+        }
+    }
+
     /// Ends the locks and waits that have run out. Called several times a second.
     pub(crate) async fn run_housekeeping(self: &Rc<Self>) {
         let now = self.shard.sys.now();
@@ -207,7 +229,7 @@ impl<S: ShardSys> Shares<S> {
             let Some(entry) = self.entry(timer.1) else { continue };
             entry.timer_at.set(None);
             if let Some(active) = entry.active() {
-                self.counts.borrow_mut().lock_timeouts += active.machine.borrow_mut().expire(self.shard.sys.recent());
+                self.expire(&active);
                 if self.shard.catalog().image.brokers.len() <= 1 {
                     // Every reset comes from this node, and reaches `check_state`.
                     active.check_at.set(self.next_check(&entry));

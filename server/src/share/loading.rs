@@ -93,6 +93,7 @@ impl<S: ShardSys> Shares<S> {
             writes_dead_letters: Cell::new(false),
             awaits_download: Cell::new(None),
             is_draining: Cell::new(false),
+            has_put_off_expiry: Cell::new(false),
             inheritance: Inheritance::default(),
         };
         Ok((active, stored.handover))

@@ -133,6 +133,8 @@ pub(super) struct Active<S: Sys> {
     /// The log's count of remote changes when a read last had to wait for a download.
     pub(super) awaits_download: Cell<Option<u64>>,
     pub(super) is_draining: Cell<bool>,
+    /// The last housekeeping has left the overdue locks for the next one.
+    pub(super) has_put_off_expiry: Cell<bool>,
     pub(super) inheritance: Inheritance,
 }
 

@@ -1,5 +1,7 @@
 //! Ends locks without an acknowledgement, and decides on the pause after a failed delivery.
 
+use std::ops::Range;
+
 use corelane_core::base::Monotonic;
 use corelane_core::limits::SHARE_BACKOFF_JITTER_PERCENT;
 use siphasher::sip::SipHasher13;
@@ -21,6 +23,10 @@ pub enum Ending {
 impl DeliverySettings {
     pub(super) fn given_up(&self, cause: Cause) -> Outcome {
         if self.has_dead_letters { Outcome::Archiving(cause) } else { Outcome::Archived }
+    }
+
+    fn may_spare(&self, delivery: &Delivery) -> bool {
+        delivery.count == self.delivery_count_max.max(2) && !delivery.is_spared()
     }
 
     pub(super) fn released(&self, delivery_count: i16) -> Outcome {
@@ -87,6 +93,34 @@ impl SharePartition {
         (locked - self.window.count(Kind::Locked)).unsigned_abs()
     }
 
+    /// The locks that [`expire`](Self::expire) would end, each with the time for which it was held.
+    pub fn overdue(&self, now: Monotonic) -> impl Iterator<Item = (&Holder, Range<Monotonic>)> {
+        self.window.all(Kind::Locked).filter_map(move |(_, delivery)| match delivery.state() {
+            State::Acquired(lock) if lock.expires_at <= now => Some((&lock.holder, lock.acquired_at..lock.expires_at)),
+            _ => None,
+        })
+    }
+
+    /// Takes back the count of each overdue last attempt that went to a worker which `hung` at that time. Returns
+    /// whether another one is about to count.
+    pub fn spare_overdue(&mut self, now: Monotonic, hung: &dyn Fn(&Holder, Monotonic) -> bool) -> bool {
+        let settings = self.settings;
+        let mut counts = false;
+        self.window.change_all(Kind::Locked, &mut |delivery| {
+            let State::Acquired(lock) = delivery.state() else { return };
+            if lock.expires_at > now || !settings.may_spare(delivery) {
+                return;
+            }
+            if hung(&lock.holder, lock.acquired_at) {
+                delivery.spare();
+                self.has_spared = true;
+            } else {
+                counts = true;
+            }
+        });
+        counts
+    }
+
     /// The time at which a session has acquired the first of the records that it holds.
     #[must_use]
     pub fn held_since(&self, holder: &Holder) -> Option<Monotonic> {
@@ -110,10 +144,7 @@ impl SharePartition {
             let Ending::Lost { oldest } = ending else { return delivery.unlock(settings.released(delivery.count)) };
             // A member that loses one connection after the other must not keep a lock for ever.
             let latest = if lock.holder == *ended { Monotonic(u64::MAX) } else { lock.expires_at };
-            if lock.acquired_at > oldest
-                && delivery.count == settings.delivery_count_max.max(2)
-                && !delivery.is_spared()
-            {
+            if lock.acquired_at > oldest && settings.may_spare(delivery) {
                 // The client has fetched it ahead, and an earlier record is the likely cause of the crash.
                 delivery.spare();
                 self.has_spared = true;

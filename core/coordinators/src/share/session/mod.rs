@@ -13,10 +13,11 @@ mod readiness;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use corelane_core::base::{NodeId, Offset};
+use corelane_core::base::{Monotonic, NodeId, Offset};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
 pub use self::pace::Pace;
@@ -52,6 +53,8 @@ pub struct Session {
     pub key: SessionKey,
     pub readiness: Readiness,
     is_closed: AtomicBool,
+    /// The last stretch of time in which its worker held records whose locks have run out since.
+    hang: Mutex<Range<Monotonic>>,
     state: Mutex<SessionState>,
 }
 
@@ -73,6 +76,22 @@ impl Session {
 
     pub fn holder(&self) -> Holder {
         Holder { session: self.id, member: self.key.member.clone() }
+    }
+
+    /// Notes a lock that has run out, with the time for which it was held.
+    pub fn note_expiry(&self, held: Range<Monotonic>) {
+        let mut hang = self.hang.lock().unwrap_or_else(PoisonError::into_inner);
+        if held.start > hang.end {
+            *hang = held;
+        } else if held.end >= hang.start {
+            *hang = hang.start.min(held.start)..hang.end.max(held.end);
+        }
+    }
+
+    /// Whether the worker then held an earlier record that it has not finished in time.
+    pub fn hung_at(&self, at: Monotonic) -> bool {
+        let hang = self.hang.lock().unwrap_or_else(PoisonError::into_inner);
+        hang.start < at && at < hang.end
     }
 
     pub fn is_closed(&self) -> bool {
@@ -135,6 +154,7 @@ impl SessionDirectory {
             key: key.clone(),
             readiness: Readiness::new(shards),
             is_closed: AtomicBool::new(false),
+            hang: Mutex::new(Monotonic(0)..Monotonic(0)),
             state: Mutex::new(SessionState { epoch: 1, partitions, settings: None, pace: Pace::default() }),
         });
         let replaced = sessions.insert(key, Arc::clone(&session));
