@@ -28,8 +28,8 @@ class Jobs(Queue):
         assert member.take() == [(first, last, 1)]
         assert member.acknowledge((first, last, ACCEPT)) == 0
 
-    def lose_all_but_the_first_batch(self):
-        self.broker.kill()
+    def lose_all_but_the_first_batch(self, is_clean=False):
+        (self.broker.stop if is_clean else self.broker.kill)()
         segment = self.broker.directory / "jobs-0" / f"{0:020}.log"
         os.truncate(segment, 12 + int.from_bytes(segment.read_bytes()[8:12], "big"))
         self.broker.start()
@@ -63,6 +63,17 @@ def test_new_records_at_finished_offsets_are_delivered(jobs, new, restarts):
     jobs.produce(1)
     jobs.finish(10 + new, 10 + new)
     assert jobs.rewinds() == 0
+
+
+@pytest.mark.parametrize("restarts", [0, 1])
+def test_new_records_are_delivered_after_a_restore_of_a_stopped_node(jobs, restarts):
+    jobs.produce(10, 90)
+    jobs.finish(0, 99)
+    jobs.lose_all_but_the_first_batch(is_clean=True)
+    jobs.produce(100)
+    if restarts:
+        jobs.kill_and_start()
+    jobs.finish(10, 109)
 
 
 def test_an_epoch_is_exact_only_while_it_is_known_and_its_leader_writes(jobs):

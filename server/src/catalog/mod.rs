@@ -87,6 +87,12 @@ pub struct StartFacts {
     pub(crate) has_other_voters: Arc<AtomicBool>,
     /// If the clock passes this, the process [was paused](crate::failover::own_pause). Set by the control thread.
     pub(crate) pause_deadline_ns: Arc<AtomicU64>,
+    /// Until then, no controller replaces this broker for its silence. Set by the control thread, as the next one is.
+    pub(crate) lease_end_ns: Arc<AtomicU64>,
+    /// A pause of the process has ended that lease, and there is no new one yet.
+    pub(crate) has_lost_lease_in_pause: Arc<AtomicBool>,
+    /// Logs that the start has found shorter than their checkpoints.
+    pub(crate) shortened_logs: Arc<SharedSet<PartitionKey>>,
     /// The bound ports of each listener: one, or one for each shard. The system chooses them where the setting is 0.
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.

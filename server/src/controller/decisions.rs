@@ -30,6 +30,8 @@ use crate::shard::calls::{
 use crate::shard::errors::ChangeError;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
+use crate::shared_set::SharedSet;
+use crate::storage::PartitionKey;
 
 /// All that a change may read besides the image.
 pub(crate) struct Inputs {
@@ -163,6 +165,19 @@ impl<S: ShardSys> Change<S> for CreateOwnTopics {
 
     async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
         Ok(cluster.create_own_topics(shard, &self.0).await)
+    }
+}
+
+/// Begins a new leader epoch in these partitions of this broker.
+pub(crate) struct RetakeShortened(pub(crate) Arc<SharedSet<PartitionKey>>);
+
+impl<S: ShardSys> Change<S> for RetakeShortened {
+    type Outcome = ();
+    const FREES_SPACE: bool = true;
+    const IGNORES_TOTALS: bool = true;
+
+    fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<()>> {
+        Ok((controller::retake_shortened(image, inputs.settings.config.node_id, &|key| self.0.contains(key)), ()))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
 use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
@@ -14,9 +15,11 @@ use crate::cluster::controller_registration::{self, Incarnation};
 use crate::cluster::{self, unusable_log};
 use crate::connection::table::Connections;
 use crate::controller::Controller;
+use crate::controller::decisions::RetakeShortened;
 use crate::error_hints::StartError;
 use crate::metadata::publication;
 use crate::shard::errors::ChangeError;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
@@ -49,6 +52,15 @@ pub(super) async fn join<S: ShardSys>(
     }
     if config.is_broker {
         cluster::join(shard, Rc::clone(&control.cluster), meta, cleanly_stopped).await?;
+        let shortened = Arc::clone(&shard.catalog().start.shortened_logs);
+        // Every other start has begun new leader epochs.
+        let keeps_epochs = cleanly_stopped.is_some() && shard.decides_alone() && shard.catalog().is_only_broker();
+        if keeps_epochs && shortened.changes() > 0 {
+            control
+                .change(RetakeShortened(shortened), FIRST_SHARD)
+                .await
+                .map_err(|error| unusable_log(shard, &error))?;
+        }
     } else if let Either::Second(why) = first_of(quorum.published_beyond(Offset(0)), quorum.failure()).await {
         return Err(StartError(why));
     }

@@ -47,6 +47,9 @@ pub(super) fn check(
     if end.is_some_and(|end| end >= known_end) {
         return Ok(());
     }
+    if known_end > Offset(0) {
+        catalog.start.shortened_logs.add(key);
+    }
     let is_sole = partition.replicas.len() == 1;
     let is_online = is_assigned_online(catalog, partition, node);
     check_reported(catalog, partition, node)?;

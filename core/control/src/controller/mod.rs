@@ -53,6 +53,7 @@ pub use configs::{ConfigAlteration, ConfigOperation, alter_configs, validate_new
 pub use disk_marks::{METADATA_DISK_FULL, floor_mark, readable_mark};
 pub use elections::{PREFERRED, UNCLEAN, UNCLEAN_DRY_RUN};
 pub use features::{FeatureUpdate, UpgradeType, controller_features, served_levels, update_features};
+pub use only_broker::retake_shortened;
 pub use operations::check_voters;
 pub use queues::check_queue_voters;
 pub use quotas::{AlteredQuotas, alter_client_quotas};

@@ -7,6 +7,7 @@ use corelane_core::base::{NodeId, PartitionIndex, TopicId};
 use corelane_core::config::BrokerConfig;
 use corelane_core::metadata::{BrokerRegistration, MetadataImage, MetadataRecord, Partition, directory};
 use corelane_core::protocol::records::PartitionChangeRecord;
+use corelane_core::replication::PartitionKey;
 
 use super::tiering::may_have_remote_segments;
 
@@ -34,6 +35,27 @@ pub(super) fn retake_all(image: &MetadataImage, broker: &BrokerRegistration, is_
         topic.partitions().filter_map(move |(index, partition)| retake(topic.id, index, partition, broker, is_clean))
     });
     changes.map(MetadataRecord::from).collect()
+}
+
+/// Interrupts the lead of those of the broker's partitions whose logs have become shorter since its clean stop, as
+/// after a restore. The new leader epoch shows consumers and share groups that offsets are reused.
+pub fn retake_shortened(
+    image: &MetadataImage,
+    id: NodeId,
+    is_shortened: &dyn Fn(&PartitionKey) -> bool,
+) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for topic in image.topics() {
+        for (index, _) in topic.partitions().filter(|(_, partition)| partition.leader == Some(id)) {
+            if is_shortened(&PartitionKey { topic: topic.id, index }) {
+                let unchanged = PartitionChangeRecord { topic_id: topic.id, partition_id: index, ..Default::default() };
+                records.extend(
+                    [NodeId::NONE, id].map(|leader| PartitionChangeRecord { leader, ..unchanged.clone() }.into()),
+                );
+            }
+        }
+    }
+    records
 }
 
 fn retake(
