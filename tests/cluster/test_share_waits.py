@@ -11,7 +11,7 @@ from harness.session import Session
 from harness.share_queue import HOUR_MS, PATIENT_QUEUES, at_least, keyed
 from harness.share_session import ACCEPT, RELEASE, ShareSession, acquired, configure_group, rows
 from harness.share_state import STATE_TOPIC, ShareState
-from harness.waiting import until_equal
+from harness.waiting import until, until_equal
 
 STATE_ON_BOTH = {
     "share.coordinator.state.topic.num.partitions": 1,
@@ -40,6 +40,9 @@ class Jobs(Cluster):
 
     def member(self, name, broker=1):
         return ShareSession(self.brokers[broker].address, "g", name, self.topic_id)
+
+    def missed_heartbeats(self):
+        return self.brokers[1].log_path.read_text().count("heartbeat not answered")
 
     def stop_storing(self):
         self.brokers[2].stop()
@@ -72,6 +75,20 @@ def test_a_new_leader_waits_for_the_takeover_and_librdkafka_gets_short_polls(job
         jobs.configure(order="none")
         with at_least(200):
             assert acquired(rotating.fetch(max_wait_ms=200)) == []
+
+
+def test_a_leader_without_a_controller_delivers_only_while_its_follower_confirms_it(jobs):
+    """The follower could be its successor, and have delivered both records of the key."""
+    jobs.configure(order="key")
+    with jobs.member("worker") as worker:
+        assert worker.fetch(max_records=0).error == 0
+        jobs.pause(2)
+        jobs.controller.kill()
+        before = jobs.missed_heartbeats()
+        until("the lease of 500 ms is over", lambda: jobs.missed_heartbeats() >= before + 3)
+        assert acquired(worker.fetch(max_wait_ms=300)) == []
+        jobs.resume(2)
+        assert worker.finished(2) == [0, 1]
 
 
 def test_a_key_goes_on_only_when_the_end_of_its_record_is_stored(jobs):

@@ -58,6 +58,15 @@ pub const WRITE_REPORT_WAIT_MS_MAX: u64 = 100;
 /// The partitions in the reports of one broker. With more, it counts as having such writes in all.
 pub const WRITE_REPORT_PARTITIONS_MAX: usize = 10_000;
 
+/// Time for which heartbeats must be answered again before a broker trusts its metadata as before.
+pub const LEASE_RETURN_MS: u64 = 2_000;
+
+/// Time in which a follower must confirm a leader that has no lease.
+pub const CONFIRMATION_MS_MAX: u64 = 500;
+
+/// Time for which a follower that has missed it is not asked again.
+pub const CONFIRMATION_RETRY_MS: u64 = 2_000;
+
 const _: () = assert!(LIVENESS_INTERVAL_MS * 4 <= SILENCE_MS_MIN / 2, "a healthy node never seems half silent");
 const _: () = assert!(PROBE_MS_MIN + EARLY_ELECTION_STEP_MS < FAILOVER_HOLD_MS_MAX);
 

@@ -88,10 +88,14 @@ pub(super) async fn send<S: ShardSys>(
             offline_log_dirs: with_marks(&shard, &offline),
             cordoned_log_dirs: cordons(&shard),
         };
+        let sent_at = shard.sys.now();
         match channel.decide(&shard, &request, interval_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => {
                     had_session = true;
+                    if !response.is_fenced {
+                        cluster.failover.renew_lease(sent_at);
+                    }
                     cluster.lifecycle.on_heartbeat_response(desired, &response);
                     known_offline.extend(&offline);
                 }

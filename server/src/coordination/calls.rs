@@ -25,6 +25,13 @@ impl<S: ShardSys> Coordination<S> {
         };
         // Once the account has stopped, no client sees the answer.
         let answer = match self.groups.get(partition).filter(|_| account.is_open()) {
+            // Its successor may have later offsets.
+            Some(coordinator)
+                if matches!(request, group::Request::OffsetFetch { .. })
+                    && self.leading.may_be_outdated(coordinator.log()).await =>
+            {
+                request.refuse(context.version, ErrorCode::NOT_COORDINATOR)
+            }
             Some(coordinator) => coordinator.prepare_and_call(&context, request, &account).await,
             None => request.refuse(context.version, ErrorCode::NOT_COORDINATOR),
         };

@@ -10,6 +10,7 @@ pub(crate) mod clients;
 pub(crate) mod clock;
 pub(crate) mod forced_refresh;
 mod leader_check;
+mod lease;
 pub(crate) mod own_pause;
 pub(crate) mod recent_writes;
 mod reporting;
@@ -28,6 +29,7 @@ use corelane_core::failover::{Detector, Evidence, Suspicion, is_fast_broker, is_
 use corelane_core::metadata::BrokerRegistration;
 
 use self::clock::SessionClock;
+use self::lease::Lease;
 use self::own_pause::PauseDetector;
 use self::reporting::Reporting;
 use self::targets::Target;
@@ -43,6 +45,7 @@ pub(crate) struct Failover<S: ShardSys> {
     quorum: Rc<Quorum<S>>,
     detector: RefCell<Detector>,
     clock: SessionClock,
+    lease: Lease,
     /// The epoch in which the detector takes this node for the active controller.
     active_epoch: Cell<Option<LeaderEpoch>>,
     /// The last known leader of the quorum takes part in fast failover.
@@ -70,6 +73,7 @@ impl<S: ShardSys> Failover<S> {
             quorum: Rc::clone(quorum),
             detector: RefCell::new(Detector::new(session_ms.unwrap_or_default())),
             clock: SessionClock::stopped_at(shard.sys.now()),
+            lease: Lease::default(),
             active_epoch: Cell::default(),
             has_fast_leader: Cell::default(),
             logged: RefCell::default(),
@@ -90,7 +94,7 @@ impl<S: ShardSys> Failover<S> {
             let published = self.quorum.published.next();
             self.check_leader();
             self.update_watches(&mut watches);
-            pauses.tick(&self.shard, &self.quorum, self.has_fast_leader.get() && !watches.is_empty());
+            pauses.tick(&self.shard, &self.quorum, &self.lease, self.has_fast_leader.get() && !watches.is_empty());
             let next_check = self.detect(Detector::check);
             first_of(published, sys.sleep_until(self.clock.run_until(next_check, sys.now()))).await;
         }
@@ -100,6 +104,14 @@ impl<S: ShardSys> Failover<S> {
     /// Whether the active controller expects frequent heartbeats.
     pub(crate) fn has_fast_leader(&self) -> bool {
         self.has_fast_leader.get()
+    }
+
+    /// The active controller has answered a heartbeat of that time, and has not fenced this broker.
+    pub(crate) fn renew_lease(&self, sent_at: Monotonic) {
+        let limit_ms =
+            if self.has_fast_leader() { self.detector.borrow().silence_ms() } else { self.shard.settings.session_ms() };
+        // The controller may be in this process, and notice only at its next record that it is cut off.
+        self.lease.renew(&self.shard.catalog().start, sent_at.plus_ms(limit_ms / 2), self.shard.sys.now());
     }
 
     fn check_leader(&self) {

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use corelane_core::base::Monotonic;
 use corelane_core::limits::{FAILOVER_HOLD_MS_MAX, FAILOVER_SETTLE_MS, LIVENESS_INTERVAL_MS};
 
+use super::lease::Lease;
 use crate::quorum::Quorum;
 use crate::shard::{Shard, ShardSys};
 
@@ -37,12 +38,13 @@ impl PauseDetector {
     }
 
     /// Moves the deadline on. After a pause it first waits until the shards know that this broker is fenced.
-    pub(super) fn tick<S: ShardSys>(&mut self, shard: &Shard<S>, quorum: &Quorum<S>, is_on: bool) {
+    pub(super) fn tick<S: ShardSys>(&mut self, shard: &Shard<S>, quorum: &Quorum<S>, lease: &Lease, is_on: bool) {
         let (now, start) = (shard.sys.now(), Arc::clone(&shard.catalog().start));
         if let Some(deadline) = missed_deadline(shard, now) {
             if self.noticed_at.is_none() {
                 let pause_ms = self.pause_ms + now.since_ns(Monotonic(deadline)) / 1_000_000;
                 tracing::warn!(pause_ms, "this node did not run for a while; others may have taken its partitions");
+                lease.note_pause(&start, Monotonic(deadline.saturating_sub(self.pause_ms * 1_000_000)));
             }
             let serves = quorum.published_image().broker(shard.settings.config.node_id).is_some_and(|it| !it.fenced);
             if serves && now < self.noticed_at.get_or_insert(now).plus_ms(FAILOVER_HOLD_MS_MAX) {

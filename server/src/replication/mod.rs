@@ -40,6 +40,7 @@
 
 mod bulk;
 pub(crate) mod compaction;
+pub(crate) mod confirmation;
 mod following;
 pub(crate) mod leading;
 mod log_starts;

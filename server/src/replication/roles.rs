@@ -10,6 +10,7 @@ use corelane_core::id_map::{IdMap, IdSet};
 use corelane_core::replication::{Fetcher, FollowerFetch, IsrChange, IsrRequests, LeaderReplicas};
 
 use super::bulk::{BulkTopics, Leaving};
+use super::confirmation::Confirmations;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::sys::Class;
@@ -41,12 +42,23 @@ pub(crate) struct Leading<S: ShardSys> {
     pub(crate) isr_changes: Cell<IsrChanges>,
     /// Partitions whose leadership change failed, because the log could not finish a truncation.
     pub(crate) delayed: RefCell<BTreeSet<PartitionKey>>,
+    pub(crate) confirmations: Confirmations<S>,
 }
 
 impl<S: ShardSys> Leading<S> {
     pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
-        let (replicas, unsettled, requests, changed, fetched, isr_changes, delayed) = Default::default();
-        Rc::new(Self { shard: Rc::clone(shard), replicas, unsettled, requests, changed, fetched, isr_changes, delayed })
+        let (replicas, unsettled, requests, changed, fetched, isr_changes, delayed, confirmations) = Default::default();
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            replicas,
+            unsettled,
+            requests,
+            changed,
+            fetched,
+            isr_changes,
+            delayed,
+            confirmations,
+        })
     }
 
     pub(super) fn request_isr_change(&self, key: PartitionKey, change: Option<IsrChange>) {

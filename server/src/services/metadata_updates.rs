@@ -108,6 +108,7 @@ impl<S: ShardSys> Services<S> {
             node.remote_metadata.metadata_changed(&before, &catalog, delta);
         }
         self.coordination.marker_peers.metadata_changed(&metadata);
+        self.leading.confirmations.peers.metadata_changed(&metadata);
         self.coordination.offset_peers.metadata_changed(&metadata);
         self.coordination.verification_peers.metadata_changed(&metadata);
         self.coordination.share_state.metadata_changed(&metadata);

@@ -8,10 +8,12 @@ use corelane_coordinators::share::partition::Filtered;
 use corelane_coordinators::share::session::SessionId;
 use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::fetch_session::Wanted;
+use corelane_core::limits::SHARE_PARTITION_RETRY_MS;
 use corelane_core::protocol::{ApiError, ErrorCode};
 
 use super::state::{Active, Entry, Feed};
 use super::{Shares, error_of};
+use crate::replication::confirmation::Standing;
 use crate::request::pacer::Pacer;
 use crate::shard::ShardSys;
 use crate::shard::share_calls::{Acquired, Acquisitions, Allowance, Source};
@@ -96,7 +98,15 @@ impl<S: ShardSys> Shares<S> {
         if active.next_offset().is_none() {
             return nothing();
         }
-        let filtered = if entry.group.settings.get().is_ordered {
+        let is_ordered = entry.group.settings.get().is_ordered;
+        if is_ordered && self.leading.standing(&active.log).await != Standing::Leads {
+            // A successor may have delivered these records, and later ones of their keys.
+            active.doubts.update(|doubts| doubts + 1);
+            entry.retry_at.set(self.shard.sys.now().plus_ms(SHARE_PARTITION_RETRY_MS));
+            self.changed(entry);
+            return nothing();
+        }
+        let filtered = if is_ordered {
             Box::pin(self.acquire_ordered(feed, entry, &active, allowance)).await
         } else {
             Ok(Filtered::FromFile(allowance.limits.records_max))

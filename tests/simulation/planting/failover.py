@@ -92,4 +92,14 @@ MISTAKES = {
         [Edit(PRODUCE, "|sent| sent.follows", "|sent| sent.follows && !PLANTED")],
         [simulated("clients::batches_behind")],
     ),
+    "14": Mistake(
+        "writes with acks=1 are not reported",
+        [always("server/src/failover/recent_writes.rs", "items.first()?.acks == Acks::All")],
+        [simulated("acks::")],
+    ),
+    "15": Mistake(
+        "a leader without a lease does not ask its followers",
+        [always("server/src/replication/confirmation.rs", "log.is_alone()")],
+        [simulated("offsets::")],
+    ),
 }

@@ -357,13 +357,11 @@ async fn find_remote<S: Sys>(
 /// Looks up the end of a leader epoch.
 pub(crate) fn epoch_end<S: Sys>(log: LogOrError<S>, item: &EpochEndItem) -> EpochEndResult {
     let failed = |error| EpochEndResult { error, epoch: LeaderEpoch::NONE, end: Offset(-1) };
-    let log = match readable(log) {
+    // Order: as in Kafka, a follower reports a wrong epoch too. A replaced leader learns of its successor that way.
+    let log = match readable(log.and_then(|log| check_epoch(&log, item.current_epoch).map(|()| log))) {
         Ok(log) => log,
         Err(error) => return failed(error),
     };
-    if let Err(error) = check_epoch(&log, item.current_epoch) {
-        return failed(error);
-    }
     if log.state() == State::Paused {
         // The log's end counts records that were not written.
         return failed(ErrorCode::KAFKA_STORAGE_ERROR);

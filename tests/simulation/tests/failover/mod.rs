@@ -4,6 +4,7 @@ mod acks;
 mod clients;
 mod disks;
 mod false_evidence;
+mod offsets;
 mod pauses;
 mod times;
 
