@@ -37,6 +37,10 @@ def test_orphans_stay_until_the_printed_command_aborts_them(brokers):
         [finding], _ = status(broker)
         assert finding["title"].startswith(f"{count} open transaction")
         assert f"{partition} at offset {offset}" in finding["cause"]
+        topic, index = partition.split(":")
+        saving = finding["remedy"].split("`")[1].replace("TOPIC", topic).replace("PARTITION", index)
+        saved = corelane(*saving.replace("OFFSET", str(offset)).split()[1:], "-b", broker.address)
+        assert [json.loads(line)["offset"] for line in saved.stdout.splitlines()] == [offset]
         command = finding["command"].replace("TOPIC:PARTITION", partition).replace("OFFSET", str(offset))
         assert corelane(*command.split()[1:], "-b", broker.address).returncode == 0
     assert status(broker) == ([], "")

@@ -229,8 +229,8 @@ fn of_transactions(facts: &Facts) -> Option<Finding> {
             &[],
             &format!("{} that no coordinator will end", counted(places.len(), "open transaction")),
             &format!("Consumers with read_committed stop in {}.", named("partition", &places)),
-            "Another partition may have the commit marker, so check whether you must send the records again. \
-             Then abort each:",
+            "They may have been committed, and an abort discards their records. Save those with `corelane consume \
+             TOPIC --partition PARTITION --offset OFFSET --exit --json`, and then abort each:",
             "transactions abort TOPIC:PARTITION --start-offset OFFSET",
         )
     })
