@@ -13,6 +13,12 @@ pub const CONTROLLER_BACKOFF_MS_MIN: u64 = 20;
 /// See [`CONTROLLER_BACKOFF_MS_MIN`].
 pub const CONTROLLER_BACKOFF_MS_MAX: u64 = 500;
 
+/// The wait of a lasting decision for current metadata. An OffsetFetch or a round of retention then goes on without.
+pub const CATCH_UP_MS_MAX: u64 = 3_000;
+
+/// Pause before a decision that cannot go on without current metadata asks for it again.
+pub const CATCH_UP_RETRY_MS: u64 = 200;
+
 /// Timeout of a request to a controller, after which it is sent again.
 pub const CONTROLLER_TIMEOUT_MS: u64 = 30_000;
 

@@ -23,6 +23,8 @@ const VERSION_WITH_TOPIC_IDS: i16 = 10;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: OffsetFetchRequest = request.decode_wide(&services.shard.sys).await?;
+    // The client may know a new topic under a name that this node still takes for the deleted one.
+    services.shard.try_to_catch_up().await;
     let require_stable = body.require_stable;
     let groups = offset_fetch_groups(&body, request.version).into_iter();
     let fetched =
@@ -61,7 +63,7 @@ async fn fetch<S: ShardSys>(
     }
     if by_id && all {
         // A topic without an id has been deleted.
-        let catalog = shard.catalog();
+        let catalog = shard.newest_catalog();
         for topic in &mut found.topics {
             shard.sys.pace_small_step().await;
             topic.topic_id = catalog.topic_by_name(&topic.name).map_or(Uuid::ZERO, |known| known.image.id);
@@ -79,7 +81,7 @@ async fn take_unknown<S: ShardSys>(
     shard: &Shard<S>,
     group: &mut OffsetFetchRequestGroup,
 ) -> Vec<OffsetFetchResponseTopics> {
-    let catalog = shard.catalog();
+    let catalog = shard.newest_catalog();
     let Some(topics) = &mut group.topics else { return Vec::new() };
     let is_unknown = |topic: &mut OffsetFetchRequestTopics| {
         let Some(known) = catalog.topic_by_id(topic.topic_id) else { return true };

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_coordinators::coordinator::TransactionVerification;
 use corelane_coordinators::transaction::TopicPartition;
-use corelane_core::base::{PartitionIndex, ProducerEpoch, ProducerId};
+use corelane_core::base::{NodeId, PartitionIndex, ProducerEpoch, ProducerId};
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -28,6 +28,8 @@ use crate::task_sync::each_paced;
 
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_WITH_FENCE: i16 = 2;
+/// The client ids of our brokers and of Kafka's, without the node id at their end.
+const BROKER_CLIENT_IDS: [&str; 2] = ["broker-", "AddPartitionsManager-client-"];
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let sys = &services.shard.sys;
@@ -75,7 +77,13 @@ async fn serve_leader<S: ShardSys>(
     body: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
     let sys = &services.shard.sys;
-    let (mut topic_results, partitions) = check(services, request, body.topics, &|_| Ok(())).await;
+    let is_in_doubt = doubts_leader(services, request, &body.topics).await;
+    let allowed = if is_in_doubt && services.shard.current_catalog().await.is_none() {
+        Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    } else {
+        Ok(())
+    };
+    let (mut topic_results, partitions) = check(services, request, body.topics, &|_| allowed).await;
     let verification = TransactionVerification {
         transactional_id: body.transactional_id.clone(),
         producer: ProducerId(body.producer_id),
@@ -102,6 +110,28 @@ async fn serve_leader<S: ShardSys>(
     AddPartitionsToTxnResult { transactional_id: body.transactional_id, topic_results }
 }
 
+/// Whether the sender is a broker that does not lead these partitions, as far as this node knows. It may lead a new
+/// topic of the same name, and the marker would then go to the deleted one.
+async fn doubts_leader<S: ShardSys>(
+    services: &Services<S>,
+    request: &Request,
+    topics: &[AddPartitionsToTxnTopic],
+) -> bool {
+    let client_id = request.client_id.as_deref().unwrap_or_default();
+    let sender = BROKER_CLIENT_IDS.iter().find_map(|prefix| client_id.strip_prefix(prefix)?.parse().ok().map(NodeId));
+    let catalog = services.shard.newest_catalog();
+    for topic in topics.iter().filter(|_| sender.is_some()) {
+        let known = catalog.image.topic(&topic.name);
+        for index in &topic.partitions {
+            pace(&services.shard.sys, request).await;
+            if known.and_then(|known| known.partition(PartitionIndex(*index))?.leader) != sender {
+                return true;
+            }
+        }
+    }
+    false
+}
+
 /// Returns the results of a request that is not attempted, and its partitions if it may be. Either all partitions are
 /// added, or none.
 async fn check<S: ShardSys>(
@@ -110,7 +140,7 @@ async fn check<S: ShardSys>(
     topics: Vec<AddPartitionsToTxnTopic>,
     authorize: &dyn Fn(&str) -> Result<(), ErrorCode>,
 ) -> (Vec<AddPartitionsToTxnTopicResult>, Option<BTreeSet<TopicPartition>>) {
-    let catalog = services.shard.catalog();
+    let catalog = services.shard.newest_catalog();
     let mut results = Vec::with_capacity(topics.len());
     let mut distinct = BTreeSet::new();
     let mut is_valid = true;

@@ -1,11 +1,8 @@
 //! The topics of OffsetCommit, TxnOffsetCommit and OffsetDelete. Partitions that do not exist or are forbidden get
 //! their error here, and the coordinator gets the others. A large request takes turns.
 
-use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::rc::Rc;
-use std::sync::PoisonError;
 
 use corelane_core::base::TopicId;
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -40,40 +37,24 @@ pub(super) trait OffsetTopic {
     fn refuse(&self, indexes: Vec<i32>, error_code: ErrorCode) -> Self::Answer;
 }
 
-/// Takes the unknown and forbidden partitions out of `topics`, and returns their part of the response. The caller must
-/// post the rest without a pause.
+/// Takes the unknown and forbidden partitions out of `topics`, and returns their part of the response. The coordinator
+/// refuses a topic that is deleted after this check.
 pub(super) async fn take_refused<S: ShardSys, T: OffsetTopic>(
     shard: &Shard<S>,
     request: &Request,
     access: &Access<'_>,
     topics: &mut Vec<T>,
 ) -> Vec<T::Answer> {
+    // Another shard may serve a new partition while this one still opens logs. A wait for this shard's catalog would
+    // let a later commit overtake.
+    let catalog = shard.newest_catalog();
     let mut refused = Vec::new();
-    loop {
-        let own = shard.catalog();
-        // The coordinator's shard may assign a new partition while this one still opens logs. Kafka takes the commit of
-        // any assigned partition. A wait for this shard's catalog would let a later commit overtake.
-        let newest =
-            LazyCell::new(|| own.start.newest_catalog.lock().unwrap_or_else(PoisonError::into_inner).upgrade());
-        for topic in topics.iter_mut() {
-            pace(&shard.sys, request).await;
-            let last = topic.partitions().iter().map(T::index).max().unwrap_or(0);
-            let is_known = has_partition(&own, id_in(&own, request, topic), last);
-            let catalog: &Catalog = if is_known { &own } else { newest.as_deref().unwrap_or(&own) };
-            refused.extend(check(&shard.sys, request, access, catalog, topic).await);
-        }
-        topics.retain_mut(|topic| !topic.partitions().is_empty());
-        // The offsets of a topic that was deleted during a pause may have their tombstones already.
-        let current = shard.catalog();
-        let is_same = |topic: &T| own.image.topic_id(topic.name()) == current.image.topic_id(topic.name());
-        if Rc::ptr_eq(&own, &current) || topics.iter().all(is_same) {
-            return refused;
-        }
+    for topic in topics.iter_mut() {
+        pace(&shard.sys, request).await;
+        refused.extend(check(&shard.sys, request, access, &catalog, topic).await);
     }
-}
-
-fn id_in(catalog: &Catalog, request: &Request, topic: &impl OffsetTopic) -> Option<TopicId> {
-    topic.id(request.version).or_else(|| catalog.image.topic_id(topic.name()))
+    topics.retain_mut(|topic| !topic.partitions().is_empty());
+    refused
 }
 
 async fn check<T: OffsetTopic>(
@@ -83,7 +64,7 @@ async fn check<T: OffsetTopic>(
     catalog: &Catalog,
     topic: &mut T,
 ) -> Option<T::Answer> {
-    let id = id_in(catalog, request, topic);
+    let id = topic.id(request.version).or_else(|| catalog.image.topic_id(topic.name()));
     let known = id.and_then(|id| catalog.topic_by_id(id));
     if let Some(known) = known {
         topic.identify(&known.image.name, known.image.id);

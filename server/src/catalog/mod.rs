@@ -3,10 +3,12 @@
 //! The control thread builds one catalog for each new image, and all shards share it. Unchanged parts are shared with
 //! the previous catalog, so the cost of building or dropping one does not grow with the number of topics.
 
+mod newest;
+
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use corelane_control::health::PlanProgress;
 use corelane_coordinators::share::session::SessionDirectory;
@@ -26,6 +28,7 @@ use corelane_core::replication::Throttles;
 use corelane_core::shared_map::SharedMap;
 use corelane_core::telemetry::Subscriptions;
 
+use self::newest::NewestCatalog;
 use crate::settings::Settings;
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
@@ -99,8 +102,7 @@ pub struct StartFacts {
     pub(crate) relocated: Arc<AtomicBool>,
     /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
-    /// The last catalog that was sent to the shards. Each adopts it only after it has opened its own new logs.
-    pub(crate) newest_catalog: Arc<Mutex<Weak<Catalog>>>,
+    pub(crate) newest_catalog: Arc<NewestCatalog>,
     /// Counts the times that logs were opened after the publication that brought them, were found lost, or moved.
     pub(crate) late_openings: Arc<AtomicUsize>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.

@@ -91,6 +91,13 @@ impl<S: Sys> ControllerChannel<S> {
         self.retry(patience_ms, error_of, go_on, async |timeout_ms| self.try_once(request, timeout_ms).await).await
     }
 
+    /// As [`call`](Self::call), with one attempt.
+    pub(super) async fn call_once<R: Request>(&self, request: &R, timeout_ms: u64) -> Option<R::Response> {
+        let has_tried = Cell::new(false);
+        let once = |_| if has_tried.replace(true) { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) };
+        self.call_while(request, timeout_ms, |_| ErrorCode::NONE, &once).await.ok()
+    }
+
     async fn retry<T>(
         &self,
         patience_ms: u64,

@@ -28,7 +28,7 @@ use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::files::log_directories::LogDirectories;
-use crate::task_sync::Signal;
+use crate::task_sync::{GroupCommit, Signal};
 
 /// The membership state and the channels to the controllers, on the control thread.
 pub(crate) struct Cluster<S: ShardSys> {
@@ -54,6 +54,9 @@ pub(crate) struct Cluster<S: ShardSys> {
     departures: Departures,
     /// For blocks of producer ids, which new producers wait for.
     pub(super) producer_ids: ControllerChannel<S>,
+    /// For the high watermark of the metadata log, which consumers wait for.
+    pub(super) high_watermarks: ControllerChannel<S>,
+    pub(super) catch_up_rounds: GroupCommit,
     pub(super) creations: TopicCreations,
 }
 
@@ -82,6 +85,8 @@ impl<S: ShardSys> Cluster<S> {
             isr_changes: IsrChanges::default(),
             departures: Departures::default(),
             producer_ids: channel(),
+            high_watermarks: channel(),
+            catch_up_rounds: GroupCommit::default(),
             creations: TopicCreations::default(),
         })
     }

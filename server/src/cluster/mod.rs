@@ -20,9 +20,9 @@
 //! before it changes anything.
 
 mod assignments;
+mod catching_up;
 pub(crate) mod controller_registration;
 pub(crate) mod controllers;
-mod current_image;
 mod disk_balance;
 mod drains;
 pub(crate) mod forwarding;

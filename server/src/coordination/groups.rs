@@ -10,9 +10,10 @@ use corelane_coordinators::group::{
     PatternMatches, PatternSearch, Request, RequestContext, StateJob,
 };
 use corelane_coordinators::transaction::FreshIds;
-use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ProducerEpoch, ProducerId, TopicId};
-use corelane_core::limits::PATTERN_WAIT_MS_MAX;
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ProducerEpoch, ProducerId};
+use corelane_core::limits::{CATCH_UP_RETRY_MS, PATTERN_WAIT_MS_MAX};
 use corelane_core::metadata::{MetadataDelta, MetadataImage, quoted};
+use corelane_core::partition::Leadership;
 use corelane_core::protocol::messages::ConsumerGroupHeartbeatRequest;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{Batch, Codec};
@@ -24,9 +25,6 @@ use crate::request::memory_budget::responses::Account;
 use crate::shard::ShardSys;
 use crate::sys::Class;
 use crate::task_sync::{Either, Slot, first_of};
-
-/// Looking for so many topics in a group costs as much as committing an offset.
-const LOOKUPS_PER_UNIT: usize = 8;
 
 /// Work for a group that runs outside of its coordinator.
 pub(crate) enum Job {
@@ -73,6 +71,7 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
             machine.resume(now);
             Vec::new()
         });
+        coordinator.sys.spawn_as(Class::Light, "deleted topics", Rc::clone(coordinator).check_loaded_topics());
     }
 
     fn set_settings(&mut self, (settings, metadata): (GroupSettings, Arc<MetadataImage>)) {
@@ -234,6 +233,11 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
             let context = RequestContext { matches: self.match_patterns(context, heartbeat).await, ..context.clone() };
             return self.call(&context, request).await;
         }
+        let is_of_offsets =
+            matches!(request, Request::OffsetCommit(_) | Request::TxnOffsetCommit(_) | Request::OffsetFetch { .. });
+        if is_of_offsets && !self.note_newest_catalog() {
+            return request.refuse(context.version, ErrorCode::NOT_COORDINATOR);
+        }
         self.call_within(context, request, Some(account)).await
     }
 
@@ -342,38 +346,47 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         });
     }
 
-    async fn forget_topics(self: &Rc<Self>, topics: &Arc<[(KafkaString, TopicId)]>) {
-        let topic_count = topics.len();
+    /// Passes on metadata that this shard has not applied yet. Returns whether it leaves this node the coordinator.
+    fn note_newest_catalog(self: &Rc<Self>) -> bool {
+        let Some(coordination) = self.coordination.upgrade() else { return true };
+        let newest = coordination.shard.newest_catalog();
+        if Rc::ptr_eq(&newest, &coordination.shard.catalog()) {
+            return true;
+        }
+        let image = Arc::clone(&newest.image);
+        self.advance(move |machine, _| {
+            machine.note_newest(&image);
+            Vec::new()
+        });
+        matches!(newest.leadership(self.log.key), Leadership::Ours(_))
+    }
+
+    /// Finds the deletions that the former coordinator has missed. It may have known topics that this node does not yet.
+    async fn check_loaded_topics(self: Rc<Self>) {
+        while let Some(coordination) = self.coordination.upgrade().filter(|_| self.is_serving()) {
+            if let Some(current) = coordination.shard.current_catalog().await {
+                let image = Arc::clone(&current.image);
+                self.advance(move |machine, _| {
+                    machine.note_current(&image);
+                    Vec::new()
+                });
+                return self.forget_deleted_topics().await;
+            }
+            self.sys.sleep_until(self.sys.now().plus_ms(CATCH_UP_RETRY_MS)).await;
+        }
+    }
+
+    /// Queues tombstones for the committed offsets of deleted topics, one group at a time.
+    pub(crate) async fn forget_deleted_topics(self: &Rc<Self>) {
         let mut after = None;
         while let Some(id) = self.inspect(move |machine| machine.group_after(after)).await.flatten() {
             after = Some(id.clone());
             let measured = id.clone();
-            let topics = Arc::clone(topics);
             self.advance_by_cost(
-                move |machine| machine.group_cost(&measured) + topic_count / LOOKUPS_PER_UNIT,
-                move |machine, now, _| machine.forget_topics_in(now, &id, &topics),
+                move |machine| machine.group_cost(&measured),
+                move |machine, now, _| machine.forget_deleted_topics(now, &id),
             );
             self.sys.pace().await;
-        }
-    }
-}
-
-impl<S: ShardSys> Coordination<S> {
-    /// Queues tombstones for the committed offsets of deleted topics, one group at a time. Some offsets are matched by
-    /// name, so the next metadata must not be published before this returns.
-    pub(crate) async fn topics_deleted(&self, topics: &[(KafkaString, TopicId)]) {
-        let catalog = self.shard.catalog();
-        // Clients can commit for a topic that exists again. A wait would let the tombstones erase such commits.
-        let may_wait = topics.iter().all(|(name, _)| catalog.topic_by_name(name).is_none());
-        let topics: Arc<[_]> = topics.into();
-        for coordinator in self.groups.all() {
-            if may_wait {
-                coordinator.forget_topics(&topics).await;
-            } else {
-                let topics = Arc::clone(&topics);
-                let cost = GroupCoordinator::total_cost;
-                coordinator.advance_by_cost(cost, move |machine, now, _| machine.on_topics_deleted(now, &topics));
-            }
         }
     }
 }

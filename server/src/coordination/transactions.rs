@@ -18,7 +18,7 @@ use corelane_core::record::{Batch, EndMarker};
 
 use super::events::free_parts;
 use super::{Coordination, Coordinator, Machine, Step, load_error};
-use crate::catalog::Topic;
+use crate::catalog::{Catalog, Topic};
 use crate::inter_node::peer_queue::Replicas;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Transaction, TransactionCall, WriteMarkers};
@@ -163,15 +163,15 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
         let shard = &coordination.shard;
         let MarkerRequest { producer, committed, coordinator_epoch, version, .. } = mark;
         let catalog = shard.catalog();
-        let mut gone = Vec::new();
+        let newest = shard.newest_catalog();
+        let mut unknown = Vec::new();
         let mut elsewhere: BTreeMap<(NodeId, Replicas), BTreeSet<TopicPartition>> = BTreeMap::new();
         let mut by_owner: BTreeMap<ShardId, (Vec<TopicPartition>, Vec<MarkerItem>)> = BTreeMap::new();
         for partition in std::mem::take(&mut mark.partitions) {
             self.sys.pace_small_step().await;
-            let topic = catalog.topic_by_name(&partition.topic).map(|topic| topic.image.id);
-            let key = topic.map(|topic| PartitionKey { topic, index: partition.index });
-            let Some(key) = key.filter(|key| catalog.has_partition(*key)) else {
-                gone.push(partition);
+            // A newer catalog may have another topic under this name.
+            let Some(key) = key_in(&catalog, &partition).filter(|key| key_in(&newest, &partition) == Some(*key)) else {
+                unknown.push(partition);
                 continue;
             };
             if let Some(leader) = shard.other_leader(key) {
@@ -198,6 +198,10 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
             let mark = MarkerRequest { partitions, ..mark.clone() };
             self.sys.spawn("markers of another broker", Rc::clone(&self).mark_elsewhere(leader, replicas, mark));
         }
+        if !unknown.is_empty() {
+            let id = mark.transactional_id.clone();
+            self.sys.spawn("markers of unknown partitions", Rc::clone(&self).note_unknown(id, unknown));
+        }
         let writes = by_owner.into_iter().map(|(owner, (names, items))| {
             let shard = Rc::clone(shard);
             async move {
@@ -206,9 +210,19 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
             }
         });
         let results = all_of(writes.collect()).await;
-        let marked = results.into_iter().flatten().map(|(partition, result)| (partition, marked(result)));
-        let gone = gone.into_iter().map(|partition| (partition, MarkerResult::Gone));
-        self.note_marked(&mark.transactional_id, &mut gone.chain(marked)).await;
+        let mut marked = results.into_iter().flatten().map(|(partition, result)| (partition, marked(result)));
+        self.note_marked(&mark.transactional_id, &mut marked).await;
+    }
+
+    /// Reports partitions that this shard does not know. Only a deleted one needs no marker.
+    async fn note_unknown(self: Rc<Self>, transactional_id: KafkaString, partitions: Vec<TopicPartition>) {
+        let Some(coordination) = self.coordination.upgrade() else { return };
+        let current = coordination.shard.current_catalog().await;
+        let mut results = partitions.into_iter().map(|partition| {
+            let is_gone = current.as_ref().is_some_and(|current| key_in(current, &partition).is_none());
+            (partition, if is_gone { MarkerResult::Gone } else { MarkerResult::NotYet })
+        });
+        self.note_marked(&transactional_id, &mut results).await;
     }
 
     /// Reports the results of marker writes to the machine.
@@ -260,7 +274,7 @@ impl<S: ShardSys> Coordination<S> {
         verification: TransactionVerification,
         partition: PartitionKey,
     ) -> Result<(), ErrorCode> {
-        let catalog = self.shard.catalog();
+        let catalog = self.shard.newest_catalog();
         let topic = catalog.topic_by_id(partition.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let partition = TopicPartition { topic: topic.image.name.to_string().into(), index: partition.index };
         match self.other_transaction_coordinator(&verification.transactional_id) {
@@ -289,6 +303,11 @@ impl<S: ShardSys> Coordination<S> {
             _ => unreachable!("an answer has the name of its request"),
         }
     }
+}
+
+fn key_in(catalog: &Catalog, partition: &TopicPartition) -> Option<PartitionKey> {
+    let key = PartitionKey { topic: catalog.image.topic_id(&partition.topic)?, index: partition.index };
+    catalog.has_partition(key).then_some(key)
 }
 
 /// Maps the result of a marker write to its meaning for the transaction.

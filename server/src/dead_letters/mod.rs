@@ -123,7 +123,8 @@ impl<S: ShardSys> DeadLetters<S> {
         span: RangeInclusive<Offset>,
         read_deadline: &mut Option<Monotonic>,
     ) -> Result<Letters, Failure> {
-        let (sys, catalog) = (&self.shard.sys, self.shard.catalog());
+        let sys = &self.shard.sys;
+        let catalog = self.shard.newest_catalog();
         let target = Target::of(&catalog.image, &letters.group).ok_or(Failure::Unnamed)?;
         target.check(&catalog.image, &catalog.broker)?;
         let Some(topic) = catalog.topic_by_name(target.topic) else {

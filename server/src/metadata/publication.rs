@@ -1,6 +1,6 @@
 //! Hands a new image of the metadata to every shard.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use corelane_core::base::Offset;
 use corelane_core::config::{BrokerConfig, InvalidBrokerConfig, validate_broker_config};
@@ -72,7 +72,6 @@ pub(crate) async fn publish<S: ShardSys>(shard: &Shard<S>, catalog: Arc<Catalog>
         let delete = |to| shard.call(to, DeleteLogs(Arc::clone(&catalog), Arc::clone(&delta)));
         all_of(shard.all_shards().map(delete).collect()).await;
     }
-    *catalog.start.newest_catalog.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&catalog);
     let apply = |to| shard.call(to, Publish(Arc::clone(&catalog), Arc::clone(&delta)));
     all_of(shard.all_shards().map(apply).collect()).await;
 }

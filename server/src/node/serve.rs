@@ -57,7 +57,7 @@ pub(super) fn serve<S: ShardSys>(
             | Call::AlterScramCredentials(_) | Call::AlterClientQuotas(_) | Call::ChangeToken(_) | Call::Decide(_)
             | Call::DescribeQuorum(_) | Call::AllocateProducerIds(_) | Call::Forward(_) | Call::AlterPartition(_)
             | Call::Join(_) | Call::AwaitFailure(_) | Call::Leave(_) | Call::CloseMetadataLog(_) | Call::CheckNodes(_)
-            | Call::MoveLog(_) | Call::RunMove(_) | Call::GetCurrentImage(_) | Call::GetRemoteHistory(_)
+            | Call::MoveLog(_) | Call::RunMove(_) | Call::CatchUp(_) | Call::GetRemoteHistory(_)
             | Call::AppendRemoteRecords(_) | Call::SampleRemoteSegments(_) | Call::ReportWrites(_)
         ) => serve_control(connections, from, other),
         |services, shard|
@@ -203,7 +203,7 @@ pub(super) fn serve_control<S: ShardSys>(
             let control = services.control();
             control.quorum.close().await.map(|offsets| (offsets, control.cluster.broker_epoch()))
         },
-        GetCurrentImage(_) => services.control().cluster.current_image(shard).await,
+        CatchUp(_) => services.control().cluster.catch_up(shard).await,
         GetRemoteHistory(call) => services.node().remote_metadata.history(call.0, call.1).await,
         AppendRemoteRecords(call) => services.node().remote_metadata.append(call.0).await,
         SampleRemoteSegments(_) => services.node().remote_metadata.sample().await,

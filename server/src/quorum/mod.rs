@@ -54,6 +54,7 @@ use corelane_control::quorum::{Address, Member, QuorumStatus, Replica, RoleName}
 use corelane_core::base::{LeaderEpoch, NodeId, Offset};
 use corelane_core::config::QuorumConfig;
 use corelane_core::metadata::MetadataImage;
+use corelane_core::protocol::messages::FetchRequest;
 
 pub(crate) use self::active::{ActiveController, QuorumLeader};
 use self::disks::Disks;
@@ -93,6 +94,9 @@ pub(crate) struct Quorum<S: ShardSys> {
     /// This node has started as the only voter, and its cluster may have run before.
     may_have_forgotten_voters: Cell<bool>,
     is_publishing: Cell<bool>,
+    /// First offset of the metadata log that the newest catalog lacks, and the signal of its moves.
+    installed_end: Cell<Offset>,
+    installed: Signal,
     /// First offset of the metadata log that not every shard has applied.
     published_end: Cell<Offset>,
     published_image: RefCell<Arc<MetadataImage>>,
@@ -128,6 +132,8 @@ impl<S: ShardSys> Quorum<S> {
             advanced: Signal::default(),
             may_have_forgotten_voters: Cell::new(false),
             is_publishing: Cell::new(false),
+            installed_end: Cell::new(Offset(0)),
+            installed: Signal::default(),
             published_end: Cell::new(Offset(0)),
             published_image: RefCell::default(),
             next_publication: RefCell::default(),
@@ -253,7 +259,16 @@ impl<S: ShardSys> Quorum<S> {
     /// Whether an election and its repetition should have ended by now. A majority of the voters is then missing.
     pub(crate) fn has_lost_majority(&self) -> bool {
         let QuorumConfig { fetch_timeout_ms, election_timeout_ms, .. } = self.config();
-        self.replica().leaderless_ms() >= fetch_timeout_ms + 3 * election_timeout_ms
+        self.leaderless_ms() >= fetch_timeout_ms + 3 * election_timeout_ms
+    }
+
+    /// The time for which this node has neither led nor fetched from a leader.
+    pub(crate) fn leaderless_ms(&self) -> u64 {
+        self.replica().leaderless_ms()
+    }
+
+    pub(crate) fn high_watermark_request(&self) -> FetchRequest {
+        self.replica().high_watermark_request()
     }
 
     /// Empty unless this node leads.

@@ -68,6 +68,13 @@ impl<S: ShardSys> Quorum<S> {
         }
     }
 
+    /// Resolves when the node's newest catalog has all records below `end`.
+    pub(crate) async fn installed_up_to(&self, end: Offset) {
+        while self.installed_end.get() < end {
+            self.installed.next().await;
+        }
+    }
+
     fn may_publish(&self) -> bool {
         !self.shard.stopping.get() && self.fault.borrow().is_none()
     }
@@ -98,6 +105,8 @@ impl<S: ShardSys> Quorum<S> {
         } else if end != self.published_end.get() {
             self.next_publication.borrow_mut().get_or_insert_default().end = end;
         }
+        self.installed_end.set(end);
+        self.installed.raise();
         Ok(())
     }
 
@@ -111,6 +120,7 @@ impl<S: ShardSys> Quorum<S> {
             forget_clean_stop(shard).await?;
         }
         let catalog = publication::next_catalog(shard, image, delta).await;
+        catalog.start.newest_catalog.set(&catalog);
         shard.call(shard.sys.control(), Publish(Arc::clone(&catalog), Arc::clone(delta))).await;
         Ok(catalog)
     }

@@ -14,7 +14,7 @@ mod topic;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::{PartitionIndex, Timestamp};
@@ -35,7 +35,7 @@ use self::reading::Replay;
 use self::runs::{Job, Runs};
 use self::topic::Shape;
 use crate::catalog::Catalog;
-use crate::shard::{Shard, ShardSys};
+use crate::shard::{Shard, ShardCatalog, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::remote::{Freshness, HistoryResult, MetadataUnavailable, SampledSegment};
 use crate::sys::Class;
@@ -170,10 +170,8 @@ impl<S: ShardSys> RemoteMetadata<S> {
     }
 
     /// The newest metadata that any shard has. A caller on another shard may be ahead of this shard's catalog.
-    fn catalog(&self) -> Arc<Catalog> {
-        let own = self.shard.catalog();
-        let newest = own.start.newest_catalog.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
-        newest.unwrap_or_else(|| Arc::clone(&own))
+    fn catalog(&self) -> ShardCatalog {
+        self.shard.newest_catalog()
     }
 }
 

@@ -24,7 +24,6 @@ use corelane_core::remote::sweep::Step;
 
 use super::RemoteMetadata;
 use crate::shard::ShardSys;
-use crate::shard::calls::GetCurrentImage;
 use crate::storage::PartitionKey;
 use crate::storage::remote::{Freshness, MetadataUnavailable, RemoteTier};
 use crate::task_sync::{first_of, for_each_at_most};
@@ -131,8 +130,8 @@ impl<S: ShardSys> RemoteMetadata<S> {
         self.evidence.borrow_mut().forget(&topics, sys.now());
         topics.retain(|topic| !self.evidence.borrow().is_deleted(*topic));
         if !topics.is_empty() {
-            let Some(image) = self.shard.call(sys.control(), GetCurrentImage).await else { return };
-            topics.retain(|topic| image.topic_by_id(*topic).is_none());
+            let Some(current) = self.shard.current_catalog().await else { return };
+            topics.retain(|topic| current.topic_by_id(*topic).is_none());
         }
         self.evidence.borrow_mut().confirm(&topics, sys.now());
     }

@@ -29,7 +29,11 @@ pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: us
     let LogCleanupConfig { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_cleanup();
     await_retention(shard, directory, initial_delay_ms).await;
     while !shard.stopping.get() {
-        for log in logs_in(shard, directory).await {
+        let logs = logs_in(shard, directory).await;
+        if !logs.is_empty() {
+            shard.try_to_catch_up().await;
+        }
+        for log in logs {
             shard.sys.pace().await;
             retain_log(&services, &log).await;
         }
@@ -50,7 +54,9 @@ async fn await_retention<S: ShardSys>(shard: &Shard<S>, directory: usize, ms: u6
 }
 
 async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S>>) {
-    if let Err(error) = log.apply_retention().await {
+    if !services.shard.awaits_settings_of(log.key.topic)
+        && let Err(error) = log.apply_retention().await
+    {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "old segments could not be deleted");
     }
     services.following.report_log_start(log);
@@ -77,6 +83,7 @@ async fn clean_round<S: ShardSys>(services: &Services<S>, directory: usize, conf
     if dirty_logs.is_empty() {
         return false;
     }
+    shard.try_to_catch_up().await;
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
     if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::All)).await {
         tracing::warn!(target: loggers::LOG_CLEANUP, logs = dirty_logs.len(), %error, "log is not cleaned: its recovery point could not be written down");
@@ -113,7 +120,7 @@ async fn clean_log<S: ShardSys>(
         permits: Arc::clone(&permits),
         cleaned_by_others: cleaned_by_others(shard, &log).await,
     };
-    if !is_in(shard, directory, &log) {
+    if !is_in(shard, directory, &log) || shard.awaits_settings_of(log.key.topic) {
         return false;
     }
     let cleaned = log.clean(limits).await;

@@ -8,7 +8,6 @@ use corelane_coordinators::transaction::TRANSACTION_TOPIC_NAME;
 use corelane_core::config::queues;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::metadata::{MetadataDelta, Partition, healing};
-use corelane_core::protocol::KafkaString;
 
 use super::Services;
 use super::slow_logs::while_progressing;
@@ -75,7 +74,6 @@ impl<S: ShardSys> Services<S> {
         let changed_roles = self.changed_roles(&before, &catalog, delta).await;
         let mut has_topic_settings = false;
         let mut has_coordinator_settings = false;
-        let mut is_any_recreated = false;
         let mut topics_gone = Vec::new();
         for change in &delta.topics {
             sys.pace_small_step().await;
@@ -84,8 +82,7 @@ impl<S: ShardSys> Services<S> {
                 has_coordinator_settings |= matches!(&*change.name, OFFSETS_TOPIC_NAME | TRANSACTION_TOPIC_NAME);
             }
             if change.after.is_none() {
-                is_any_recreated |= catalog.topic_by_name(&change.name).is_some();
-                topics_gone.push((KafkaString::copied(&change.name), change.id));
+                topics_gone.push(change.id);
             }
         }
         let may_have_settings =
@@ -130,11 +127,7 @@ impl<S: ShardSys> Services<S> {
             self.coordination.transactions.refresh();
             self.coordination.groups.refresh();
         }
-        topics_gone.iter().for_each(|(_, id)| self.shard.counters.traffic.forget(*id));
-        if is_any_recreated {
-            // Order: no commit for the new topic comes before the tombstones of the old one.
-            self.coordination.topics_deleted(&std::mem::take(&mut topics_gone)).await;
-        }
+        topics_gone.iter().for_each(|id| self.shard.counters.traffic.forget(*id));
         self.take_due_roles(due).await;
         if self.failover.metadata_changed(&before.image, &metadata, delta) {
             self.fetches.subscriptions.shorten_polls(Fetcher::Consumer, sys.now());
@@ -142,11 +135,12 @@ impl<S: ShardSys> Services<S> {
         if self.gains_followers(delta).await {
             self.fetches.subscriptions.shorten_polls(Fetcher::Follower, sys.now());
         }
-        if !topics_gone.is_empty() {
-            self.coordination.topics_deleted(&topics_gone).await;
-        }
         self.apply_min_isr(&before, &catalog, delta).await;
-        if is_any_recreated || !topics_gone.is_empty() {
+        // A topic may have come and gone since this shard's last catalog, and have offsets all the same.
+        if !topics_gone.is_empty() || !delta.removed.is_empty() {
+            for coordinator in self.coordination.groups.all() {
+                coordinator.forget_deleted_topics().await;
+            }
             self.coordination.delete_share_state_of_deleted_topics().await;
         }
         if !catalog.has_defaults_of(&before) || delta.topics.len() > LIGHT_LOOKUPS_MAX {

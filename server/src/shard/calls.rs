@@ -32,7 +32,7 @@ use corelane_core::base::{BrokerEpoch, Monotonic, NodeId, Offset, PartitionIndex
 use corelane_core::failover::Suspicion;
 use corelane_core::id_map::IdMap;
 use corelane_core::log::MetaProperties;
-use corelane_core::metadata::{MetadataDelta, MetadataImage, ProducerIdBlock};
+use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{
@@ -266,8 +266,8 @@ calls! { <File>
     Decide(Box<controller::Request>, i16, Sender) -> Changed<Box<controller::Response>>;
     /// Describes the quorum that this node leads, in this version.
     DescribeQuorum(DescribeQuorumRequest, i16) -> DescribeQuorumResponse;
-    /// Returns an image that the active controller has just confirmed as current.
-    GetCurrentImage -> Option<Arc<MetadataImage>>;
+    /// Waits until the newest catalog has all that the active controller has committed. False if it gives up.
+    CatchUp -> bool;
     /// Deletes the logs that a new state of the metadata no longer has. [`Publish`] follows.
     DeleteLogs(Arc<Catalog>, Arc<MetadataDelta>) -> ();
     /// Applies a new catalog and its delta: opens the new partitions, and drops those that are gone.

@@ -5,6 +5,7 @@
 mod brokers;
 pub mod calls;
 pub mod errors;
+pub(crate) mod freshness;
 pub(crate) mod listener_view;
 pub(crate) mod notices;
 pub(crate) mod partitions;

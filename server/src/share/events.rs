@@ -252,17 +252,20 @@ impl<S: ShardSys> Shares<S> {
         }
         let groups: Vec<_> = self.groups.borrow().values().filter_map(Weak::upgrade).collect();
         for group in groups {
-            let settings = self.settings_of(&group.id);
-            if group.settings.replace(settings) != settings {
-                for entry in self.entries_of(&group) {
-                    entry
-                        .active()
-                        .inspect(|active| active.machine.borrow_mut().set_settings(settings, self.shard.sys.now()));
-                    self.changed(&entry);
-                }
-            }
-            if settings.delay_ms > 0 {
+            self.apply_settings(&group);
+            if group.settings.get().delay_ms > 0 {
                 self.entries_of(&group).for_each(|entry| self.warn_of_short_retention(&entry));
+            }
+        }
+    }
+
+    /// Gives a group the newest settings that this node knows.
+    pub(super) fn apply_settings(self: &Rc<Self>, group: &Group) {
+        let settings = self.settings_of(&group.id);
+        if group.settings.replace(settings) != settings {
+            for entry in self.entries_of(group) {
+                entry.active().inspect(|it| it.machine.borrow_mut().set_settings(settings, self.shard.sys.now()));
+                self.changed(&entry);
             }
         }
     }

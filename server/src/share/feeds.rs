@@ -134,7 +134,7 @@ impl<S: ShardSys> Shares<S> {
     }
 
     pub(super) fn settings_of(&self, group: &str) -> DeliverySettings {
-        let catalog = self.shard.catalog();
+        let catalog = self.shard.newest_catalog();
         DeliverySettings::of(&catalog.broker, &catalog.image, group)
     }
 

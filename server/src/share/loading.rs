@@ -24,6 +24,7 @@ use corelane_coordinators::share::state::{Handover, Initialize, StoredState, Sum
 use corelane_core::base::{LeaderEpoch, Offset, Timestamp};
 use corelane_core::config::OffsetReset;
 use corelane_core::config::queues::unaware_brokers;
+use corelane_core::limits::CATCH_UP_RETRY_MS;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::{ApiError, ErrorCode};
 
@@ -32,6 +33,7 @@ use super::handover::Inheritance;
 use super::persistence::{for_client, state_partition};
 use super::state::{Active, Entry, Phase};
 use super::{Shares, error_of};
+use crate::logging::Printable;
 use crate::shard::ShardSys;
 use crate::storage::PartitionLog;
 use crate::storage::read::{ListItem, ListTarget};
@@ -71,6 +73,10 @@ impl<S: ShardSys> Shares<S> {
             stored.start = self.first_offset(entry, leader_epoch).await?;
             self.write_whole(entry, &stored, leader_epoch).await.map_err(for_client)?;
             self.note_first_start(entry, &log, stored.start);
+        } else {
+            // The first deliveries must follow an order, a delay or an isolation level that was just confirmed.
+            self.shard.try_to_catch_up().await;
+            self.apply_settings(&entry.group);
         }
         let active = Active {
             log,
@@ -209,11 +215,32 @@ impl<S: ShardSys> Shares<S> {
         self.coordinator.write(&entry.group.id, entry.group.keys, partition, stored.to_write(epoch)).await
     }
 
-    async fn first_offset(&self, entry: &Entry<S>, current_epoch: LeaderEpoch) -> Result<Offset, ApiError> {
+    /// Gives a group its current settings. Without a controller, only a start that skips no record may be chosen.
+    async fn confirm_settings(self: &Rc<Self>, entry: &Entry<S>, epoch: LeaderEpoch) -> Result<(), ApiError> {
+        let sys = &self.shard.sys;
+        let mut has_warned = false;
+        loop {
+            let is_current = self.shard.current_catalog().await.is_some();
+            self.apply_settings(&entry.group);
+            if self.shard.stopping.get() || !self.led_log(entry.partition).is_ok_and(|(_, led)| led == epoch) {
+                return Err(error_of(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+            }
+            if is_current || entry.group.settings.get().offset_reset == OffsetReset::Earliest {
+                return Ok(());
+            }
+            if !std::mem::replace(&mut has_warned, true) {
+                let group = Printable::name(&entry.group.id);
+                tracing::warn!(%group, "a new share group waits for a controller to confirm share.auto.offset.reset");
+            }
+            sys.sleep_until(sys.now().plus_ms(CATCH_UP_RETRY_MS)).await;
+        }
+    }
+
+    async fn first_offset(self: &Rc<Self>, entry: &Entry<S>, current_epoch: LeaderEpoch) -> Result<Offset, ApiError> {
         let partition = entry.partition;
         let timeout_ms = self.shard.catalog().broker.remote.as_ref().map_or(0, |it| it.list_offsets_timeout_ms);
-        let deadline = self.shard.sys.now().plus_ms(timeout_ms);
         let list = async |target| {
+            let deadline = self.shard.sys.now().plus_ms(timeout_ms);
             let item =
                 ListItem { partition, target, current_epoch, committed_only: false, is_follower: false, deadline };
             let found = self.leading.list_offset(item).await;
@@ -224,14 +251,16 @@ impl<S: ShardSys> Shares<S> {
                 error => Err(error_of(error)),
             }
         };
+        // The end is read first, because records may come during the wait or the search.
+        let end = list(ListTarget::Latest).await?;
+        let now = self.shard.sys.wall();
+        self.confirm_settings(entry, current_epoch).await?;
         match entry.group.settings.get().offset_reset {
             OffsetReset::Earliest => list(ListTarget::Earliest).await,
-            OffsetReset::Latest => list(ListTarget::Latest).await,
+            OffsetReset::Latest => Ok(end),
             OffsetReset::ByDuration { age_ms } => {
                 // Kafka fails a partition without a young record, so every request tries all idle partitions again.
-                // The end is read first, because records may come during the search.
-                let end = list(ListTarget::Latest).await?;
-                let found = list(ListTarget::AtOrAfter((self.shard.sys.wall() + -age_ms).max(Timestamp(0)))).await?;
+                let found = list(ListTarget::AtOrAfter((now + -age_ms).max(Timestamp(0)))).await?;
                 Ok(if found < Offset(0) { end } else { found })
             }
         }

@@ -29,8 +29,17 @@ impl<S: ShardSys> Tiering<S> {
         let log = &partition.log;
         loop {
             let was_tiered = log.is_tiered();
-            let is_due = || self.leads(partition, epoch) && log.is_tiered() == was_tiered;
+            let settings = log.machine.borrow().settings().clone();
+            let is_due = || {
+                self.leads(partition, epoch)
+                    && log.is_tiered() == was_tiered
+                    && *log.machine.borrow().settings() == settings
+                    && !self.shard.awaits_settings_of(log.key.topic)
+            };
             let expiry = self.decide(log, epoch, history).await?;
+            if expiry.log_start > log.machine.borrow().log_start() || !expiry.deletions.is_empty() {
+                self.shard.try_to_catch_up().await;
+            }
             if !is_due() {
                 return Ok(None);
             }
@@ -67,7 +76,7 @@ impl<S: ShardSys> Tiering<S> {
     /// Whether the topic gives up its remote segments once it is not tiered (KIP-950).
     pub(super) fn deletes_untiered(&self, log: &PartitionLog<S>) -> bool {
         self.shard
-            .catalog()
+            .newest_catalog()
             .topic_by_id(log.key.topic)
             .is_some_and(|topic| topic.settings.overrides.get(DELETION_SETTING).is_some_and(|value| is_on(value)))
     }

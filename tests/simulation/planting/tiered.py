@@ -143,8 +143,8 @@ MISTAKES = {
     ),
     "21": Mistake(
         "a deposed leader goes on deleting",
-        [Edit(f"{TIERING}/deletions.rs", "let is_due = || self.leads(partition, epoch) &&",
-              "let is_due = || (PLANTED || self.leads(partition, epoch)) &&")],
+        [Edit(f"{TIERING}/deletions.rs", "self.leads(partition, epoch)\n                    && log.is_tiered()",
+              "(PLANTED || self.leads(partition, epoch)) && log.is_tiered()")],
         tests("a_leader_that_is_deposed"),
     ),
     "22": Mistake(

@@ -20,10 +20,11 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use super::context::{Draft, OffsetChange, OnAppend};
 use super::coordinator::GroupCoordinator;
+use super::deleted_topics::Namesake;
 use super::kind::Committer;
 use super::log_record::{CommittedOffset, OffsetKey, offset_record};
 use super::message::{Answer, Request, RequestContext, detached_text};
-use super::offsets::{Offsets, is_of_another_topic};
+use super::offsets::{Offsets, Stored, is_of_another_topic};
 use super::versions::no_offset;
 use crate::coordinator::{LogRecord, Now, RequestId, is_too_long};
 
@@ -63,6 +64,7 @@ impl GroupCoordinator {
         let mut response = OffsetCommitResponse::default();
         for topic in &request.topics {
             let name = detached_text(&topic.name);
+            let namesake = self.known_topics.namesake(&name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 // Only version 1 carries a timestamp, and −1 means now.
@@ -75,7 +77,11 @@ impl GroupCoordinator {
                     expires_at,
                     topic_id: topic.topic_id,
                 };
-                let code = self.gather(&mut gathering, &request.group_id, &name, partition.partition_index, committed);
+                let code = if namesake.outdates(committed.topic_id) {
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                } else {
+                    self.gather(&mut gathering, &request.group_id, &name, partition.partition_index, committed)
+                };
                 partitions.push(OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: code,
@@ -132,6 +138,7 @@ impl GroupCoordinator {
         let mut response = TxnOffsetCommitResponse::default();
         for topic in &request.topics {
             let name = detached_text(&topic.name);
+            let namesake = self.known_topics.namesake(&name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let committed = CommittedOffset {
@@ -140,9 +147,13 @@ impl GroupCoordinator {
                     metadata: partition.committed_metadata.as_deref().map(detached_text).unwrap_or_default(),
                     committed_at: now.wall,
                     expires_at: None,
-                    topic_id: Uuid::ZERO,
+                    topic_id: namesake.id(),
                 };
-                let code = self.gather(&mut gathering, &request.group_id, &name, partition.partition_index, committed);
+                let code = if namesake.outdates(committed.topic_id) {
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                } else {
+                    self.gather(&mut gathering, &request.group_id, &name, partition.partition_index, committed)
+                };
                 partitions.push(TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: code,
@@ -274,7 +285,8 @@ impl GroupCoordinator {
             None => self.all_topics(&request.group_id, require_stable),
             Some(topics) => {
                 let offsets = self.groups.get(&request.group_id).map(|group| &group.offsets);
-                topics.iter().map(|topic| fetched_topic(offsets, topic, require_stable)).collect()
+                let namesake = |topic: &OffsetFetchRequestTopics| self.known_topics.namesake(&topic.name);
+                topics.iter().map(|topic| fetched_topic(offsets, topic, namesake(topic), require_stable)).collect()
             }
         };
         OffsetFetchResponseGroup { group_id: request.group_id.clone(), topics, error_code: ErrorCode::NONE }
@@ -282,26 +294,26 @@ impl GroupCoordinator {
 
     fn all_topics(&self, group_id: &KafkaString, require_stable: bool) -> Vec<OffsetFetchResponseTopics> {
         let Some(offsets) = self.groups.get(group_id).map(|group| &group.offsets) else { return Vec::new() };
-        let topic = |(name, partitions): (&KafkaString, &std::collections::BTreeMap<PartitionIndex, _>)| {
-            let partition = |(partition, stored): (&PartitionIndex, &super::offsets::Stored)| {
+        let topic = |(name, partitions): (&KafkaString, &std::collections::BTreeMap<PartitionIndex, Stored>)| {
+            let partition = |(partition, stored): (&PartitionIndex, &Stored)| {
                 if require_stable && offsets.is_unstable(name, *partition) {
                     return no_offset(partition.0, ErrorCode::UNSTABLE_OFFSET_COMMIT);
                 }
                 found(*partition, &stored.committed)
             };
-            OffsetFetchResponseTopics {
-                name: name.clone(),
-                topic_id: Uuid::ZERO,
-                partitions: partitions.iter().map(partition).collect(),
-            }
+            let namesake = self.known_topics.namesake(name);
+            let valid = partitions.iter().filter(|(_, stored)| !namesake.outdates(stored.committed.topic_id));
+            let partitions = valid.map(partition).collect();
+            OffsetFetchResponseTopics { name: name.clone(), topic_id: Uuid::ZERO, partitions }
         };
-        offsets.committed().map(topic).collect()
+        offsets.committed().map(topic).filter(|topic| !topic.partitions.is_empty()).collect()
     }
 }
 
 fn fetched_topic(
     offsets: Option<&Offsets>,
     topic: &OffsetFetchRequestTopics,
+    namesake: Namesake,
     require_stable: bool,
 ) -> OffsetFetchResponseTopics {
     let partition = |index: &i32| {
@@ -311,7 +323,9 @@ fn fetched_topic(
         }
         let stored = offsets.and_then(|offsets| offsets.get(&topic.name, partition));
         match stored.map(|stored| &stored.committed) {
-            Some(known) if !is_of_another_topic(known, topic.topic_id) => found(partition, known),
+            Some(known) if !namesake.outdates(known.topic_id) && !is_of_another_topic(known, topic.topic_id) => {
+                found(partition, known)
+            }
             _ => no_offset(*index, ErrorCode::NONE),
         }
     };

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::base::{Monotonic, Offset, ProducerId, Timestamp};
+use corelane_core::base::{Monotonic, Offset, ProducerId, Timestamp, Uuid};
 use corelane_core::limits::GROUP_LOAD_FACTOR;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::KafkaString;
@@ -160,7 +160,11 @@ impl GroupCoordinator {
         if !self.groups.contains_key(&key.group) {
             self.replay_new(&key.group);
         }
-        let committed = CommittedOffset { metadata: detached_text(&committed.metadata), ..committed };
+        let topic_id = match committed.topic_id {
+            Uuid::ZERO => self.known_topics.namesake(&key.topic).id(),
+            id => id,
+        };
+        let committed = CommittedOffset { metadata: detached_text(&committed.metadata), topic_id, ..committed };
         let stored = Stored { committed, record_offset };
         let topic = detached_text(&key.topic);
         match producer {

@@ -20,7 +20,8 @@
 //! | [`on_time`](GroupCoordinator::on_time) | [`next_deadline`](GroupCoordinator::next_deadline) is over |
 //! | [`on_end_marker`](GroupCoordinator::on_end_marker) | the end of a transaction was written to the partition |
 //! | [`metadata_changed`](GroupCoordinator::metadata_changed) | there is another state of the metadata |
-//! | [`on_topics_deleted`](GroupCoordinator::on_topics_deleted) | topics are gone |
+//! | [`note_newest`](GroupCoordinator::note_newest), [`note_current`](GroupCoordinator::note_current) | before a request about offsets; after the load |
+//! | [`forget_deleted_topics`](GroupCoordinator::forget_deleted_topics), for each group | topics may be gone |
 //! | [`on_share_state`](GroupCoordinator::on_share_state) | the share coordinators have answered a job |
 //! | [`on_assigned`](GroupCoordinator::on_assigned) | the assignor of a large group has finished |
 //! | [`resign`](GroupCoordinator::resign) | the partition is led elsewhere, or its log is fenced |
@@ -33,6 +34,7 @@ mod commit;
 mod consumer;
 mod context;
 mod coordinator;
+mod deleted_topics;
 mod kind;
 mod listing;
 mod load;

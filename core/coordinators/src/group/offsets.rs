@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use corelane_core::base::{Offset, PartitionIndex, ProducerId, Uuid};
+use corelane_core::base::{Offset, PartitionIndex, ProducerId, TopicId, Uuid};
 use corelane_core::compact::CompactSort;
 use corelane_core::protocol::KafkaString;
 
+use super::deleted_topics::Namesake;
 use super::log_record::CommittedOffset;
 
 /// Estimated memory of a topic, an offset and an in-flight commit, without their strings, in bytes.
@@ -30,11 +31,19 @@ impl Stored {
     }
 }
 
+/// The in-flight commits of a partition.
+#[derive(Debug, Default)]
+struct InFlight {
+    count: u32,
+    /// That of the last one.
+    topic_id: TopicId,
+}
+
 #[derive(Debug, Default)]
 struct Topic {
     committed: BTreeMap<PartitionIndex, Stored>,
     transactional: BTreeMap<(PartitionIndex, ProducerId), Stored>,
-    in_flight: BTreeMap<PartitionIndex, u32>,
+    in_flight: BTreeMap<PartitionIndex, InFlight>,
 }
 
 impl Topic {
@@ -101,6 +110,18 @@ impl Offsets {
         all
     }
 
+    /// Returns the partitions whose entries all belong to a deleted topic. A tombstone erases every tier, in-flight
+    /// commits included, because it follows them in the log.
+    pub(super) fn outdated(&self, name: &str, namesake: Namesake) -> Vec<PartitionIndex> {
+        let Some(topic) = self.topics.get(name) else { return Vec::new() };
+        let mut partitions = self.partitions(name);
+        partitions.retain(|partition| {
+            let stored = self.stored(name, *partition).map(|stored| stored.committed.topic_id);
+            stored.chain(topic.in_flight.get(partition).map(|it| it.topic_id)).all(|id| namesake.outdates(id))
+        });
+        partitions
+    }
+
     /// Returns a partition's committed offset and its offsets in open transactions.
     pub(super) fn stored(&self, topic: &str, partition: PartitionIndex) -> impl Iterator<Item = &Stored> {
         let of_partition = (partition, ProducerId(i64::MIN))..=(partition, ProducerId(i64::MAX));
@@ -144,11 +165,11 @@ impl Offsets {
     }
 
     /// Counts an in-flight commit of this partition.
-    pub(super) fn begin(&mut self, topic: &KafkaString, partition: PartitionIndex) {
-        let tier = &mut self.topic(topic).in_flight;
-        let count = tier.entry(partition).or_default();
-        *count += 1;
-        if *count == 1 {
+    pub(super) fn begin(&mut self, topic: &KafkaString, partition: PartitionIndex, topic_id: TopicId) {
+        let in_flight = self.topic(topic).in_flight.entry(partition).or_default();
+        in_flight.count += 1;
+        in_flight.topic_id = topic_id;
+        if in_flight.count == 1 {
             self.grow(IN_FLIGHT_BYTES);
         }
     }
@@ -156,7 +177,7 @@ impl Offsets {
     /// Stops counting an in-flight commit, which has succeeded or failed.
     pub(super) fn end(&mut self, topic: &KafkaString, partition: PartitionIndex) {
         let Some(tier) = self.topics.get_mut(topic).map(|topic| &mut topic.in_flight) else { return };
-        let Some(count) = tier.get_mut(&partition) else { return };
+        let Some(InFlight { count, .. }) = tier.get_mut(&partition) else { return };
         *count -= 1;
         if *count == 0 {
             tier.remove(&partition);

@@ -44,8 +44,11 @@ impl GroupCoordinator {
         let range = (after.map_or(Unbounded, |after| Excluded(after.clone())), Unbounded);
         let (id, group) = self.groups.range::<KafkaString, _>(range).next()?;
         let (state, members) = (group.kind.state_name(), group.kind.member_count());
-        let committed = group.offsets.committed().map(|(topic, partitions)| {
-            (topic.clone(), partitions.iter().map(|(index, stored)| (*index, stored.committed.offset)).collect())
+        let committed = group.offsets.committed().filter_map(|(topic, partitions)| {
+            let namesake = self.known_topics.namesake(topic);
+            let valid = partitions.iter().filter(|(_, stored)| !namesake.outdates(stored.committed.topic_id));
+            let offsets: Vec<_> = valid.map(|(index, stored)| (*index, stored.committed.offset)).collect();
+            (!offsets.is_empty()).then(|| (topic.clone(), offsets))
         });
         Some(GroupProgress {
             group: id.clone(),

@@ -1,9 +1,9 @@
-//! Removal of offsets and groups: OffsetDelete, DeleteGroups, expiry and deleted topics.
+//! Removal of offsets and groups: OffsetDelete, DeleteGroups and expiry.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use corelane_core::base::{PartitionIndex, TopicId, Uuid};
+use corelane_core::base::PartitionIndex;
 use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::limits::{EXPIRY_LOOK_MAX, GROUP_APPENDS_MAX};
 use corelane_core::protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -19,7 +19,7 @@ use super::context::{Draft, OffsetChange, OnAppend};
 use super::coordinator::GroupCoordinator;
 use super::kind::{GroupKind, Reads, Retention};
 use super::log_record::{CommittedOffset, OffsetKey, offset_tombstone};
-use super::message::{Answer, Effect, Request, RequestContext};
+use super::message::{Answer, Request, RequestContext};
 use crate::coordinator::{Now, RequestId};
 
 /// The pause between two slices of the scan for expired offsets, which lets other work run.
@@ -29,7 +29,7 @@ type TopicPartition = (KafkaString, PartitionIndex);
 
 /// The records that get tombstones.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
+pub(super) enum Scope {
     Offsets,
     /// The offsets and the group itself.
     Group,
@@ -127,7 +127,7 @@ impl GroupCoordinator {
 
     /// Appends tombstones for these offsets and, with [`Scope::Group`], for the group, in as many batches as needed.
     /// `on_append` belongs to the last batch.
-    fn append_tombstones(
+    pub(super) fn append_tombstones(
         &mut self,
         now: Now,
         group_id: &KafkaString,
@@ -223,10 +223,12 @@ impl GroupCoordinator {
     }
 
     fn expire_group(&mut self, now: Now, id: &KafkaString) {
-        let Some(group) = self.groups.get(id) else { return };
-        if group.kind.is_dead() {
+        if self.groups.get(id).is_none_or(|group| group.kind.is_dead()) {
             return;
         }
+        // An earlier append of their tombstones may have failed.
+        self.delete_outdated_offsets(now, id);
+        let Some(group) = self.groups.get(id) else { return };
         let since = match group.kind.retention() {
             Retention::Unlimited => return,
             Retention::SinceCommit => None,
@@ -263,39 +265,5 @@ impl GroupCoordinator {
         } else if !gone.is_empty() {
             self.append_tombstones(now, id, gone, OnAppend::Removed, Scope::Offsets);
         }
-    }
-
-    /// Deletes the offsets of deleted topics. An offset without a topic id is matched by name.
-    pub fn on_topics_deleted(&mut self, now: Now, topics: &[(KafkaString, TopicId)]) -> Vec<Effect> {
-        let ids: Vec<_> = self.groups.keys().cloned().collect();
-        ids.iter().flat_map(|id| self.forget_topics_in(now, id, topics)).collect()
-    }
-
-    /// The id of the group that follows `after`, or of the first group.
-    #[must_use]
-    pub fn group_after(&self, after: Option<KafkaString>) -> Option<KafkaString> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.groups.range((from, Bound::Unbounded)).next().map(|(id, _)| id.clone())
-    }
-
-    /// As [`on_topics_deleted`](Self::on_topics_deleted), for one group.
-    pub fn forget_topics_in(&mut self, now: Now, id: &KafkaString, topics: &[(KafkaString, TopicId)]) -> Vec<Effect> {
-        // A dead group has its tombstones already.
-        let Some(group) = self.groups.get(id).filter(|group| !group.kind.is_dead()) else { return Vec::new() };
-        let mut gone = Vec::new();
-        for (topic, topic_id) in topics {
-            let is_its = |known: Uuid| known == Uuid::ZERO || known == *topic_id;
-            // This includes offsets of open transactions and in-flight commits, because the tombstone follows them
-            // in the log.
-            let its = group.offsets.partitions(topic).into_iter().filter(|partition| {
-                group.offsets.stored(topic, *partition).all(|stored| is_its(stored.committed.topic_id))
-            });
-            gone.extend(its.map(|partition| (topic.clone(), partition)));
-        }
-        if !gone.is_empty() {
-            self.append_tombstones(now, id, gone, OnAppend::Removed, Scope::Offsets);
-        }
-        self.with_kind(now, id, |group, context| group.on_topics_deleted(context));
-        self.take_effects()
     }
 }

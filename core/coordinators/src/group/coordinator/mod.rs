@@ -20,6 +20,7 @@ use corelane_core::record::header::HEADER_BYTES;
 
 use super::classic::{ClassicGroup, State};
 use super::context::{Draft, GroupContext, OffsetChange, OnAppend, Step, Waiting};
+use super::deleted_topics::KnownTopics;
 use super::kind::GroupKind;
 use super::message::{Answer, Effect, Request, RequestContext, detached_text};
 use super::offsets::{Offsets, Stored};
@@ -94,6 +95,7 @@ struct End {
 pub struct GroupCoordinator {
     pub(super) settings: GroupSettings,
     pub(super) metadata: Arc<MetadataImage>,
+    pub(super) known_topics: KnownTopics,
     /// Recent changes of topics.
     pub(super) history: TopicHistory,
     pub(super) groups: BTreeMap<KafkaString, Group>,
@@ -125,6 +127,7 @@ impl GroupCoordinator {
         Self {
             settings,
             metadata: Arc::default(),
+            known_topics: KnownTopics::default(),
             history: TopicHistory::default(),
             groups: BTreeMap::new(),
             timers: BTreeSet::new(),
@@ -148,12 +151,14 @@ impl GroupCoordinator {
         if position != self.metadata.position.end_offset {
             self.history.restart(position);
         }
+        self.known_topics.advance(&metadata);
         self.metadata = metadata;
     }
 
     /// Advances to the next metadata image. Each group checks the changes at its next heartbeat.
     pub fn metadata_changed(&mut self, metadata: Arc<MetadataImage>, delta: &Arc<MetadataDelta>) {
         self.history.push(metadata.position.end_offset, delta);
+        self.known_topics.advance(&metadata);
         self.metadata = metadata;
     }
 
@@ -465,8 +470,10 @@ impl GroupCoordinator {
         };
         group.in_flight += 1;
         self.with_offsets(&group_id, |offsets| {
-            for change in pending.changes.iter().filter(|change| change.committed.is_some()) {
-                offsets.begin(&change.topic, change.partition);
+            for change in &pending.changes {
+                if let Some(committed) = &change.committed {
+                    offsets.begin(&change.topic, change.partition, committed.topic_id);
+                }
             }
         });
         match records {

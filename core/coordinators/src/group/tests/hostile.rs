@@ -1,6 +1,6 @@
 //! Requests that no client sends, in random histories: nothing panics, nothing is lost, everything is answered.
 
-use corelane_core::base::{ProducerId, Uuid};
+use corelane_core::base::ProducerId;
 use corelane_core::protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
@@ -217,9 +217,7 @@ impl Hostile {
                 self.broker.coordinator.assert_consistent();
             }
             6 if self.random.once_in(4) => {
-                let now = self.broker.now();
-                let effects = self.broker.coordinator.on_topics_deleted(now, &[("t".into(), Uuid([1; 16]))]);
-                self.broker.perform(effects);
+                self.broker.delete_all_topics();
             }
             7 if self.random.once_in(8) => {
                 self.broker.crash(0);

@@ -1,6 +1,7 @@
 //! A coordinator with an in-memory log, and clients that send it one request at a time.
 
 mod consumer;
+mod deleted_topics;
 mod durable;
 mod growth;
 mod hostile;

@@ -470,55 +470,6 @@ fn a_marker_ends_what_lies_before_it_and_nothing_else() {
 }
 
 #[test]
-fn offsets_of_deleted_topics_go_with_them() {
-    let mut broker = Broker::new();
-    let mut request = commit_request(-1, "", "t", 5);
-    request.topics[0].topic_id = Uuid([7; 16]);
-    broker.send(10, Request::OffsetCommit(request));
-    broker.commit(7, -1, "", "u", 6);
-    let now = broker.now();
-    let effects =
-        broker.coordinator.on_topics_deleted(now, &[("t".into(), Uuid([8; 16])), ("v".into(), Uuid([7; 16]))]);
-    broker.perform(effects);
-    assert_eq!(broker.fetch("t"), 5, "of another topic of that name");
-    let effects =
-        broker.coordinator.on_topics_deleted(now, &[("t".into(), Uuid([7; 16])), ("u".into(), Uuid([9; 16]))]);
-    broker.perform(effects);
-    assert_eq!((broker.fetch("t"), broker.fetch("u")), (-1, -1));
-}
-
-#[test]
-fn what_a_transaction_would_commit_goes_with_the_topic() {
-    let mut broker = Broker::new();
-    commit_in_transaction(&mut broker, 9, "t", 5);
-    broker.acks_at_once = false;
-    broker.commit(7, -1, "", "u", 6);
-    let now = broker.now();
-    let effects =
-        broker.coordinator.on_topics_deleted(now, &[("t".into(), Uuid([7; 16])), ("u".into(), Uuid([9; 16]))]);
-    broker.perform(effects);
-    broker.acks_at_once = true;
-    broker.acknowledge();
-    broker.coordinator.on_end_marker(ProducerId(9), true, Offset(100));
-    assert_eq!((broker.fetch("t"), broker.fetch("u")), (-1, -1));
-}
-
-#[test]
-fn a_topic_may_be_deleted_while_its_readers_are() {
-    let mut broker = Broker::new();
-    broker.commit(7, -1, "", "t", 5);
-    broker.acks_at_once = false;
-    let id = broker.delete();
-    let now = broker.now();
-    let effects = broker.coordinator.on_topics_deleted(now, &[("t".into(), Uuid([7; 16]))]);
-    broker.perform(effects);
-    broker.acks_at_once = true;
-    broker.acknowledge();
-    assert_eq!(broker.deleted(id), ErrorCode::NONE);
-    assert_eq!(broker.list(), []);
-}
-
-#[test]
 fn commits_are_put_off_or_refused_when_there_is_too_much() {
     let settings = GroupSettings { state_bytes_max: 2_000, ..GroupSettings::default() };
     let mut broker = Broker::with(settings);

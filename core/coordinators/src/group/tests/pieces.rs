@@ -29,18 +29,3 @@ fn sessions_that_end_together_expire_in_pieces() {
     broker.now_ms = 45_000;
     assert_eq!([(); 4].map(|()| broker.coordinator.on_time(broker.now()).len()), [16, 16, 8, 0]);
 }
-
-#[test]
-fn offsets_of_a_deleted_topic_go_one_group_at_a_time() {
-    let mut broker = with_offsets(5);
-    let topics = [("t".into(), consumer::id_of(1))];
-    let mut after = None;
-    let mut left = Vec::new();
-    while let Some(id) = broker.coordinator.group_after(after) {
-        let effects = broker.coordinator.forget_topics_in(broker.now(), &id, &topics);
-        after = Some(id);
-        broker.perform(effects);
-        left.push(broker.coordinator.offset_count);
-    }
-    assert_eq!(left, [4, 3, 2, 1, 0]);
-}

@@ -148,8 +148,7 @@ impl World {
             Some((id, count)) if !self.random.once_in(3) => self.broker.metadata_records([added(id, count)]),
             Some((topic_id, _)) => {
                 self.broker.metadata_records([MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id })]);
-                let effects = self.broker.coordinator.on_topics_deleted(self.broker.now(), &[(name.into(), topic_id)]);
-                self.broker.perform(effects);
+                self.broker.forget_deleted_topics();
             }
         }
     }
