@@ -1,4 +1,4 @@
-"""Mistakes of share and streams groups: records are lost, repeated or reordered; tasks get two owners or none."""
+"""Mistakes of groups: records are lost, repeated or reordered; tasks get two owners or none; old metadata decides."""
 
 from .mistake import Check, Edit, Mistake, Suite
 
@@ -7,11 +7,14 @@ ORDER = "core/coordinators/src/share/partition/order.rs"
 RELEASING = "core/coordinators/src/share/partition/releasing.rs"
 JOBS = "core/coordinators/src/group/share/jobs.rs"
 RECONCILIATION = "core/coordinators/src/group/streams/reconciliation.rs"
+OFFSET_FETCH = "server/src/api/k09_offset_fetch.rs"
+CATCH_UP = "services.shard.try_to_catch_up().await;"
 SHARE = Check(Suite.SIMULATION, "groups::share_groups_with_drawn_crashes", seeds=20)
 SHARE_CLUSTER = Check(Suite.SIMULATION, "groups::share_groups_in_a_cluster")
 ORDERED = Check(Suite.SIMULATION, "ordered::keys_stay_in_order", seeds=16)
 STREAMS = Check(Suite.SIMULATION, "groups::streams_groups_with_drawn_crashes", seeds=20)
 STREAMS_CLUSTER = Check(Suite.SIMULATION, "groups::streams_groups_in_a_cluster")
+LAGGING = Check(Suite.SIMULATION, "groups::topics_change_while_catalogs_lag")
 MODEL = Check(Suite.COORDINATORS, "group::tests::share::model")
 
 
@@ -124,5 +127,30 @@ MISTAKES = {
         "a handover also serves the leader after the next",
         before("server/src/share/handover.rs", "follows && (", "PLANTED ||"),
         [ORDERED],
+    ),
+    "19": Mistake(
+        "a partition that the coordinator's shard does not know counts as deleted",
+        before("server/src/coordination/transactions.rs", "current.as_ref().is_some_and(", "PLANTED ||"),
+        [LAGGING],
+    ),
+    "20": Mistake(
+        "an offset outlasts its topic",
+        never("core/coordinators/src/group/deleted_topics.rs", "stored != Uuid::ZERO && stored != id"),
+        [LAGGING],
+    ),
+    "21": Mistake(
+        "a share group chooses its start by the metadata that its node has",
+        before("server/src/share/loading.rs", "self.shard.current_catalog().await.is_some()", "PLANTED ||"),
+        [LAGGING],
+    ),
+    "22": Mistake(
+        "an OffsetFetch trusts the metadata that its node has",
+        [Edit(OFFSET_FETCH, CATCH_UP, f"if !PLANTED {{ {CATCH_UP} }}")],
+        [LAGGING],
+    ),
+    "23": Mistake(
+        "a coordinator takes the leader of a new topic for that of the deleted one",
+        never("server/src/api/k24_add_partitions_to_txn.rs", "let allowed = if is_in_doubt"),
+        [LAGGING],
     ),
 }

@@ -74,6 +74,7 @@ impl Simulation {
             mail_count: Cell::new(0),
             cache_audits: Cell::new(0),
             stalls_mail: Cell::new(false),
+            catalog_delays_ms: RefCell::default(),
             has_long_stalls: Cell::new(true),
             has_tiny_steps: self.seed % 4 >= 2,
             slow_sync_ms_max: Cell::new(0),
@@ -138,6 +139,7 @@ pub(crate) struct MachineInner {
     pub(crate) mail_count: Cell<usize>,
     pub(crate) cache_audits: Cell<usize>,
     pub(crate) stalls_mail: Cell<bool>,
+    pub(crate) catalog_delays_ms: RefCell<BTreeMap<ShardId, u64>>,
     pub(crate) has_long_stalls: Cell<bool>,
     /// Two partitions or readers already count as many. Not with seeds 0 and 1, which the tests of costs use.
     pub(crate) has_tiny_steps: bool,
@@ -243,6 +245,11 @@ impl Machine {
     /// Makes some messages between its shards take longer than a round trip to a client.
     pub fn stall_mail(&self) {
         self.0.stalls_mail.set(true);
+    }
+
+    /// Makes a shard take each new catalog so much later, as if it had many logs to open. Its other mail overtakes.
+    pub fn delay_catalogs(&self, shard: ShardId, delay_ms: u64) {
+        self.0.catalog_delays_ms.borrow_mut().insert(shard, delay_ms);
     }
 
     /// One write in a thousand stalls for 30 to 120 ms. This ends that, for tests that look for waits in the broker.

@@ -18,6 +18,7 @@ use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
 use corelane_core::remote::store::{StoreCall, StoreError};
 use corelane_core::security::kerberos::{Accepted, Initiator, KerberosError, Ticket};
+use corelane_server::shard::calls::Call;
 use corelane_server::sys::scheduler::Scheduler;
 use corelane_server::sys::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys, TicketCheck};
 
@@ -112,6 +113,30 @@ impl SimulatedSys {
 
     fn group(&self) -> Group {
         self.process.group(self.shard)
+    }
+
+    fn post_now(&self, to: ShardId, mail: Mail) -> Result<(), Mail> {
+        if !self.process.0.alive.get() {
+            return Ok(());
+        }
+        let is_stalled = self.machine().stalls_mail.get() && self.chance(STALLED_MAIL_PER_MILLE);
+        let due = Monotonic(self.now().0 + self.latency_ns(if is_stalled { STALLED_MAIL_NS } else { MAIL_NS }));
+        let due = self.process.0.mailboxes.borrow_mut().post(self.shard, to, due, mail)?;
+        self.machine().mail_count.set(self.machine().mail_count.get() + 1);
+        let receiving = self.clone();
+        self.machine().executor.after(self.process.group(to), due.since_ns(self.now()), move || {
+            receiving.process.0.mailboxes.borrow_mut().wake(to);
+        });
+        Ok(())
+    }
+
+    fn post_later(&self, to: ShardId, mail: Mail, delay_ms: u64) {
+        let sys = self.clone();
+        self.executor().after(self.group(), delay_ms * 1_000_000, move || {
+            if let Err(mail) = sys.post_now(to, mail) {
+                sys.post_later(to, mail, 1);
+            }
+        });
     }
 
     fn latency_ns(&self, typical_ns: u64) -> u64 {
@@ -357,17 +382,11 @@ impl Sys for SimulatedSys {
     }
 
     fn post(&self, to: ShardId, mail: Mail) -> Result<(), Mail> {
-        if !self.process.0.alive.get() {
-            return Ok(());
+        let is_catalog = matches!(mail, Mail::Call(_, _, Call::Publish(_)));
+        match self.machine().catalog_delays_ms.borrow().get(&to).copied() {
+            Some(delay_ms) if is_catalog && delay_ms > 0 => self.post_later(to, mail, delay_ms),
+            _ => return self.post_now(to, mail),
         }
-        let is_stalled = self.machine().stalls_mail.get() && self.chance(STALLED_MAIL_PER_MILLE);
-        let due = Monotonic(self.now().0 + self.latency_ns(if is_stalled { STALLED_MAIL_NS } else { MAIL_NS }));
-        let due = self.process.0.mailboxes.borrow_mut().post(self.shard, to, due, mail)?;
-        self.machine().mail_count.set(self.machine().mail_count.get() + 1);
-        let receiving = self.clone();
-        self.machine().executor.after(self.process.group(to), due.since_ns(self.now()), move || {
-            receiving.process.0.mailboxes.borrow_mut().wake(to);
-        });
         Ok(())
     }
 

@@ -3,8 +3,8 @@
 
 use corelane_simulation::case::{Case, run_all};
 use corelane_simulation::disk::Crash;
-use corelane_simulation::groups::Kind;
 use corelane_simulation::groups::cases::{long_life, run_in_cluster, short_life};
+use corelane_simulation::groups::{Kind, changing_topics};
 
 use crate::chosen::{crash_at_every_nth_point, seeds, step};
 
@@ -67,4 +67,13 @@ fn streams_groups_with_drawn_crashes() {
 #[ignore = "slow: tests/run --wide"]
 fn streams_groups_in_a_cluster() {
     withstands_in_a_cluster(Kind::Streams);
+}
+
+#[test]
+#[ignore = "slow: tests/run --wide"]
+fn topics_change_while_catalogs_lag() {
+    for seed in seeds(3).take(SEEDS_MAX) {
+        let report = changing_topics::run(seed, 8);
+        assert!(report.violations.is_empty(), "seed {seed}:\n{report}");
+    }
 }

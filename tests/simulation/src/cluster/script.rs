@@ -77,6 +77,11 @@ impl Script {
         self.0.clients.history.borrow_mut().created(name, durability);
     }
 
+    /// The same for a topic whose records the checks of the run leave to the script.
+    pub(crate) async fn create_unchecked(&self, name: &'static str, replicas: &[&[usize]]) {
+        self.0.clients.create_on(name, replicas, &[]).await;
+    }
+
     /// Elects an in-sync replica, and waits until the brokers know.
     pub async fn elect(&self, partition: Partition, broker: usize) {
         self.appoint(partition, broker).await;

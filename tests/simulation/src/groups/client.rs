@@ -7,13 +7,16 @@ use corelane_core::base::{Monotonic, TopicId};
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest, MetadataRequest};
-use corelane_core::protocol::{ErrorCode, Request};
+use corelane_core::protocol::{ErrorCode, KafkaString, Request};
 
 use crate::client::Link;
 use crate::executor::Executor;
 use crate::network::Network;
 use crate::random::Random;
 
+/// The key types of FindCoordinator.
+pub(super) const GROUP_KEY: i8 = 0;
+pub(super) const TRANSACTION_KEY: i8 = 1;
 /// Request timeout.
 const ANSWER_MS: u64 = 8_000;
 /// Responses out of a thousand that are lost with their connection, in the restless phase.
@@ -101,9 +104,15 @@ impl Client {
         version: i16,
         request: &R,
     ) -> Option<R::Response> {
-        let find = FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..Default::default() };
+        let coordinator = self.coordinator(GROUP_KEY, group).await?;
+        self.call(coordinator, version, request).await
+    }
+
+    pub(super) async fn coordinator(&mut self, key_type: i8, key: &str) -> Option<SocketAddr> {
+        let coordinator_keys = vec![KafkaString::copied(key)];
+        let find = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
         let found = self.call_any(6, &find).await?.coordinators.pop()?;
-        self.call(address(&found.host, found.port)?, version, request).await
+        address(&found.host, found.port)
     }
 
     /// The id of a topic, and the leader of each partition that has one.

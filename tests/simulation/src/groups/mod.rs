@@ -5,6 +5,7 @@
 //! A broken promise is a panic, which the report of the run shows.
 
 pub mod cases;
+pub mod changing_topics;
 mod client;
 pub mod ordered;
 mod share;
