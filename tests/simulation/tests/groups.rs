@@ -77,3 +77,9 @@ fn topics_change_while_catalogs_lag() {
         assert!(report.violations.is_empty(), "seed {seed}:\n{report}");
     }
 }
+
+#[test]
+fn groups_without_a_controller_skip_no_record() {
+    let report = changing_topics::run_without_controller(0);
+    assert!(report.violations.is_empty(), "{report}");
+}

@@ -19,6 +19,7 @@ use super::cases::cluster_case;
 use super::client::{Client, Environment};
 use crate::cluster::faults::Fault;
 use crate::cluster::{ClusterCase, Report, Script};
+use crate::disk::Crash;
 use crate::executor::Slot;
 use crate::network::Fate;
 use crate::random::Random;
@@ -49,11 +50,38 @@ pub fn run(seed: u64, rounds: usize) -> Report {
     })
 }
 
+/// A share group begins at the end of a log while the controller is down. It must get the record that comes meanwhile.
+#[must_use]
+pub fn run_without_controller(seed: u64) -> Report {
+    cluster_case(seed).run_script(async move |script| {
+        let mut run = Run { random: Random::new(seed, "no controller"), script, seed, committed: None };
+        run.change_topic(Change::Create).await;
+        let target = run.newest_partition();
+        let mut client = run.client("producer");
+        client.produce_plain(&target).await;
+        client.commit_offset(GROUPS[0], 1).await;
+        client.join_share_group("workers", &target).await;
+        run.script.controller().restart(Some(Crash::Kill), 20_000);
+        let fetched = target.clone();
+        let worker = run.start("worker".to_owned(), async move |mut client| {
+            assert_eq!(client.first_shared_offset("workers", &fetched).await, 1);
+        });
+        run.script.executor().sleep_ms(8_000).await;
+        client.produce_plain(&target).await;
+        let asked_at = run.script.executor().now();
+        assert_eq!(client.fetch_offset(GROUPS[0]).await, Some(1));
+        assert!(run.script.executor().now() < asked_at.plus_ms(1_000), "OffsetFetch waits for the absent controller");
+        worker.wait().await;
+    })
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Create,
     Grow,
     Recreate,
+    /// The same with another leader, while the old one learns of it last.
+    RecreateBehindLeader,
 }
 
 struct Run {
@@ -90,10 +118,12 @@ impl Run {
     }
 
     async fn round(&mut self, round: usize) {
-        self.draw_lags();
-        let change = if self.random.chance(300) { Change::Grow } else { Change::Recreate };
+        let change = [Change::Grow, Change::Recreate, Change::RecreateBehindLeader][self.random.index(3)];
+        if change != Change::RecreateBehindLeader {
+            self.draw_lags();
+        }
         let mut clients = Vec::new();
-        if change == Change::Recreate {
+        if change != Change::Grow {
             clients.extend(self.start_late_commits());
             self.committed = None;
         }
@@ -162,11 +192,20 @@ impl Run {
             let count = self.newest_partition().index + 2;
             return requests::grow(controller, count).await;
         }
-        if change == Change::Recreate {
+        let mut first = self.random.index(BROKERS);
+        if change == Change::RecreateBehindLeader {
+            let leader = self.script.leader((TOPIC, 0)).unwrap_or(first);
+            self.delay_controller_for(vec![(self.script.machine(leader).address(), ANSWER_LAG_MS_MAX)]);
+            // The leader's next answer has this change, and the deletion must wait for the one after it.
+            requests::start_at_earliest(controller, &format!("nobody-{}", self.random.bits())).await;
+            first = leader + 1;
+        }
+        if change != Change::Create {
             requests::delete(controller).await;
+        }
+        if change == Change::Recreate {
             self.script.executor().sleep_ms(self.random.below(2) * self.random.below(500)).await;
         }
-        let first = self.random.index(BROKERS);
         let count = if self.random.chance(700) { 1 } else { 2 };
         let replicas: Vec<_> = (first..first + count).map(|broker| broker % BROKERS).collect();
         self.script.create_unchecked(TOPIC, &[&replicas]).await;
