@@ -15,8 +15,6 @@ IN_FLIGHT = 32
 SETTINGS = {
     "broker.session.timeout.ms": SESSION_SECONDS * 1_000,
     "broker.heartbeat.interval.ms": 250,
-    # A compacted topic opens each compressed batch on a helper thread.
-    "log.cleanup.policy": "compact",
 }
 
 

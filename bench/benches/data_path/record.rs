@@ -20,17 +20,10 @@ pub(crate) fn benches(criterion: &mut Criterion) {
 
 fn validation(criterion: &mut Criterion) {
     // 10,000 records are a little more than the default of max.message.bytes.
-    let plain = AppendRules { max_message_bytes: 1 << 30, ..AppendRules::default() };
-    let compacted = AppendRules { compacted: true, ..plain };
-    let cases = [
-        ("uncompressed", Codec::None, plain),
-        // The header is trusted, so only the checksum is verified.
-        ("lz4", Codec::Lz4, plain),
-        // Decompressed, because each record must have a key.
-        ("lz4, compacted topic", Codec::Lz4, compacted),
-    ];
+    let rules = AppendRules { max_message_bytes: 1 << 30, ..AppendRules::default() };
     let mut group = criterion.benchmark_group("validate batch");
-    for (name, codec, rules) in cases {
+    for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let name = if codec == Codec::None { "uncompressed" } else { codec.name() };
         for records in RECORD_COUNTS {
             let batch = batch(records, compressed_by(codec));
             let produced = ProducedRecords::from(batch.bytes().clone());

@@ -47,6 +47,7 @@ SHAPES = {
     "1-partition": replace(KEYS, partitions=1),
     "16KiB": MEDIUM,
     "16KiB-lz4": replace(MEDIUM, batch_records=40, codec=LZ4),
+    "1MB-zstd": replace(LARGE, codec=ZSTD),
     "16KiB-tls": replace(MEDIUM, has_tls=True),
     "1MB": LARGE,
     "1MB-tls": replace(LARGE, has_tls=True),

@@ -3,7 +3,7 @@
 use super::TLS_RECEIVE_BYTES;
 
 /// Uncompressed size of a payload for which codecs reuse their state, and of the buffer that it is decompressed into.
-/// The decoders of zstd and gzip take about as much again.
+/// The decoders of zstd and gzip take about as much again. A shard validates such a payload itself.
 pub const SMALL_PAYLOAD_BYTES_MAX: usize = 128 * 1024;
 
 /// Address space of a zstd compressor that is kept; enough for the default level. At that level 2 MiB are the window,

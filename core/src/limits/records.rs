@@ -6,9 +6,9 @@ pub const LEGACY_INLINE_BYTES_MAX: usize = 4 * 1024;
 /// Bytes that stored batches may become in format 0 or 1, where each record has 34 bytes of its own.
 pub const LEGACY_CONVERTED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Some clients report too early a maximum timestamp for a compressed batch. It is trusted if it is at most this far
-/// behind the broker's clock.
-pub const BELIEVED_TIMES_MS: i64 = 10_000;
+/// Compressed size up to which a shard itself validates a gzip payload of several blocks. Each block makes the decoder
+/// build its tables, and can be as short as ten bits.
+pub const QUICK_GZIP_BLOCKS_BYTES_MAX: usize = 2 * 1024;
 
 /// Invalid records that the response lists for one rejected batch.
 pub const RECORD_ERRORS_MAX: usize = 1_000;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::record::legacy::up::{is_empty, is_quick, validate_legacy_produce};
 use crate::record::legacy::{Format, MessageSet, down_convert};
-use crate::record::validate::{ProducedRecords, check_produce_version, needs_opening};
+use crate::record::validate::{ProducedRecords, check_produce_version, validate_if_quick};
 use crate::record::{
     AppendRules, Batch, BatchHeader, Batches, Codec, Compression, CompressionRule, EndMarker, Records, TimestampType,
     codec, search, validate_produce,
@@ -30,9 +30,8 @@ pub fn fuzz_batch_validation(data: &[u8]) {
     if let Some(header) = BatchHeader::parse(&records) {
         let _ = check_produce_version(&header, 6);
     }
-    // The version decides which headers are believed.
-    let records = ProducedRecords::new(records, i16::from((choice >> 5) & 3) * 4);
-    let _ = needs_opening(&records, &rules, now);
+    let records = ProducedRecords::from(records);
+    let _ = validate_if_quick(&records, &rules, now);
     for batch in Batches::new(records.bytes().clone()).flatten() {
         look_into(&batch);
     }
@@ -45,8 +44,9 @@ pub fn fuzz_batch_validation(data: &[u8]) {
     assert_eq!(stored.bytes().len(), valid.size_bytes());
     assert_eq!(stored.header().record_count(), valid.record_count());
     assert_eq!(stored.header().base_offset(), Offset(9));
-    if valid.codec() == Codec::None {
-        assert_eq!(stored.records(&stored.payload()).filter_map(Result::ok).count(), counted(valid.record_count()));
+    match stored.open(LIMIT_BYTES) {
+        Ok(plain) => assert_eq!(stored.records(&plain).filter_map(Result::ok).count(), counted(valid.record_count())),
+        Err(error) => assert_eq!(error, codec::CodecError::TooLarge { limit_bytes: LIMIT_BYTES }),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Record batches of message format v2: their header, their records, and what a broker accepts from a client.
 //!
-//! The bytes that a client sends are the bytes on disk and the bytes that a reader gets. A payload is copied only if
+//! The bytes that a client sends are the bytes on disk and the bytes that a reader gets. A payload is rebuilt only if
 //! the topic demands another codec, or the client an old format. A batch is a reference-counted range of the received
 //! frame, with a 61-byte header.
 

@@ -48,7 +48,7 @@ impl OurLog {
     }
 
     pub(crate) fn append(&mut self, now: Timestamp, epoch: i32, version: i16, records: &Bytes) -> Outcome {
-        let records = ProducedRecords::new(records.clone(), version);
+        let records = ProducedRecords::from(records.clone());
         let allowed = records.header().map_or(Ok(()), |header| check_produce_version(header, version));
         let valid = allowed.and_then(|()| validate_produce(&records, &self.rules.append, now));
         let valid = match valid {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use corelane_core::base::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelane_core::record::codec::compress;
 use corelane_core::record::header::{Attributes, TimestampType};
 use corelane_core::record::{
     AppendRules, Batch, BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, CompressionRule, validate_produce,
@@ -119,23 +120,25 @@ fn cases(codec: Codec) -> Vec<(String, Vec<u8>)> {
         ("past", edited(&sent, |header| header.set_timestamps(NOW + -2_000_000, NOW + -1_999_999))),
         ("nothing after the header", edited(&batch(codec, &[]), |header| header.set_record_count(1))),
     ];
-    let mut cases: Vec<_> =
-        named.into_iter().map(|(name, bytes)| (format!("{name}, {}", codec.name()), bytes)).collect();
-    if codec == Codec::None {
-        let payload: Vec<(&str, Vec<u8>)> = vec![
-            ("codec 5", with_attributes(5)),
-            ("one record more", edited(&sent, |header| header.set_record_count(3))),
-            ("one record less", edited(&sent, |header| header.set_record_count(1))),
-            ("offset delta", with_payload(&sent, |payload| payload[3] = 4)),
-            ("record length", with_payload(&sent, |payload| payload[0] += 2)),
-            ("negative record length", with_payload(&sent, |payload| payload[0] = 1)),
-            ("header count", with_payload(&sent, |payload| *payload.last_mut().expect("bytes") = 2)),
-            ("negative header count", with_payload(&sent, |payload| *payload.last_mut().expect("bytes") = 1)),
-            ("trailing payload", with_payload(&sent, |payload| payload.push(0))),
-        ];
-        cases.extend(payload.into_iter().map(|(name, bytes)| (name.to_owned(), bytes)));
-    }
-    cases
+    let plain = sent.open(usize::MAX).expect("our own payload");
+    let with_records = |edit: &dyn Fn(&mut Vec<u8>)| {
+        let mut records = plain.to_vec();
+        edit(&mut records);
+        with_payload(&sent, |payload| *payload = compress(Compression { codec, level: None }, &records).expect("small"))
+    };
+    let payloads: Vec<(&str, Vec<u8>)> = vec![
+        ("codec 5", edited(&sent, |header| header.set_attributes(Attributes(5)))),
+        ("one record more", edited(&sent, |header| header.set_record_count(3))),
+        ("one record less", edited(&sent, |header| header.set_record_count(1))),
+        ("offset delta", with_records(&|payload| payload[3] = 4)),
+        ("record length", with_records(&|payload| payload[0] += 2)),
+        ("negative record length", with_records(&|payload| payload[0] = 1)),
+        ("header count", with_records(&|payload| *payload.last_mut().expect("bytes") = 2)),
+        ("negative header count", with_records(&|payload| *payload.last_mut().expect("bytes") = 1)),
+        ("trailing payload", with_records(&|payload| payload.push(0))),
+        ("cut stream", with_payload(&sent, |payload| payload.truncate(payload.len() - 1))),
+    ];
+    named.into_iter().chain(payloads).map(|(name, bytes)| (name.to_owned(), bytes)).collect()
 }
 
 /// The rules under which each case is tried.
@@ -154,17 +157,17 @@ fn rule_sets() -> Vec<(&'static str, AppendRules)> {
     ]
 }
 
-/// Where we answer otherwise than Kafka on purpose: the case, a part of the rules' name, why.
-const ON_PURPOSE: &[(&str, &str, &str)] = &[
-    ("codec 5", "", "Kafka answers UNKNOWN_SERVER_ERROR, which tells the client nothing"),
-    ("offset delta", "", "Kafka stores it, and readers are given offsets that are not those of the records"),
-    ("nothing after the header, gzip", "", NOT_OPENED),
-    ("nothing after the header, snappy", "", NOT_OPENED),
-    ("nothing after the header, lz4", "", NOT_OPENED),
-    ("nothing after the header, zstd", "", NOT_OPENED),
+/// The cases that we refuse although Kafka may store them, and why.
+const STRICTER: &[(&str, &str)] = &[
+    ("offset delta", "readers are given offsets that are not those of the records"),
+    ("record length", WRONG_LENGTH),
+    ("negative record length", WRONG_LENGTH),
 ];
 
-const NOT_OPENED: &str = "the header's word is taken for a compressed payload";
+const WRONG_LENGTH: &str = "Kafka ignores the length of a compressed record, and its consumers stop there";
+
+/// It tells the client nothing, so we give a code that names the cause.
+const UNKNOWN_SERVER_ERROR: i16 = -1;
 
 #[test]
 #[ignore = "needs Kafka's jars: tests/run --wide"]
@@ -181,19 +184,19 @@ fn each_broken_rule_is_judged_as_kafka_judges_it() {
                 judge.close();
                 let ours = OurLog::new(rules).append(NOW, 0, 9, &Bytes::from(records));
                 compared += 1;
-                if ours == theirs {
+                let is_refused = matches!(ours, Outcome::Refused(..));
+                if ours == theirs || (is_refused && matches!(theirs, Outcome::Refused(UNKNOWN_SERVER_ERROR, _))) {
                     continue;
                 }
-                let mut excuses = ON_PURPOSE.iter();
-                if let Some(excuse) = excuses.find(|entry| name == entry.0 && rules_name.contains(entry.1)) {
+                if let Some(excuse) = STRICTER.iter().find(|entry| is_refused && name == entry.0) {
                     used.insert(excuse.0);
                 } else {
-                    differences.push(format!("{name}; {rules_name}: we {ours:?}, Kafka {theirs:?}"));
+                    differences.push(format!("{name}, {}; {rules_name}: we {ours:?}, Kafka {theirs:?}", codec.name()));
                 }
             }
         }
     }
-    let unused = ON_PURPOSE.iter().filter(|entry| !used.contains(&entry.0)).count();
+    let unused = STRICTER.iter().filter(|entry| !used.contains(&entry.0)).count();
     assert_eq!(unused, 0, "excuses that nothing needs");
     assert!(compared > 1_000, "{compared} verdicts");
     assert!(differences.is_empty(), "{} of {compared} differ:\n{}", differences.len(), differences.join("\n"));
@@ -248,4 +251,24 @@ fn damaged_payloads_are_judged_as_kafka_judges_them() {
     assert!((n / 6..n * 29 / 30).contains(&refused) && stricter < n / 30, "{refused} refused, {stricter} by us alone");
     let shown = differences.iter().take(30).map(String::as_str).collect::<Vec<_>>().join("\n");
     assert!(differences.is_empty(), "{} differ:\n{shown}", differences.len());
+}
+
+#[test]
+#[ignore = "needs Kafka's jars: tests/run --wide"]
+fn no_damaged_stream_is_stored_that_kafka_refuses() {
+    let mut judge = Judge::start("streams");
+    let rules = Rules::default();
+    judge.open("streams", &configs(&rules));
+    let mut accepted = 0;
+    for seed in seeds(20_000) {
+        let mut random = Random::new(seed);
+        let codec = *random.pick(&CODECS[1..]);
+        let records = with_payload(&batch(codec, &[Some(b"a"), None]), |payload| random.mutate(payload));
+        if validate_produce(&Bytes::from(records.clone()).into(), &rules.append, NOW).is_ok() {
+            accepted += 1;
+            let theirs = judge.append(NOW, 0, 9, &records);
+            assert!(matches!(theirs, Outcome::Stored(..)), "seed {seed}, {codec:?}: {theirs:?} for {records:02x?}");
+        }
+    }
+    assert!(accepted > 0);
 }

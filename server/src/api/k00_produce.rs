@@ -17,7 +17,7 @@ use corelane_core::protocol::messages::produce_response::{
 use corelane_core::protocol::messages::{ProduceRequest, ProduceResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::legacy::up::{self, validate_legacy_produce};
-use corelane_core::record::validate::{check_produce_version, needs_opening, validate_produce};
+use corelane_core::record::validate::{check_produce_version, validate_if_quick, validate_produce};
 use corelane_core::record::{AppendRules, ProducedRecords};
 use corelane_core::security::acl::Operation;
 
@@ -193,15 +193,15 @@ async fn check_batches<S: ShardSys>(
             })
         };
         for PartitionProduceData { index, records, .. } in partition_data {
-            let records = records.unwrap_or_default();
-            let bytes = records.len();
-            if bytes >= EXACT_RECEIVE_BYTES_MIN {
+            let records = ProducedRecords::from(records.unwrap_or_default()).among(batch_count);
+            let bytes = records.bytes().len();
+            // A few compressed bytes can be as much work as a large batch.
+            if bytes >= EXACT_RECEIVE_BYTES_MIN || (batch_count > 1 && records.is_compressed()) {
                 shard.sys.pace().await;
             } else if batch_count > 1 {
                 shard.sys.pace_small_step().await;
             }
             let traffic = traffic.clone();
-            let records = ProducedRecords::new(records, request.version).among(batch_count);
             let sent = produce.note_arrival(&records, PartitionIndex(index), topic_hash);
             let follows = sent.is_some_and(|sent| sent.follows);
             let partition = partition_responses.len();
@@ -347,12 +347,15 @@ impl<S: ShardSys> Produce<'_, S> {
         {
             check_produce_version(header, version)?;
         }
-        let now = self.services.shard.sys.recent_wall();
-        Ok(Some(if records.bytes().len() > CHECKED_BYTES_MAX || needs_opening(&records, rules, now) {
-            Incoming::Unopened(records, Arc::clone(rules), validate_produce)
-        } else {
-            Incoming::Valid(validate_produce(&records, rules, now)?)
-        }))
+        let sys = &self.services.shard.sys;
+        let bytes_max =
+            if records.is_compressed() { sys.inline_cost_max(CHECKED_BYTES_MAX) } else { CHECKED_BYTES_MAX };
+        if records.bytes().len() <= bytes_max
+            && let Some(checked) = validate_if_quick(&records, rules, sys.recent_wall())
+        {
+            return Ok(Some(Incoming::Valid(checked?)));
+        }
+        Ok(Some(Incoming::Unopened(records, Arc::clone(rules), validate_produce)))
     }
 
     /// The transaction that a batch belongs to, if it is transactional.

@@ -7,7 +7,7 @@ use corelane_core::base::PartitionIndex;
 use corelane_core::limits::DEAD_LETTER_ATTEMPT_MS;
 use corelane_core::protocol::messages::ProduceRequest;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use corelane_core::protocol::{ApiError, ErrorCode, KafkaString, Message};
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::record::{BatchBuilder, ProducedRecords, validate_produce};
 
 use super::DeadLetters;
@@ -48,7 +48,7 @@ impl<S: ShardSys> DeadLetters<S> {
 
     async fn append(&self, topic: &Topic, partition: PartitionKey, records: Bytes) -> Result<(), ApiError> {
         // The topic's rules hold as for a producer: its codec, its size limit, and keys if it is compacted.
-        let records = ProducedRecords::new(records, *ProduceRequest::VERSIONS.end());
+        let records = ProducedRecords::from(records);
         let batch = Incoming::Unopened(records, Arc::clone(&topic.settings.append), validate_produce);
         let item =
             AppendItem { partition, batch, verification: None, acks: Acks::All, forces_refresh: false, follows: false };

@@ -12,7 +12,7 @@ use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopi
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelane_core::protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
-use corelane_core::protocol::{ErrorCode, Message};
+use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{AppendRules, ProducedRecords, validate_produce};
 use corelane_core::remote::METADATA_TOPIC;
 use corelane_core::remote::replay::Position;
@@ -254,7 +254,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
     pub(super) async fn produce(&self, leader: Leader, batch: Bytes) -> Result<(), Fault> {
         let partition = leader.partition;
         if let Some(owner) = leader.owner {
-            let records = ProducedRecords::new(batch, *ProduceRequest::VERSIONS.end());
+            let records = ProducedRecords::from(batch);
             let batch = Incoming::Unopened(records, Arc::clone(&leader.rules), validate_produce);
             let item = AppendItem {
                 partition,

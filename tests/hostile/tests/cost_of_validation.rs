@@ -1,14 +1,15 @@
-//! The validation of a small batch allocates only its decompressed records, and only if the topic needs them.
+//! The validation of a small batch allocates nothing, and that of a large one little.
 
 use corelane_core::base::Timestamp;
 use corelane_core::record::codec::{compress, decompress, release_thread_state};
+use corelane_core::record::validate::validate_if_quick;
 use corelane_core::record::{AppendRules, BatchBuilder, BatchOptions, Codec, Compression, validate_produce};
 use corelane_core::test_support::CODECS;
 use corelane_hostile::allocation::Mark;
 use corelane_hostile::everyday::WALL_MS;
 
 #[test]
-fn validation_allocates_at_most_the_records() {
+fn a_small_batch_is_validated_without_an_allocation() {
     let now = Timestamp(WALL_MS);
     for codec in CODECS {
         let compression = Compression { codec, level: None };
@@ -20,12 +21,26 @@ fn validation_allocates_at_most_the_records() {
         for compacted in [false, true] {
             let rules = AppendRules { compacted, ..AppendRules::default() };
             // The first batch makes the thread's decoders.
-            validate_produce(&records, &rules, now).unwrap();
+            validate_if_quick(&records, &rules, now).unwrap().unwrap();
             let mark = Mark::here();
-            validate_produce(&records, &rules, now).unwrap();
-            assert_eq!(mark.allocations(), usize::from(compacted && codec != Codec::None), "{codec:?}");
-            assert!(mark.allocated_bytes() <= 2_048, "{codec:?}");
+            validate_if_quick(&records, &rules, now).unwrap().unwrap();
+            assert_eq!(mark.allocations(), 0, "{codec:?}");
         }
+    }
+}
+
+#[test]
+fn a_large_batch_is_validated_in_pieces() {
+    let now = Timestamp(WALL_MS);
+    let large = vec![7; 2 << 20];
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let compression = Compression { codec, level: None };
+        let mut batch = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+        batch.append(now, Some(&large), Some(&large), &[]);
+        let records = batch.build().unwrap().bytes().clone().into();
+        let mark = Mark::here();
+        validate_produce(&records, &AppendRules { compacted: true, ..AppendRules::default() }, now).unwrap();
+        assert!(mark.peak_bytes() < 1 << 20, "{codec:?}: {}", mark.peak_bytes());
     }
 }
 

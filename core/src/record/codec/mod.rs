@@ -7,12 +7,13 @@
 
 use std::io::{self, Read, Write};
 
+mod lz4_frame;
 mod small;
 mod snappy;
 mod xxhash;
 mod zstd_encoder;
 
-pub(super) use small::decompress_small;
+pub(super) use small::{decompress_small, with_quick};
 pub(super) use xxhash::xxh32;
 use zstd_encoder::ZstdEncoder;
 
@@ -115,6 +116,11 @@ pub fn decompress(codec: Codec, compressed: &[u8], limit_bytes: usize) -> Result
             None => read_bounded(reader(codec, compressed)?, limit_bytes),
         },
     }
+}
+
+/// Whether the clients can read a payload in which [`reader`] finds no fault.
+pub(super) fn is_portable(codec: Codec, compressed: &[u8]) -> bool {
+    codec != Codec::Lz4 || lz4_frame::Frame::parse(compressed).is_some()
 }
 
 /// A streaming decompressor, for payloads that should not be in memory whole. [`CodecError::of_stream`] translates its

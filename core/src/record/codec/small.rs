@@ -10,8 +10,10 @@ use std::cell::RefCell;
 use flate2::{Crc, Decompress, FlushDecompress, Status};
 use zstd::zstd_safe::{DCtx, find_frame_compressed_size};
 
-use super::{Codec, ZSTD_WINDOW_LOG_MAX, snappy, xxh32};
-use crate::limits::SMALL_PAYLOAD_BYTES_MAX;
+use super::{Codec, ZSTD_WINDOW_LOG_MAX, lz4_frame, snappy};
+use crate::limits::{QUICK_GZIP_BLOCKS_BYTES_MAX, SMALL_PAYLOAD_BYTES_MAX};
+
+const GZIP_HEADER_BYTES: usize = 10;
 
 #[derive(Default)]
 struct Decoders {
@@ -26,22 +28,34 @@ thread_local! {
 
 /// The content of a payload; `None` if it is large, unusual or damaged.
 pub(in crate::record) fn decompress_small(codec: Codec, compressed: &[u8]) -> Option<Vec<u8>> {
-    if codec == Codec::None || compressed.len() > SMALL_PAYLOAD_BYTES_MAX {
+    with_small(codec, compressed, <[u8]>::to_vec)
+}
+
+/// Lends the content of a small payload to `read`, if decompressing it is certain to be quick. `read` must not
+/// decompress anything.
+pub(in crate::record) fn with_quick<T>(codec: Codec, compressed: &[u8], read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    const LAST_BLOCK: u8 = 1;
+    let is_one_block = || compressed.get(GZIP_HEADER_BYTES).is_some_and(|first| first & LAST_BLOCK != 0);
+    if codec == Codec::Gzip && compressed.len() > QUICK_GZIP_BLOCKS_BYTES_MAX && !is_one_block() {
         return None;
     }
-    if codec == Codec::Snappy {
-        // It has no state, and its blocks declare their sizes.
-        return snappy::is_small(compressed).then(|| snappy::decompress(compressed, SMALL_PAYLOAD_BYTES_MAX).ok())?;
+    with_small(codec, compressed, read)
+}
+
+fn with_small<T>(codec: Codec, compressed: &[u8], read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    if codec == Codec::None || compressed.len() > SMALL_PAYLOAD_BYTES_MAX {
+        return None;
     }
     DECODERS.with_borrow_mut(|Decoders { output, gzip, zstd }| {
         output.resize(SMALL_PAYLOAD_BYTES_MAX, 0);
         let length = match codec {
+            Codec::None => None,
             Codec::Gzip => gzip_member(gzip.get_or_insert_with(|| Decompress::new(false)), compressed, output),
-            Codec::Lz4 => lz4_frame(compressed, output),
+            Codec::Snappy => snappy::decompress_into(compressed, output),
+            Codec::Lz4 => lz4_frame::Frame::parse(compressed)?.decompress_into(output),
             Codec::Zstd => zstd_frame(zstd.get_or_insert_with(DCtx::create), compressed, output),
-            Codec::None | Codec::Snappy => None,
         };
-        output.get(..length?).map(<[u8]>::to_vec)
+        output.get(..length?).map(read)
     })
 }
 
@@ -51,7 +65,7 @@ pub(super) fn release() {
 
 /// One member without optional fields.
 fn gzip_member(decoder: &mut Decompress, member: &[u8], output: &mut [u8]) -> Option<usize> {
-    let ([0x1f, 0x8b, 8, 0, ..], rest) = member.split_first_chunk::<10>()? else { return None };
+    let ([0x1f, 0x8b, 8, 0, ..], rest) = member.split_first_chunk::<GZIP_HEADER_BYTES>()? else { return None };
     let (rest, length) = rest.split_last_chunk()?;
     let (deflated, checksum) = rest.split_last_chunk()?;
     let output = output.get_mut(..u32::from_le_bytes(*length) as usize)?;
@@ -61,42 +75,6 @@ fn gzip_member(decoder: &mut Decompress, member: &[u8], output: &mut [u8]) -> Op
     let mut crc = Crc::new();
     crc.update(output);
     (status == Status::StreamEnd && is_whole && crc.sum().to_le_bytes() == *checksum).then_some(output.len())
-}
-
-/// One frame of one block, without a block checksum or a dictionary.
-fn lz4_frame(frame: &[u8], output: &mut [u8]) -> Option<usize> {
-    const VERSION: u8 = 0x40;
-    const INDEPENDENT_BLOCKS: u8 = 0x20;
-    const CONTENT_SIZE: u8 = 0x08;
-    const CONTENT_CHECKSUM: u8 = 0x04;
-    const UNCOMPRESSED: u32 = 1 << 31;
-    const END_MARK: [u8; 4] = [0; 4];
-
-    let rest = frame.strip_prefix(&[0x04, 0x22, 0x4d, 0x18])?;
-    let &[flags, block_size @ (0x40 | 0x50 | 0x60 | 0x70), ..] = rest else { return None };
-    let block_bytes_max = output.len().min(256 << (2 * (block_size >> 4)));
-    let (descriptor, rest) = rest.split_at_checked(if flags & CONTENT_SIZE == 0 { 2 } else { 10 })?;
-    let [_, descriptor_checksum, ..] = xxh32(descriptor).to_le_bytes();
-    let (block_header, rest) = rest.strip_prefix(&[descriptor_checksum])?.split_first_chunk()?;
-    let block_header = u32::from_le_bytes(*block_header);
-    let (block, rest) = rest.split_at_checked((block_header & !UNCOMPRESSED) as usize)?;
-    let checksum = rest.strip_prefix(&END_MARK)?;
-    let is_usual = flags & !(INDEPENDENT_BLOCKS | CONTENT_SIZE | CONTENT_CHECKSUM) == VERSION;
-    if !is_usual || !(1..=block_bytes_max).contains(&block.len()) {
-        return None;
-    }
-    let length = if block_header & UNCOMPRESSED == 0 {
-        lz4_flex::block::decompress_into(block, output.get_mut(..block_bytes_max)?).ok()?
-    } else {
-        output.get_mut(..block.len())?.copy_from_slice(block);
-        block.len()
-    };
-    let is_size_right = flags & CONTENT_SIZE == 0 || descriptor.ends_with(&(length as u64).to_le_bytes());
-    let is_checksum_right = match flags & CONTENT_CHECKSUM {
-        0 => checksum.is_empty(),
-        _ => checksum == xxh32(output.get(..length)?).to_le_bytes(),
-    };
-    (is_size_right && is_checksum_right).then_some(length)
 }
 
 /// One frame of one block, which an empty last block may follow (RFC 8878, section 3.1.1).
@@ -131,10 +109,10 @@ fn zstd_frame(decoder: &mut DCtx<'_>, frame: &[u8], output: &mut [u8]) -> Option
 mod tests {
     use std::io::Write;
 
-    use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+    use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
     use super::*;
-    use crate::record::codec::{Compression, compress, read_bounded, reader};
+    use crate::record::codec::{Compression, compress, read_bounded, reader, xxh32};
     use crate::test_support::{Random, seeds};
 
     /// A payload with the options in which clients differ.
@@ -145,7 +123,6 @@ mod tests {
                 let info = FrameInfo::new()
                     .content_size(size)
                     .content_checksum(random.once_in(2))
-                    .block_mode(*random.pick(&[BlockMode::Independent, BlockMode::Linked]))
                     .block_size(*random.pick(&[BlockSize::Max64KB, BlockSize::Max256KB]));
                 let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
                 encoder.write_all(plain).unwrap();
@@ -192,6 +169,30 @@ mod tests {
                     assert_eq!(decompress_small(codec, &intact).as_ref(), Some(&plain), "{codec:?}, seed {seed}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_small_payload_may_have_several_blocks() {
+        for codec in [Codec::Snappy, Codec::Lz4] {
+            for (length, is_small) in [(SMALL_PAYLOAD_BYTES_MAX, true), (SMALL_PAYLOAD_BYTES_MAX + 1, false)] {
+                let plain: Vec<u8> = (0..251).cycle().take(length).collect();
+                let compressed = compress(Compression { codec, level: None }, &plain).unwrap();
+                assert!(decompress_small(codec, &compressed) == is_small.then_some(plain), "{codec:?}, {length}");
+            }
+        }
+    }
+
+    #[test]
+    fn many_blocks_of_gzip_are_not_quick() {
+        for (flushes, is_quick) in [(0, true), (1, true), (QUICK_GZIP_BLOCKS_BYTES_MAX, false)] {
+            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            for _ in 0..flushes {
+                encoder.write_all(b"a").unwrap();
+                encoder.flush().unwrap();
+            }
+            let compressed = encoder.finish().unwrap();
+            assert_eq!(with_quick(Codec::Gzip, &compressed, <[u8]>::len), is_quick.then_some(flushes));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Snappy as Java clients frame it: 16 bytes of head, then blocks with their length in front. A payload without the
 //! head is one raw block, which librdkafka and franz-go send.
 
-use crate::limits::{SMALL_PAYLOAD_BYTES_MAX, SNAPPY_BLOCK_BYTES_MAX};
+use crate::limits::SNAPPY_BLOCK_BYTES_MAX;
 use std::io::{self, Read, Write};
 
 use super::CodecError;
@@ -22,11 +22,19 @@ pub(super) fn decompress(compressed: &[u8], limit_bytes: usize) -> Result<Vec<u8
     Ok(plain)
 }
 
-/// Whether the blocks declare at most [`SMALL_PAYLOAD_BYTES_MAX`], as far as they can be read.
-pub(super) fn is_small(compressed: &[u8]) -> bool {
+/// Returns the length of the content; `None` if it does not fit or is corrupt.
+pub(super) fn decompress_into(compressed: &[u8], output: &mut [u8]) -> Option<usize> {
     let mut blocks = Blocks::new(compressed);
     let sizes = std::iter::from_fn(|| snap::raw::decompress_len(blocks.next().ok()??).ok());
-    sizes.fold(0, usize::saturating_add) <= SMALL_PAYLOAD_BYTES_MAX
+    if sizes.fold(0, usize::saturating_add) > output.len() {
+        return None;
+    }
+    let mut blocks = Blocks::new(compressed);
+    let mut length = 0;
+    while let Some(block) = blocks.next().ok()? {
+        length += snap::raw::Decoder::new().decompress(block, output.get_mut(length..)?).ok()?;
+    }
+    Some(length)
 }
 
 /// The compressed blocks of a payload.

@@ -23,15 +23,6 @@ pub struct KeyedRecord<'a> {
     pub has_value: bool,
 }
 
-impl KeyedRecord<'_> {
-    /// Its first fields.
-    #[must_use]
-    pub fn head(&self) -> RecordHead {
-        let Self { offset_delta, timestamp_delta_ms, key, .. } = *self;
-        RecordHead { offset_delta, timestamp_delta_ms, has_key: key.is_some() }
-    }
-}
-
 impl RecordStream<'_> {
     /// The next record up to its value, which may be of any size.
     pub fn next_keyed(&mut self) -> Option<Result<KeyedRecord<'_>, PayloadError>> {
@@ -208,8 +199,8 @@ mod tests {
             while let Some(Ok(record)) = whole.next_record() {
                 let head = keyed.next_keyed().unwrap().unwrap();
                 assert_eq!(
-                    (head.head(), head.key, head.has_value),
-                    (record.head(), record.key, record.value.is_some())
+                    (head.offset_delta, head.timestamp_delta_ms, head.key, head.has_value),
+                    (record.offset_delta, record.timestamp_delta_ms, record.key, record.value.is_some())
                 );
             }
         }

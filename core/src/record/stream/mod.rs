@@ -13,6 +13,7 @@ use crate::record::batch::Batch;
 use crate::record::codec::{self, Codec, CodecError};
 use crate::record::records::{Record, RecordError, RecordHead, record_length};
 
+mod checked;
 mod keyed;
 
 pub use keyed::KeyedRecord;
@@ -107,6 +108,12 @@ impl<'a> RecordStream<'a> {
         if length > OPENED_RECORD_BYTES_MAX && self.source.is_some() {
             return Err(RecordError::TooLarge { index, limit_bytes: OPENED_RECORD_BYTES_MAX }.into());
         }
+        self.take_body(length, prefix).map(Some)
+    }
+
+    /// The same, for a record whose length is known.
+    fn take_body(&mut self, length: usize, prefix: usize) -> Result<Range<usize>, PayloadError> {
+        let index = self.index;
         let whole = prefix.saturating_add(length);
         if self.fill(whole)?.len() < whole {
             return Err(RecordError::TooFew { found: index }.into());
@@ -114,7 +121,7 @@ impl<'a> RecordStream<'a> {
         let start = self.position.saturating_add(prefix);
         self.position = self.position.saturating_add(whole);
         self.index = index.saturating_add(1);
-        Ok(Some(start..self.position))
+        Ok(start..self.position)
     }
 
     fn read_head(&mut self) -> Result<Option<RecordHead>, PayloadError> {

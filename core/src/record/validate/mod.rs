@@ -2,19 +2,18 @@
 //!
 //! The checks come in Kafka's order, because a batch that breaks two rules must get the same error here as there.
 //!
-//! Kafka decompresses every payload, which with LZ4 costs three times the CPU of a whole produce. We do so only if the
-//! topic needs the records: for the keys of a compacted topic, or to change the codec. Otherwise the header is trusted,
-//! unless its largest timestamp cannot be right ([`hides_its_times`]) or comes from a client that may report a wrong
-//! one (`may_name_too_early`).
+//! Every record is read, also in a compressed batch: consumers, lookups by time and share groups all rely on the header
+//! matching the records. The payload is kept as it came, unless the topic wants another codec.
 
 use crate::base::{Offset, Timestamp};
+use crate::limits::{OPENED_KEY_BYTES_MAX, SMALL_PAYLOAD_BYTES_MAX};
 use crate::protocol::ErrorCode;
 use crate::record::batch::{Batch, BatchError};
 use crate::record::batch_writer::BatchWriter;
-use crate::record::codec::{Codec, CodecError, Compression};
+use crate::record::codec::{self, Codec, CodecError, Compression};
 use crate::record::header::{BatchHeader, TimestampType};
 use crate::record::opened::Opened;
-use crate::record::records::{RecordError, RecordHead};
+use crate::record::records::{RecordError, RecordHead, Records};
 use crate::record::stream::{PayloadError, RecordStream};
 
 mod produced;
@@ -25,7 +24,6 @@ mod valid_batch;
 
 pub use produced::ProducedRecords;
 pub(super) use timestamps::TimestampWindow;
-use timestamps::are_declared_timestamps_good;
 pub use timestamps::hides_its_times;
 pub use valid_batch::{StampedBatch, ValidBatch};
 
@@ -115,21 +113,6 @@ pub fn check_produce_version(header: &BatchHeader, version: i16) -> Result<(), A
     Ok(())
 }
 
-/// Whether [`validate_produce`] will decompress or rebuild the payload. That takes time in proportion to the
-/// uncompressed size, so a shard may leave it to another thread. No compressed batch counts as small, because a few
-/// bytes can expand to a megabyte. `now` is the broker's clock: a batch with invalid timestamps is decompressed to list
-/// the invalid records.
-#[must_use]
-pub fn needs_opening(records: &ProducedRecords, rules: &AppendRules, now: Timestamp) -> bool {
-    let Some(header) = records.header() else { return false };
-    let Some(codec) = header.attributes().codec() else { return false };
-    match rules.compression {
-        CompressionRule::Topic(target) if target.codec != codec => true,
-        _ if codec == Codec::None => false,
-        _ => rules.compacted || !are_declared_timestamps_good(header, records.version(), rules, now),
-    }
-}
-
 /// Checks the records that a client sent for one partition: exactly one batch that keeps every rule which does not
 /// depend on the partition's state. `now` is the broker's clock, for the window of timestamps.
 ///
@@ -140,47 +123,94 @@ pub fn validate_produce(
     rules: &AppendRules,
     now: Timestamp,
 ) -> Result<ValidBatch, AppendError> {
-    let batch = single_batch(records)?;
-    check_envelope(&batch, rules)?;
-    let codec = check_header(batch.header())?;
-    let listed_max = records.record_errors_max();
+    let produced = ProducedBatch::new(records, rules, now)?;
+    let max_timestamp = match (produced.check_if_quick(), produced.target) {
+        (Some(checked), _) => checked?,
+        (None, Some(target)) => return fit_segment(produced.recompress(target)?, rules),
+        (None, None) => produced.check_stream(RecordStream::new(&produced.batch).map_err(reject_unreadable)?)?,
+    };
+    fit_segment(ValidBatch::keep(produced.batch, max_timestamp), rules)
+}
 
-    let target = match rules.compression {
-        CompressionRule::Topic(target) if target.codec != codec => Some(target),
-        _ => None,
+/// As [`validate_produce`], but `None` if the payload is not [small](SMALL_PAYLOAD_BYTES_MAX) once it is
+/// decompressed, or needs another codec. That takes time in proportion to the uncompressed size, so a shard leaves it
+/// to another thread. This function allocates nothing for a valid batch.
+#[must_use]
+pub fn validate_if_quick(
+    records: &ProducedRecords,
+    rules: &AppendRules,
+    now: Timestamp,
+) -> Option<Result<ValidBatch, AppendError>> {
+    // The other thread computes the checksum too, which should not be paid twice for a large batch.
+    if records.is_compressed() && records.bytes().len() > SMALL_PAYLOAD_BYTES_MAX {
+        return None;
+    }
+    let produced = match ProducedBatch::new(records, rules, now) {
+        Ok(produced) => produced,
+        Err(error) => return Some(Err(error)),
     };
-    let valid = if target.is_some() || (rules.compacted && codec != Codec::None) {
-        let opened = Opened::new(&batch).map_err(reject_codec)?;
-        let mut stream = opened.records(batch.header().record_count()).map_err(reject_codec)?;
-        let next = || match stream.next_record().map(|record| record.map(|record| record.head())) {
-            // Too large to be held whole. A cleaner will hold its key; elsewhere not even that is needed.
-            Some(Err(PayloadError::Record(RecordError::TooLarge { .. }))) if rules.compacted => {
-                stream.next_keyed().map(|record| record.map(|record| record.head()))
-            }
-            Some(Err(PayloadError::Record(RecordError::TooLarge { .. }))) => stream.next_head(),
-            head => head,
-        };
-        let max_timestamp = check_records(batch.header(), listed_max, next, rules, now)?;
-        match target {
-            Some(target) => recompress(&batch, &opened, target, max_timestamp, rules)?,
-            None => ValidBatch::keep(batch.clone(), max_timestamp),
+    let checked = produced.check_if_quick()?;
+    Some(checked.and_then(|max_timestamp| fit_segment(ValidBatch::keep(produced.batch, max_timestamp), rules)))
+}
+
+fn fit_segment(valid: ValidBatch, rules: &AppendRules) -> Result<ValidBatch, AppendError> {
+    check_segment(bytes_u64(valid.size_bytes()), rules).map(|()| valid)
+}
+
+/// A batch that has passed all checks but those of its records.
+struct ProducedBatch<'a> {
+    batch: Batch,
+    codec: Codec,
+    /// The topic's codec, if it is another one.
+    target: Option<Compression>,
+    /// The invalid records that an error may list.
+    listed_max: usize,
+    rules: &'a AppendRules,
+    now: Timestamp,
+}
+
+impl<'a> ProducedBatch<'a> {
+    fn new(records: &ProducedRecords, rules: &'a AppendRules, now: Timestamp) -> Result<Self, AppendError> {
+        let batch = single_batch(records)?;
+        check_envelope(&batch, rules)?;
+        let codec = check_header(batch.header())?;
+        if !codec::is_portable(codec, batch.payload_slice()) {
+            let message = "the compressed data are not one whole LZ4 frame with independent blocks";
+            return Err(AppendError::new(ErrorCode::INVALID_RECORD, message));
         }
-    } else if codec == Codec::None {
-        let mut records = batch.records(batch.payload_slice());
-        let next = || records.next().map(|record| record.map(|record| record.head()).map_err(PayloadError::Record));
-        let max_timestamp = check_records(batch.header(), listed_max, next, rules, now)?;
-        ValidBatch::keep(batch, max_timestamp)
-    } else if are_declared_timestamps_good(batch.header(), records.version(), rules, now) {
-        let max_timestamp = batch.header().max_timestamp();
-        ValidBatch::keep(batch, max_timestamp)
-    } else {
-        let mut stream = RecordStream::new(&batch).map_err(reject_codec)?;
-        let max_timestamp = check_records(batch.header(), listed_max, || stream.next_head(), rules, now)?;
-        drop(stream);
-        ValidBatch::keep(batch, max_timestamp)
-    };
-    check_segment(bytes_u64(valid.size_bytes()), rules)?;
-    Ok(valid)
+        let target = match rules.compression {
+            CompressionRule::Topic(target) if target.codec != codec => Some(target),
+            _ => None,
+        };
+        Ok(Self { batch, codec, target, listed_max: records.record_errors_max(), rules, now })
+    }
+
+    /// Checks a payload that is kept, if it is uncompressed or small. Returns the largest timestamp.
+    fn check_if_quick(&self) -> Option<Result<Timestamp, AppendError>> {
+        let check = |plain: &[u8]| {
+            let mut records = Records::new(plain, self.batch.header().record_count());
+            let next = || records.next().map(|record| record.map(|record| record.head()).map_err(PayloadError::Record));
+            check_records(self.batch.header(), self.listed_max, next, self.rules, self.now)
+        };
+        match self.codec {
+            _ if self.target.is_some() => None,
+            Codec::None => Some(check(self.batch.payload_slice())),
+            codec => codec::with_quick(codec, self.batch.payload_slice(), check),
+        }
+    }
+
+    fn check_stream(&self, mut stream: RecordStream<'_>) -> Result<Timestamp, AppendError> {
+        // A cleaner will hold each key.
+        let key_bytes_max = if self.rules.compacted { OPENED_KEY_BYTES_MAX } else { usize::MAX };
+        check_records(self.batch.header(), self.listed_max, || stream.next_checked(key_bytes_max), self.rules, self.now)
+    }
+
+    /// Checks the records, and compresses them as the topic wants it.
+    fn recompress(&self, target: Compression) -> Result<ValidBatch, AppendError> {
+        let opened = Opened::new(&self.batch).map_err(reject_unreadable)?;
+        let stream = opened.records(self.batch.header().record_count()).map_err(reject_unreadable)?;
+        recompress(&self.batch, &opened, target, self.check_stream(stream)?, self.rules)
+    }
 }
 
 /// The one batch in `records`. Bytes after it that are too few to be a batch are dropped, as Kafka does.
@@ -333,11 +363,19 @@ impl Faults {
 
 fn reject_payload(error: PayloadError) -> AppendError {
     match error {
-        PayloadError::Codec(error) => reject_codec(error),
+        PayloadError::Codec(error) => reject_unreadable(error),
         PayloadError::Record(error @ (RecordError::TooLarge { .. } | RecordError::KeyTooLarge { .. })) => {
             AppendError::new(ErrorCode::MESSAGE_TOO_LARGE, error.to_string())
         }
         PayloadError::Record(error) => AppendError::new(ErrorCode::INVALID_RECORD, error.to_string()),
+    }
+}
+
+/// The checksum of the batch is right, so the client has made it this way. It would retry after CORRUPT_MESSAGE.
+fn reject_unreadable(error: CodecError) -> AppendError {
+    match error {
+        CodecError::Corrupt => AppendError::new(ErrorCode::INVALID_RECORD, error.to_string()),
+        error => reject_codec(error),
     }
 }
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::limits::{PRODUCE_RECORD_ERRORS_FREE, RECORD_ERROR_BYTES, RECORD_ERRORS_MAX};
 use crate::record::batch::{Batch, BatchError};
+use crate::record::codec::Codec;
 use crate::record::header::{BatchHeader, MAGIC};
 
 /// Produced records with their first header, which is parsed only once. The handler uses it to decide which checks to
@@ -12,25 +13,17 @@ use crate::record::header::{BatchHeader, MAGIC};
 pub struct ProducedRecords {
     header: Option<BatchHeader>,
     bytes: Bytes,
-    version: i16,
     /// The batches of its request.
     batch_count: u16,
 }
 
-/// Records as a client of today sends them.
 impl From<Bytes> for ProducedRecords {
     fn from(bytes: Bytes) -> Self {
-        Self::new(bytes, i16::MAX)
+        Self { header: BatchHeader::parse(&bytes), bytes, batch_count: 1 }
     }
 }
 
 impl ProducedRecords {
-    /// `version` is that of the Produce request.
-    #[must_use]
-    pub fn new(bytes: Bytes, version: i16) -> Self {
-        Self { header: BatchHeader::parse(&bytes), bytes, version, batch_count: 1 }
-    }
-
     /// Notes how many batches its request has.
     #[must_use]
     pub fn among(self, batch_count: usize) -> Self {
@@ -43,11 +36,6 @@ impl ProducedRecords {
         free.saturating_add(self.bytes.len() / RECORD_ERROR_BYTES).min(RECORD_ERRORS_MAX)
     }
 
-    /// The version of Produce that the client sent.
-    pub(super) fn version(&self) -> i16 {
-        self.version
-    }
-
     /// The first 61 bytes read as a header, whatever they are; `None` if there are fewer.
     #[must_use]
     pub fn header(&self) -> Option<&BatchHeader> {
@@ -58,6 +46,12 @@ impl ProducedRecords {
     #[must_use]
     pub fn batch_header(&self) -> Option<&BatchHeader> {
         self.header().filter(|header| header.magic() == MAGIC)
+    }
+
+    /// Whether the header is that of a compressed batch.
+    #[must_use]
+    pub fn is_compressed(&self) -> bool {
+        self.batch_header().is_some_and(|header| header.attributes().codec() != Some(Codec::None))
     }
 
     /// All that was sent.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::base::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
-use crate::limits::{BELIEVED_TIMES_MS, OPENED_KEY_BYTES_MAX, OPENED_RECORD_BYTES_MAX};
+use crate::limits::OPENED_RECORD_BYTES_MAX;
 use crate::record::builder::{BatchBuilder, BatchOptions};
 use crate::record::codec::Compression;
 use crate::record::header::{Attributes, HEADER_BYTES};
@@ -31,6 +31,30 @@ fn edited(batch: &Batch, edit: impl FnOnce(&mut BatchHeader)) -> Bytes {
 
 fn validate(records: &Bytes, rules: &AppendRules, now: Timestamp) -> Result<ValidBatch, AppendError> {
     validate_produce(&records.clone().into(), rules, now)
+}
+
+fn is_quick(records: &Bytes, rules: &AppendRules) -> bool {
+    validate_if_quick(&records.clone().into(), rules, NOW).is_some()
+}
+
+/// The header of `batch` with another payload.
+fn with_payload(batch: &Batch, codec: Codec, payload: &[u8]) -> Bytes {
+    let mut header = *batch.header();
+    header.set_attributes(header.attributes().with_codec(codec));
+    assert!(header.set_payload_bytes(payload.len()));
+    edited(&Batch::assemble(header, payload), |_| ())
+}
+
+/// Two uncompressed records without keys. The first has a value of that size.
+fn two_records(value_bytes: usize) -> Batch {
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    builder.append(NOW, None, Some(&vec![0; value_bytes]), &[]);
+    builder.append(NOW + 1, None, None, &[]);
+    builder.build().unwrap()
+}
+
+fn compressed(codec: Codec, plain: &[u8]) -> Vec<u8> {
+    codec::compress(Compression { codec, level: None }, plain).unwrap()
 }
 
 fn joined(parts: &[Bytes; 2]) -> Bytes {
@@ -73,24 +97,13 @@ fn append_time_changes_the_header_only_and_keeps_the_checksum_right() {
 }
 
 #[test]
-fn a_wrong_largest_timestamp_is_put_right() {
-    let sent = batch(Codec::None, &[Some(b"a"), Some(b"b")]);
-    let lie = edited(&sent, |header| header.set_timestamps(NOW, NOW + 500));
-    let valid = validate(&lie, &AppendRules::default(), NOW).unwrap();
-    assert_eq!(valid.max_timestamp(), NOW + 1);
-    let stored = Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None).to_bytes())).unwrap();
-    assert!(stored.is_crc_valid());
-    assert_eq!(stored.header().max_timestamp(), NOW + 1);
-}
-
-#[test]
 fn another_codec_of_the_topic_rebuilds_the_payload() {
     for from in CODECS {
         for to in CODECS {
             let sent = batch(from, &[Some(b"a"), None]);
             let rule = CompressionRule::Topic(Compression { codec: to, level: None });
             let rules = AppendRules { compression: rule, ..AppendRules::default() };
-            assert_eq!(needs_opening(&sent.bytes().clone().into(), &rules, NOW), from != to);
+            assert_eq!(is_quick(sent.bytes(), &rules), from == to);
             let valid = validate(sent.bytes(), &rules, NOW).unwrap();
             assert_eq!(valid.codec(), to);
             let stored =
@@ -102,17 +115,45 @@ fn another_codec_of_the_topic_rebuilds_the_payload() {
 }
 
 #[test]
-fn a_compressed_batch_whose_times_are_bad_is_opened_to_name_the_records() {
-    let rules = AppendRules::default();
-    let too_early = NOW + -3_600_001;
+fn a_batch_is_quick_unless_it_expands_to_a_large_one() {
     for codec in CODECS {
-        let sent = batch(codec, &[Some(b"a"), Some(b"b")]);
-        assert!(!needs_opening(&sent.bytes().clone().into(), &rules, NOW), "{codec:?}");
-        // Uncompressed records are walked where they lie.
-        assert_eq!(needs_opening(&sent.bytes().clone().into(), &rules, too_early), codec != Codec::None, "{codec:?}");
-        let refused = validate(sent.bytes(), &rules, too_early).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::INVALID_TIMESTAMP, "{codec:?}");
-        assert!(!refused.record_errors.is_empty(), "{codec:?}");
+        for (value_bytes, is_small) in [(100_000, true), (SMALL_PAYLOAD_BYTES_MAX, false)] {
+            let plain = two_records(value_bytes);
+            let sent = with_payload(&plain, codec, &compressed(codec, plain.payload_slice()));
+            let expected = is_small || codec == Codec::None;
+            assert_eq!(is_quick(&sent, &AppendRules::default()), expected, "{codec:?}, {value_bytes}");
+        }
+    }
+}
+
+#[test]
+fn a_payload_that_does_not_fit_its_header_is_refused_at_every_size() {
+    let to_plain =
+        AppendRules { compression: CompressionRule::Topic(Compression::default()), ..AppendRules::default() };
+    for (codec, value_bytes) in CODECS.into_iter().flat_map(|codec| [(codec, 10), (codec, 200_000)]) {
+        let batch = two_records(value_bytes);
+        let plain = batch.payload_slice();
+        // Length, attributes, timestamp delta, offset delta, key, value and headers.
+        let first = plain.strip_suffix(&[12, 0, 2, 2, 1, 1, 0]).unwrap();
+        let then = |second: &[u8]| compressed(codec, &[first, second].concat());
+        let whole = compressed(codec, plain);
+        for (name, payload) in [
+            ("a large delta", then(&[12, 0, 2, 100, 1, 1, 0])),
+            ("the same delta", then(&[12, 0, 2, 0, 1, 1, 0])),
+            ("a record less", then(&[])),
+            ("a record more", then(&[12, 0, 2, 2, 1, 1, 0, 12, 0, 2, 4, 1, 1, 0])),
+            ("a value beyond its record", then(&[12, 0, 2, 2, 1, 8, 0])),
+            ("a missing header", compressed(codec, &[&first[..first.len() - 1], &[2], &plain[first.len()..]].concat())),
+            ("no payload", Vec::new()),
+            ("half of the stream", whole[..whole.len() / 2].to_vec()),
+            ("no last byte", whole[..whole.len() - 1].to_vec()),
+            ("two streams", whole.repeat(2)),
+        ] {
+            for rules in [AppendRules::default(), to_plain] {
+                let code = validate(&with_payload(&batch, codec, &payload), &rules, NOW).err().map(|it| it.code);
+                assert_eq!(code, Some(ErrorCode::INVALID_RECORD), "{name}, {codec:?}, {value_bytes}");
+            }
+        }
     }
 }
 
@@ -179,7 +220,7 @@ fn a_compacted_topic_names_the_records_without_key() {
 }
 
 #[test]
-fn a_compressed_batch_with_bad_timestamps_is_opened_to_name_them_however_large() {
+fn the_bad_timestamps_of_a_compressed_batch_are_named_however_large_it_is() {
     for codec in &CODECS[1..] {
         let sent = batch(*codec, &[Some(b"a"), None]);
         let rejection = validate(sent.bytes(), &AppendRules::default(), NOW + -3_600_000).unwrap_err();
@@ -199,57 +240,19 @@ fn a_compressed_batch_with_bad_timestamps_is_opened_to_name_them_however_large()
 }
 
 #[test]
-fn a_largest_timestamp_below_the_base_is_looked_up_in_the_records() {
-    let defaults = AppendRules::default();
-    let by_broker = AppendRules { timestamp_type: TimestampType::LogAppendTime, ..defaults };
-    for codec in CODECS {
-        let sent = batch(codec, &[Some(b"a"), None, Some(b"c")]);
-        for claimed in [Timestamp::NONE, Timestamp(0), NOW + -1] {
+fn a_wrong_largest_timestamp_is_corrected_and_the_payload_kept() {
+    for (codec, value_bytes) in CODECS.into_iter().flat_map(|codec| [(codec, 10), (codec, 200_000)]) {
+        let plain = two_records(value_bytes);
+        let payload = compressed(codec, plain.payload_slice());
+        let sent = Batch::split_from(&mut with_payload(&plain, codec, &payload)).unwrap();
+        for claimed in [Timestamp::NONE, NOW + -1, NOW, NOW + 500, Timestamp(i64::MAX)] {
             let lie = edited(&sent, |header| header.set_timestamps(NOW, claimed));
-            assert_eq!(needs_opening(&lie.clone().into(), &defaults, NOW), codec != Codec::None, "{codec:?}");
-            assert!(!needs_opening(&lie.clone().into(), &by_broker, NOW), "the broker's time replaces it");
-            let valid = validate(&lie, &defaults, NOW).unwrap();
-            assert_eq!(valid.max_timestamp(), NOW + 2, "{codec:?}");
+            let valid = validate(&lie, &AppendRules::default(), NOW).unwrap();
+            assert_eq!(valid.max_timestamp(), NOW + 1, "{codec:?}");
             let stored =
                 Batch::split_from(&mut joined(&valid.stamp(Offset(0), LeaderEpoch(0), None).to_bytes())).unwrap();
             assert!(stored.is_crc_valid());
-            assert_eq!((stored.header().max_timestamp(), stored.payload()), (NOW + 2, sent.payload()));
-        }
-        let honest = edited(&sent, |header| header.set_timestamps(NOW, NOW));
-        assert!(!needs_opening(&honest.into(), &defaults, NOW));
-    }
-}
-
-#[test]
-fn old_times_of_clients_that_name_wrong_ones_are_looked_up_in_the_records() {
-    let defaults = AppendRules::default();
-    let later = NOW + (BELIEVED_TIMES_MS + 2);
-    let nobody = (ProducerId(-1), ProducerEpoch(-1), Sequence(-1));
-    let idempotent = (ProducerId(7), ProducerEpoch(0), Sequence(5));
-    for (client, version, leader_epoch, (id, epoch, sequence), is_opened) in [
-        ("kafka-go", 7, -1, nobody, true),
-        ("kafkajs", 7, 0, (ProducerId(-1), ProducerEpoch(0), Sequence(0)), true),
-        ("kafkajs, idempotent", 7, 0, idempotent, true),
-        ("kafkajs, in an early version", 3, 0, idempotent, true),
-        ("java", 13, -1, nobody, false),
-        ("java, idempotent", 13, -1, idempotent, false),
-        ("java 2.3, idempotent", 7, -1, idempotent, false),
-        ("librdkafka", 10, 0, nobody, false),
-        ("librdkafka, idempotent", 10, 0, idempotent, false),
-        ("an early librdkafka", 7, 0, nobody, false),
-    ] {
-        for codec in &CODECS[1..] {
-            let sent = batch(*codec, &[Some(b"a"), None, Some(b"c")]);
-            let lie = edited(&sent, |header| {
-                header.set_timestamps(NOW, NOW + 1);
-                header.set_producer(id, epoch, sequence);
-                header.set_position(Offset(0), LeaderEpoch(leader_epoch));
-            });
-            let lie = ProducedRecords::new(lie, version);
-            assert!(!needs_opening(&lie, &defaults, later + -1), "{client}: fresh");
-            assert_eq!(needs_opening(&lie, &defaults, later), is_opened, "{client} {codec:?}");
-            let valid = validate_produce(&lie, &defaults, later).unwrap();
-            assert_eq!(valid.max_timestamp(), NOW + if is_opened { 2 } else { 1 }, "{client} {codec:?}");
+            assert_eq!((stored.header().max_timestamp(), stored.payload()), (NOW + 1, sent.payload()));
         }
     }
 }

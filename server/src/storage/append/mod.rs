@@ -94,8 +94,8 @@ impl MarkerItem {
 pub enum Incoming {
     /// The shard that received it has checked it.
     Valid(ValidBatch),
-    /// Its payload must be decompressed, which would block the shard for too long. A helper thread does it while the
-    /// batch keeps its position in the queue.
+    /// Its validation would block the shard for too long. A helper thread does it while the batch keeps its position in
+    /// the queue.
     Unopened(ProducedRecords, Arc<AppendRules>, Validation),
     /// A transaction marker, and whether ending the transaction has bumped the producer's epoch.
     Marker(ValidBatch, EndMarker, bool),

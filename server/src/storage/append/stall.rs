@@ -37,6 +37,8 @@ pub(in crate::storage) struct Stall {
     waited: Cell<Option<(Offset, u64)>>,
     /// A paused log tries its disk. Unlike the recovery that follows, this takes only a few system calls.
     pub(super) is_probing: Cell<bool>,
+    /// The queue waits for a computation.
+    is_computing: Cell<bool>,
 }
 
 impl<S: Sys> PartitionLog<S> {
@@ -44,9 +46,10 @@ impl<S: Sys> PartitionLog<S> {
     pub(crate) fn sample_stall_ms(&self) -> u64 {
         let machine = self.machine.borrow();
         let stored = machine.acknowledged();
+        // A truncation holds the queue too, and may read a whole segment.
+        let is_excused = self.is_being_truncated() || self.stall.is_computing.get();
         let is_waiting = match self.state.get() {
-            // A truncation holds the queue too, and may read a whole segment.
-            State::Serving => stored < machine.log_end() || (self.queue.is_running() && !self.is_being_truncated()),
+            State::Serving => stored < machine.log_end() || (self.queue.is_running() && !is_excused),
             State::Paused => self.stall.is_probing.get(),
             State::Fenced | State::Closed => false,
         };
@@ -60,11 +63,16 @@ impl<S: Sys> PartitionLog<S> {
         waited_ms
     }
 
-    /// Batches that are all refused keep the queue busy without moving an offset. That says nothing about the disk.
-    pub(super) fn note_opened_payload(&self) {
+    /// Awaits the validation of a batch. It may take seconds, and batches that are all refused keep the queue busy
+    /// without moving an offset. Neither says anything about the disk.
+    pub(super) async fn excuse_wait<T>(&self, validation: impl Future<Output = T>) -> T {
+        self.stall.is_computing.set(true);
+        let result = validation.await;
+        self.stall.is_computing.set(false);
         let machine = self.machine.borrow();
         if machine.acknowledged() >= machine.log_end() {
             self.stall.waited.set(None);
         }
+        result
     }
 }

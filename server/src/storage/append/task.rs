@@ -105,8 +105,7 @@ impl<S: Sys> PartitionLog<S> {
             return Some(QueuedBatch { batch, since, acks, follows, result });
         };
         let wall = self.sys.wall();
-        let opened = self.sys.spawn_blocking(move || validate(&records, &rules, wall)).await;
-        self.note_opened_payload();
+        let opened = self.excuse_wait(self.sys.spawn_blocking(move || validate(&records, &rules, wall))).await;
         match opened {
             Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, follows, result }),
             Err(rejection) => {
