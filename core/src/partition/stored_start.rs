@@ -1,7 +1,7 @@
 //! The log start offset that survives a crash.
 //!
-//! A leader answers DeleteRecords once its followers report the new start. Any of them may lead after a loss of power,
-//! so a follower of a strict topic reports a start only when its checkpoint has it.
+//! A leader answers DeleteRecords once its followers report the new start. Any of them may lead after a crash, so a
+//! follower reports a start only when its checkpoint has it.
 
 use super::Partition;
 use crate::base::Offset;
@@ -28,7 +28,7 @@ impl Partition {
     /// The log start offset that a follower may report to its leader.
     #[must_use]
     pub fn reported_start(&self) -> Offset {
-        if self.settings.is_strict() { self.stored_start.offset } else { self.log_start }
+        self.stored_start.offset
     }
 
     /// True if the caller must write a checkpoint, and then call [`end_storing_start`](Self::end_storing_start).

@@ -290,8 +290,9 @@ impl LeaderReplicas {
         }
     }
 
-    /// The ISR with a follower that has just fetched, if it may join. The change is pending from now on.
-    pub fn expand(&mut self, follower: NodeId, image: &MetadataImage) -> Option<IsrChange> {
+    /// The ISR with a follower that has just fetched, if it may join. The change is pending from now on. `own_start`
+    /// is the leader's log start.
+    pub fn expand(&mut self, follower: NodeId, own_start: Offset, image: &MetadataImage) -> Option<IsrChange> {
         self.followers.iter_mut().find(|known| known.id == follower)?.is_removed = false;
         if self.pending.is_some() || self.isr.contains(&follower) {
             return None;
@@ -300,7 +301,9 @@ impl LeaderReplicas {
         // The high watermark alone is not enough: it may still be behind what the last leader had committed.
         let has_all_committed =
             joining.log_end.is_some_and(|end| end >= self.high_watermark && end >= self.epoch_start);
-        (has_all_committed && joining.may_join(image))
+        // It may have missed a DeleteRecords, and would serve those records as the next leader.
+        let has_deleted = joining.log_start >= Some(own_start);
+        (has_all_committed && has_deleted && joining.may_join(image))
             .then(|| self.propose(self.isr.iter().copied().chain([follower]).collect()))
     }
 
@@ -438,11 +441,15 @@ impl LeaderReplicas {
         if self.isr.len() < self.min_isr(rules) { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) }
     }
 
-    /// The lowest log start of all replicas on live brokers, which DeleteRecords waits for; −1 while one is unknown.
+    /// The lowest log start of all replicas that are live or can be elected, which DeleteRecords waits for; −1 while
+    /// one is unknown.
     #[must_use]
     pub fn low_watermark(&self, own_start: Offset, image: &MetadataImage) -> Offset {
-        let is_live = |follower: &&Follower| image.broker(follower.id).is_some_and(|broker| !broker.fenced);
-        let starts = self.followers.iter().filter(is_live).map(|follower| follower.log_start.unwrap_or(Offset(-1)));
+        let is_live = |id| image.broker(id).is_some_and(|broker| !broker.fenced);
+        let is_electable =
+            |id| self.maximal_isr().any(|it| it == id) || self.elr.as_ref().is_none_or(|elr| elr.contains(&id));
+        let awaited = self.followers.iter().filter(|follower| is_live(follower.id) || is_electable(follower.id));
+        let starts = awaited.map(|follower| follower.log_start.unwrap_or(Offset(-1)));
         starts.fold(own_start, Offset::min)
     }
 

@@ -18,7 +18,6 @@ use crate::shard::calls::{
     Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, RunMove, Segments, ServingCall, ShareState, ShareWaits,
     TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
 };
-use crate::storage::cleanup::retention::{await_directory, delete_records};
 use crate::storage::read;
 use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
 use crate::storage::transactions::producers::producers;
@@ -80,14 +79,7 @@ pub(super) fn serve<S: ShardSys>(
             collect_paced(&shard.sys, ends).await
         },
         DeleteRecords(DeleteRecords(items)) => {
-            let deleted = items.into_iter().map(|item| {
-                let start = delete_records(shard.partitions.in_role(item.partition), item.before);
-                async move {
-                    let start = start?;
-                    await_directory(shard.partitions.get(item.partition), item.deadline).await?;
-                    services.leading.deleted_by_followers(item.partition, start, item.deadline).await
-                }
-            });
+            let deleted = items.into_iter().map(|item| services.leading.delete_records(item));
             all_of(collect_paced(&shard.sys, deleted).await).await
         },
         Producers(Producers(keys, account)) => {

@@ -15,7 +15,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::AlterPartition;
 use crate::storage::read::{self, ListItem, ListResult, ListTarget, ReadItem, ReadResult};
 use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
-use crate::task_sync::{Either, first_of};
+use crate::task_sync::first_of;
 
 /// Version of AlterPartition between brokers and controllers from Kafka 3.5 on.
 const ALTER_PARTITION_VERSION: i16 = 3;
@@ -126,12 +126,13 @@ impl<S: ShardSys> Leading<S> {
             return false;
         }
         let (log_end, catalog) = (log.machine.borrow().own_end(), self.shard.catalog());
+        let log_start = log.machine.borrow().log_start();
         let (noted, is_setback) = {
             let mut all = self.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&key) else { return false };
             let is_setback = replicas.is_setback(fetch);
             let noted = replicas.fetched(fetch, log_end, &catalog.image, self.shard.sys.recent());
-            let change = if is_fresh { replicas.expand(fetch.replica, &catalog.image) } else { None };
+            let change = if is_fresh { replicas.expand(fetch.replica, log_start, &catalog.image) } else { None };
             self.count(|changes| changes.expands += u64::from(change.is_some()));
             self.request_isr_change(key, change);
             (noted.map(|()| replicas.isr().contains(&fetch.replica)), is_setback && noted.is_ok())
@@ -158,33 +159,9 @@ impl<S: ShardSys> Leading<S> {
         noted == Ok(true)
     }
 
-    /// Waits until each live follower has also deleted its records below `start`, and returns the low watermark.
-    ///
-    /// # Errors
-    /// The deadline passed, or another broker leads the partition now.
-    pub(crate) async fn deleted_by_followers(
-        &self,
-        key: PartitionKey,
-        start: Offset,
-        deadline: Monotonic,
-    ) -> Result<Offset, ErrorCode> {
-        loop {
-            if self.shard.partitions.get(key).is_some_and(|log| log.is_alone()) {
-                return Ok(start);
-            }
-            let fetched = self.fetched.next();
-            let low_watermark = {
-                let all = self.replicas.borrow();
-                let replicas = all.get(&key).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-                replicas.low_watermark(start, &self.shard.catalog().image)
-            };
-            if low_watermark >= start {
-                return Ok(start);
-            }
-            if let Either::Second(()) = first_of(fetched, self.shard.sys.sleep_until(deadline)).await {
-                return Err(ErrorCode::REQUEST_TIMED_OUT);
-            }
-        }
+    /// Whether the previous leader of a partition, or this one before a crash, may have had a higher high watermark.
+    pub(super) fn may_be_behind(&self, key: PartitionKey) -> bool {
+        self.replicas.borrow().get(&key).is_some_and(LeaderReplicas::may_be_behind)
     }
 
     /// Whether the high watermark of a partition is below the start of this leadership, so that the last leader may
@@ -203,8 +180,7 @@ impl<S: ShardSys> Leading<S> {
     /// because the client would conclude that records were lost.
     pub(crate) async fn list_offset(&self, item: ListItem) -> ListResult {
         let log = self.shard.partitions.in_role(item.partition);
-        let is_behind =
-            !item.is_follower && self.replicas.borrow().get(&item.partition).is_some_and(LeaderReplicas::may_be_behind);
+        let is_behind = !item.is_follower && self.may_be_behind(item.partition);
         let found = read::list_offset(log, item).await;
         let depends_on_end = item.target == ListTarget::Latest || found.offset < Offset(0);
         if is_behind && depends_on_end && found.error.is_none() {

@@ -1,4 +1,4 @@
-//! Reports a follower's log start offset to its leader. A strict topic stores it first, while its fetches go on.
+//! Reports a follower's log start offset to its leader. The follower stores it first, while its fetches go on.
 //!
 //! | step | in memory | in the checkpoint file | the leader knows | DeleteRecords |
 //! | --- | --- | --- | --- | --- |
@@ -31,7 +31,7 @@ impl<S: ShardSys> Following<S> {
     }
 }
 
-/// Stores and then reports the start of a strict log, if it has risen.
+/// Stores and then reports the start of a log, if it has risen.
 pub(super) fn store_if_due<S: ShardSys>(shard: &Rc<Shard<S>>, leaders: &Weak<Leaders>, log: &Rc<PartitionLog<S>>) {
     if log.machine.borrow_mut().begin_storing_start() {
         // DeleteRecords waits for it.

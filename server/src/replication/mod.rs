@@ -6,6 +6,7 @@
 //! | `following` | fetches from the leaders of its other partitions |
 //! | `bulk` | moves topics with large fetches to a connection of their own |
 //! | `steps` | appends fetched records, and truncates logs |
+//! | `deleting` | carries out DeleteRecords on a leader |
 //! | `log_starts` | stores and reports the log start offsets of followers |
 //! | [`strict_transactions`] | decides which records of transaction coordinators every replica syncs |
 //! | [`throttling`] | keeps leaders and followers to the rates that are set while replicas are moved |
@@ -41,6 +42,7 @@
 mod bulk;
 pub(crate) mod compaction;
 pub(crate) mod confirmation;
+mod deleting;
 mod following;
 pub(crate) mod leading;
 mod log_starts;

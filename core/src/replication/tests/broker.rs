@@ -378,13 +378,13 @@ impl Broker {
             replica,
             broker_epoch: Some(broker_epoch),
             offset: wanted.offset,
-            log_start: Offset(0),
+            log_start: wanted.log_start,
             has_room: true,
         };
         if let Err(code) = leading.replicas.fetched(fetch, log.end, &self.view.image, now) {
             return refused(code);
         }
-        if let Some(change) = leading.replicas.expand(replica, &self.view.image) {
+        if let Some(change) = leading.replicas.expand(replica, log.start, &self.view.image) {
             self.isr_requests.enqueue(PARTITION, change);
         }
         self.advance(now);

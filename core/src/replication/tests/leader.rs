@@ -127,7 +127,7 @@ fn a_replica_joins_with_everything_that_may_be_committed() {
     let mut replicas = lead(&view);
     let mut joins = |offset| {
         replicas.fetched(fetch(B, offset), Offset(200), &view.image, NOW).unwrap();
-        ids(replicas.expand(B, &view.image))
+        ids(replicas.expand(B, Offset(0), &view.image))
     };
     assert_eq!(joins(95), None, "above the high watermark, but the last leader may have committed up to 100");
     assert_eq!(joins(100), Some(vec![1, 3, 2]));
@@ -135,6 +135,29 @@ fn a_replica_joins_with_everything_that_may_be_committed() {
     replicas.fetched(fetch(C, 200), Offset(200), &view.image, NOW).unwrap();
     replicas.advance_high_watermark(Offset(200), &RULES, &view.image, NOW);
     assert_eq!(replicas.high_watermark(), Offset(100), "the controller may have committed it");
+}
+
+#[test]
+fn a_replica_joins_only_without_the_deleted_records() {
+    let view = view(&[ME, C]);
+    let mut replicas = lead(&view);
+    for (start, expected) in [(49, None), (50, Some(vec![1, 3, 2]))] {
+        let fetch = FollowerFetch { log_start: Offset(start), ..fetch(B, 100) };
+        replicas.fetched(fetch, Offset(100), &view.image, NOW).unwrap();
+        assert_eq!(ids(replicas.expand(B, Offset(50), &view.image)), expected);
+    }
+}
+
+#[test]
+fn a_deletion_waits_for_a_fenced_replica_that_can_be_elected() {
+    let mut controller = Controller::new(&[ME, B, C], 2);
+    controller.fence(B);
+    controller.fence(C);
+    let mut view = View::clone(controller.view());
+    for (elr, expected) in [(vec![], 50), (vec![C], -1)] {
+        view.partition.eligible_leader_replicas = elr;
+        assert_eq!(lead(&view).low_watermark(Offset(50), &view.image), Offset(expected));
+    }
 }
 
 #[test]
@@ -147,14 +170,14 @@ fn only_a_live_broker_joins_with_the_log_of_its_present_life() {
         replicas.fetched(fetch, Offset(100), &controller.view().image, NOW)
     };
     assert_eq!(fetched(&mut replicas, &controller, BrokerEpoch(1)), Ok(()));
-    assert_eq!(replicas.expand(B, &controller.view().image), None, "fenced");
+    assert_eq!(replicas.expand(B, Offset(0), &controller.view().image), None, "fenced");
     let epoch = controller.register(B, true);
     controller.unfence(B);
-    assert_eq!(replicas.expand(B, &controller.view().image), None, "the fetch was that of its last life");
+    assert_eq!(replicas.expand(B, Offset(0), &controller.view().image), None, "the fetch was that of its last life");
     let stale = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     assert_eq!(fetched(&mut replicas, &controller, BrokerEpoch(1)), stale);
     assert_eq!(fetched(&mut replicas, &controller, epoch), Ok(()));
-    assert!(replicas.expand(B, &controller.view().image).is_some());
+    assert!(replicas.expand(B, Offset(0), &controller.view().image).is_some());
 }
 
 #[test]
@@ -259,10 +282,10 @@ fn a_removed_follower_holds_nothing_back_until_it_fetches_again() {
     replicas.fetched(fetch(C, 100), Offset(100), &view.image, NOW).unwrap();
     assert_eq!(appended(&mut replicas, 200), 200);
     replicas.fetched(fetch(C, 150), Offset(200), &view.image, NOW).unwrap();
-    assert_eq!(replicas.expand(C, &view.image), None);
+    assert_eq!(replicas.expand(C, Offset(0), &view.image), None);
     assert_eq!(appended(&mut replicas, 300), 200, "it is on its way back");
     replicas.fetched(FollowerFetch { has_room: false, ..fetch(C, 200) }, Offset(300), &view.image, NOW).unwrap();
-    assert_eq!(replicas.expand(C, &view.image), None);
+    assert_eq!(replicas.expand(C, Offset(0), &view.image), None);
     assert_eq!(appended(&mut replicas, 400), 400);
 }
 
@@ -295,7 +318,7 @@ fn no_record_of_a_controller_reaches_an_assertion() {
         for id in [ME, B, C] {
             let fetched = replicas.fetched(fetch(id, i64::MAX), Offset(200), &view.image, NOW);
             assert_eq!(fetched.is_ok(), id != ME);
-            if let Some(change) = replicas.expand(id, &view.image) {
+            if let Some(change) = replicas.expand(id, Offset(0), &view.image) {
                 replicas.answered(&change, committed(0, isr));
             }
             replicas.advance_high_watermark(Offset(200), &RULES, &view.image, NOW);

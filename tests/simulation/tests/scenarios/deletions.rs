@@ -1,12 +1,12 @@
 //! DeleteRecords and compaction meet elections.
 
-use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_simulation::cluster::Script;
 use corelane_simulation::cluster::faults::Fault;
 use corelane_simulation::disk::Crash;
 use corelane_simulation::promises::Partition;
 
-use super::withstands;
+use super::{withstands, withstands_with_sessions};
 
 const ORDERS: Partition = ("orders", 0);
 const COMPACTED: Partition = ("compacted", 0);
@@ -33,6 +33,69 @@ fn delete_records_reaches_the_former_leader() {
         assert_eq!(cluster.delete_records(0, ORDERS, 8).await, ErrorCode::NONE);
         cluster.elect(ORDERS, 2).await;
         assert_eq!(cluster.log_start(ORDERS).await, Some(8));
+    });
+}
+
+#[test]
+fn a_follower_that_was_killed_after_a_deletion_leads() {
+    withstands(&[], async |cluster: Script| {
+        cluster.create(ORDERS.0, &[&[0, 1]], &[]).await;
+        cluster.settle().await;
+        cluster.fill(ORDERS, 10, 0).await;
+        assert_eq!(cluster.delete_records(0, ORDERS, 8).await, ErrorCode::NONE);
+        for broker in [0, 1] {
+            cluster.crash(broker, Crash::Kill);
+        }
+        let checkpoint = cluster.machine(1).file(cluster.path("log-start-offset-checkpoint"));
+        assert!(checkpoint.is_some_and(|text| text.ends_with(b"orders 0 8\n")), "the follower has stored no start");
+        for broker in [1, 0] {
+            cluster.start(broker).await;
+        }
+        cluster.until("both are in sync", || cluster.in_sync(ORDERS) == [0, 1]).await;
+        cluster.elect(ORDERS, 1).await;
+        assert_eq!(cluster.log_start(ORDERS).await, Some(8));
+    });
+}
+
+/// It has every record, so its first fetch would make it a member of the ISR. It has no answer to that fetch yet.
+#[test]
+fn a_follower_that_missed_a_deletion_leads_as_soon_as_it_may() {
+    withstands(&[], async |cluster: Script| {
+        cluster.create(ORDERS.0, &[&[0, 1]], &[("min.insync.replicas", "1")]).await;
+        cluster.settle().await;
+        cluster.fill(ORDERS, 10, 0).await;
+        cluster.stop(1, None).await;
+        assert_eq!(cluster.delete_records(0, ORDERS, 8).await, ErrorCode::NONE);
+        cluster.delay_answers(1, ApiKey::Fetch, 300);
+        cluster.start(1).await;
+        cluster.until("the follower is in sync", || cluster.in_sync(ORDERS).contains(&1)).await;
+        cluster.crash(0, Crash::Kill);
+        cluster.heal();
+        cluster.until("the follower leads", || cluster.leader(ORDERS) == Some(1)).await;
+        cluster.settle().await;
+        assert_eq!(cluster.log_start(ORDERS).await, Some(8));
+        cluster.start(0).await;
+    });
+}
+
+/// The new leader cannot raise its high watermark before the other replicas have fetched from it.
+#[test]
+fn a_deletion_waits_for_the_high_watermark_of_a_new_leader() {
+    withstands_with_sessions(&[], async |cluster: Script| {
+        cluster.create(ORDERS.0, &[&[0, 1, 2]], &[]).await;
+        cluster.settle().await;
+        cluster.fill(ORDERS, 9, 0).await;
+        // The answer that brings the last record is on its way, so the one with its high watermark comes later.
+        cluster.delay_answers(1, ApiKey::Fetch, 1_000);
+        cluster.fill(ORDERS, 1, 0).await;
+        cluster.strike(Fault::Cut { brokers: (1, 2), one_way: false, ms: 1_500 });
+        cluster.elect(ORDERS, 1).await;
+        let mut code = ErrorCode::REQUEST_TIMED_OUT;
+        while code == ErrorCode::REQUEST_TIMED_OUT {
+            code = cluster.delete_records(1, ORDERS, 10).await;
+        }
+        assert_eq!((code, cluster.log_start(ORDERS).await), (ErrorCode::NONE, Some(10)));
+        cluster.heal();
     });
 }
 
