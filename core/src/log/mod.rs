@@ -23,6 +23,7 @@ pub mod producers;
 pub mod read_plan;
 pub mod recovery;
 pub mod retention;
+pub mod retention_clock;
 pub mod roll;
 pub mod segment_offsets;
 

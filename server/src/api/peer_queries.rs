@@ -19,6 +19,7 @@ use crate::task_sync::all_of;
 pub(super) async fn serve<S: ShardSys>(shard: &Shard<S>, request: &Request, query: PeerQuery) -> HandlerResult<S> {
     let lists = match query {
         PeerQuery::Load => load(shard).await,
+        PeerQuery::Clock => time_lists(&[Some(shard.sys.wall())]),
         PeerQuery::RecordTimes(records) => record_times(shard, records).await,
     };
     let mut result = DescribeConfigsResult {

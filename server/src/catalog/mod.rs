@@ -32,6 +32,7 @@ use self::newest::NewestCatalog;
 use crate::settings::Settings;
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
+use crate::storage::cleanup::clock::SharedClock;
 use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::storage::files::log_locations::LogLocations;
@@ -112,6 +113,7 @@ pub struct StartFacts {
     /// The progress of a balance or a removal, as the controller last told it. Set by the control thread.
     pub(crate) plan_progress: Arc<Mutex<Option<PlanProgress>>>,
     pub(crate) cleaning_permits: Arc<CleaningPermits>,
+    pub(crate) retention_clock: Arc<SharedClock>,
     pub(crate) remote_downloads: Arc<NodeDownloads>,
     pub(crate) share_sessions: Arc<SessionDirectory>,
     pub(crate) marker_requests: Arc<MarkerRequests>,

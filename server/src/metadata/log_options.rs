@@ -1,6 +1,7 @@
 //! The options for opening the metadata log. A controller syncs each record, and a broker keeps only a cache.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Uuid};
 use corelane_core::config::{BrokerConfig, TopicConfig, TopicOverrides};
@@ -47,6 +48,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         open_files: Rc::clone(&shard.open_files),
         tail_cache: Rc::clone(&shard.tail_cache),
         due_logs: Rc::default(),
+        retention_clock: Arc::default(),
         remote_tier: None,
         // The metadata log has no producer transactions.
         verify_with_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),

@@ -1,6 +1,6 @@
-//! The queries of one broker for the counters of another, and for the timestamps of its records.
+//! The queries of one broker for the counters of another, for its clock, and for the timestamps of its records.
 //!
-//! Kafka's protocol has no request for either. A query is a DescribeConfigs for the other broker, with keys that are no
+//! Kafka's protocol has no request for these. A query is a DescribeConfigs for the other broker, with keys that are no
 //! settings, so Apache Kafka and older releases answer without a row. The value of a row is a list of decimal numbers.
 //! A long list continues in further rows of the same name, and rows with unknown names are ignored.
 
@@ -23,6 +23,7 @@ use crate::counters::load::Throughput;
 use crate::counters::time_use::ShardTime;
 
 const LOAD_KEY: &str = "corelane.peer.load";
+const CLOCK_KEY: &str = "corelane.peer.clock";
 /// The topic's id in hexadecimal, the partition and the offset follow, with slashes between them.
 const TIME_PREFIX: &str = "corelane.peer.time/";
 /// A text travels as its bytes, followed by this number.
@@ -32,6 +33,8 @@ const TEXT_END: u64 = 256;
 pub enum PeerQuery {
     /// For a [`PeerLoad`].
     Load,
+    /// For its wall clock.
+    Clock,
     /// For the [`record_times`] of the first records at or after these offsets.
     RecordTimes(Vec<(PartitionKey, Offset)>),
 }
@@ -44,6 +47,7 @@ impl PeerQuery {
         };
         let keys = match self {
             Self::Load => vec![KafkaString::from_static(LOAD_KEY)],
+            Self::Clock => vec![KafkaString::from_static(CLOCK_KEY)],
             Self::RecordTimes(records) => records.iter().map(key).collect(),
         };
         let resource = DescribeConfigsResource {
@@ -62,6 +66,7 @@ impl PeerQuery {
         }
         match resource.configuration_keys.as_deref()? {
             [key] if key.as_str() == LOAD_KEY => Some(Self::Load),
+            [key] if key.as_str() == CLOCK_KEY => Some(Self::Clock),
             keys if keys.is_empty() || keys.len() > PEER_QUERY_ITEMS_MAX => None,
             keys => keys.iter().map(|key| record_of(key)).collect::<Option<_>>().map(Self::RecordTimes),
         }
@@ -177,7 +182,7 @@ fn clients(response: &DescribeConfigsResponse) -> Option<ClientShares> {
     shares.map(|ppm| Some((Client::new(&text()?, &text()?, text()?.parse().ok()?), ppm))).collect()
 }
 
-/// The answer to [`PeerQuery::RecordTimes`]. An unknown time travels as -1, like that of a record without one.
+/// The answer to [`PeerQuery::RecordTimes`] or [`PeerQuery::Clock`]. An unknown time travels as -1, like that of a record without one.
 pub(crate) fn time_lists(times: &[Option<Timestamp>]) -> Lists {
     vec![("times", times.iter().map(|time| time.unwrap_or(Timestamp::NONE).0 as u64).collect())]
 }
@@ -220,7 +225,7 @@ mod tests {
     fn a_query_is_bounded_and_names_its_node() {
         let record = (PartitionKey { topic: Uuid([7; 16]), index: PartitionIndex(3) }, Offset(-1));
         let times = |count| PeerQuery::RecordTimes(vec![record; count]);
-        for query in [PeerQuery::Load, times(PEER_QUERY_ITEMS_MAX)] {
+        for query in [PeerQuery::Load, PeerQuery::Clock, times(PEER_QUERY_ITEMS_MAX)] {
             assert_eq!(PeerQuery::of(&query.request(NodeId(2)), NodeId(1)), None);
             assert_eq!(PeerQuery::of(&query.request(NodeId(2)), NodeId(2)), Some(query));
         }

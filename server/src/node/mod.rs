@@ -50,13 +50,14 @@ use crate::connection::table::Connections;
 use crate::coordination::relocation;
 use crate::error_hints::failed;
 use crate::metrics::queries::{MetricsInbox, Phase};
-use crate::services::{Services, housekeeping, log_moves};
+use crate::services::{Services, clock_comparison, housekeeping, log_moves};
 use crate::settings::Settings;
 use crate::shard::calls::{AwaitFailure, Join, Leave, LogStats, Mail, TakeStartFacts};
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
+use crate::storage::cleanup::clock::SharedClock;
 use crate::storage::files::checkpoints::CheckpointScope;
 use crate::storage::files::log_directories::FailingLogs;
 use crate::sys::Class;
@@ -190,6 +191,7 @@ async fn lead<S: ShardSys>(
         remote_downloads: Arc::default(),
         plan_progress: Arc::default(),
         cleaning_permits: Arc::default(),
+        retention_clock: Arc::new(SharedClock::new(config.takes_members())),
         cleanly_stopped: first.cleanly_stopped,
         share_sessions: Arc::default(),
         marker_requests: Arc::default(),
@@ -269,6 +271,9 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     shard.sys.spawn_as(Class::Background, "tell", log_stats_on_signal(Rc::clone(shard)));
     services.node().checkpoint_writer.note_logs_opened();
     services.node().remote_metadata.start();
+    if shard.settings.config.is_broker && shard.settings.config.takes_members() {
+        shard.sys.spawn_as(Class::Background, "clock comparison", clock_comparison::run(Rc::clone(shard)));
+    }
     for (index, _) in shard.catalog().start.directories.online() {
         shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services), index));
         // The metadata log notices a failure of its own directory.

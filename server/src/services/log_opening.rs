@@ -366,6 +366,7 @@ impl<S: ShardSys> Services<S> {
             remote_tier: self.shard.remote_tier.clone(),
             tail_cache: Rc::clone(&self.shard.tail_cache),
             due_logs: Rc::clone(&self.shard.partitions.due_logs),
+            retention_clock: Arc::clone(&self.shard.catalog().start.retention_clock),
             verify_with_coordinator,
             on_progress: sole_leadership.is_none().then(|| self.leading.on_progress()),
         };

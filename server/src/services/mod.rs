@@ -6,6 +6,7 @@
 //! Requests see new metadata once its new logs are open, or after `SLOW_LOG_WAIT_MS_MAX` in which none has opened.
 
 pub(crate) mod checkpoint_writer;
+pub(crate) mod clock_comparison;
 pub(crate) mod control;
 mod empty_leaders;
 pub(crate) mod housekeeping;

@@ -56,6 +56,7 @@
 //! | | `unusable` | takes a log offline whose content cannot be used |
 //! | [`cleanup`] | `retention` | deletes old segments |
 //! | | `cleaner` | compacts a log |
+//! | | `clock` | holds the time by which records expire |
 //! | | `permits` | bounds the concurrent cleanings of all shards |
 //! | | `segment_swap` | replaces segments with their cleaned copy |
 //! | | `truncation` | removes the records that a follower has and its leader lacks |
@@ -99,6 +100,7 @@ mod writer;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset};
 use corelane_core::owners::LoadMeter;
@@ -112,6 +114,7 @@ use self::append::stall::Stall;
 use self::append::write_batching::WriteBatcher;
 use self::append::write_failure::WriteFailure;
 use self::cleanup::cleaner::CleaningState;
+use self::cleanup::clock::SharedClock;
 use self::cleanup::cut_records::CutRecords;
 use self::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use self::files::checkpoints::{Availability, CheckpointOffsets, LowerEntries};
@@ -200,6 +203,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     is_removal_unsynced: Cell<bool>,
     segment_lock: SegmentLock,
     cleaning: CleaningState,
+    pub(crate) retention_clock: Arc<SharedClock>,
     moving: MoveState,
     /// Set on a broker with tiered storage, whether or not the topic is tiered now.
     pub(crate) remote: Option<Box<RemoteLog<S>>>,

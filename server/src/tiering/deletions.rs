@@ -85,9 +85,9 @@ impl<S: ShardSys> Tiering<S> {
         let file_times = log.file_times().await?;
         // The local start may have risen by a newer one.
         let history = log.note_remote_history(history);
-        let now = self.shard.sys.wall();
+        let now = log.retention_clock.time(&self.shard.sys);
         let log_start = log.machine.borrow().log_start();
-        let tiered = log.machine.borrow().tiered_log(&file_times, now);
+        let tiered = log.machine.borrow().tiered_log(&file_times, self.shard.sys.wall());
         let deletes_all = self.deletes_untiered(log);
         let is_small = history.len() <= self.shard.sys.inline_cost_max(REMOTE_INLINE_SEGMENTS_MAX);
         let decide = move || match tiered {

@@ -77,6 +77,7 @@ impl Simulation {
             catalog_delays_ms: RefCell::default(),
             has_long_stalls: Cell::new(true),
             has_tiny_steps: self.seed % 4 >= 2,
+            clock_error_ms: Cell::new(0),
             slow_sync_ms_max: Cell::new(0),
             sync_delay_ms: Cell::new(0),
             syncs_hang_until_ns: Cell::new(0),
@@ -143,6 +144,7 @@ pub(crate) struct MachineInner {
     pub(crate) has_long_stalls: Cell<bool>,
     /// Two partitions or readers already count as many. Not with seeds 0 and 1, which the tests of costs use.
     pub(crate) has_tiny_steps: bool,
+    pub(crate) clock_error_ms: Cell<i64>,
     pub(crate) slow_sync_ms_max: Cell<u64>,
     pub(crate) sync_delay_ms: Cell<u64>,
     pub(crate) syncs_hang_until_ns: Cell<u64>,
@@ -380,6 +382,11 @@ impl Machine {
     #[must_use]
     pub fn points(&self) -> u64 {
         self.0.disk.borrow().points()
+    }
+
+    /// Sets the wall clock so far ahead of the right time.
+    pub fn set_clock_error(&self, ms: i64) {
+        self.0.clock_error_ms.set(ms);
     }
 
     /// Reads of the disk so far.

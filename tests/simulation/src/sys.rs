@@ -259,7 +259,7 @@ impl SimulatedSys {
     }
 }
 
-/// The wall-clock time of every machine at a virtual time.
+/// The right wall-clock time at a virtual time.
 pub(crate) fn wall_at(now: Monotonic) -> Timestamp {
     Timestamp(WALL_START_MS) + i64::try_from(now.0 / 1_000_000).unwrap_or(i64::MAX)
 }
@@ -293,7 +293,7 @@ impl Sys for SimulatedSys {
     }
 
     fn wall(&self) -> Timestamp {
-        wall_at(self.now())
+        wall_at(self.now()) + self.machine().clock_error_ms.get()
     }
 
     fn random(&self) -> u64 {

@@ -1,4 +1,4 @@
-//! Compares the clocks of the brokers. Retention by a clock that is ahead deletes records on all replicas.
+//! Compares the clocks of the brokers. A wrong one misjudges the timestamps of producers, and the expiry of offsets.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub(super) fn add_findings(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Fi
                 Kind::ClockSkew,
                 &[id],
                 &format!("The clock of broker {id} is {} s {direction}", ms / 1_000),
-                "Retention by a clock that is ahead deletes records early, on all replicas once that broker leads.",
+                "A wrong clock gives wrong append times, may refuse records for their timestamps, and shifts expiries.",
                 remedy,
                 &format!("cluster {command}"),
             ));

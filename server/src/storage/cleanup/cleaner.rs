@@ -242,7 +242,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         // Only segments that are on the device can be cleaned; these may be by the next call.
         self.writer.sync_ended_segments();
-        let now = self.sys.wall();
+        let now = self.retention_clock.time(&self.sys);
         let (segments, log) = self.machine.borrow().compacted(self.cleaning.cleaned_to());
         let log = CompactedLog { limit: log.limit.min(self.writer.recovery_point()), ..log };
         let Some(cleanable) = rules.cleanable(&segments, &log, now) else { return Ok(None) };
@@ -308,7 +308,7 @@ impl<S: Sys> PartitionLog<S> {
         let rules = machine.settings().compaction.filter(|_| self.state.get() == State::Serving)?;
         let (segments, log) = machine.compacted(self.cleaning.cleaned_to());
         let log = CompactedLog { limit: log.limit.min(self.cleaning.planned_end.get()), ..log };
-        rules.cleanable(&segments, &log, self.sys.wall())
+        rules.cleanable(&segments, &log, self.retention_clock.time(&self.sys))
     }
 
     async fn run_pass(self: &Rc<Self>, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
@@ -335,10 +335,10 @@ impl<S: Sys> PartitionLog<S> {
         };
         let end = map.end().min(cleanable.end);
         let keys = map.len();
-        let now = self.sys.wall();
+        let now = self.retention_clock.time(&self.sys);
         let expiry =
             self.cleaning.pending_expiry.borrow_mut().begin_pass(cleanable.from, limits.cleaned_by_others, now);
-        let mut copying = Copying::new(map, last_batches, expiry, Timestamp(now.0.saturating_add(delete_retention_ms)));
+        let mut copying = Copying::new(map, last_batches, expiry, self.sys.wall() + delete_retention_ms);
         let (mut bytes_before, mut bytes_after) = (0, 0);
         for bases in group(&segments, cleanable.end, segment_bytes) {
             if bases.first().is_none_or(|first| *first >= end) {

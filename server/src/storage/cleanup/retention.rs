@@ -121,7 +121,7 @@ impl<S: Sys> PartitionLog<S> {
         if self.wholly_deleted().is_some() && (self.lacks_space() || self.disk_needs_room().await) {
             return Ok(self.wholly_deleted());
         }
-        Ok(self.machine.borrow().expired(&modified, self.sys.wall()))
+        Ok(self.machine.borrow().expired(&modified, self.retention_clock.time(&self.sys)))
     }
 
     /// Whether the device or the remote store may have records below the log's start. Only the checkpoint hides them

@@ -408,6 +408,7 @@ mod tests {
             open_files: OpenFiles::new(Default::default(), 1),
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             due_logs: Rc::default(),
+            retention_clock: std::sync::Arc::default(),
             remote_tier: None,
             verify_with_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             on_progress: None,

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::Path;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use corelane_core::base::{NodeId, Offset};
 use corelane_core::log::PreviousRun;
@@ -25,6 +26,7 @@ use crate::storage::append::stall::Stall;
 use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::append::write_failure::WriteFailure;
 use crate::storage::cleanup::cleaner::CleaningState;
+use crate::storage::cleanup::clock::SharedClock;
 use crate::storage::cleanup::cut_records::CutRecords;
 use crate::storage::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use crate::storage::files::checkpoints::{Checkpoints, LowerEntries};
@@ -86,6 +88,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) open_files: Rc<OpenFiles<S>>,
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) due_logs: Rc<DueLogs>,
+    pub(crate) retention_clock: Arc<SharedClock>,
     pub(crate) remote_tier: Option<Rc<RemoteTier<S>>>,
     pub(crate) verify_with_coordinator: VerifyWithCoordinator,
     /// Set if the high watermark depends on other replicas.
@@ -216,6 +219,7 @@ pub(crate) fn open<'a, S: Sys>(
             lower_entries: RefCell::new(options.lower_entries),
             files,
             due_logs: options.due_logs,
+            retention_clock: options.retention_clock,
             is_housekeeping_due: Cell::new(true),
             has_warned_of_producers: Cell::new(false),
             maintenance: Mutex::default(),

@@ -4,6 +4,7 @@
 //! Scripts name brokers by their index, from 0. Reports name them by their node id, from 1.
 
 mod bulk_topics;
+mod clocks;
 mod deletions;
 mod directories;
 mod elections;
