@@ -78,6 +78,19 @@ def test_only_the_leader_deletes_records(cluster):
     assert [ask(cluster, number, "fetch", "erased", 1).log_start_offset for number in (1, 2, 3)] == [1, 1, 1]
 
 
+def test_deleted_records_stay_deleted_after_a_kill_of_all_replicas(cluster):
+    cluster.create_topic("killed", [1, 3], min_insync_replicas=1)
+    for _ in range(2):
+        produce(cluster, 1, "killed")
+    assert delete_records(cluster, 1, "killed", 1).error == 0
+    cluster.kill(1)
+    cluster.await_leader("killed", 3)
+    cluster.kill(3)
+    cluster.start_broker(3)
+    cluster.await_leader("killed", 3)
+    assert ask(cluster, 3, "list_offset", "killed", EARLIEST).offset == 1
+
+
 def test_a_former_leader_sends_producers_away(cluster):
     """Also if too few replicas were in sync when it last led."""
     cluster.create_topic("former", [1, 2, 3], min_insync_replicas=3)

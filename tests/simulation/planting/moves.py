@@ -65,8 +65,8 @@ MISTAKES = {
     ),
     "11": Mistake(
         "DeleteRecords stores the new start only in the source",
-        [skipped("server/src/node/serve.rs",
-                 "await_directory(shard.partitions.get(item.partition), item.deadline).await?;")],
+        [skipped("server/src/replication/deleting.rs",
+                 "await_directory(self.shard.partitions.get(key), deadline).await?;")],
         at_every_point("records_are_deleted"),
     ),
     "12": Mistake(

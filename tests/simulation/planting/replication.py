@@ -212,4 +212,17 @@ MISTAKES = {
         ), Edit(FOLLOWING, "if from == end {", "if from == end || PLANTED {")],
         provoked("a_follower_whose_disk_was_full"),
     ),
+    "22": Mistake(
+        "a follower joins the ISR with records that the leader has deleted",
+        [Edit(LEADER, "joining.log_start >= Some(own_start);", "PLANTED || joining.log_start >= Some(own_start);")],
+        [Check(Suite.SIMULATION, "deletions::a_follower_that_missed_a_deletion")],
+    ),
+    "23": Mistake(
+        "records expire by the broker's own clock",
+        [Edit(
+            "server/src/storage/cleanup/retention.rs", "self.retention_clock.time(&self.sys)",
+            "if PLANTED { self.sys.wall() } else { self.retention_clock.time(&self.sys) }",
+        )],
+        [Check(Suite.SIMULATION, "clocks::a_clock_that_is_ahead")],
+    ),
 }
