@@ -110,3 +110,25 @@ def test_another_spelling_of_an_address_gets_no_second_quota(tab):
     until_equal(lambda: "2001:DB8::53" in tab.page.request.get("/quotas").text(), True)
     assert "2001:DB8::53 already" in add("2001:db8:0::53").text()
     assert tab.post("/quota/delete", entity="ip", ip="2001:DB8::53").ok
+
+
+def test_an_open_page_undoes_no_change_that_was_made_meanwhile(site, tab):
+    entity = {"user": "shared"}
+    store(site, [(entity, {"producer_byte_rate": 1000, "consumer_byte_rate": 1000})])
+
+    def change(**values):
+        store(site, [(entity, values)])
+        until_equal(lambda: values.items() <= stored(site)[0][1].items(), True)
+
+    tab.open("/quotas")
+    tab.submit("Edit")
+    change(consumer_byte_rate=2000, request_percentage=50)
+    tab.refused("Save", "Consume is now 2 KB/s", consumer_byte_rate="3 KB")
+    tab.submit("Save", producer_byte_rate="5 KB", consumer_byte_rate="1000")
+    expected = {"producer_byte_rate": 5000, "consumer_byte_rate": 2000, "request_percentage": 50}
+    until_equal(lambda: stored(site), [(entity, expected)])
+
+    tab.open("/quotas")
+    change(controller_mutation_rate=7)
+    tab.refused("Delete", "Partition changes is now 7/s")
+    assert stored(site) == [(entity, expected | {"controller_mutation_rate": 7})]

@@ -38,6 +38,14 @@ impl Failure {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
+    /// Somebody has changed the subject of a form since its page was loaded.
+    pub(crate) fn needs_reload(change: impl fmt::Display) -> Self {
+        Self::new(
+            StatusCode::CONFLICT,
+            format!("Nothing was changed, because this page is out of date: {change}. Reload it."),
+        )
+    }
+
     pub(crate) fn logged_out() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "Your session has ended. Log in again.")
     }

@@ -67,6 +67,11 @@ impl Input {
         !self.trimmed(name).is_empty()
     }
 
+    /// Whether a field that repeats a value from the page differs from the `present` value.
+    pub(crate) fn is_outdated(&self, name: &str, present: &str) -> bool {
+        self.0.get(name).is_some_and(|shown| shown != present)
+    }
+
     /// The exact name of something that exists.
     pub(crate) fn name(&self, name: &str) -> Result<Text> {
         self.0.get(name).map(|value| Text::new(value)).ok_or_else(|| missing(name))

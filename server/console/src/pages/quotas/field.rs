@@ -32,6 +32,11 @@ impl Field {
         self.kind == QuotaKind::Connection
     }
 
+    /// The name under which a form repeats the value that its page has shown.
+    pub(super) fn shown_key(&self) -> String {
+        format!("shown-{}", self.kind.key())
+    }
+
     fn is_bytes(&self) -> bool {
         matches!(self.kind, QuotaKind::Produce | QuotaKind::Fetch)
     }

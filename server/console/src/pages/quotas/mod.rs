@@ -20,6 +20,7 @@ use crate::failure::{Failure, Result, check, needs, only};
 use crate::input::Input;
 use crate::kafka::{ask, await_propagation};
 use crate::layout::Pager;
+use crate::text::Text;
 
 const SECTION: &str = "Quotas";
 
@@ -36,6 +37,22 @@ impl Row {
 
     fn exact(&self, field: &Field) -> String {
         self.values.get(field.kind.key()).map(|value| field.exact(*value)).unwrap_or_default()
+    }
+
+    /// The query of a change. It names the entity, and repeats the values that the page shows.
+    fn query(&self) -> String {
+        let shown =
+            FIELDS.iter().map(|field| format!("&{}={}", field.shown_key(), Text::new(&self.exact(field)).url()));
+        self.entity.query() + &shown.collect::<String>()
+    }
+
+    /// Fails if the page has shown another value of this quota than the present one.
+    fn check_shown(&self, input: &Input, field: &Field) -> Result<()> {
+        if !input.is_outdated(&field.shown_key(), &self.exact(field)) {
+            return Ok(());
+        }
+        let present = self.shown(field).unwrap_or_else(|| "not set".to_owned());
+        Err(Failure::needs_reload(format!("{} is now {present}", field.label)))
     }
 }
 
@@ -81,41 +98,57 @@ pub(super) async fn edit_form(context: Context) -> Result<Response> {
 
 pub(super) async fn create(context: Context) -> Result<Response> {
     let entity = Entity::typed(&context.input)?;
-    let mut changes = changes(&context.input, &entity)?;
-    changes.retain(|(_, value)| value.is_some());
+    let typed = typed_quotas(&context.input, &entity)?.into_iter().filter(|(_, value)| value.is_some());
+    let changes = typed.map(|(field, value)| (field.kind.key().to_owned(), value)).collect();
     if let Some(Row { entity, .. }) = describe(&context.client).await?.iter().find(|row| row.entity.is_same(&entity)) {
         return Err(Failure::invalid(format!("There are quotas for {entity} already. Edit them in the list.")));
     }
     alter(&context, &entity, changes, "Set").await
 }
 
+/// Changes only the quotas whose fields the user has edited.
 pub(super) async fn edit(context: Context) -> Result<Response> {
-    let entity = Entity::linked(&context.input)?;
-    alter(&context, &entity, changes(&context.input, &entity)?, "Set").await
+    let input = &context.input;
+    let row = linked(&context).await?;
+    let mut changes = Vec::new();
+    for (field, value) in typed_quotas(input, &row.entity)? {
+        let typed = value.map(|value| field.exact(value)).unwrap_or_default();
+        let is_untouched = input.name(&field.shown_key()).is_ok_and(|shown| shown.raw() == typed);
+        if !is_untouched && typed != row.exact(field) {
+            row.check_shown(input, field)?;
+            changes.push((field.kind.key().to_owned(), value));
+        }
+    }
+    if changes.is_empty() {
+        return context.done(format!("Changed no quota of {}.", row.entity), "/quotas").await;
+    }
+    alter(&context, &row.entity, changes, "Set").await
 }
 
 pub(super) async fn delete(context: Context) -> Result<Response> {
-    let Row { entity, values } = linked(&context).await?;
+    let row = linked(&context).await?;
+    FIELDS.iter().try_for_each(|field| row.check_shown(&context.input, field))?;
+    let Row { entity, values } = row;
     let removals = values.into_keys().map(|key| (key, None));
     alter(&context, &entity, removals.collect(), "Deleted").await
 }
 
 /// The quotas of the form. An empty field removes its quota.
-fn changes(input: &Input, entity: &Entity) -> Result<Vec<(String, Option<f64>)>> {
-    let mut changes = Vec::new();
+fn typed_quotas(input: &Input, entity: &Entity) -> Result<Vec<(&'static Field, Option<f64>)>> {
+    let mut quotas = Vec::new();
     for field in &FIELDS {
         let key = field.kind.key();
         let value = input.has(key).then(|| field.parse(input.trimmed(key))).transpose()?;
         if field.is_of_address() == entity.is_address() {
-            changes.push((key.to_owned(), value));
+            quotas.push((field, value));
         } else if value.is_some() {
             return Err(Failure::invalid(format!("{}: there is no such quota for {entity}.", field.label)));
         }
     }
-    if changes.iter().all(|(_, value)| value.is_none()) {
+    if quotas.iter().all(|(_, value)| value.is_none()) {
         return Err(Failure::invalid("Fill in at least one quota. To remove all, use Delete in the list."));
     }
-    Ok(changes)
+    Ok(quotas)
 }
 
 async fn linked(context: &Context) -> Result<Row> {
