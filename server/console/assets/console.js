@@ -4,14 +4,35 @@ const POLL_MS = 2000;
 
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
+const login = document.getElementById("login");
+let nextLogin;
+
+// Asks for the password above the page, so that nothing typed is lost. Only a login closes the dialog.
+function logInAgain() {
+  return (nextLogin ??= new Promise((resolve) => {
+    login.returnValue = "";
+    login.onclose = () => {
+      if (!login.returnValue) return login.showModal();
+      login.querySelector("form").reset();
+      nextLogin = null;
+      resolve();
+    };
+    login.showModal();
+  }));
+}
+
 // Makes a GET request, or a POST if there are fields. Throws an error whose message is meant for the user.
 export async function request(url, fields, signal) {
-  const options = fields ? { method: "POST", body: new URLSearchParams(fields), signal } : { signal };
+  const headers = { "Corelane-User": login?.dataset.user ?? "" };
+  const options = fields ? { method: "POST", body: new URLSearchParams(fields), headers, signal } : { signal };
   const response = await fetch(url, options).catch(() => {
     throw new Error("The console cannot be reached.");
   });
-  if (response.status === 401) {
-    location.assign(`/login?next=${encodeURIComponent(location.pathname + location.search)}`);
+  if (response.status === 401 && login) {
+    await logInAgain();
+    if (!fields) return request(url, fields, signal);
+    // Much time may have passed, so the user decides whether a change is still wanted.
+    throw Object.assign(new Error("Your session had ended. You are logged in now, so try again."), { status: 401 });
   }
   if (!response.ok) throw Object.assign(new Error(await response.text()), { status: response.status });
   return response;
@@ -40,8 +61,9 @@ async function post(form, fields) {
   try {
     const response = await request(form.action, fields);
     const target = response.headers.get("Location");
-    if (target) return location.assign(target);
-    report(form, "notice", await response.text());
+    if (login?.contains(form)) login.close("done");
+    else if (target) return location.assign(target);
+    else report(form, "notice", await response.text());
   } catch (error) {
     report(form, "error", error.message);
   }
@@ -71,15 +93,20 @@ document.addEventListener("submit", (event) => {
   location.assign(url);
 });
 
-// data-open names a dialog. The button's other data attributes fill the dialog's fields.
+// data-open names a dialog, and data-action the URL of its form. The button's other data attributes fill its fields.
 document.addEventListener("click", ({ target }) => {
-  if (target.matches("[data-close]")) target.closest("dialog").close();
+  if (target.matches("[data-close]")) {
+    target.form.reset();
+    target.closest("dialog").close();
+  }
   if (!target.matches("[data-open]")) return;
-  const { open, ...values } = target.dataset;
+  const { open, action, ...values } = target.dataset;
   const dialog = document.getElementById(open);
   const form = dialog.querySelector("form");
   outcome?.remove();
-  form.reset();
+  // A long text outlasts Escape. Only Cancel discards it.
+  if (!form.querySelector("textarea")) form.reset();
+  if (action) form.action = action;
   for (const [name, value] of Object.entries(values)) form.elements[name].value = value;
   dialog.showModal();
 });

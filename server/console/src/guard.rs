@@ -9,8 +9,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use tokio::time::timeout;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 use crate::limits::REQUEST_TIME_MAX;
+use crate::session::Session;
 use crate::text::Text;
 use crate::{Console, layout, session};
 
@@ -29,12 +30,13 @@ pub(crate) async fn guard(State(console): State<Arc<Console>>, mut request: Requ
     if let Some(session) = &session {
         request.extensions_mut().insert(Arc::clone(session));
     }
-    let mut response = if is_safe || is_same_origin(request.headers()) {
+    let refusal = if is_safe { None } else { check_change(request.headers(), session.as_deref()).err() };
+    let mut response = if let Some(refusal) = refusal {
+        refusal.into_response()
+    } else {
         let late = "The request took too long. If it was a change, check whether it took effect before you repeat it.";
         let response = timeout(REQUEST_TIME_MAX, next.run(request)).await;
         response.unwrap_or_else(|_| Failure::unavailable(late).into_response())
-    } else {
-        Failure::new(StatusCode::FORBIDDEN, "Only the console's own pages may send changes.").into_response()
     };
     if let Some(failure) = response.extensions_mut().remove::<Failure>() {
         let is_logged_out = failure.status == StatusCode::UNAUTHORIZED;
@@ -56,6 +58,18 @@ pub(crate) async fn guard(State(console): State<Arc<Console>>, mut request: Requ
 /// A header's value. A missing header is empty.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// A change must come from a page of the console, and act as the user whom that page names. Tabs share their cookie.
+fn check_change(headers: &HeaderMap, session: Option<&Session>) -> Result<()> {
+    if !is_same_origin(headers) {
+        return Err(Failure::new(StatusCode::FORBIDDEN, "Only the console's own pages may send changes."));
+    }
+    let shown = header(headers, "corelane-user");
+    match session.map(|session| &session.user).filter(|user| !shown.is_empty() && user.url() != shown) {
+        Some(user) => Err(Failure::needs_reload(format!("this browser is now logged in as {user}"))),
+        None => Ok(()),
+    }
 }
 
 /// Browsers send `Sec-Fetch-Site` only by HTTPS and to localhost. Elsewhere `Origin` decides.
