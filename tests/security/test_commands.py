@@ -183,6 +183,24 @@ def test_acls_are_added_listed_and_removed(users):
     assert corelane("acls", "list", *to) == ""
 
 
+def test_an_acl_that_matches_nobody_is_refused_but_can_be_removed(users, tmp_path):
+    to = ("-b", users.address)
+    alice = ("--deny-principal", "User:alice", "--topic", "secret")
+    for words, saying in [
+        (("--deny-principal", "user:alice", "--topic", "secret"), "write User:alice"),
+        ((*alice, "--deny-principal", "User: bob"), "write User:bob"),
+        ((*alice, "--deny-host", "localhost"), "write 127.0.0.1"),
+        ((*alice, "--deny-host", "10.0.0.0/8"), "until metadata.version is 32"),
+        ((*alice, "--topic", "sec*", "--resource-pattern-type", "prefixed"), "write `sec`"),
+    ]:
+        assert saying in corelane("acls", "add", *to, *words, status=1)
+    assert corelane("acls", "list", *to) == ""
+    misspelt = (*alice, "--deny-host", "localhost")
+    (tmp_path / "kafka-acls").symlink_to(Corelane.binary)
+    run(tmp_path / "kafka-acls", "--bootstrap-server", users.address, "--add", *misspelt)
+    assert "host=localhost" in corelane("acls", "remove", *to, *misspelt)
+
+
 def test_without_an_authorizer_the_remedy_is_named(brokers, broker_kind):
     broker = brokers.create(broker_kind).start()
     said = corelane("acls", "list", "-b", broker.address, status=1)

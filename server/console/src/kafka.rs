@@ -15,6 +15,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::failure::{Failure, Result, check, needs, only};
+use crate::history::TopicKey;
 use crate::limits::health::{ANSWER_TIME_MAX, LOOKUP_TIME_MAX, METADATA_TIME_MAX};
 use crate::text::Text;
 
@@ -62,6 +63,13 @@ fn silence(of: &Destination) -> Failure {
     }
 }
 
+/// The level of a feature of the cluster, or 0 if it is off.
+pub(crate) async fn feature_level(client: &Client, name: &str) -> Result<i16> {
+    let response = ask(client, admin::describe_features()).await?;
+    check(response.error_code, None)?;
+    Ok(admin::feature_level(&response, name))
+}
+
 pub(crate) struct Topic {
     pub(crate) name: Text,
     pub(crate) id: TopicId,
@@ -93,6 +101,10 @@ impl Topic {
     pub(crate) async fn all(client: &Client) -> Result<Vec<Self>> {
         let metadata = timeout(METADATA_TIME_MAX, client.metadata(None)).await;
         Ok(metadata.map_err(|_| silence(&Destination::Any))??.topics.into_iter().map(Self::from).collect())
+    }
+
+    pub(crate) fn key(&self) -> TopicKey {
+        TopicKey::new(self.id, self.name.raw())
     }
 
     pub(crate) fn leader(&self, partition: i32) -> Result<Destination> {

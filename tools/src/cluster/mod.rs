@@ -13,9 +13,7 @@ pub(crate) mod transactions;
 use corelane_client::{Destination, ErrorCode, admin};
 use corelane_core::compact::CompactSort;
 use corelane_core::protocol::KafkaString;
-use corelane_core::protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse,
-};
+use corelane_core::protocol::messages::{ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
@@ -44,11 +42,7 @@ pub(crate) fn describe_registered_brokers(admin: &mut Admin) -> Result<DescribeC
 }
 
 pub(crate) fn fetch_api_versions(admin: &mut Admin, destination: Destination) -> Result<ApiVersionsResponse, Failure> {
-    let request = ApiVersionsRequest {
-        client_software_name: KafkaString::from_static("corelane"),
-        client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
-    };
-    let response = admin.call(destination, request)?;
+    let response = admin.run(admin::describe_features().to(destination))?;
     refused(response.error_code, None)?;
     Ok(response)
 }

@@ -15,6 +15,21 @@ pub fn describe_cluster(endpoint_type: i8) -> AdminRequest<DescribeClusterRespon
     AdminRequest::new(Destination::Any, DescribeClusterRequest { endpoint_type, ..Default::default() })
 }
 
+/// The response has the levels of the cluster's features.
+pub fn describe_features() -> AdminRequest<ApiVersionsResponse> {
+    let request = ApiVersionsRequest {
+        client_software_name: "corelane".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    };
+    AdminRequest::new(Destination::Any, request)
+}
+
+/// The finalized level of a feature, or 0 if it is off.
+#[must_use]
+pub fn feature_level(response: &ApiVersionsResponse, name: &str) -> i16 {
+    response.finalized_features.iter().find(|it| it.name == name).map_or(0, |it| it.max_version_level)
+}
+
 /// The replicas of the metadata log.
 pub fn describe_quorum() -> AdminRequest<DescribeQuorumResponse> {
     let partitions = vec![PartitionData { partition_index: 0 }];

@@ -118,4 +118,62 @@ impl ResourceType {
             _ => "Unknown",
         }
     }
+
+    /// Whether requests can need this operation on such a resource.
+    #[must_use]
+    pub fn has_operation(self, operation: Operation) -> bool {
+        operation == Operation::ALL || self.operations().contains(&operation)
+    }
+
+    /// Its operations besides ALL, separated by commas.
+    #[must_use]
+    pub fn operation_names(self) -> String {
+        self.operations().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    }
+
+    fn operations(self) -> &'static [Operation] {
+        OPERATIONS.iter().find(|(known, _)| *known == self).map_or(&[], |(_, operations)| *operations)
+    }
 }
+
+/// The valid operations of each resource type, as in kafka-acls.sh.
+const OPERATIONS: &[(ResourceType, &[Operation])] = &[
+    (
+        ResourceType::TOPIC,
+        &[
+            Operation::READ,
+            Operation::WRITE,
+            Operation::CREATE,
+            Operation::DELETE,
+            Operation::ALTER,
+            Operation::DESCRIBE,
+            Operation::DESCRIBE_CONFIGS,
+            Operation::ALTER_CONFIGS,
+        ],
+    ),
+    (
+        ResourceType::GROUP,
+        &[
+            Operation::READ,
+            Operation::DELETE,
+            Operation::DESCRIBE,
+            Operation::DESCRIBE_CONFIGS,
+            Operation::ALTER_CONFIGS,
+        ],
+    ),
+    (
+        ResourceType::CLUSTER,
+        &[
+            Operation::CREATE,
+            Operation::ALTER,
+            Operation::DESCRIBE,
+            Operation::CLUSTER_ACTION,
+            Operation::DESCRIBE_CONFIGS,
+            Operation::ALTER_CONFIGS,
+            Operation::IDEMPOTENT_WRITE,
+        ],
+    ),
+    (ResourceType::TRANSACTIONAL_ID, &[Operation::WRITE, Operation::DESCRIBE, Operation::TWO_PHASE_COMMIT]),
+    (ResourceType::DELEGATION_TOKEN, &[Operation::DESCRIBE]),
+    (ResourceType::USER, &[Operation::CREATE_TOKENS, Operation::DESCRIBE_TOKENS]),
+];

@@ -9,12 +9,14 @@ mod address_range;
 mod codes;
 mod decision;
 mod entry;
+mod mistake;
 mod search;
 mod store;
 
 pub use codes::{Operation, PatternType, Permission, ResourceType};
 pub use decision::{AclRules, Client, Rule};
 pub use entry::{Acl, AclFilter, CLUSTER_NAME};
+pub use mistake::AclMistake;
 pub use search::AclSearch;
 pub use store::Acls;
 

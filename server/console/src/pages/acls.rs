@@ -7,17 +7,18 @@ use askama::Template;
 use axum::response::Response;
 use corelane_client::{Destination, admin};
 use corelane_core::compact::CompactSort;
+use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::delete_acls_request::DeleteAclsFilter;
 use corelane_core::protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
-use corelane_core::security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+use corelane_core::security::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, needs, only};
 use crate::format;
 use crate::input::Input;
-use crate::kafka::await_propagation;
+use crate::kafka::{await_propagation, feature_level};
 use crate::layout::Pager;
 use crate::text::Text;
 
@@ -77,6 +78,8 @@ fn choice<T: ToString>(input: &Input, name: &str, choices: impl Iterator<Item = 
 #[template(path = "acls.html")]
 struct List<'a> {
     input: &'a Input,
+    /// Only the ACLs that apply to this user are listed.
+    user: Option<Text>,
     rows: Vec<Entry>,
     pager: Pager,
     has_authorizer: bool,
@@ -104,25 +107,39 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     }
     let input = &context.input;
     rows.retain(|entry| input.admits(entry.principal.raw()) || input.admits(entry.name.raw()));
+    let user = input.name("user").ok();
+    if let Some(user) = &user {
+        rows.retain(|entry| {
+            entry.principal.raw().strip_prefix("User:").is_some_and(|it| it == user.raw() || it == "*")
+        });
+    }
     rows.compact_sort();
     let pager = Pager::paginate(input, &mut rows)?;
     let (resources, operations) = (RESOURCES.map(ResourceType).collect(), OPERATIONS.map(Operation).collect());
-    context.page("ACLs", "ACLs", List { input, rows, pager, has_authorizer, resources, operations }).await
+    context.page("ACLs", "ACLs", List { input, user, rows, pager, has_authorizer, resources, operations }).await
 }
 
 pub(super) async fn create(context: Context) -> Result<Response> {
     let entry = Entry::read(&context.input, Input::required)?;
-    if !entry.principal.raw().contains(':') {
-        return Err(Failure::invalid(format!("A principal has a type: write User:{}.", entry.principal)));
-    }
-    let creations = vec![AclCreation {
-        resource_type: entry.resource.0,
+    let acl = Acl {
+        resource_type: entry.resource,
         resource_name: (&entry.name).into(),
-        resource_pattern_type: entry.pattern.0,
+        pattern_type: entry.pattern,
         principal: (&entry.principal).into(),
         host: (&entry.host).into(),
-        operation: entry.operation.0,
-        permission_type: entry.permission.0,
+        operation: entry.operation,
+        permission: entry.permission,
+    };
+    let checked = acl.check_spelling(feature_level(&context.client, METADATA_VERSION).await?);
+    checked.map_err(|mistake| Failure::invalid(format!("This ACL would have no effect: {mistake}.")))?;
+    let creations = vec![AclCreation {
+        resource_type: acl.resource_type.0,
+        resource_name: acl.resource_name,
+        resource_pattern_type: acl.pattern_type.0,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation.0,
+        permission_type: acl.permission.0,
     }];
     let result = only(context.client.call(Destination::Any, CreateAclsRequest { creations }).await?.results)?;
     check(result.error_code, result.error_message.as_ref()).map_err(needs("Alter on the cluster"))?;

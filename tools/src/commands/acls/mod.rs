@@ -6,14 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use corelane_client::{Destination, ErrorCode, admin};
+use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::delete_acls_request::DeleteAclsFilter;
 use corelane_core::protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
-use corelane_core::security::acl::{Operation, PatternType, Permission, ResourceType};
+use corelane_core::security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use serde::Serialize;
 
 pub(crate) use self::selection::{AclsByResource, Entry, Resource, Resources, Rights};
+use crate::cluster::fetch_api_versions;
 use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
@@ -76,7 +78,9 @@ impl Acls {
             }
             Action::Add { cluster, resources, rights } => {
                 let wanted = to_add(resources, rights)?;
-                add(&mut cluster.admin()?, &wanted)?;
+                let admin = &mut cluster.admin()?;
+                check_spelling(admin, &wanted)?;
+                add(admin, &wanted)?;
                 print("Added ACLs", &wanted)
             }
             Action::Remove { cluster, resources, rights, all } => {
@@ -138,6 +142,26 @@ pub(crate) fn to_add(resources: &Resources, rights: &Rights) -> Result<AclsByRes
         return Err(Failure::of_usage("say for whom: --allow-principal or --deny-principal"));
     }
     rights.on(resources)
+}
+
+/// Refuses ACLs that would match nobody. `kafka-acls` adds them, as Kafka's tool does.
+fn check_spelling(admin: &mut Admin, wanted: &AclsByResource) -> Result<(), Failure> {
+    let metadata_version = admin::feature_level(&fetch_api_versions(admin, Destination::Any)?, METADATA_VERSION);
+    for (resource, entries) in wanted {
+        for entry in entries {
+            let acl = Acl {
+                resource_type: resource.kind,
+                resource_name: KafkaString::copied(&resource.name),
+                pattern_type: resource.pattern,
+                principal: KafkaString::copied(&entry.principal),
+                host: KafkaString::copied(&entry.host),
+                operation: entry.operation,
+                permission: entry.permission,
+            };
+            acl.check_spelling(metadata_version).map_err(|mistake| Failure::of_usage(mistake.to_string()))?;
+        }
+    }
+    Ok(())
 }
 
 fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Failure {

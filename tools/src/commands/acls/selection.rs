@@ -10,48 +10,6 @@ use corelane_core::security::acl::{CLUSTER_NAME, Operation, PatternType, Permiss
 use crate::support::failure::Failure;
 use crate::support::value_error::ValueError;
 
-/// The valid operations of each resource type, as in kafka-acls.sh.
-const OPERATIONS: &[(ResourceType, &[Operation])] = &[
-    (
-        ResourceType::TOPIC,
-        &[
-            Operation::READ,
-            Operation::WRITE,
-            Operation::CREATE,
-            Operation::DELETE,
-            Operation::ALTER,
-            Operation::DESCRIBE,
-            Operation::DESCRIBE_CONFIGS,
-            Operation::ALTER_CONFIGS,
-        ],
-    ),
-    (
-        ResourceType::GROUP,
-        &[
-            Operation::READ,
-            Operation::DELETE,
-            Operation::DESCRIBE,
-            Operation::DESCRIBE_CONFIGS,
-            Operation::ALTER_CONFIGS,
-        ],
-    ),
-    (
-        ResourceType::CLUSTER,
-        &[
-            Operation::CREATE,
-            Operation::ALTER,
-            Operation::DESCRIBE,
-            Operation::CLUSTER_ACTION,
-            Operation::DESCRIBE_CONFIGS,
-            Operation::ALTER_CONFIGS,
-            Operation::IDEMPOTENT_WRITE,
-        ],
-    ),
-    (ResourceType::TRANSACTIONAL_ID, &[Operation::WRITE, Operation::DESCRIBE, Operation::TWO_PHASE_COMMIT]),
-    (ResourceType::DELEGATION_TOKEN, &[Operation::DESCRIBE]),
-    (ResourceType::USER, &[Operation::CREATE_TOKENS, Operation::DESCRIBE_TOKENS]),
-];
-
 /// One resource, or those that a pattern selects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Resource {
@@ -271,13 +229,11 @@ impl Rights {
 }
 
 fn check_operations(kind: ResourceType, entries: &BTreeSet<Entry>) -> Result<(), Failure> {
-    let known = OPERATIONS.iter().find(|(known, _)| *known == kind).map_or(&[][..], |(_, operations)| *operations);
-    match entries.iter().find(|entry| entry.operation != Operation::ALL && !known.contains(&entry.operation)) {
+    match entries.iter().find(|entry| !kind.has_operation(entry.operation)) {
         None => Ok(()),
         Some(entry) => {
-            let known: Vec<String> = known.iter().map(ToString::to_string).collect();
             let text = format!("{} is no operation on a resource of type {kind}", entry.operation);
-            Err(Failure::of_usage(text).remedy(format!("There are ALL, {}.", known.join(", "))))
+            Err(Failure::of_usage(text).remedy(format!("There are ALL, {}.", kind.operation_names())))
         }
     }
 }
