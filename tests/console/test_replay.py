@@ -340,7 +340,7 @@ def test_a_replay_outlives_a_logout_but_not_its_password(site, tab, new_tab, top
         expect(own.page.locator("#problem")).to_contain_text("password", timeout=2000 * WAIT_SECONDS_MAX)
         return written[: ends(own, "stopped")] == values(site, target)
 
-    assert tab.post("/users", user=user, password="second").ok
+    assert tab.post("/users/password", user=user, password="second").ok
     assert is_stopped_for("second")
     own.submit("Continue")
     site.add_user(user, "third")

@@ -123,13 +123,14 @@ CONSOLE_FIELDS: dict[str, Document] = {
     "POST /transaction/abort": PRODUCER | {"id": "transaction-#", "started": "1", "fence": "on"},
     "GET /schema": {"subject": "subject-#", "version": "2"},
     "POST /schemas?": SCHEMA,
-    "POST /schema/(compatibility|delete)": {"subject": NEW, "level": "FULL", "version": "1"},
+    "POST /schema/compatibility": {"subject": NEW, "level": "FULL", "shown": ""},
+    "POST /schema/delete": {"subject": NEW, "version": "1"},
     "GET /connect/(totals|cluster|connectors)|POST /connect/restart-failed": LIST | {"cluster": "main"},
     "GET /connect/(connector|tasks|group)": CONNECTOR,
     "POST /connect/connector": CONNECTOR | {"do": "restart-task", "task": "0", "from": ""},
     "GET /quota|POST /(quotas|quota|quota/delete)": QUOTA,
     "POST /acls(|/delete)": ACL,
-    "POST /users(|/delete)": {"user": NEW, "password": PASSWORD},
+    "POST /users(|/password|/delete)": {"user": NEW, "password": PASSWORD},
     "(GET|POST) /login": {"user": ADMIN, "password": PASSWORD, "next": "/topics"},
 }
 
@@ -140,7 +141,7 @@ PRELUDES = {
     "POST /schema(|/compatibility|/delete)|DELETE /subjects/.*": "POST /schemas",
     "GET /quota|POST /quota(|/delete)": "POST /quotas",
     "POST /acls/delete": "POST /acls",
-    "POST /users/delete": "POST /users",
+    "POST /users/(password|delete)": "POST /users",
     "(GET|DELETE) /config/.*": "PUT /config/{s}",
     "(GET|DELETE) /mode/.*": "PUT /mode/{s}",
 }

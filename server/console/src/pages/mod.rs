@@ -92,6 +92,7 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
         .route("/quota/delete", post(quotas::delete))
         .route("/acls", get(acls::list).post(acls::create))
         .route("/acls/delete", post(acls::delete))
-        .route("/users", get(users::list).post(users::set_password))
+        .route("/users", get(users::list).post(users::create))
+        .route("/users/password", post(users::change_password))
         .route("/users/delete", post(users::delete))
 }

@@ -1,4 +1,4 @@
-//! The users who log in by SCRAM: list, set a password, delete.
+//! The users who log in by SCRAM: list, create, change a password, delete.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -39,26 +39,42 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     context.page("Users", "Users", List { input, rows, pager }).await
 }
 
+pub(super) async fn create(context: Context) -> Result<Response> {
+    let user = context.input.required("user")?;
+    if let Some(name) = user.raw().strip_prefix("User:") {
+        return Err(Failure::invalid(format!("Only ACLs begin with \"User:\". Write {name}.")));
+    }
+    if describe(&context.client).await?.contains_key(&user) {
+        return Err(Failure::invalid(format!("User {user} exists already. Use Change password in the list.")));
+    }
+    set_password(&context, &user, &[]).await?;
+    finish(&context, &user, format!("Created user {user}.")).await
+}
+
+pub(super) async fn change_password(context: Context) -> Result<Response> {
+    let user = context.input.name("user")?;
+    set_password(&context, &user, &credentials(&context.client, &user).await?).await?;
+    finish(&context, &user, format!("Set the password of user {user}.")).await
+}
+
 /// Sets the password for both mechanisms, so that no old password stays valid. A request can change only one of them.
-pub(super) async fn set_password(context: Context) -> Result<Response> {
-    let (user, password) = (context.input.required("user")?, context.input.get("password"));
+async fn set_password(context: &Context, user: &Text, existing: &[(Hash, i32)]) -> Result<()> {
+    let password = context.input.get("password");
     if password.is_empty() {
         return Err(Failure::invalid("Fill in the password."));
     }
-    let existing = describe(&context.client).await?.remove(&user).unwrap_or_default();
     let iterations = existing.iter().map(|(_, iterations)| *iterations).fold(*ITERATIONS.start(), i32::max);
     let rounds = NonZeroU32::new(iterations.unsigned_abs()).unwrap_or(NonZeroU32::MIN);
     for hash in Hash::ALL {
         let salt = u128::from_ne_bytes(random()?);
         alter(&context.client, admin::set_password(user.raw(), hash, password, rounds, salt)).await?;
     }
-    finish(&context, &user, format!("Set the password of user {user}.")).await
+    Ok(())
 }
 
 pub(super) async fn delete(context: Context) -> Result<Response> {
     let user = context.input.name("user")?;
-    let credentials = describe(&context.client).await?.remove(&user);
-    for (hash, _) in credentials.ok_or_else(|| Failure::not_found(format!("There is no user \"{user}\".")))? {
+    for (hash, _) in credentials(&context.client, &user).await? {
         alter(&context.client, admin::delete_password(user.raw(), hash)).await?;
     }
     finish(&context, &user, format!("Deleted user {user}.")).await
@@ -72,6 +88,10 @@ async fn finish(context: &Context, user: &Text, notice: String) -> Result<Respon
         context.console.replays.revoke(user);
     }
     context.done(notice, "/users").await
+}
+
+async fn credentials(client: &Client, user: &Text) -> Result<Credentials> {
+    describe(client).await?.remove(user).ok_or_else(|| Failure::not_found(format!("There is no user \"{user}\".")))
 }
 
 async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
