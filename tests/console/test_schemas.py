@@ -4,6 +4,7 @@ import json
 import uuid
 
 import pytest
+from playwright.sync_api import expect
 
 from harness.web import avro
 
@@ -47,6 +48,50 @@ def test_the_life_of_a_subject(site, tab):
     tab.follow("people")
     tab.submit("Delete subject")
     assert "people" not in site.registry.call("GET /subjects")
+
+
+def test_the_page_of_a_subject_says_what_happened(site, tab, topic):
+    for kind in ("int", "long"):
+        site.registry.register(topic, avro(age=kind))
+    tab.open("/schema", subject=topic)
+    tab.button("New version").click()
+    tab.refused("Register", "not compatible with version 2 at the level BACKWARD", **avro(age="string"))
+    tab.sees("At /", "#register .error")
+    tab.submit("Register", **avro(age="int"))
+    tab.sees(f"Nothing changed: this schema is version 1 of {topic} already. The latest is still version 2.")
+
+    tab.submit("Set compatibility", level="NONE")
+    tab.submit("Set compatibility", level="DEFAULT")
+    assert site.registry.error(f"GET /config/{topic}") == 40408
+    expect(tab.page.get_by_label("Compatibility", exact=True)).to_have_value("DEFAULT")
+
+
+def test_escape_keeps_an_edited_schema_and_cancel_discards_it(site, tab, topic):
+    site.registry.register(topic, avro(age="int"))
+    tab.open("/schema", subject=topic)
+    text = tab.page.locator("[name=schema]")
+    original = text.input_value()
+    tab.button("New version").click()
+    text.fill("a draft")
+    tab.page.keyboard.press("Escape")
+    tab.button("New version").click()
+    expect(text).to_have_value("a draft")
+    tab.button("Cancel").click()
+    tab.button("New version").click()
+    expect(text).to_have_value(original)
+
+
+def test_an_open_page_does_not_touch_what_changed_meanwhile(site, tab, topic):
+    site.registry.register(topic, avro(age="int"))
+    assert "exists already" in tab.post("/schemas", subject=topic, format="AVRO", **avro(age="long")).text()
+    tab.open("/schema", subject=topic)
+    site.registry.register(topic, avro(age="long"))
+    site.registry.call(f"PUT /config/{topic}", {"compatibility": "FULL"})
+    tab.refused("Delete subject", "as version 2")
+    tab.refused("Set compatibility", "is now FULL")
+    assert site.registry.call(f"DELETE /subjects/{topic}") == [1, 2]
+    tab.button("New version").click()
+    tab.refused("Register", "there is no subject")
 
 
 @pytest.mark.parametrize("kind", FORMATS)

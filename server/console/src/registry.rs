@@ -72,7 +72,8 @@ pub(crate) async fn in_time<T>(calls: impl Future<Output = Result<T>>) -> Result
     timeout(SUBJECT_TIME_MAX, calls).await.map_err(|_| Failure::unavailable("The schema registry does not answer."))?
 }
 
-fn optional<T>(result: Result<T>) -> Result<Option<T>> {
+/// `None` if the registry does not have it.
+pub(crate) fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(failure) if failure.status == StatusCode::NOT_FOUND => Ok(None),
         result => result.map(Some),
@@ -84,7 +85,7 @@ pub(crate) fn string<'a>(object: &'a Value, name: &str) -> &'a str {
     object.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn number(object: &Value, name: &str) -> i64 {
+pub(crate) fn number(object: &Value, name: &str) -> i64 {
     object.get(name).and_then(Value::as_i64).unwrap_or_default()
 }
 
