@@ -47,7 +47,7 @@ pub use request::{RequestError, RequestId, Target};
 pub use share::{AcknowledgeType, AcquiredBatch, ShareConsumer, ShareError, ShareOptions};
 pub use sticky::cooperative_sticky_assignment;
 pub use transactions::TransactionOptions;
-pub use units::{Unit, UnitError, plain_setting};
+pub use units::{UNLIMITED, Unit, UnitError, plain_setting, unlimited_value};
 
 #[cfg(test)]
 mod tests;

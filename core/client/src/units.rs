@@ -1,5 +1,7 @@
 //! Converts values such as `7d` and `1GiB` to the plain numbers that brokers take.
 
+use corelane_core::config::{BROKER, TOPIC, find};
+
 const SECOND_MS: u64 = 1_000;
 const MINUTE_MS: u64 = 60 * SECOND_MS;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -28,11 +30,33 @@ pub enum UnitError {
     TooLarge(String),
 }
 
-/// Converts the value of a setting or quota, if the name tells its unit. Other values stay as they are.
+/// The word for the value of [`unlimited_value`].
+pub const UNLIMITED: &str = "unlimited";
+
+/// The value that turns the limit of a topic or broker setting off, if there is one.
+///
+/// The largest number counts only where it is the default. Elsewhere a broker may add it to a time, and overflow.
+#[must_use]
+pub fn unlimited_value(name: &str) -> Option<&'static str> {
+    const LARGEST: [&str; 3] = ["2147483647", "9223372036854775807", "1.7976931348623157E308"];
+    let definition = find(TOPIC, name).or_else(|| find(BROKER, name))?;
+    if name.contains("retention.") && definition.check("-1").is_ok() {
+        return Some("-1");
+    }
+    definition.default.filter(|default| LARGEST.contains(default))
+}
+
+/// Converts the value of a setting or quota, if the name tells its unit or the value is [`UNLIMITED`]. Other values
+/// stay as they are.
 ///
 /// # Errors
 /// As [`Unit::parse`].
 pub fn plain_setting(name: &str, value: &str) -> Result<String, UnitError> {
+    if value.trim().eq_ignore_ascii_case(UNLIMITED)
+        && let Some(number) = unlimited_value(name)
+    {
+        return Ok(number.to_owned());
+    }
     Unit::of_setting(name).map_or_else(|| Ok(value.to_owned()), |unit| unit.plain(value))
 }
 

@@ -76,6 +76,19 @@ pub(super) fn stored(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
     definition.check(value).ok().filter(|_| can_change)
 }
 
+/// Whether a client can give this setting a new value for one running broker. DescribeConfigs follows Kafka, and calls
+/// more settings writable.
+#[must_use]
+pub fn can_change_at_run_time(name: &str) -> bool {
+    let Some(definition) = known(name).filter(|_| !STORES.contains(&name)) else { return false };
+    let is_accepted = |kind| match definition.effect_on(kind) {
+        Effect::Acts => definition.dynamic == Dynamic::ClusterWide || name == CORDONS_SETTING,
+        Effect::Idle(_) => definition.dynamic != Dynamic::No,
+        Effect::DefaultOnly => false,
+    };
+    [NodeKind::Single, NodeKind::Broker, NodeKind::Combined].into_iter().all(is_accepted)
+}
+
 /// Nothing resolves a placeholder that a client has set, and its text must not act either.
 fn check_placeholders(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidBrokerConfig> {
     let acts = |definition: &Definition| definition.effect_on(kind_for_changes(broker)) == Effect::Acts;

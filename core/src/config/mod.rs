@@ -63,7 +63,9 @@ pub use describe::{
 pub use disks::{
     CORDONS_SETTING, FLOOR_SETTING, InvalidCordon, VERSION_WITH_CORDONS, check_unseen_cordons, floor_bytes,
 };
-pub use dynamic::{InvalidBrokerConfig, validate_broker_config, validate_node_config, why_idle};
+pub use dynamic::{
+    InvalidBrokerConfig, can_change_at_run_time, validate_broker_config, validate_node_config, why_idle,
+};
 pub use environment::{Environment, MOUNTED_CONFIG};
 pub use group_table::{
     CLIENT_METRICS, DEAD_LETTER_TOPIC, GROUP, GroupOverrides, InvalidGroupConfig, RESERVED_PREFIX,

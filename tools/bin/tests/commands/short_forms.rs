@@ -60,6 +60,9 @@ fn the_name_of_a_setting_decides_its_units() {
         ("leader.replication.throttled.rate", "1MiB", "1048576"),
         ("log.cleaner.io.max.bytes.per.second", "1.7E308", "1.7E308"),
         ("ssl.key.password", "7d", "7d"),
+        ("retention.ms", "unlimited", "-1"),
+        ("flush.messages", "Unlimited", "9223372036854775807"),
+        ("delete.retention.ms", "unlimited", "unlimited"),
     ] {
         assert_eq!(plain_setting(name, value).as_deref(), Ok(expected), "{name}={value}");
     }

@@ -4,21 +4,23 @@ mod help;
 pub(super) mod units;
 
 use askama::Template;
+use axum::http::StatusCode;
 use axum::response::Response;
 use corelane_client::{Destination, admin, plain_setting};
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactSort;
 use corelane_core::config;
-use corelane_core::metadata::ConfigResourceKind as Kind;
-use corelane_core::protocol::KafkaString;
+use corelane_core::metadata::{ConfigResourceKind as Kind, ELR_VERSION};
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_tokio_client::Client;
 
 use self::help::Help;
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, needs, only};
-use crate::kafka::await_propagation;
-use crate::text::Text;
+use crate::kafka::{await_propagation, feature_level};
+use crate::session::fingerprint;
+use crate::text::{Text, hex};
 
 // Kafka's numbers for the sources of values.
 const FROM_TOPIC: i8 = 1;
@@ -33,6 +35,7 @@ const UNUSED: &str = "Without effect in Corelane";
 
 /// A section with more settings starts folded.
 const UNFOLDED_SETTINGS_MAX: usize = 50;
+const DIGEST_BYTES: usize = 8;
 
 pub(super) struct Section<'a> {
     pub(super) title: &'static str,
@@ -64,6 +67,8 @@ pub(super) struct Setting {
     pub(super) is_own: bool,
     pub(super) is_sensitive: bool,
     pub(super) is_read_only: bool,
+    /// The query of a change. It has the name, and a digest of the value that the page shows.
+    pub(super) query: String,
 }
 
 /// A topic or a broker.
@@ -88,19 +93,40 @@ impl Resource {
 
     /// All settings, the most specific ones first.
     pub(super) async fn describe(&self, client: &Client) -> Result<Vec<Setting>> {
-        let request = admin::explain_configs(self.kind, self.name.raw(), true).to(self.destination.clone());
-        let mut result = only(client.run(request).await?.results)?;
-        check(result.error_code, result.error_message.as_ref()).map_err(needs("DescribeConfigs"))?;
-        result.configs.compact_sort_by_key(|config| (config.config_source, config.name.clone()));
-        Ok(result.configs.iter().map(|config| self.setting(config)).collect())
+        let mut configs = self.configs(client).await?;
+        configs.compact_sort_by_key(|config| (config.config_source, config.name.clone()));
+        let has_elr = self.kind == Kind::BROKER && feature_level(client, ELR_VERSION).await? > 0;
+        Ok(configs.iter().map(|config| self.setting(config, has_elr)).collect())
     }
 
-    fn setting(&self, config: &DescribeConfigsResourceResult) -> Setting {
+    async fn configs(&self, client: &Client) -> Result<Vec<DescribeConfigsResourceResult>> {
+        let request = admin::explain_configs(self.kind, self.name.raw(), true).to(self.destination.clone());
+        let result = only(client.run(request).await?.results)?;
+        if result.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            return Err(Failure::not_found(format!("There is no topic \"{}\".", self.name)));
+        }
+        check(result.error_code, result.error_message.as_ref()).map_err(needs("DescribeConfigs"))?;
+        Ok(result.configs)
+    }
+
+    /// A broker refuses more changes than its description says. Only Apache Kafka sends documentation.
+    fn is_read_only(&self, config: &DescribeConfigsResourceResult, has_elr: bool) -> bool {
+        let name = config.name.as_str();
+        let is_refused = match config.documentation {
+            // With eligible leader replicas, all brokers must have the same minimum.
+            _ if name == "min.insync.replicas" && has_elr => true,
+            Some(_) => config::STORES.contains(&name),
+            None => !config::can_change_at_run_time(name),
+        };
+        config.read_only || (self.kind == Kind::BROKER && is_refused)
+    }
+
+    fn setting(&self, config: &DescribeConfigsResourceResult, has_elr: bool) -> Setting {
         // A synonym may have another unit, so its name belongs to its value.
         let fallback = config.synonyms.iter().find(|synonym| synonym.source > config.config_source);
         let fallback = fallback.and_then(|synonym| {
-            let value = synonym.value.as_ref()?;
-            Some(if synonym.name == config.name { value.to_string() } else { format!("{}={value}", synonym.name) })
+            let value = units::exact(&synonym.name, synonym.value.as_ref()?);
+            Some(if synonym.name == config.name { value } else { format!("{}={value}", synonym.name) })
         });
         let help = match &config.documentation {
             Some(html) => Help::of_kafka(html),
@@ -117,7 +143,7 @@ impl Resource {
             readable: config.value.as_ref().and_then(|value| units::readable(&config.name, value)),
             help: Text::new(&help.text),
             name: Text::new(&config.name),
-            value: Text::new(config.value.as_deref().unwrap_or_default()),
+            value: Text::new(&units::exact(&config.name, config.value.as_deref().unwrap_or_default())),
             origin: match config.config_source {
                 FROM_TOPIC => "topic",
                 FROM_BROKER => "broker",
@@ -128,12 +154,19 @@ impl Resource {
             fallback: Text::new(&fallback.unwrap_or_default()),
             is_own: config.config_source == self.own_source,
             is_sensitive: config.is_sensitive,
-            is_read_only: config.read_only,
+            is_read_only: self.is_read_only(config, has_elr),
+            query: format!("name={}&shown={}", Text::new(&config.name).url(), digest(config)),
         }
     }
 
     async fn change(self, context: &Context) -> Result<Response> {
         let name = context.input.required("name")?;
+        if let Some(present) = self.configs(&context.client).await?.iter().find(|config| config.name == name.raw())
+            && context.input.is_outdated("shown", &digest(present))
+        {
+            let value = units::exact(name.raw(), present.value.as_deref().unwrap_or_default());
+            return Err(Failure::needs_reload(format!("{name} is now \"{value}\"")));
+        }
         let (value, verb) = if context.input.has("reset") {
             (None, "Reset")
         } else {
@@ -148,8 +181,14 @@ impl Resource {
     }
 }
 
-/// Converts a value such as `7d` to the number that the broker takes.
+/// A value may be too long for a URL.
+fn digest(config: &DescribeConfigsResourceResult) -> String {
+    hex(fingerprint(config.value.as_deref().unwrap_or_default()).get(..DIGEST_BYTES).unwrap_or_default())
+}
+
+/// Converts a value such as `7d` or `10 MiB/s` to the number that the broker takes.
 pub(super) fn plain_value(name: &str, value: &str) -> Result<KafkaString> {
+    let value = value.strip_suffix("/s").filter(|_| units::is_rate(name)).unwrap_or(value);
     plain_setting(name, value).map(KafkaString::from).map_err(|error| Failure::invalid(format!("{name}: {error}.")))
 }
 
@@ -163,7 +202,13 @@ struct TopicSettings<'a> {
 
 pub(super) async fn of_topic(context: Context) -> Result<Response> {
     let topic = Resource::topic(context.input.name("topic")?);
-    let settings = topic.describe(&context.client).await;
+    let settings = match topic.describe(&context.client).await {
+        // The topic is missing, or its name is invalid.
+        Err(failure) if matches!(failure.status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) => {
+            return Err(failure);
+        }
+        settings => settings,
+    };
     context.page("Topics", &topic.name, TopicSettings { topic: &topic.name, settings, action: &topic.page }).await
 }
 

@@ -1,6 +1,7 @@
 //! The values of settings in the units that people use.
 
-use corelane_client::Unit;
+use corelane_client::{UNLIMITED, Unit, unlimited_value};
+use corelane_core::config::{BROKER, ConfigType, TOPIC, find};
 
 use crate::format::Size;
 
@@ -8,17 +9,29 @@ const TIME_UNITS: [(u128, &str); 5] = [(86_400_000, "d"), (3_600_000, "h"), (60_
 
 /// A value such as `604800000` as `7 d`. `None` if the plain value says all.
 pub(crate) fn readable(name: &str, value: &str) -> Option<String> {
-    let number: i64 = value.parse().ok()?;
-    if number == i64::MAX || (number == -1 && name.contains("retention.")) {
-        return Some("unlimited".to_owned());
+    if unlimited_value(name) == Some(value) {
+        return Some(UNLIMITED.to_owned());
     }
+    let number: i64 = exact(name, value).parse().ok()?;
     let count = u128::try_from(number).ok().filter(|count| *count > 0)?;
     match Unit::of_setting(name)? {
-        Unit::Bytes if name.ends_with(".rate") || name.ends_with(".per.second") => {
-            Some(format!("{}/s", Size(Some(number))))
-        }
+        Unit::Bytes if is_rate(name) => Some(format!("{}/s", Size(Some(number)))),
         Unit::Bytes => Some(Size(Some(number)).to_string()),
         unit => Some(exact_duration(count * u128::from(unit.size_and_name().0))),
+    }
+}
+
+pub(super) fn is_rate(name: &str) -> bool {
+    name.ends_with(".rate") || name.ends_with(".per.second")
+}
+
+/// A value as a user would type it: without Java's exponent, and with a word for the largest number.
+pub(super) fn exact(name: &str, value: &str) -> String {
+    let is_double = find(TOPIC, name).or_else(|| find(BROKER, name)).is_some_and(|it| it.kind == ConfigType::Double);
+    match value.parse::<f64>() {
+        Ok(0.0..) if unlimited_value(name) == Some(value) => UNLIMITED.to_owned(),
+        Ok(number) if is_double => number.to_string(),
+        _ => value.to_owned(),
     }
 }
 
@@ -45,6 +58,8 @@ mod tests {
             ("segment.bytes", "1073741824", Some("1.0 GiB")),
             ("retention.bytes", "-1", Some("unlimited")),
             ("flush.ms", "9223372036854775807", Some("unlimited")),
+            ("log.cleaner.io.max.bytes.per.second", "1.048576E7", Some("10.0 MiB/s")),
+            ("log.cleaner.io.max.bytes.per.second", "1.7976931348623157E308", Some("unlimited")),
             ("local.retention.ms", "-2", None),
             ("num.partitions", "3", None),
         ] {
