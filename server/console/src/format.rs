@@ -35,6 +35,14 @@ impl fmt::Display for Size {
     }
 }
 
+/// Events a second, or a dash. A small rate keeps one decimal.
+pub(crate) fn rate(per_second: Option<f64>) -> String {
+    match per_second {
+        Some(rate) if rate > 0.0 && rate < 10.0 => format!("{rate:.1}"),
+        _ => Count(per_second.map(|rate| rate.round() as i64)).to_string(),
+    }
+}
+
 pub(crate) fn duration(ns: u64) -> String {
     match ns {
         ..1_000_000 => format!("{:.0} µs", ns as f64 / 1e3),

@@ -36,6 +36,17 @@ impl Client {
         Arc::new(Self { hash: hasher.finish(), user: cut(user).into(), id: cut(id).into(), address })
     }
 
+    /// Whether it has the client id of another broker, such as `broker-2-fetcher-0`.
+    #[must_use]
+    pub fn is_broker(&self) -> bool {
+        let is_number = |text: &str| text.parse::<u32>().is_ok();
+        match self.id.splitn(5, '-').collect::<Vec<_>>()[..] {
+            ["broker", node] | ["broker", node, "cleaner"] => is_number(node),
+            ["broker", node, "fetcher", shard] => is_number(node) && is_number(shard),
+            _ => false,
+        }
+    }
+
     pub(crate) fn has_id(&self, id: &str) -> bool {
         *self.id == *cut(id)
     }
@@ -59,11 +70,12 @@ impl ClientSums {
         }
     }
 
-    /// The clients that a broker names, the heaviest first.
+    /// The clients that a broker names, the heaviest first. Other brokers come last: each of their shards has a
+    /// fetcher, so they could take all places.
     #[must_use]
     pub fn heaviest(self) -> ClientShares {
         let mut shares: ClientShares = self.0.into_iter().filter(|(_, ppm)| *ppm >= NAMED_PPM_MIN).collect();
-        shares.compact_sort_by_key(|(_, ppm)| Reverse(*ppm));
+        shares.compact_sort_by_key(|(client, ppm)| (client.is_broker(), Reverse(*ppm)));
         shares.truncate(NAMED_MAX);
         shares
     }
@@ -119,6 +131,14 @@ mod tests {
         let [(found, ppm)] = &sums.heaviest()[..] else { panic!("the others have used too little") };
         assert_eq!(*found, client("busy"));
         assert!((300_000..=400_000).contains(ppm), "{ppm}");
+    }
+
+    #[test]
+    fn the_fetchers_of_other_brokers_displace_no_client() {
+        let mut sums = ClientSums::default();
+        sums.add((0..NAMED_MAX).map(|shard| (client(&format!("broker-2-fetcher-{shard}")), 9_000)).collect());
+        sums.add(vec![(client("broker-dealer"), 2_000)]);
+        assert_eq!(sums.heaviest()[0], (client("broker-dealer"), 2_000));
     }
 
     #[test]

@@ -148,6 +148,7 @@ fn broker_time(shards: &[ShardTime], clients: &ClientShares) -> BrokerTime {
         user: client.user.to_string(),
         id: client.id.to_string(),
         address: client.address,
+        is_broker: client.is_broker(),
         used_ppm: *ppm,
     });
     BrokerTime { shards: shards.collect(), clients: clients.collect() }

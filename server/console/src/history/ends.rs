@@ -41,6 +41,14 @@ impl Ends {
         if self.is_older_than(GAP) { 0 } else { keys.filter_map(|key| self.find(key)).count() }
     }
 
+    pub(super) fn covers(&self, key: TopicKey) -> bool {
+        self.covered([key].into_iter()) > 0
+    }
+
+    pub(super) fn recent(&self, span: Duration) -> impl Iterator<Item = &TopicRates<1>> {
+        self.samples.recent(span).map(|(_, rates)| rates)
+    }
+
     pub(crate) fn record(&mut self, at: Moment, mut ends: impl Iterator<Item = (TopicKey, Option<i64>)>) {
         let interval = self.samples.last().map(|(last, _)| at.since(*last));
         // Two tabs may sample at once.

@@ -71,6 +71,8 @@ pub(crate) struct Load {
     /// All shards answered in the last round. A late answer is lost, and with it the traffic of its topics.
     was_complete: bool,
     pub(crate) is_only_broker: bool,
+    /// The sums of the last round leave a broker out.
+    pub(super) has_unreported: bool,
     /// Says which brokers the last round covers.
     pub(crate) scope: String,
     pub(crate) samples: Ring<Sample>,
@@ -105,6 +107,7 @@ impl Load {
         }
         self.was_complete = cluster.brokers.values().all(is_complete);
         self.is_only_broker = cluster.is_only_broker;
+        self.has_unreported = cluster.brokers.values().any(|load| matches!(load, BrokerLoad::Unreported));
         self.scope = scope(&cluster);
         self.times = cluster.times;
         self.without_times = cluster.brokers.keys().copied().filter(|id| !self.times.contains_key(id)).collect();

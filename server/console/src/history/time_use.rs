@@ -24,6 +24,8 @@ pub struct ClientTime {
     pub user: String,
     pub id: String,
     pub address: IpAddr,
+    /// Its client id is that of another broker.
+    pub is_broker: bool,
     /// Its share of one core, in parts per million.
     pub used_ppm: u64,
 }

@@ -56,6 +56,19 @@ impl<const N: usize> TopicRates<N> {
         Self { total, busiest: Box::default(), is_complete: false }
     }
 
+    pub(super) fn busiest(&self) -> &[(TopicKey, [f32; N])] {
+        &self.busiest
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// It knows the rate of no topic.
+    pub(super) fn is_gap(&self) -> bool {
+        self.busiest.is_empty() && !self.total.iter().all(|rate| rate.is_finite())
+    }
+
     pub(crate) fn sum(&self, selection: &Selection) -> Option<[f64; N]> {
         let sum = match selection {
             Selection::All => self.total,

@@ -26,6 +26,10 @@ pub(crate) const WATCHED_MAX: usize = 16;
 pub(crate) const SHARD_LINES_MAX: usize = 64;
 /// Values in the chart of the shards. Beyond this, a value is the peak of several samples.
 pub(crate) const SHARD_VALUES_MAX: usize = 20_000;
+/// Time over which the traffic of topics is compared.
+pub(crate) const RANKING_SPAN: Duration = Duration::from_secs(15);
+/// Topics in the table of the busiest.
+pub(crate) const BUSIEST_TOPICS_MAX: usize = 10;
 /// Partitions in the table of the busiest.
 pub(crate) const BUSIEST_PARTITIONS_MAX: usize = 10;
 /// Rows in the table of the heaviest clients.

@@ -38,7 +38,7 @@ pub(super) async fn rates(context: Context) -> Result<Response> {
 pub(super) async fn of_topic(context: Context) -> Result<Response> {
     let span = span(&context.input)?;
     let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
-    let key = key(&topic);
+    let key = topic.key();
     let view = View {
         context: &context,
         span,
@@ -57,7 +57,7 @@ pub(super) async fn of_cluster(context: Context) -> Result<Response> {
         Err(failure) => return Err(failure),
     };
     let topics = Topic::all(&context.client).await?;
-    let selection = Selection::of_viewer(&context, topics.iter().map(key).collect_set()).await?;
+    let selection = Selection::of_viewer(&context, topics.iter().map(Topic::key).collect_set()).await?;
     let mut all = View { context: &context, span, selection, topics, page: None }.throughput().await;
     if describes_cluster && context.console.options.load.is_some() {
         let load = context.console.history.load();
@@ -68,10 +68,6 @@ pub(super) async fn of_cluster(context: Context) -> Result<Response> {
 
 fn is_only_broker(context: &Context) -> bool {
     context.console.history.load().is_only_broker
-}
-
-fn key(topic: &Topic) -> TopicKey {
-    TopicKey::new(topic.id, topic.name.raw())
 }
 
 fn span(input: &Input) -> Result<Duration> {
@@ -125,7 +121,7 @@ impl View<'_> {
 
     async fn of_cluster(&self) -> Chart {
         let history = &self.context.console.history;
-        let covered = history.ends().covered(self.topics.iter().map(key));
+        let covered = history.ends().covered(self.topics.iter().map(Topic::key));
         let place = match (covered, self.topics.len()) {
             (0, _) => return self.watched().await,
             (covered, all) if covered < all => format!("whole cluster, {covered} of {all} topics"),
@@ -142,11 +138,10 @@ impl View<'_> {
         if history.watched().with(&page, |ends| ends.is_older_than(pause)) {
             let at = Moment::now();
             let found = offsets(&self.context.client, &Vec::from_iter(&self.topics), LATEST, false).await;
-            let sums = self
-                .topics
-                .iter()
-                .zip(found)
-                .map(|(topic, ends)| (key(topic), topic.partitions.keys().map(|index| ends.of(*index).ok()).sum()));
+            let sums =
+                self.topics.iter().zip(found).map(|(topic, ends)| {
+                    (topic.key(), topic.partitions.keys().map(|index| ends.of(*index).ok()).sum())
+                });
             history.watched().with(&page, |ends| ends.record(at, sums));
         }
         // The console cannot tell whether the cluster has topics that the viewer does not see.

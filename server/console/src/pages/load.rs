@@ -17,8 +17,9 @@ use super::time_use::TimeUse;
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, needs};
 use crate::format::{self, Count, Size, UNKNOWN};
+use crate::history::Ranking;
 use crate::kafka::{Topic, ask};
-use crate::limits::history::BUSIEST_PARTITIONS_MAX;
+use crate::limits::history::{BUSIEST_PARTITIONS_MAX, BUSIEST_TOPICS_MAX};
 use crate::text::Text;
 use crate::{ShardTotals, Shards, layout};
 
@@ -53,7 +54,15 @@ struct Load {
     seconds: u64,
     shards: Vec<Shard>,
     busiest: Vec<Partition>,
+    topics: Vec<BusyTopic>,
     time_use: TimeUse,
+}
+
+struct BusyTopic {
+    name: Text,
+    records: String,
+    bytes_in: Size,
+    bytes_out: Size,
 }
 
 struct Partition {
@@ -103,9 +112,12 @@ pub(super) async fn fragment(context: Context) -> Result<Response> {
     let shards = before.iter().zip(now).map(|(before, now)| difference(before, now, seconds)).collect();
     let grown = grown(&samples, now);
     drop(samples);
-    let busiest = busiest(&context.client, grown, seconds).await?;
+    // Asking for hidden topics by name would log a denial for each of them, at each refresh.
+    let visible = Topic::all(&context.client).await?;
+    let busiest = busiest(&visible, grown, seconds);
+    let topics = busiest_topics(&visible, &Ranking::of(&context.console.history, visible.iter().map(Topic::key)));
     let time_use = TimeUse::of(&context.console.history.load());
-    layout::html(&Load { seconds: seconds.round().max(1.0) as u64, shards, busiest, time_use })
+    layout::html(&Load { seconds: seconds.round().max(1.0) as u64, shards, busiest, topics, time_use })
 }
 
 /// The new records of a partition, its topic and index, and its shard.
@@ -126,19 +138,27 @@ fn grown(samples: &Samples, now: &[ShardTotals]) -> Vec<Growth> {
     grown
 }
 
-/// The busiest partitions of the topics that the user may describe.
-async fn busiest(client: &Client, mut grown: Vec<Growth>, seconds: f64) -> Result<Vec<Partition>> {
-    // Asking for hidden topics by name would log a denial for each of them, at each refresh.
-    let topics = if grown.is_empty() { Vec::new() } else { Topic::all(client).await? };
+/// The busiest partitions of these topics.
+fn busiest(topics: &[Topic], mut grown: Vec<Growth>, seconds: f64) -> Vec<Partition> {
     let visible = topics.iter().map(|topic| topic.name.raw()).collect_set();
     grown.retain(|(_, (topic, _), _)| visible.contains(&**topic));
     grown.compact_sort();
     let rows = grown.into_iter().take(BUSIEST_PARTITIONS_MAX).map(|(Reverse(records), (topic, index), shard)| {
-        let rate = records as f64 / seconds;
-        let per_second = if rate < 10.0 { format!("{rate:.1}") } else { Count(Some(rate.round() as i64)).to_string() };
+        let per_second = format::rate(Some(records as f64 / seconds));
         Partition { topic: Text::new(&topic), index, shard, records: Count(Some(records)), per_second }
     });
-    Ok(rows.collect())
+    rows.collect()
+}
+
+fn busiest_topics(topics: &[Topic], ranking: &Ranking) -> Vec<BusyTopic> {
+    let mut busy: Vec<_> = topics.iter().filter(|topic| ranking.order(topic.key()) > [0; 3]).collect();
+    busy.compact_sort_by_key(|topic| Reverse(ranking.order(topic.key())));
+    let rows = busy.into_iter().take(BUSIEST_TOPICS_MAX).map(|topic| {
+        let [records, bytes_in, bytes_out] = ranking.rates(topic.key());
+        let [bytes_in, bytes_out] = [bytes_in, bytes_out].map(|rate| Size(rate.map(|rate| rate as i64)));
+        BusyTopic { name: topic.name.clone(), records: format::rate(records), bytes_in, bytes_out }
+    });
+    rows.collect()
 }
 
 fn difference(before: &ShardTotals, now: &ShardTotals, seconds: f64) -> Shard {

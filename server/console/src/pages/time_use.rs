@@ -20,7 +20,9 @@ pub(super) struct TimeUse {
 }
 
 pub(super) struct ClientRow {
-    pub(super) broker: NodeId,
+    /// The brokers that have named it.
+    pub(super) brokers: String,
+    pub(super) is_broker: bool,
     pub(super) user: Text,
     pub(super) id: Text,
     pub(super) address: IpAddr,
@@ -38,20 +40,10 @@ pub(super) struct ShardRow {
 impl TimeUse {
     /// The viewer must have Describe on the cluster.
     pub(super) fn of(load: &Load) -> Self {
-        let mut clients = Vec::new();
         let mut shards = Vec::new();
         for (&broker, time) in &load.times {
-            clients.extend(time.clients.iter().map(|client| (broker, client)));
             shards.extend(time.shards.iter().enumerate().map(|(index, shard)| (broker, index, shard)));
         }
-        clients.compact_sort_by_key(|(_, client)| Reverse(client.used_ppm));
-        let clients = clients.into_iter().take(HEAVIEST_CLIENTS_MAX).map(|(broker, client)| ClientRow {
-            broker,
-            user: name(&client.user),
-            id: name(&client.id),
-            address: client.address,
-            percent: percent(client.used_ppm),
-        });
         let hidden_shards = shards.len().saturating_sub(SHARD_LINES_MAX);
         if hidden_shards > 0 {
             shards.compact_sort_by_key(|(_, _, shard)| Reverse((shard.delay_p99_ns, shard.delay_max_ns)));
@@ -68,8 +60,26 @@ impl TimeUse {
             [id] => Some(format!("broker {id}")),
             ids => Some(format!("brokers {}", list(ids))),
         };
-        Self { clients: clients.collect(), shards: shards.collect(), hidden_shards, missing }
+        Self { clients: heaviest_clients(load), shards: shards.collect(), hidden_shards, missing }
     }
+}
+
+/// Adds up the time of each client on all brokers. The brokers' own connections come last.
+fn heaviest_clients(load: &Load) -> Vec<ClientRow> {
+    let mut all = Vec::new();
+    for (broker, time) in &load.times {
+        all.extend(time.clients.iter().map(|it| ((it.is_broker, &it.user, &it.id, it.address), broker, it.used_ppm)));
+    }
+    all.compact_sort();
+    let sums = all.chunk_by(|a, b| a.0 == b.0).filter_map(|shares| {
+        let (is_broker, user, id, address) = shares.first()?.0;
+        let ppm = shares.iter().fold(0, |sum: u64, (_, _, ppm)| sum.saturating_add(*ppm));
+        let brokers = list(shares.iter().map(|(_, broker, _)| broker));
+        Some((ppm, ClientRow { brokers, is_broker, user: name(user), id: name(id), address, percent: percent(ppm) }))
+    });
+    let mut sums: Vec<_> = sums.collect();
+    sums.compact_sort_by_key(|(ppm, row)| (row.is_broker, Reverse(*ppm)));
+    sums.into_iter().take(HEAVIEST_CLIENTS_MAX).map(|(_, row)| row).collect()
 }
 
 fn name(text: &str) -> Text {
@@ -85,5 +95,29 @@ fn delay(bound_ns: u64) -> String {
         0 => UNKNOWN.to_owned(),
         u64::MAX => "> 0.8 s".to_owned(),
         _ => duration(bound_ns),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::{BrokerTime, ClientTime};
+
+    #[test]
+    fn a_client_is_ranked_by_its_time_on_all_brokers() {
+        let mut load = Load::default();
+        let of_first = [("fetcher", 90_000), ("local", 30_000), ("spread", 20_000)];
+        for (broker, shares) in [(1, &of_first[..]), (2, &[("spread", 20_000)])] {
+            let clients = shares.iter().map(|&(id, used_ppm)| ClientTime {
+                user: "ann".to_owned(),
+                id: id.to_owned(),
+                address: [127, 0, 0, 1].into(),
+                is_broker: id == "fetcher",
+                used_ppm,
+            });
+            load.times.insert(NodeId(broker), BrokerTime { shards: Vec::new(), clients: clients.collect() });
+        }
+        let rows = heaviest_clients(&load).into_iter().map(|it| format!("{} {} on {}", it.id, it.percent, it.brokers));
+        assert_eq!(Vec::from_iter(rows), ["spread 4.0 on 1, 2", "local 3.0 on 1", "fetcher 9.0 on 1"]);
     }
 }

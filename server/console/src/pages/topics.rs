@@ -22,7 +22,8 @@ use super::health::roster::Roster;
 use super::reassignments::Reassignments;
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
-use crate::format::{Count, Size};
+use crate::format::{self, Count, Size};
+use crate::history::Ranking;
 use crate::input::Input;
 use crate::kafka::{self, EARLIEST, LATEST, Offsets, Topic, await_propagation};
 use crate::layout::Pager;
@@ -50,6 +51,7 @@ struct Row {
     /// The size leaves its remote segments out.
     is_tiered: bool,
     records: Count,
+    records_per_second: String,
 }
 
 impl Row {
@@ -62,6 +64,7 @@ impl Row {
             size: Size(None),
             is_tiered: false,
             records: Count(None),
+            records_per_second: String::new(),
             topic,
         }
     }
@@ -73,6 +76,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let has_tiering = topics.iter().any(|topic| topic.name.raw() == METADATA_TOPIC);
     topics.retain(|topic| input.admits(topic.name.raw()));
     let reassignments = Reassignments::explaining(client, &topics).await;
+    let ranking = Ranking::of(&context.console.history, topics.iter().map(Topic::key));
     let mut rows: Vec<_> = topics.into_iter().map(|topic| Row::new(topic, &reassignments)).collect();
     let known_sizes = OnceCell::new();
     let sizes = || known_sizes.get_or_init(|| sizes(client));
@@ -83,14 +87,17 @@ pub(super) async fn list(context: Context) -> Result<Response> {
             rows.sort_by_cached_key(|row| Reverse(sizes.and_then(|sizes| sizes.get(&row.topic.name))));
         }
         "partitions" => rows.compact_sort_by_key(|row| Reverse(row.topic.partitions.len())),
+        "traffic" => rows.compact_sort_by_key(|row| Reverse(ranking.order(row.topic.key()))),
         "health" => rows.sort_by_cached_key(|row| Reverse((row.topic.offline(), row.under_replicated, row.moving))),
-        _ => return Err(input.unknown("sort", "name, size, partitions, health")),
+        _ => return Err(input.unknown("sort", "name, size, partitions, health, traffic")),
     }
     let pager = Pager::paginate(input, &mut rows)?;
     let shown: Vec<_> = rows.iter().map(|row| &row.topic).collect();
     let (sizes, ranges) = join(sizes(), ranges(client, &shown)).await;
     let tiered = if has_tiering { tiered(client, &shown).await } else { BTreeSet::new() };
     for (row, (starts, ends)) in rows.iter_mut().zip(ranges) {
+        let [rate, ..] = ranking.rates(row.topic.key());
+        row.records_per_second = format::rate(rate);
         row.is_tiered = tiered.contains(&row.topic.name);
         let records = |&index: &i32| Some(ends.of(index).ok()? - starts.of(index).ok()?);
         row.records = Count(row.topic.partitions.keys().map(records).sum());
