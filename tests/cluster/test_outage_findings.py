@@ -100,6 +100,8 @@ def test_shared_racks_too_few_replicas_and_the_advice_for_a_stopped_voter(machin
     until_equal(advice, ["corelane cluster maintenance 3 --end"] * 2)
     run(first, "cluster maintenance 3 --end --force")
     until_equal(advice, ["corelane start --join HOST:PORT --join-file join.key"] * 2)
+    assert "`corelane start` with its usual options" in health.get("broker_down")["remedy"]
+    assert f"corelane cluster status --partitions -b {first.address}\n" in status(first).stdout
     health.exits_with(DEGRADED)
 
     run(first, "configs alter --topic orders --add-config min.insync.replicas=3")

@@ -13,6 +13,7 @@ use super::admin::Admin;
 use super::client_properties::Properties;
 use super::client_settings::{ClientSettings, SERVERS};
 use super::failure::Failure;
+use super::output::quoted;
 use super::profiles;
 use super::value_error::ValueError;
 
@@ -81,6 +82,18 @@ impl ClusterArguments {
     /// Whether a flag says which cluster to use.
     pub fn names_cluster(&self) -> bool {
         self.has_servers() || self.profile.is_some() || self.command_config.is_some()
+    }
+
+    /// The flags that say which cluster to use, for a command that the user may paste.
+    pub(crate) fn naming_flags(&self) -> String {
+        let servers = self.bootstrap_server.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let flags = [
+            ("-b", self.has_servers().then_some(servers)),
+            ("--profile", self.profile.clone()),
+            ("--command-config", self.command_config.as_ref().map(|file| file.display().to_string())),
+        ];
+        let given = flags.into_iter().filter_map(|(flag, value)| Some(format!("{flag} {}", quoted(&value?))));
+        given.collect::<Vec<_>>().join(" ")
     }
 
     pub(crate) fn profile(&self) -> Option<&str> {

@@ -15,7 +15,8 @@ pub(super) fn advice(facts: &Facts, id: NodeId) -> (String, String) {
         return ("It is being removed. This shows the progress:".to_owned(), format!("cluster remove {id}"));
     }
     let (step, arguments) = if_gone_for_good(facts, id);
-    (format!("Start it, or read its log. If it is gone for good{step}:"), arguments)
+    let start = "Start it on its machine: `systemctl start corelane`, or `corelane start` with its usual options";
+    (format!("{start}. If that fails, read its log. Only if it is gone for good{step}:"), arguments)
 }
 
 fn if_gone_for_good(facts: &Facts, id: NodeId) -> (&'static str, String) {

@@ -144,6 +144,14 @@ impl Finding {
     }
 }
 
+/// Adds the options that name a cluster to the command of a finding, unless it works on the files of a node.
+#[must_use]
+pub fn with_connection(command: &str, options: &str) -> String {
+    let connects =
+        matches!(command.split(' ').nth(1), Some("cluster" | "configs" | "groups" | "topics" | "transactions"));
+    if connects && !options.is_empty() { format!("{command} {options}") } else { command.to_owned() }
+}
+
 /// A number of bytes, as in "1.5 GiB".
 #[must_use]
 pub fn size(bytes: u64) -> String {

@@ -24,7 +24,7 @@ mod usage;
 pub use blocked::{Affected, Blocked};
 pub use clocks::ClockOffset;
 pub use facts::{Broker, BrokerState, Facts, HangingTransaction, Quorum, request};
-pub use finding::{Finding, Kind, Severity, size};
+pub use finding::{Finding, Kind, Severity, size, with_connection};
 pub use partitions::Partitions;
 pub use plan_progress::PlanProgress;
 pub use queue_wait::QueueWait;

@@ -180,7 +180,7 @@ impl Cluster {
             Action::Local(local) => local.run(),
             Action::Describe(common) => common.run(describe),
             Action::Status { common, arguments } => {
-                return status(&mut common.cluster.admin()?, arguments, common.output.json);
+                return status(&common.cluster, arguments, common.output.json);
             }
             Action::Verify { common, arguments } => {
                 return arguments.run(&mut common.cluster.admin()?, common.output.json);

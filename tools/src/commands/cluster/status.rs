@@ -10,7 +10,7 @@ use corelane_control::health::{self, BrokerState, Facts, Finding, Kind, Severity
 use corelane_core::base::NodeId;
 
 use crate::cluster::status::{Broker, Controller, Lacking, Quorum, Replica, Status, describe_brokers, examine, state};
-use crate::support::admin::Admin;
+use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::output::{escaped, line, note, print_json, table};
 
@@ -36,11 +36,12 @@ pub(crate) struct StatusArguments {
 }
 
 /// Prints the cluster's health. If no controller responds, it prints the brokers' view and then fails.
-pub(crate) fn status(admin: &mut Admin, arguments: &StatusArguments, json: bool) -> Result<ExitCode, Failure> {
+pub(crate) fn status(cluster: &ClusterArguments, arguments: &StatusArguments, json: bool) -> Result<ExitCode, Failure> {
+    let admin = &mut cluster.admin()?;
     let mut status = describe_brokers(admin)?;
     let (found, quorum_result) = examine(admin, &mut status, arguments.check);
     let lists_partitions = arguments.partitions || !std::io::stdout().is_terminal();
-    match if json { print_json([&status]) } else { print(&status, &found, lists_partitions) } {
+    match if json { print_json([&status]) } else { print(&status, &found, lists_partitions, &cluster.naming_flags()) } {
         // A closed pipe must not make the cluster look healthy.
         Err(Failure::OutputClosed) if arguments.check => {}
         printed => printed?,
@@ -109,7 +110,7 @@ fn note_directories(id: NodeId, broker: &health::Broker) -> usize {
     count
 }
 
-fn print(status: &Status, found: &[Finding], lists_partitions: bool) -> Result<(), Failure> {
+fn print(status: &Status, found: &[Finding], lists_partitions: bool, flags: &str) -> Result<(), Failure> {
     line(format!("Cluster {}\n", status.cluster_id))?;
     if let Some(quorum) = &status.quorum {
         print_quorum(quorum, &status.controllers)?;
@@ -118,6 +119,7 @@ fn print(status: &Status, found: &[Finding], lists_partitions: bool) -> Result<(
     print_table(&Vec::from_iter(header.split(' ')), status.brokers.iter().map(|each| row(each, &status.facts)))?;
     for Finding { severity, title, cause, remedy, command, .. } in found {
         let (severity, title, cause) = (severity.name().to_uppercase(), escaped(title), escaped(cause));
+        let command = health::with_connection(command, flags);
         line(format!("\n{severity}: {title}\n  {cause}\n  {remedy}\n    {command}"))?;
     }
     if status.lacking.is_empty() {

@@ -70,6 +70,10 @@ impl Summary {
             }));
         }
         summary.findings.extend(moves);
+        let options = health.roster.bootstrap_option().unwrap_or_default();
+        for finding in &mut summary.findings {
+            finding.command = Text::new(&rules::with_connection(finding.command.raw(), &options));
+        }
         summary
     }
 
@@ -178,6 +182,11 @@ impl Summary {
 }
 
 impl Finding {
+    /// The parts of the remedy. Every second one is a command.
+    pub(super) fn remedy_parts(&self) -> Vec<Text> {
+        self.remedy.raw().split('`').map(Text::new).collect()
+    }
+
     fn new(health: &Health, found: &rules::Finding) -> Self {
         let href = match (&found.kind, found.brokers.as_slice()) {
             (Kind::NoController | Kind::VoterAway | Kind::FewVoters, _) => "#quorum".to_owned(),

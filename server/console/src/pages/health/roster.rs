@@ -135,6 +135,15 @@ impl Roster {
         self.brokers.iter().filter(|(_, broker)| !broker.state.has_failed()).map(|(id, _)| *id).collect()
     }
 
+    /// The option with which a command reaches a broker that runs. An address that a shell would interpret is left out.
+    pub(super) fn bootstrap_option(&self) -> Option<String> {
+        let running = self.brokers.values().filter(|broker| !broker.state.has_failed());
+        let broker = running.min_by_key(|broker| !matches!(broker.state, State::Up))?;
+        let (host, port) = broker.address.raw().rsplit_once(':')?;
+        let is_plain = host.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:".contains(it));
+        is_plain.then(|| if host.contains(':') { format!("-b '[{host}]:{port}'") } else { format!("-b {host}:{port}") })
+    }
+
     pub(crate) fn state(&self, id: NodeId) -> &State {
         self.brokers.get(&id).map_or(&State::Down, |broker| &broker.state)
     }
