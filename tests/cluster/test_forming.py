@@ -188,6 +188,24 @@ def test_a_local_cluster_leaves_no_process_and_takes_no_foreign_directory(local,
     until("the nodes have stopped", lambda: not any(map(is_running, nodes)))
 
 
+def test_a_local_cluster_with_an_authorizer_needs_its_nodes_as_super_users(local):
+    local.flags = [f"--override=authorizer.class.name={AUTHORIZER}", "--override=super.users=User:admin"]
+    refused = corelane(*local.command()[1:])
+    assert refused.returncode == 1 and "Add --override 'super.users=User:admin;User:ANONYMOUS'" in refused.stderr
+    assert not list(local.directory.glob("*"))
+    local.flags.append("--override=super.users=User:admin;User:ANONYMOUS")
+    local.start()
+
+
+@pytest.mark.full_only
+def test_a_local_cluster_says_why_it_still_waits(local):
+    local.start().stop()
+    local.flags = [f"--override=authorizer.class.name={AUTHORIZER}"]
+    local.spawn()
+    local.await_line("corelane: still waiting for node 1")
+    local.await_line("The nodes do not log in. Add --override super.users=User:ANONYMOUS")
+
+
 def test_machines_form_a_cluster_one_at_a_time(machines):
     first, second, third, fourth = (machines.add(QUICK) for _ in range(4))
     first.found()

@@ -10,12 +10,12 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
-use corelane_core::config::{BrokerConfig, Setting, parse_properties};
+use corelane_core::config::{BrokerConfig, SecurityProtocol, Setting, parse_properties};
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{CpuSet, sched_getaffinity};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
@@ -27,12 +27,15 @@ use crate::support::data_directory;
 use crate::support::durable_file::write_secret;
 use crate::support::failure::Failure;
 use crate::support::nohup::ignores_hang_up;
-use crate::support::output::{line, table};
+use crate::support::output::{line, note, quoted, table};
 use crate::support::random::random_id;
 
 const NODES: u16 = 3;
 const DEFAULT_PORT: u16 = 9092;
 const LOG_TAIL_LINES: usize = 5;
+/// Time after which the command says which node it still waits for.
+const QUIET_START_TIME_MAX: Duration = Duration::from_secs(10);
+const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Loopback has no delay, so the timeouts are shorter than Kafka's. They still allow for a busy laptop.
 const SETTINGS: &str = "\
@@ -133,6 +136,16 @@ fn read(settings: Vec<Setting>, overrides: &[Setting]) -> Result<BrokerConfig, F
     Ok(configure(&settings)?.0)
 }
 
+/// The remedy if only an ACL can let the nodes talk to each other.
+fn missing_super_user(config: &BrokerConfig) -> Option<String> {
+    let rules = config.authorizer.as_ref()?;
+    let is_anonymous = config.cluster.controllers.security.protocol == SecurityProtocol::Plaintext;
+    (is_anonymous && !rules.allows_without_acl && !rules.super_users.contains(ANONYMOUS)).then(|| {
+        let users = Vec::from_iter(rules.super_users.iter().map(String::as_str).chain([ANONYMOUS])).join(";");
+        format!("The nodes do not log in. Add --override {}.", quoted(&format!("super.users={users}")))
+    })
+}
+
 /// Formats three voters. Their settings files come last, and mark the cluster as complete.
 fn create(directory: &Path, nodes: &[Node], first_port: u16, overrides: &[Setting]) -> Result<(), Failure> {
     if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some()) {
@@ -161,6 +174,10 @@ fn create(directory: &Path, nodes: &[Node], first_port: u16, overrides: &[Settin
         if config.log_dirs != [node.path.to_string_lossy()] {
             return Err(Failure::new("each node needs its own directory, whose path has no comma")
                 .remedy("Choose the place with --directory, and not with log.dirs."));
+        }
+        // A cluster that exists may have ACLs for its nodes. A new one has none.
+        if let Some(remedy) = missing_super_user(&config) {
+            return Err(Failure::new("the authorizer would refuse the nodes' own requests").remedy(remedy));
         }
         files.push((node.settings_path(), text, config));
     }
@@ -213,8 +230,17 @@ impl Processes<'_> {
     /// Starts the nodes, calls `announce` when all are ready, and returns at a stop signal.
     fn supervise(&mut self, announce: impl FnOnce(&[Node]) -> Result<(), Failure>) -> Result<(), Failure> {
         self.start_missing()?;
-        while !self.nodes.iter().all(|node| node.is_ready) {
-            match self.events.recv().unwrap_or(Event::Stop) {
+        let mut patience = QUIET_START_TIME_MAX;
+        while let Some(late) = self.nodes.iter().find(|node| !node.is_ready) {
+            let event = match self.events.recv_timeout(patience) {
+                Err(RecvTimeoutError::Timeout) => {
+                    note(late.report_wait(self.overrides)?);
+                    patience = Duration::MAX;
+                    continue;
+                }
+                event => event.unwrap_or(Event::Stop),
+            };
+            match event {
                 Event::Ready(index) => self.nodes[index].is_ready = true,
                 Event::Ended(index) => return Err(Failure::new(self.nodes[index].report_end()?)),
                 Event::Restart => {}
@@ -347,9 +373,20 @@ impl Node {
         if status.code().is_none_or(|code| code == 0) {
             return Ok(report);
         }
+        Ok(format!("{report}; {}", self.log_tail()?))
+    }
+
+    /// Describes a start that takes long.
+    fn report_wait(&self, overrides: &[String]) -> Result<String, Failure> {
+        let config = read(read_file(&self.settings_path())?, &parse_overrides(overrides)?)?;
+        let remedy = missing_super_user(&config).map(|remedy| format!("\n{remedy}")).unwrap_or_default();
+        Ok(format!("corelane: still waiting for node {}; {}{remedy}", self.id, self.log_tail()?))
+    }
+
+    fn log_tail(&self) -> Result<String, Failure> {
         let log = String::from_utf8_lossy(&fs::read(self.log_path())?).into_owned();
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
-        Ok(format!("{report}; {} ends with:\n{tail}", self.log_path().display()))
+        Ok(format!("{} ends with:\n{tail}", self.log_path().display()))
     }
 }
