@@ -216,6 +216,8 @@ REFUSED = [
     ("--temporary", 2, "--dev"),
     ("--ready-file ready", 2, "--dev"),
     ("--port 0", 2, "--dev"),
+    ("--port 9192 --from-environment", 2, "cannot be used with"),
+    ("--port 9192 --override listeners=PLAINTEXT://127.0.0.1:0", 1, "listeners and --port both"),
     ("--dev --cluster localhost", 2, "cannot be used with"),
     ("--temporary --cluster localhost", 2, "cannot be used with"),
     ("--dev --from-environment", 2, "cannot be used with"),

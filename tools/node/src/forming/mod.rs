@@ -65,7 +65,7 @@ pub(crate) struct Forming {
     moves: bool,
     /// The port for clients. With --dev, 0 takes a free one. With --cluster or --join, the next one is for controllers,
     /// and the one after it for other brokers [default: 9092].
-    #[arg(long, value_name = "PORT", requires = "mode", help_heading = None::<&str>)]
+    #[arg(long, value_name = "PORT", conflicts_with = "from_environment", help_heading = None::<&str>)]
     pub(crate) port: Option<u16>,
 }
 
@@ -97,12 +97,12 @@ impl Forming {
     pub(crate) fn read(&self, arguments: &BrokerSettings) -> Result<Startup, Failure> {
         if let Some(port) = self.port.filter(|port| !(1..=65_533).contains(port)) {
             // The range depends on the other flags, so the parser cannot check it. It is still a usage error.
-            let message = format!("--port {port}: a node of a cluster needs one from 1 to 65533\n");
+            let message = format!("--port {port}: without --dev, a node needs one from 1 to 65533\n");
             clap::Error::raw(clap::error::ErrorKind::ValueValidation, message).exit();
         }
         let has_flag = self.cluster.is_some() || self.join.is_some();
         let given = if has_flag { arguments.all()? } else { first_start::prepare(arguments)? };
-        let as_given = || configure(&given).map(|(config, notices)| Startup::new(config, notices, given.clone()));
+        let as_given = || self.read_plain(given.clone());
         let mut user = given.clone();
         // That default is for single nodes.
         user.retain(|setting| setting.name != "listeners" || setting.location != SettingSource::BuiltIn);
@@ -136,6 +136,28 @@ impl Forming {
             None => home_identity::record_or_advise(&startup.config),
         }
         Ok(startup)
+    }
+
+    /// The start of a node that no flag has made a member.
+    fn read_plain(&self, mut given: Vec<Setting>) -> Result<Startup, Failure> {
+        if let Some(port) = self.port {
+            let mut named = given.iter().filter(|it| matches!(&*it.name, "listeners" | "advertised.listeners"));
+            if let Some(Setting { name, location, .. }) = named.rfind(|it| it.location != SettingSource::BuiltIn) {
+                return Err(Failure::new(format!(
+                    "{location}: {name} and --port both name the port; remove one of them"
+                )));
+            }
+            // Only the port changes: without a file the broker listens on localhost, and with one everywhere.
+            let host = if given.iter().any(|it| it.name == "listeners") { "localhost" } else { "" };
+            let listener = Setting::built_in("listeners", &format!("PLAINTEXT://{host}:{port}"));
+            given.push(Setting { location: SettingSource::Argument("--port"), ..listener });
+        }
+        let (config, notices) = configure(&given)?;
+        if self.port.is_some() && config.takes_members() {
+            // A restart by the controller would lose the flag.
+            return Err(Failure::new("--port: these settings are for a node of a cluster; set listeners in them"));
+        }
+        Ok(Startup::new(config, notices, given))
     }
 
     /// Writes the files of a new member, or of one that moves, if a flag asks for that.
