@@ -1,8 +1,10 @@
 """`corelane consume` and `produce`. confluent-kafka and its serializers write and judge the records."""
 
 import json
+import pty
 import random
 import struct
+import subprocess
 import time
 from contextlib import closing
 from dataclasses import replace
@@ -17,6 +19,8 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from clients.test_registry_clients import FORMATS, USER, Protobuf, connect, serialized
 from harness.broker import free_port
 from harness.record_commands import ALL, SECONDS_MAX, Commands
+from harness.topics import create_topic
+from harness.waiting import until_equal
 
 HOUR_MS = 3_600_000
 # 2025-10-09T08:53:20Z
@@ -30,6 +34,7 @@ def broker(module_brokers):
         "log.retention.ms": -1,
         "group.initial.rebalance.delay.ms": 0,
         "offsets.topic.num.partitions": 1,
+        "transaction.state.log.num.partitions": 1,
     }
     return module_brokers.share("corelane-2", **settings)
 
@@ -106,6 +111,57 @@ def test_decimals_string_keys_and_tombstones_survive_a_copy(cli, topic):
     decode, context = AvroDeserializer(connect(cli.registry)), SerializationContext(topic, MessageField.VALUE)
     pairs = [(decode(key, context), decode(value, context)) for key, value, *_ in read(cli, topic, 4)]
     assert pairs == [("tea", {"price": Decimal(price)}), ("7", None)] * 2
+
+
+def test_a_group_commits_its_position_in_every_partition(broker, plain, topic):
+    def consume(*options):
+        return plain.out("consume", topic, "--group", topic, *options).split()
+
+    def committed():
+        with closing(Consumer({"bootstrap.servers": plain.bootstrap, "group.id": topic})) as consumer:
+            return [it.offset for it in consumer.committed([TopicPartition(topic, at) for at in range(3)], SECONDS_MAX)]
+
+    create_topic(broker, topic, 3)
+    write(plain, topic, *({"value": "old", "partition": index} for index in (0, 0, 1)))
+    assert (consume("--exit"), committed()) == ([], [2, 1, 0])
+    write(plain, topic, *({"value": "new", "partition": index % 3} for index in range(30)))
+    assert (len(consume("-n", 1)), sum(committed())) == (1, 4)
+    assert (len(consume("--exit")), committed()) == (29, [12, 11, 10])
+
+    # A reset of an offset that is out of range is a position too.
+    plain.run("records", "delete", "-t", topic, "-p", 2, "-o", 10)
+    with closing(Consumer({"bootstrap.servers": plain.bootstrap, "group.id": topic})) as consumer:
+        consumer.commit(offsets=[TopicPartition(topic, 2, 3)], asynchronous=False)
+    assert (consume("--exit"), committed()) == ([], [12, 11, 10])
+
+
+def test_a_group_passes_a_marker_only_after_the_records_before_it(plain, topic):
+    producer = Producer({"bootstrap.servers": plain.bootstrap, "transactional.id": topic, "linger.ms": 1000})
+    producer.list_topics(topic, SECONDS_MAX)
+    producer.init_transactions(SECONDS_MAX)
+    producer.begin_transaction()
+    for value in "abc":
+        producer.produce(topic, value, partition=0)
+    producer.commit_transaction(SECONDS_MAX)
+    until_equal(lambda: plain.rows("offsets", topic)[0]["offset"], 4)
+    options = ("consume", topic, "--group", topic, "--from-beginning")
+    assert (plain.out(*options, "-n", 1), plain.out(*options, "--exit")) == ("a\n", "b\nc\n")
+    with closing(Consumer({"bootstrap.servers": plain.bootstrap, "group.id": topic})) as consumer:
+        assert consumer.committed([TopicPartition(topic, 0)], SECONDS_MAX)[0].offset == 4
+
+
+def test_a_topic_of_the_clusters_own_state_is_deleted_at_a_terminal_only_by_its_name(plain):
+    def delete(answer):
+        keyboard, device = pty.openpty()
+        with open(keyboard, "wb", buffering=0) as typed, open(device, "rb") as stdin:
+            typed.write(answer)
+            command = [plain.program, "topics", "delete", "__share_group_state", "-b", plain.bootstrap]
+            done = subprocess.run(command, stdin=stdin, capture_output=True, timeout=SECONDS_MAX, check=False)
+        return done.stderr.decode()
+
+    assert "was not confirmed" in delete(b"yes\n")
+    for confirmed in (delete(b"__share_group_state\n"), plain.errors("topics", "delete", "__share_group_state")):
+        assert "UNKNOWN_TOPIC_OR_PARTITION" in confirmed
 
 
 def test_a_quoted_decimal_does_not_pass_unnoticed(cli, topic):

@@ -76,6 +76,11 @@ class Tab:
         with self.page.expect_navigation():
             self.page.get_by_role("link", name=link, exact=True).first.click()
 
+    def go_back(self) -> None:
+        self.page.go_back()
+        # The browser restores fields after the page has loaded.
+        self.page.evaluate("new Promise(done => requestAnimationFrame(() => setTimeout(done)))")
+
     def sees(self, text: str, selector: str = "main") -> None:
         expect(self.page.locator(selector)).to_contain_text(text)
 

@@ -48,6 +48,21 @@ def test_a_topic_lists_a_consumer_that_has_never_committed(site, tab, topic):
         tab.lists("newcomer", "classic", "Stable", topic, "1", "\N{EN DASH}")
 
 
+def test_partitions_without_an_offset_are_named_and_their_reset_fits_a_phone(site, new_tab, topic):
+    for partition in (0, 1):
+        produce(site.broker.address, topic, [HOUR], partition)
+    commit(site.broker.address, topic, topic, 10)
+    tab = new_tab(site.url).log_in()
+    tab.open("/topic/groups", topic=topic)
+    tab.lists(topic, "classic", "Empty", topic, "0", "≥ 0")
+    tab.follow(topic)
+    tab.sees("leaves out 1 partition in which the group has no offset")
+    assert [row[2:4] for row in tab.table(".positions")] == [["10", "10"], ["\N{EN DASH}", "10"]]
+    tab.page.set_viewport_size({"width": 360, "height": 900})
+    tab.follow("Reset offsets")
+    expect(tab.page.get_by_label("New offset of partition 1")).to_be_in_viewport(ratio=1)
+
+
 def test_markers_and_offsets_outside_the_log_are_no_backlog(site, tab, topic):
     address = site.broker.address
     producer = Producer(site.config | {"transactional.id": topic})

@@ -7,6 +7,7 @@ import time
 
 from confluent_kafka import Producer
 
+from console.replaying import messages
 from console.site import PASSWORD, WAIT_SECONDS_MAX
 from harness.broker import Corelane
 from harness.waiting import until_equal
@@ -140,7 +141,25 @@ def test_records_that_are_deleted_during_a_scan_are_reported(site, tab, topic):
     step = tab.post("/messages/step", topic=topic, cursor=cursor).json()
     assert (step["rows"], step["remaining"]) == ("", 0)
     assert "deleted before they could be read" in step["warnings"][0]
-    assert tab.post("/messages/export", topic=topic, format="csv", records="0:0").status == 404
+
+
+def test_a_copy_stays_in_its_partition_only_with_its_key(site, tab, topic):
+    site.produce(topic, [{"key": "other", "value": "model"}], partitioner="murmur2")
+    [model] = messages(site.broker.address, topic)
+    home, foreign = model.partition(), (model.partition() + 1) % 3
+    site.produce(topic, [{"key": "other", "partition": foreign}, {"key": "first", "partition": foreign}])
+    for offset, fields, expected in [(0, {}, foreign), (1, {"key": "other"}, home), (1, {"partition": home}, home)]:
+        tab.open("/record", topic=topic, partition=foreign, offset=offset)
+        tab.follow("Send again")
+        tab.submit("Send", **fields)
+        tab.sees(f"partition {expected}, offset")
+
+
+def test_a_header_is_not_taken_for_a_name(site, tab, topic):
+    tab.open("/produce", topic=topic, partition=0)
+    tab.refused("Send", "write each as name=value", headers="Content-Type:text/plain")
+    tab.submit("Send", headers="Content-Type: text/plain; charset=utf-8")
+    assert site.read(topic, 1) == [(None, b"", [("Content-Type", b"text/plain; charset=utf-8")])]
 
 
 def test_produce_and_send_again(site, tab, topic):

@@ -117,9 +117,7 @@ def test_after_back_the_forms_show_what_would_be_copied(site, tab, topic):
     for path, button, field, value in [("/messages", "Show", "search", "x"), ("/replay", "Preview", "times", "keep")]:
         tab.open(path, topic=topic, target=topic)
         tab.submit(button, **{field: value})
-        tab.page.go_back()
-        # The browser restores fields after the page has loaded.
-        tab.page.evaluate("new Promise(done => requestAnimationFrame(() => setTimeout(done)))")
+        tab.go_back()
         assert tab.page.locator(f"[name={field}]:visible").input_value() == ""
 
 

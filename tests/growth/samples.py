@@ -54,7 +54,7 @@ FORMATS = {"AVRO": AVRO, "JSON": JSON_SCHEMA, "PROTOBUF": PROTOBUF}
 SCHEMA_BODIES = [REFERRING, *({"schemaType": Text(name), "schema": schema} for name, schema in FORMATS.items())]
 
 # The console's fields. Site replaces the words in capitals with values that only the servers know.
-TOPIC = {"topic": "topic-#"}
+TOPIC = {"topic": "topic-#", "topic_id": ""}
 LIST = {"filter": "-", "page": "1"}
 DECODERS = {"key_decoder": "auto", "value_decoder": "auto"}
 RECORD = TOPIC | DECODERS | {"partition": "1", "offset": "0"}
@@ -63,7 +63,7 @@ QUERY = RECORD | {
     "where": Text("%s", [Text('key != "%s"', "k#")], separator=" and "),
 }
 REPLAY = QUERY | dict.fromkeys(["origin", "partitions", "times", "transactions", "letters", "rate"], "")
-REPLAY |= {"target": "topic-1"}
+REPLAY |= {"target": "topic-1", "target_id": ""}
 RANGES = Json({"#": {"start": 0, "end": 1}})
 SETTING = {"value": "999999999", "reset": ""}
 RESET = TOPIC | {"group": "idle-#", "to": "shift", "shift": "1", "time": "", "partition-#": "0"}
@@ -81,7 +81,7 @@ ACL = {
 PRODUCED = {
     "topic": "topic-2", "partition": "0", "key_format": "text", "key": "key", "value_format": "subject",
     "value_subject": "lists", "value_id": "", "value_message": "", "value": Json({"name#": ["text#"]}),
-    "headers": Text("%s", [Text("%s=%s", "name#", "value")]),
+    "headers": Text("%s", [Text("%s=%s", "name#", "value")]), "original_key": "", "original_partition": "",
 }
 
 # By a pattern for the route. The first match counts.
@@ -104,7 +104,9 @@ CONSOLE_FIELDS: dict[str, Document] = {
     "POST /messages/step": QUERY | {
         "partition": "", "limit": "50", "cursor": Text("%s", [Text("#.0.%s.0.64_", "10")], separator=""),
     },
-    "POST /messages/export": TOPIC | DECODERS | {"format": "csv", "records": Text("%s", [Text("0:%s", "#")])},
+    "POST /messages/export": TOPIC | DECODERS | {
+        "format": "csv", "records": Text("%s", [Text("0:%s", "#")]), "continues": "",
+    },
     "GET /(record|record/download|produce)": RECORD | {"part": "value", "inline": ""},
     "POST /produce": PRODUCED,
     "GET /produce/sample": {"topic": "topic-2", "part": "value", "value_format": "subject", "value_subject": "lists"},
@@ -115,7 +117,8 @@ CONSOLE_FIELDS: dict[str, Document] = {
     },
     "GET /replay/job|POST /replay/(cancel|continue|remove)": {"id": f"1{FRESH}", "run": "0", "skip": "", "page": "1"},
     "GET /group(|/progress|/history)": {"group": "consumer-#", "sort": "lag", "page": "1", "minutes": "5"},
-    "(GET|POST) /group/reset": RESET,
+    "GET /group/reset": RESET | {"shown": ""},
+    "POST /group/reset": RESET,
     "POST /group/delete": {"group": "idle-999"},
     "GET /transactions": LIST | {"state": "Ongoing"},
     "GET /transaction": {"id": "transaction-#"},

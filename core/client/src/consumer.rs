@@ -50,6 +50,8 @@ struct PartitionState {
     node: Option<NodeId>,
     /// The number of its batches that were fetched and not yet polled.
     pending: usize,
+    /// Only markers or aborted records lie between its last fetched batch and its position.
+    has_hidden_tail: bool,
     /// The end of the retry backoff.
     not_before: Monotonic,
     /// Since when the cluster has reported the topic as unknown. This is temporary for a new topic, and permanent for a
@@ -80,6 +82,8 @@ pub struct Consumer {
     errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
     /// Unavailable partitions that the caller has not polled yet.
     unavailable: BTreeMap<PartitionKey, ErrorCode>,
+    /// Positions that no batch tells, until the caller polls them.
+    moved: BTreeMap<PartitionKey, Offset>,
 }
 
 impl Consumer {
@@ -96,6 +100,7 @@ impl Consumer {
             fetched: VecDeque::new(),
             errors: VecDeque::new(),
             unavailable: BTreeMap::new(),
+            moved: BTreeMap::new(),
         }
     }
 
@@ -111,6 +116,7 @@ impl Consumer {
             is_listing_offsets: false,
             node: None,
             pending: 0,
+            has_hidden_tail: false,
             not_before: Monotonic::default(),
             unknown_since: None,
             reported_at: None,
@@ -134,9 +140,19 @@ impl Consumer {
         }
     }
 
+    /// Removes all partitions but those whose start is still to be looked up.
+    pub fn keep_unresolved(&mut self) {
+        let resolved = self.partitions.iter().filter(|(_, state)| matches!(state.position, Position::At(_)));
+        for key in Vec::from_iter(resolved.map(|(key, _)| key.clone())) {
+            self.remove(&key);
+        }
+        self.fetched.clear();
+    }
+
     /// Returns whether the partition was assigned.
     fn remove(&mut self, key: &PartitionKey) -> bool {
         let Some(state) = self.partitions.remove(key) else { return false };
+        self.moved.remove(key);
         if let Some(session) = state.node.and_then(|node| self.sessions.get_mut(&node)) {
             session.set(key, None);
         }
@@ -175,9 +191,18 @@ impl Consumer {
         let key = (batch.topic.clone(), batch.partition);
         if let Some(state) = self.partitions.get_mut(&key) {
             state.pending = state.pending.saturating_sub(1);
+            if let (0, true, Position::At(offset)) = (state.pending, state.has_hidden_tail, state.position) {
+                self.moved.insert(key.clone(), offset);
+            }
             self.due.extend((state.pending == 0).then_some(key));
         }
         Some(batch)
+    }
+
+    /// Takes the next position that a partition has reached without a batch: its start, a reset, or the end of markers
+    /// and aborted records. All batches before it have been polled. A group commits it, as Kafka's consumer does.
+    pub fn poll_moved(&mut self) -> Option<(Arc<str>, PartitionIndex, Offset)> {
+        self.moved.pop_first().map(|((topic, index), offset)| (topic, index, offset))
     }
 
     /// Takes the next partition that was dropped because of an error.
@@ -399,6 +424,9 @@ impl Consumer {
                 }
                 _ => Position::At(part.offset),
             };
+            if let Position::At(offset) = state.position {
+                self.moved.insert(key.clone(), offset);
+            }
         }
     }
 
@@ -506,7 +534,11 @@ impl Consumer {
                     }
                 }
             }
+            state.has_hidden_tail = !is_visible;
             next = last.plus(1);
+        }
+        if state.pending == 0 && next > position {
+            self.moved.insert(key.clone(), next);
         }
         state.position = Position::At(next);
         if let Some(reason) = failure {

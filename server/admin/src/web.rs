@@ -193,11 +193,12 @@ impl Web {
     /// Begins to serve, as clients of this cluster. It returns at once. With `inter_broker`, a console whose users
     /// log in as themselves records lag while nobody looks.
     pub fn serve(self, cluster: Cluster, inter_broker: Option<Cluster>) {
-        let WebOptions { registry_topic: topic, mechanisms, search_bytes_per_second, https, .. } = self.options;
+        let WebOptions { registry_topic, mechanisms, search_bytes_per_second, https, .. } = self.options;
         let shards = self.shards;
         let attempts = Attempts::default();
         let registry = self.registry.map(|server| {
             let (cluster, attempts) = (cluster.clone(), attempts.clone());
+            let topic = registry_topic.clone();
             let router = corelane_registry::router(corelane_registry::Options { cluster, mechanisms, attempts, topic });
             calls_on(server.serve(router.clone()), router)
         });
@@ -209,6 +210,7 @@ impl Web {
                 kafka_connect: self.kafka_connect,
                 attempts,
                 registry,
+                registry_topic,
                 lag: LagSources { broker, is_single_node: self.options.is_single_node, inter_broker },
                 load: shards.clone().map(load_source),
                 shards: shards.map(|metrics_client| -> Shards {

@@ -6,9 +6,12 @@ use corelane_client::{
     Consumer, ConsumerError, ConsumerOptions, ErrorCode, FetchedBatch, GroupMember, MemberError, MemberEvent,
     MemberOptions, StartOffset,
 };
-use corelane_core::base::{Monotonic, Offset, PartitionIndex};
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
 
 use crate::driver::Driver;
+
+/// The time for which a member that leaves still looks up the start of partitions.
+const LAST_LOOKUP_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {
@@ -32,6 +35,8 @@ pub struct GroupReader {
     /// Since when it has had no assignment. `None` while it has one.
     unassigned_since: Option<Monotonic>,
     rebalancing_ns: u64,
+    /// The polled batches that are not consumed to their end. No position beyond them may be committed.
+    unfinished: u64,
 }
 
 impl GroupReader {
@@ -45,6 +50,7 @@ impl GroupReader {
             start,
             unassigned_since: Some(now),
             rebalancing_ns: 0,
+            unfinished: 0,
         }
     }
 
@@ -120,7 +126,17 @@ impl GroupReader {
         if let Some((topic, partition, error)) = self.consumer.poll_error() {
             return Err(ReadError::Partition(topic.to_string(), partition.0, error));
         }
-        Ok(self.consumer.poll_batch())
+        if self.unfinished == 0 {
+            self.note_positions();
+        }
+        Ok(self.consumer.poll_batch().inspect(|_| self.unfinished += 1))
+    }
+
+    /// Without a commit, the next member would begin an idle partition at its new end, and skip the records between.
+    fn note_positions(&mut self) {
+        while let Some((topic, partition, offset)) = self.consumer.poll_moved() {
+            self.member.consumed(&topic, partition, offset, LeaderEpoch::NONE);
+        }
     }
 
     /// See [`Consumer::poll_unavailable`].
@@ -130,6 +146,7 @@ impl GroupReader {
 
     /// Marks the offsets of a batch below `next` as consumed, so that they can be committed.
     pub fn consumed(&mut self, batch: &FetchedBatch, next: Offset) {
+        self.unfinished = self.unfinished.saturating_sub((next > batch.batch.header().last_offset()).into());
         self.member.consumed(&batch.topic, batch.partition, next, batch.batch.header().leader_epoch());
     }
 
@@ -166,6 +183,7 @@ impl GroupReader {
     /// # Errors
     /// The member had failed, or the coordinator does not answer.
     pub fn leave(&mut self, driver: &mut Driver, deadline: Monotonic) -> Result<(), ReadError> {
+        self.finish_lookups(driver, deadline.min(driver.now().plus_ms(LAST_LOOKUP_MS)));
         self.begin_leaving();
         while !self.member.is_ended() && driver.now() < deadline {
             self.step(driver);
@@ -177,6 +195,22 @@ impl GroupReader {
             Some(error) => Err(ReadError::Member(error.clone())),
             None if !self.member.is_ended() => Err(ReadError::LeaveTimedOut),
             None => Ok(()),
+        }
+    }
+
+    /// One leader may deliver all wanted records before another has told the start of its partitions.
+    fn finish_lookups(&mut self, driver: &mut Driver, deadline: Monotonic) {
+        if self.unfinished == 0 {
+            self.note_positions();
+        }
+        self.consumer.keep_unresolved();
+        while self.consumer.partition_count() > 0 && driver.now() < deadline {
+            self.receive(driver);
+            self.note_positions();
+            self.consumer.keep_unresolved();
+            if self.consumer.partition_count() > 0 {
+                self.wait(driver, Some(deadline));
+            }
         }
     }
 }

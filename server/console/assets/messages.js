@@ -3,11 +3,13 @@
 import { banner, request, sleep } from "./console.js";
 
 const PAGE_ROWS = 50;
-const TAIL_STEP_ROWS = 500;
+const STEP_ROWS = 500;
 const TAIL_PAUSE_MS = 400;
 const ROWS_MAX = 2000;
+const EXPORT_RECORDS_MAX = 100_000;
+const EXPORT_MIB_MAX = 32;
 const WARNINGS_MAX = 20;
-const RETRIES_MAX = 3;
+const RETRIES_MAX = 10;
 const RETRY_PAUSE_MS = 1000;
 
 const element = (id) => document.getElementById(id);
@@ -19,9 +21,12 @@ const isLive = query.get("from") === "live";
 const fields = (...names) => Object.fromEntries([...query].filter(([name, value]) => value && names.includes(name)));
 const isSearch = ["search", "where", "end_time"].some((name) => query.get(name));
 
-const scan = { cursor: "", found: 0, scanned: 0, remaining: null };
+// `places` has partition and offset of each record that was found, also of those that have left the list.
+const newScan = (topicId) => ({ topicId, cursor: "", found: 0, scanned: 0, remaining: null, places: [] });
+let scan = newScan(rows.dataset.topicId);
 const warnings = new Set();
 let running = null;
+let exporting = null;
 
 function describe() {
   if (scan.remaining === null) return running ? "Reading…" : "Stopped";
@@ -46,10 +51,10 @@ function showState() {
   element("status").textContent = describe();
   element("progress").hidden = isLive || !isSearch;
   element("progress").value = scan.remaining === 0 ? 1 : scan.scanned / (scan.scanned + scan.remaining || 1);
-  element("stop").hidden = !running;
+  element("stop").hidden = !running && !exporting;
   element("continue").hidden = !canContinue;
   element("more").hidden = !canContinue || isLive || scan.found === 0;
-  for (const button of document.querySelectorAll("[data-export]")) button.disabled = scan.found === 0;
+  for (const button of document.querySelectorAll("[data-export]")) button.disabled = scan.found === 0 || exporting;
 }
 
 function showError(error) {
@@ -59,9 +64,28 @@ function showError(error) {
 
 const detailOf = (row) => (row.nextElementSibling?.matches(".detail") ? row.nextElementSibling : null);
 
+const rowsOf = (step) => [...Object.assign(document.createElement("template"), { innerHTML: step.rows }).content.children];
+const placeOf = (row) => row.dataset.record;
+
+function warn(warning) {
+  if (warnings.has(warning) || warnings.size === WARNINGS_MAX) return;
+  warnings.add(warning);
+  problems.append(banner("warning", warning));
+}
+
+// Only a live tail goes on in a newer topic of the same name.
+function restart(topicId) {
+  scan = newScan(topicId);
+  rows.replaceChildren();
+  problems.replaceChildren();
+  warnings.clear();
+  warn("The topic was deleted and created again. The list shows the new topic from its first record.");
+}
+
 function accept(step) {
-  const template = Object.assign(document.createElement("template"), { innerHTML: step.rows });
-  const added = [...template.content.children];
+  if (step.topic_id !== scan.topicId) restart(step.topic_id);
+  const added = rowsOf(step);
+  if (scan.found <= EXPORT_RECORDS_MAX) scan.places.push(...added.map(placeOf));
   if (isLive) rows.prepend(...added.reverse());
   else rows.append(...added);
   for (const row of isLive ? listed().slice(ROWS_MAX) : listed().slice(0, -ROWS_MAX)) {
@@ -72,23 +96,28 @@ function accept(step) {
   scan.remaining = step.remaining;
   scan.scanned += step.scanned;
   scan.found += added.length;
-  for (const warning of step.warnings) {
-    if (warnings.has(warning) || warnings.size === WARNINGS_MAX) continue;
-    warnings.add(warning);
-    problems.append(banner("warning", warning));
-  }
+  step.warnings.forEach(warn);
 }
 
-// A step changes nothing on the server, so it can be repeated, for example while a leader moves.
-async function nextStep(limit, signal) {
+// Reading changes nothing on the server, so it can be repeated, for example while a leader moves. A new leader may
+// lack the topic or the last records at first, and status 401 comes after a new login. A live tail never gives up.
+async function read(url, form, signal) {
   for (let retries = 0; ; retries++) {
     try {
-      return await (await request(`/messages/step${location.search}`, { cursor: scan.cursor, limit }, signal)).json();
+      const response = await request(url, form, signal);
+      if (retries > 0) showError(null);
+      return response;
     } catch (error) {
-      if (signal.aborted || error.status < 500 || retries === RETRIES_MAX) throw error;
+      const isLasting = error.status < 500 && ![401, 404].includes(error.status);
+      if (signal.aborted || isLasting || (retries === RETRIES_MAX && !isLive)) throw error;
+      showError(new Error(`${error.message} Trying again…`));
       await sleep(RETRY_PAUSE_MS);
     }
   }
+}
+
+async function nextStep({ topicId, cursor }, limit, signal) {
+  return (await read(`/messages/step${location.search}`, { topic_id: topicId, cursor, limit }, signal)).json();
 }
 
 async function run() {
@@ -99,12 +128,12 @@ async function run() {
   showState();
   try {
     do {
-      accept(await nextStep(isLive ? TAIL_STEP_ROWS : wanted - scan.found, running.signal));
+      accept(await nextStep(scan, isLive ? STEP_ROWS : wanted - scan.found, running.signal));
       showState();
       if (isLive && scan.remaining === 0) await sleep(TAIL_PAUSE_MS);
     } while (isLive || (scan.remaining > 0 && scan.found < wanted));
   } catch (error) {
-    if (!running.signal.aborted) showError(error);
+    showError(running.signal.aborted ? null : error);
   }
   running = null;
   showState();
@@ -128,13 +157,68 @@ async function toggleDetail(row) {
   }
 }
 
-async function download(format) {
-  const topic = query.get("topic");
-  const records = listed().map((row) => row.dataset.record).join("\n");
-  const form = { ...fields("key_decoder", "value_decoder"), topic, format, records };
-  const href = URL.createObjectURL(await (await request("/messages/export", form)).blob());
-  Object.assign(document.createElement("a"), { href, download: `${topic}.${format}` }).click();
+// The places of all records of the query, in the order of the list and in pieces. The list itself stays as it is.
+async function* allPlaces({ topicId, cursor, found, remaining, places }, signal) {
+  const known = isLive ? places.toReversed() : [...places];
+  const checkSize = () => {
+    if (found <= EXPORT_RECORDS_MAX) return;
+    const size = isLive || remaining === 0 ? count(found) : `${count(found)} to ${count(found + remaining)}`;
+    throw tooLarge(`An export may have ${count(EXPORT_RECORDS_MAX)} records, and this query has ${size}.`);
+  };
+  checkSize();
+  while (known.length > 0) yield known.splice(0, STEP_ROWS);
+  while (!isLive && remaining > 0) {
+    const step = await nextStep({ topicId, cursor }, STEP_ROWS, signal);
+    const more = rowsOf(step).map(placeOf);
+    ({ cursor, remaining } = step);
+    found += more.length;
+    step.warnings.forEach(warn);
+    checkSize();
+    if (more.length > 0) yield more;
+  }
+}
+
+const tooLarge = (reason) => new Error(`${reason} Narrow the query, or use \`corelane consume\`.`);
+
+// Saves one file with all records, or none.
+async function save(format, signal) {
+  const form = { ...fields("topic", "key_decoder", "value_decoder"), topic_id: scan.topicId, format };
+  const pieces = [];
+  let [wanted, saved, bytes] = [0, 0, 0];
+  for await (const places of allPlaces(scan, signal)) {
+    const piece = { records: places.join("\n"), continues: pieces.length > 0 ? "on" : "" };
+    const response = await read("/messages/export", { ...form, ...piece }, signal);
+    pieces.push(await response.blob());
+    wanted += places.length;
+    saved += Number(response.headers.get("Corelane-Records"));
+    bytes += pieces.at(-1).size;
+    if (bytes > EXPORT_MIB_MAX * 2 ** 20) {
+      throw tooLarge(`An export may have ${EXPORT_MIB_MAX} MiB, and the first ${count(saved)} records exceed that.`);
+    }
+    element("exported").textContent = `Exporting… ${count(saved)} records so far.`;
+  }
+  const href = URL.createObjectURL(new Blob(pieces, { type: pieces[0].type }));
+  Object.assign(document.createElement("a"), { href, download: `${form.topic}.${format}` }).click();
   URL.revokeObjectURL(href);
+  const parts = [`Exported ${count(saved)} ${saved === 1 ? "record" : "records"}.`];
+  if (saved < wanted) parts.push(`Left out ${count(wanted - saved)} that the topic no longer has.`);
+  if (warnings.size > 0) parts.push("The warnings above hold for the file too.");
+  return parts.join(" ");
+}
+
+async function download(format) {
+  const note = Object.assign(element("exported"), { hidden: false, textContent: "Exporting…" });
+  exporting = new AbortController();
+  showError(null);
+  showState();
+  try {
+    note.textContent = await save(format, exporting.signal);
+  } catch (error) {
+    note.hidden = true;
+    showError(exporting.signal.aborted ? null : error);
+  }
+  exporting = null;
+  showState();
 }
 
 rows.addEventListener("click", (event) => {
@@ -144,9 +228,9 @@ rows.addEventListener("click", (event) => {
   toggleDetail(row);
 });
 for (const button of document.querySelectorAll("[data-export]")) {
-  button.addEventListener("click", () => download(button.dataset.export).catch(showError));
+  button.addEventListener("click", () => download(button.dataset.export));
 }
-element("stop").addEventListener("click", () => running?.abort());
+element("stop").addEventListener("click", () => (exporting ?? running)?.abort());
 element("continue").addEventListener("click", run);
 element("more").firstElementChild.addEventListener("click", run);
 run();

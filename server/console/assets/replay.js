@@ -9,6 +9,13 @@ const form = document.getElementById("choices");
 form?.addEventListener("input", () => (document.getElementById("outdated").hidden = false));
 for (const event of ["focus", "input"]) form?.elements.target.addEventListener(event, suggestTargets);
 
+// A preview from the browser's history may have started its replay already, and its page cannot know that.
+window.addEventListener("pageshow", ({ persisted }) => {
+  const start = document.querySelector("#preview button");
+  if (!start || !(persisted || performance.getEntriesByType("navigation")[0]?.type === "back_forward")) return;
+  start.replaceWith(document.getElementById("revisited").content);
+});
+
 async function suggestTargets({ target: input }) {
   const filter = input.value;
   await sleep(TYPING_PAUSE_MS);

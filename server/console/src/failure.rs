@@ -34,6 +34,11 @@ impl Failure {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
+    /// The page that sent the request shows something that has changed since.
+    pub(crate) fn outdated(message: impl fmt::Display) -> Self {
+        Self::new(StatusCode::CONFLICT, message)
+    }
+
     pub(crate) fn unavailable(message: impl fmt::Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }

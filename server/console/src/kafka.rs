@@ -14,6 +14,7 @@ use corelane_tokio_client::Client;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use crate::context::Context;
 use crate::failure::{Failure, Result, check, needs, only};
 use crate::history::TopicKey;
 use crate::limits::health::{ANSWER_TIME_MAX, LOOKUP_TIME_MAX, METADATA_TIME_MAX};
@@ -95,6 +96,27 @@ impl Topic {
         }
         check(topic.error_code, None).map_err(|failure| failure.about(format!("Topic {name}")))?;
         Ok(topic.into())
+    }
+
+    /// The topic that a request names. If its page has sent the id along, no later topic of that name will do.
+    pub(crate) async fn shown(context: &Context) -> Result<Self> {
+        let topic = Self::find(&context.client, &context.input.name("topic")?).await?;
+        topic.check_id(context.input.get("topic_id"))?;
+        Ok(topic)
+    }
+
+    /// An empty id fits any topic.
+    pub(crate) fn check_id(&self, id: &str) -> Result<()> {
+        if id.is_empty() || id == self.id.to_string() {
+            return Ok(());
+        }
+        let name = &self.name;
+        Err(Failure::outdated(format!("The topic {name} was deleted and created again. Open the new one first.")))
+    }
+
+    /// The query by which [`Self::shown`] finds it.
+    pub(crate) fn query(&self) -> String {
+        format!("topic={}&topic_id={}", self.name.url(), self.id)
     }
 
     /// All topics that the user may describe, by name.

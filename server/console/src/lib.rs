@@ -60,6 +60,8 @@ pub struct Options {
     pub kafka_connect: ConnectClusters,
     /// The schema registry, if there is one.
     pub registry: Option<Registry>,
+    /// The topic in which a registry keeps its schemas.
+    pub registry_topic: String,
     /// The shards, if the console runs inside a broker.
     pub shards: Option<Shards>,
     /// The shards of that broker and of all others, for the history.

@@ -1,11 +1,12 @@
 //! A record as one JSON object, which `consume --json` prints and `produce --json` reads. docs/reference/records.md
-//! lists the fields.
+//! lists the fields. `produce` also reads the lines that the console exports.
 //!
 //! Decoded keys and values stay text all the way. `serde_json::Value` would round decimals and reorder members.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
 
+use corelane_client::parse_header_line;
 use corelane_core::base::{PartitionIndex, Timestamp};
 use corelane_core::record::Header;
 use corelane_formats::wire::SchemaId;
@@ -140,12 +141,11 @@ fn parse_record(line: &[u8]) -> Result<InputRecord<'_>, Failure> {
     fields.take("topic");
     fields.take("offset");
     let partition = fields.read("partition")?.map(PartitionIndex);
-    let timestamp = match fields.take("timestamp") {
+    let is_export = fields.0.iter().any(|(name, _)| name == "value_format");
+    let timestamp = match fields.take(if is_export { "time" } else { "timestamp" }).map(|it| it.trim_matches('"')) {
         // Messages of format 0 have the timestamp -1.
         None | Some("null" | "-1") => None,
-        Some(time) => {
-            Some(parse_time(time.trim_matches('"')).map_err(|why| Failure::new(format!("timestamp: {why}")))?)
-        }
+        Some(time) => Some(parse_time(time).map_err(|why| Failure::new(format!("timestamp: {why}")))?),
     };
     let (key, value) = (fields.part("key")?.unwrap_or(Content::Null), fields.part("value")?);
     let headers = parse_headers(fields.take("headers").unwrap_or("[]")).map_err(|failure| failure.during("headers"))?;
@@ -163,6 +163,11 @@ fn parse_headers(json: &str) -> Result<Vec<InputHeader<'_>>, Failure> {
             let value = fields.content("value")?.and_then(Content::into_bytes);
             fields.finish()?;
             headers.push((key.ok_or_else(|| Failure::new("a header has no key"))?, value));
+        }
+    } else if json.starts_with('"') {
+        for line in read::<String>("their text", json)?.lines() {
+            let (name, value) = parse_header_line(line).map_err(|why| Failure::new(why.to_string()))?;
+            headers.push((name.into(), value.map(Into::into)));
         }
     } else if json != "null" {
         for (name, value) in Fields::of(json)?.0 {
@@ -201,10 +206,7 @@ impl<'a> Fields<'a> {
     fn content(&mut self, name: &str) -> Result<Option<Content<'a>>, Failure> {
         match (self.take(name), self.read::<String>(&format!("{name}_hex"))?) {
             (json, None) => json.map(|json| content(name, json)).transpose(),
-            (None | Some("null"), Some(digits)) => match hex::decode(&digits) {
-                Ok(bytes) => Ok(Some(Content::Binary(bytes))),
-                Err(_) => Err(Failure::new(format!("{name}_hex needs two hexadecimal digits for each byte"))),
-            },
+            (None | Some("null"), Some(digits)) => binary(&format!("{name}_hex"), &digits).map(Some),
             (Some(_), Some(_)) => Err(Failure::new(format!("it has both {name} and {name}_hex"))),
         }
     }
@@ -212,14 +214,30 @@ impl<'a> Fields<'a> {
     /// Takes the key or value of a record, with its schema.
     fn part(&mut self, name: &str) -> Result<Option<Content<'a>>, Failure> {
         let field = format!("{name}_schema");
-        let Some(SchemaField { id, guid, message }) = self.read(&field)? else { return self.content(name) };
+        let format = self.read::<String>(&format!("{name}_format"))?;
+        let Some(SchemaField { id, guid, message }) = self.read(&field)? else {
+            return self.formatted(name, format.as_deref());
+        };
         let id = match (id, guid.as_deref().map(parse_id)) {
             (Some(id), None) => SchemaId::Id(id),
             (None, Some(Ok(guid))) => guid,
             _ => return Err(Failure::new(format!("{field} needs either an id or a valid guid"))),
         };
         let json = self.take(name).ok_or_else(|| Failure::new(format!("it has {field} but no {name}")))?;
-        Ok(Some(Content::Decoded(Decoded { json: json.to_owned(), id, message })))
+        // An export has the decoded JSON in a string.
+        let json = if format.is_some() { read(name, json)? } else { json.to_owned() };
+        Ok(Some(Content::Decoded(Decoded { json, id, message })))
+    }
+
+    /// Takes a key or value without a schema. An export names its format.
+    fn formatted(&mut self, name: &str, format: Option<&str>) -> Result<Option<Content<'a>>, Failure> {
+        match format {
+            None | Some("text" | "null") => self.content(name),
+            Some("hex") => self.read::<String>(name)?.map(|digits| binary(name, &digits)).transpose(),
+            Some(format) => Err(Failure::new(format!(
+                "the {name} was decoded as {format:.40}, which does not tell its bytes; export it with the decoder Hex"
+            ))),
+        }
     }
 
     fn finish(self) -> Result<(), Failure> {
@@ -228,6 +246,11 @@ impl<'a> Fields<'a> {
             None => Ok(()),
         }
     }
+}
+
+fn binary<'a>(field: &str, digits: &str) -> Result<Content<'a>, Failure> {
+    let wrong = |_| Failure::new(format!("{field} needs two hexadecimal digits for each byte"));
+    hex::decode(digits).map(Content::Binary).map_err(wrong)
 }
 
 fn content<'a>(name: &str, json: &'a str) -> Result<Content<'a>, Failure> {

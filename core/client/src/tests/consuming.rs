@@ -63,6 +63,8 @@ fn a_consumer_begins_where_it_is_told_and_reads_to_the_end() {
                 assert_eq!(read.get(&partition).cloned().unwrap_or_default(), expected, "{codec:?} {start:?}");
                 assert_eq!(consumer.position(TOPIC, PartitionIndex(partition)), Some(Offset(100)));
             }
+            let moved = Vec::from_iter(std::iter::from_fn(|| consumer.poll_moved()).map(|(.., offset)| offset.0));
+            assert_eq!(moved, if matches!(start, StartOffset::At(_)) { vec![] } else { vec![first; 2] }, "{start:?}");
         }
     }
 }

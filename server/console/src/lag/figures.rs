@@ -5,7 +5,7 @@ use std::fmt;
 use corelane_client::GroupType;
 
 use super::record_times::{RecordTimes, Unread};
-use super::survey::{GroupOffsets, RecordKey, StoredOffset, Survey, TopicLogs};
+use super::survey::{GroupOffsets, LogRange, RecordKey, StoredOffset, Survey, TopicLogs};
 use super::{hash, now_ms};
 use crate::failure::Failure;
 use crate::format::{Count, UNKNOWN};
@@ -97,6 +97,10 @@ pub(super) struct Position<'a> {
 }
 
 impl<'a> Position<'a> {
+    fn is_written(&self) -> bool {
+        self.logs.log(self.stored.partition).is_some_and(LogRange::is_written)
+    }
+
     /// Deleted records cannot be read any more, and do not count.
     fn records(&self) -> Option<i64> {
         let log = self.logs.log(self.stored.partition)?;
@@ -120,7 +124,7 @@ impl<'a> Position<'a> {
 pub(super) fn positions<'a>(
     survey: &'a Survey,
     group: &'a GroupOffsets,
-) -> impl Iterator<Item = (&'a str, &'a TopicLogs, impl Iterator<Item = Position<'a>>)> {
+) -> impl Iterator<Item = (&'a str, &'a TopicLogs, impl Iterator<Item = Position<'a>> + Clone)> {
     let is_share = group.kind == GroupType::Share;
     group.topics.iter().filter_map(move |(topic, offsets)| {
         let logs = survey.topics.get(topic)?;
@@ -135,6 +139,8 @@ pub(crate) struct TopicLag {
     pub(crate) lag: Option<Lag>,
     /// The key of the group and the topic in the history.
     pub(super) series: u64,
+    /// The partitions that have records, and no offset of the group.
+    left_out: usize,
 }
 
 /// A group with its lag in the topics that one user may describe.
@@ -153,8 +159,9 @@ impl GroupLag {
         let (group_key, now_ms) = (hash(&group.name), now_ms());
         let topics = positions(survey, group).map(|(name, logs, positions)| TopicLag {
             name: Text::new(name),
-            lag: Lag::total(positions.map(|position| Lag::of(position, times, now_ms))),
+            lag: Lag::total(positions.clone().map(|position| Lag::of(position, times, now_ms))),
             series: hash((group_key, logs.id)),
+            left_out: logs.written().saturating_sub(positions.filter(|it| it.is_written()).count()),
         });
         let (name, state) = (Text::new(&group.name), Text::new(&group.state));
         Self { name, kind: group.kind, state, failure: group.failure.clone(), topics: topics.collect(), at }
@@ -164,6 +171,18 @@ impl GroupLag {
     pub(super) fn series(&self, only: Option<&Text>) -> impl Iterator<Item = (u64, Lag)> {
         let topics = self.topics.iter().filter(move |topic| only.is_none_or(|only| topic.name == *only));
         topics.filter_map(|topic| Some((topic.series, topic.lag?)))
+    }
+
+    /// The number of partitions with records that [`Self::lag`] leaves out, in the topics in which the group has offsets.
+    pub(crate) fn left_out(&self, only: Option<&Text>) -> usize {
+        let topics = self.topics.iter().filter(|it| it.lag.is_some() && only.is_none_or(|only| it.name == *only));
+        topics.map(|topic| topic.left_out).sum()
+    }
+
+    /// The lag in records, marked if it is only a lower bound.
+    pub(crate) fn shown_records(&self, only: Option<&Text>) -> String {
+        let records = self.lag(only).records;
+        format!("{}{records}", if records.0.is_some() && self.left_out(only) > 0 { "≥ " } else { "" })
     }
 
     /// The lag in one topic, or in all.

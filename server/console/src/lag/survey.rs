@@ -93,7 +93,18 @@ impl GroupOffsets {
     }
 }
 
+impl LogRange {
+    /// Whether it is known to have had records.
+    pub(crate) fn is_written(&self) -> bool {
+        self.end > Some(0)
+    }
+}
+
 impl TopicLogs {
+    pub(super) fn written(&self) -> usize {
+        self.logs.iter().filter(|log| log.is_written()).count()
+    }
+
     #[must_use]
     pub fn log(&self, partition: i32) -> Option<&LogRange> {
         self.logs.get(usize::try_from(partition).ok()?)

@@ -18,7 +18,7 @@ const WINDOWS_MS: [i64; 2] = [90_000, 300_000];
 pub(super) const LOOKBACK: Duration = Duration::from_secs(1_200);
 /// A group is behind if an unread record is this old, as in the alert GroupIsLate.
 pub(super) const BEHIND_MS: i64 = 300_000;
-/// The time after which a group without members and commits counts as stopped.
+/// The time after which a group without members counts as stopped, unless its commits have been further apart.
 const STOPPED_MS: i64 = 8_000;
 /// The samples after commits that a verdict needs.
 const COMMITS_MIN: usize = 4;
@@ -58,8 +58,12 @@ impl Trend {
             pairs.filter(|(a, b)| a.committed != b.committed || b.is_done()).map(|it| *it.1).collect();
         let since = commits.last().or(samples.first()).unwrap_or(now);
         let patience_ms = match commits.as_slice() {
-            [] if !has_members => STOPPED_MS,
-            [.., a, b, c] => COMMIT_INTERVAL_MS.max((b.at_ms - a.at_ms).min(c.at_ms - b.at_ms) * 3 / 2),
+            // Consumers that assign their own partitions commit without being members.
+            [.., a, b, c] if !has_members => {
+                ((b.at_ms - a.at_ms).max(c.at_ms - b.at_ms) * 3 / 2).clamp(STOPPED_MS, usual_patience_ms(a, b, c))
+            }
+            _ if !has_members => STOPPED_MS,
+            [.., a, b, c] => usual_patience_ms(a, b, c),
             _ => COMMIT_INTERVAL_MS,
         };
         let for_ms = now.at_ms - since.at_ms;
@@ -136,6 +140,11 @@ impl fmt::Display for Trend {
             Self::Stalled { .. } => "Stalled",
         })
     }
+}
+
+/// The time within which the next commit is due, after these three.
+fn usual_patience_ms(a: &Sample, b: &Sample, c: &Sample) -> i64 {
+    COMMIT_INTERVAL_MS.max((b.at_ms - a.at_ms).min(c.at_ms - b.at_ms) * 3 / 2)
 }
 
 fn rate(per_second: f64) -> String {
@@ -244,6 +253,24 @@ mod tests {
             committed: last.committed + step * 5_500,
         }));
         assert_eq!(Trend::of(&samples, true), Trend::CatchingUp { per_second: 1_000.0, remaining_ms: 80_000 });
+    }
+
+    #[test]
+    fn a_group_without_members_keeps_up_only_while_it_commits() {
+        for commit_ms in [100, 5_030, 9_900, 30_000, 60_000] {
+            let samples = history(0, 1_000, commit_ms, 0, 5_000);
+            for count in samples.len() / 4..samples.len() {
+                assert_eq!(Trend::of(&samples[..count], false), Trend::KeepingUp, "{commit_ms} {count}");
+            }
+        }
+        let idle = [0, 5_000, 10_000].map(|at_ms| Sample { at_ms, records: 0.0, age_ms: Some(0), committed: 7 });
+        for mut samples in [idle.to_vec(), history(0, 1_000, 5_000, 0, 5_000)] {
+            let last = *samples.last().unwrap();
+            let records = last.records + 1_000.0;
+            samples.push(Sample { at_ms: last.at_ms + 10_000, records, age_ms: Some(10_000), ..last });
+            assert_eq!(Trend::of(&samples, false), Trend::FallingBehind { per_second: 100.0 });
+            assert_eq!(Trend::of(&samples, true), Trend::KeepingUp);
+        }
     }
 
     #[test]

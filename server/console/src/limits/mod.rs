@@ -39,7 +39,7 @@ pub(crate) const SHOWN_BYTES_MAX: usize = 64 << 10;
 pub(crate) const INDENTED_BYTES_MAX: usize = 1 << 20;
 /// Bytes of a record that the produce form can copy.
 pub(crate) const COPIED_BYTES_MAX: usize = 1 << 20;
-/// Bytes of an exported file.
+/// Bytes of one piece of an export. `assets/messages.js` has the same limit for the whole file.
 pub(crate) const EXPORT_BYTES_MAX: usize = 32 << 20;
 
 /// Requests that read records or schemas at the same time. Further ones wait.

@@ -31,8 +31,9 @@ struct Rates<'a> {
 }
 
 pub(super) async fn rates(context: Context) -> Result<Response> {
-    let topic = Topic::find(&context.client, &context.input.name("topic")?).await?.name;
-    context.page("Topics", &topic, Rates { topic: &topic, has_shards: context.console.options.load.is_some() }).await
+    let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
+    let page = Rates { topic: &topic.name, has_shards: context.console.options.load.is_some() };
+    super::topic_page::render(&context, &topic, "Rates", page).await
 }
 
 pub(super) async fn of_topic(context: Context) -> Result<Response> {

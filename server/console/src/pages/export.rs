@@ -1,4 +1,4 @@
-//! Downloads: the listed records as CSV or JSON lines, and the bytes of one key or value.
+//! Downloads: records as CSV or JSON lines, and the bytes of one key or value.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,6 +7,8 @@ use std::io::{self, Write};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use corelane_core::record::Record;
+use corelane_formats::wire::SchemaId;
+use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::failure::{Failure, Result};
@@ -16,12 +18,18 @@ use crate::records::{Content, Decoder, Decoding, Part, Reader, headers};
 use crate::text::{Text, hex, is_invisible};
 
 const COLUMNS: [&str; 8] = ["partition", "offset", "time", "key", "key_format", "value", "value_format", "headers"];
+/// Tells the number of records in a response.
+const COUNT_HEADER: &str = "corelane-records";
+
+type WriteLine = fn(&mut Line, &[Cell<'_>]) -> io::Result<()>;
 
 enum Cell<'a> {
     Null,
     Number(i64),
     Text(Cow<'a, str>),
     Hex(&'a [u8]),
+    /// The schema of a decoded key or value. It follows the columns, and only in JSON, for `corelane produce`.
+    Schema(Part, Value),
 }
 
 /// A line of an export. Escapes can make it six times as long as its record, so each write checks the limit.
@@ -56,23 +64,26 @@ pub(super) async fn bytes(context: Context) -> Result<Response> {
     Ok(attachment(&reader.topic.name, &suffix, "application/octet-stream", bytes.to_vec()))
 }
 
-/// Exports the records that the field `records` names as lines of `partition:offset`, in that order.
+/// Exports the records that the field `records` names as lines of `partition:offset`, in that order. The browser joins
+/// several such pieces into one file.
 pub(super) async fn records(context: Context) -> Result<Response> {
-    let topic = context.input.name("topic")?;
-    match context.input.get("format") {
-        "csv" => {
-            // Without the byte order mark, Excel does not read the file as UTF-8.
-            let mut lines = lines(&context, csv_line).await?;
-            lines.insert(0, format!("\u{feff}{}\r\n", COLUMNS.join(",")).into());
-            Ok(attachment(&topic, ".csv", "text/csv; charset=utf-8", lines.concat()))
-        }
-        "jsonl" => Ok(attachment(&topic, ".jsonl", "application/jsonl", lines(&context, json_line).await?.concat())),
-        _ => Err(context.input.unknown("format", "csv, jsonl")),
+    let input = &context.input;
+    let (write, suffix, content_type): (WriteLine, _, _) = match input.get("format") {
+        "csv" => (csv_line, ".csv", "text/csv; charset=utf-8"),
+        "jsonl" => (json_line, ".jsonl", "application/jsonl"),
+        _ => return Err(input.unknown("format", "csv, jsonl")),
+    };
+    let mut lines = lines(&context, write).await?;
+    let count = [(COUNT_HEADER, lines.len().to_string())];
+    if suffix == ".csv" && !input.has("continues") {
+        // Without the byte order mark, Excel does not read the file as UTF-8.
+        lines.insert(0, format!("\u{feff}{}\r\n", COLUMNS.join(",")).into());
     }
+    Ok((count, attachment(&input.name("topic")?, suffix, content_type, lines.concat())).into_response())
 }
 
-/// Reads the records in the order of their logs, so that neighbours share a fetch.
-async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Result<()>) -> Result<Vec<Vec<u8>>> {
+/// Reads the records in the order of their logs, so that neighbours share a fetch. Deleted ones are left out.
+async fn lines(context: &Context, write: WriteLine) -> Result<Vec<Vec<u8>>> {
     let mut wanted = BTreeMap::<(i32, i64), usize>::new();
     for (index, line) in context.input.lines("records")?.into_iter().enumerate() {
         let position = line.split_once(':').and_then(|(left, right)| left.parse().ok().zip(right.parse().ok()));
@@ -82,7 +93,11 @@ async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Resul
     let (mut reader, mut decoder) = (Reader::new(context).await?, Decoder::new(context));
     let (mut lines, mut bytes_left) = (BTreeMap::new(), EXPORT_BYTES_MAX);
     while let Some((&(partition, first), _)) = wanted.first_key_value() {
-        for (batch, _) in reader.fetch(partition, first).await?.batches {
+        let fetched = reader.fetch(partition, first).await?;
+        if reader.is_withheld {
+            return Err(Reader::withheld(partition, first));
+        }
+        for (batch, _) in fetched.batches {
             let (base, last) = (batch.header().base_offset().0, batch.header().last_offset().0);
             if wanted.range((partition, base)..).next().is_none_or(|(next, _)| *next > (partition, last)) {
                 continue;
@@ -98,8 +113,8 @@ async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Resul
                 lines.insert(index, line.bytes);
             }
         }
-        if wanted.contains_key(&(partition, first)) {
-            return Err(Reader::missing(partition, first));
+        while let Some(passed) = wanted.first_entry().filter(|it| *it.key() < (partition, fetched.next)) {
+            passed.remove();
         }
     }
     Ok(lines.into_values().collect())
@@ -107,7 +122,7 @@ async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Resul
 
 fn too_large() -> Failure {
     let size = Size(Some(EXPORT_BYTES_MAX as i64));
-    Failure::invalid(format!("An export may have {size}. List fewer records, or use `corelane consume`."))
+    Failure::invalid(format!("An export may have {size}. Narrow the query, or use `corelane consume`."))
 }
 
 fn cells<'a>(
@@ -129,13 +144,26 @@ fn cells<'a>(
     }
     // Headers that are cut here do not fit the line either.
     cells.push(Cell::Text(headers::print(record.headers, bytes_left).into()));
+    for (part, content) in Part::ALL.into_iter().zip(parts) {
+        cells.extend(content.decoded.as_ref().map(|decoded| {
+            let schema = match decoded.id {
+                SchemaId::Id(id) => json!({ "id": id, "message": decoded.message }),
+                guid @ SchemaId::Guid(_) => json!({ "guid": guid.to_string(), "message": decoded.message }),
+            };
+            Cell::Schema(part, schema)
+        }));
+    }
     cells
 }
 
 fn json_line(line: &mut Line, cells: &[Cell<'_>]) -> io::Result<()> {
-    for (index, (name, cell)) in COLUMNS.iter().zip(cells).enumerate() {
-        write!(line, "{}\"{name}\":", if index == 0 { '{' } else { ',' })?;
+    for (index, cell) in cells.iter().enumerate() {
+        line.write_all(if index == 0 { b"{" } else { b"," })?;
+        if let Some(name) = COLUMNS.get(index) {
+            write!(line, "\"{name}\":")?;
+        }
         match cell {
+            Cell::Schema(part, schema) => write!(line, "\"{}_schema\":{schema}", part.name())?,
             Cell::Null => write!(line, "null")?,
             Cell::Number(number) => write!(line, "{number}")?,
             Cell::Text(text) => serde_json::to_writer(&mut *line, text)?,
@@ -146,10 +174,10 @@ fn json_line(line: &mut Line, cells: &[Cell<'_>]) -> io::Result<()> {
 }
 
 fn csv_line(line: &mut Line, cells: &[Cell<'_>]) -> io::Result<()> {
-    for (index, cell) in cells.iter().enumerate() {
+    for (index, cell) in cells.iter().take(COLUMNS.len()).enumerate() {
         line.write_all(if index == 0 { b"" } else { b"," })?;
         match cell {
-            Cell::Null => {}
+            Cell::Null | Cell::Schema(..) => {}
             Cell::Number(number) => write!(line, "{number}")?,
             Cell::Text(text) => csv_text(line, text)?,
             Cell::Hex(bytes) => quoted_hex(line, bytes)?,

@@ -3,8 +3,10 @@
 use askama::Template;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use corelane_core::base::TopicId;
 use serde_json::json;
 
+use super::topic_page;
 use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::format::{self, Size};
@@ -21,6 +23,7 @@ use crate::text::Text;
 #[template(path = "messages.html")]
 struct List<'a> {
     topic: &'a Text,
+    topic_id: TopicId,
     partitions: usize,
     input: &'a Input,
 }
@@ -38,8 +41,9 @@ impl List<'_> {
 
 pub(super) async fn list(context: Context) -> Result<Response> {
     let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
-    let page = List { topic: &topic.name, partitions: topic.partitions.len(), input: &context.input };
-    context.page("Topics", &topic.name, page).await
+    let page =
+        List { topic: &topic.name, topic_id: topic.id, partitions: topic.partitions.len(), input: &context.input };
+    topic_page::render(&context, &topic, "Messages", page).await
 }
 
 /// Continues a scan at the request's cursor, or begins one.
@@ -50,10 +54,14 @@ pub(super) async fn step(context: Context) -> Result<Response> {
     if !(1..=STEP_ROWS_MAX).contains(&rows_max) {
         return Err(Failure::invalid(format!("limit: choose a number from 1 to {STEP_ROWS_MAX}.")));
     }
-    let mut reader = Reader::new(&context).await?;
-    let mut cursor = match input.get("cursor") {
-        "" => Cursor::new(&mut reader, &query).await?,
-        text => text.parse()?,
+    let mut reader = Reader::of_topic(&context, &input.name("topic")?).await?;
+    let topic_id = reader.topic.id;
+    let mut cursor = match (reader.topic.check_id(input.get("topic_id")), input.get("cursor")) {
+        // All records of the new topic came after the tail began.
+        (Err(_), _) if query.start == Start::Live => Cursor::default(),
+        (Err(failure), _) => return Err(failure),
+        (Ok(()), "") => Cursor::new(&mut reader, &query).await?,
+        (Ok(()), text) => text.parse()?,
     };
     if query.start == Start::Live {
         cursor.extend(&mut reader, &query).await?;
@@ -63,7 +71,8 @@ pub(super) async fn step(context: Context) -> Result<Response> {
     let unread = cursor.remaining();
     let step = Scan::new(Search::new(reader, Decoder::new(&context), &query), rows_max).step(&mut cursor).await?;
     let body = json!({
-        "rows": Rows::new(input, step.rows)?.render()?,
+        "topic_id": topic_id.to_string(),
+        "rows": Rows::new(input, topic_id, step.rows)?.render()?,
         "cursor": cursor.to_string(),
         "scanned": unread - cursor.remaining(),
         "remaining": cursor.remaining(),
@@ -75,7 +84,6 @@ pub(super) async fn step(context: Context) -> Result<Response> {
 #[derive(Template)]
 #[template(path = "record.html")]
 struct RecordPage<'a> {
-    topic: &'a Text,
     partition: i32,
     offset: i64,
     /// The query that names the record.
@@ -122,12 +130,11 @@ pub(super) async fn record(context: Context) -> Result<Response> {
     let contents = decoder.decode_both(record, decodings).await;
     let section = |(part, content)| Section::new(part, content, &matcher);
     let sections = Part::ALL.into_iter().zip(contents).map(section).collect();
-    let topic = &reader.topic.name;
+    let topic = &reader.topic;
     let page = RecordPage {
-        topic,
         partition,
         offset,
-        query: format!("{}&partition={partition}&offset={offset}", Query::record_url(&context.input)),
+        query: format!("{}&partition={partition}&offset={offset}", Query::record_url(&context.input, topic.id)),
         time: format::time(time.0),
         input: &context.input,
         state,
@@ -135,5 +142,5 @@ pub(super) async fn record(context: Context) -> Result<Response> {
         headers: Marked::of_headers(record, &matcher, View::Page),
         is_inline: context.input.has("inline"),
     };
-    if page.is_inline { layout::html(&page) } else { context.page("Topics", topic, page).await }
+    if page.is_inline { layout::html(&page) } else { topic_page::render(&context, topic, "Messages", page).await }
 }

@@ -18,6 +18,7 @@ mod replay;
 mod schemas;
 mod settings;
 mod time_use;
+mod topic_page;
 mod topics;
 mod transactions;
 mod users;

@@ -2,13 +2,15 @@
 
 use askama::Template;
 use axum::response::Response;
-use corelane_client::partition_of_key;
+use corelane_client::{parse_header_line, partition_of_key};
 use corelane_core::base::Timestamp;
 use corelane_core::protocol::messages::produce_request::PartitionProduceData;
 use corelane_core::record::{BatchBuilder, BatchOptions, Header};
 use corelane_formats::Format;
 use corelane_formats::wire::{SchemaId, frame};
+use ring::digest::{SHA256, digest};
 
+use super::topic_page;
 use crate::context::Context;
 use crate::failure::{Failure, Result, only};
 use crate::kafka::Topic;
@@ -24,11 +26,24 @@ use crate::text::{Text, from_hex, hex, indented, visible};
 #[template(path = "produce.html")]
 struct Form<'a> {
     topic: &'a Text,
+    query: String,
     partitions: usize,
     partition: &'a str,
+    original: Option<Original>,
     fields: [Field; 2],
     headers: String,
     has_registry: bool,
+}
+
+/// The record that the form copies. The copy goes to its partition only while it has its key, since the producer may
+/// have hashed that key in another way than Java does.
+struct Original {
+    partition: i32,
+    key_digest: String,
+}
+
+fn key_digest(key: Option<&[u8]>) -> String {
+    key.map_or_else(|| "null".to_owned(), |key| hex(digest(&SHA256, key).as_ref()))
 }
 
 /// The inputs for the key or the value.
@@ -113,6 +128,8 @@ pub(super) async fn form(context: Context) -> Result<Response> {
     let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
     let mut form = Form {
         topic: &topic.name,
+        query: topic.query(),
+        original: None,
         partitions: topic.partitions.len(),
         partition: context.input.get("partition"),
         fields: Part::ALL.map(|part| Field::new(part, "text", String::new())),
@@ -124,6 +141,8 @@ pub(super) async fn form(context: Context) -> Result<Response> {
         let (mut reader, mut decoder) = (Reader::new(&context).await?, Decoder::new(&context));
         let batch = reader.batch_at(partition, offset).await?;
         let (_, _, record) = batch.records().next().ok_or_else(|| Reader::missing(partition, offset))?;
+        form.partition = "";
+        form.original = Some(Original { partition, key_digest: key_digest(record.key) });
         form.headers = headers::print(record.headers, 2 * COPIED_BYTES_MAX);
         let bytes = form.headers.len() + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
         if bytes > COPIED_BYTES_MAX {
@@ -136,7 +155,7 @@ pub(super) async fn form(context: Context) -> Result<Response> {
     for field in &mut form.fields {
         field.subject = registry::in_time(field.adopt_subject(&context, &topic.name)).await;
     }
-    context.page("Topics", &topic.name, form).await
+    topic_page::render(&context, &topic, "Produce", form).await
 }
 
 /// A sample for the schema that the form names.
@@ -150,13 +169,17 @@ pub(super) async fn sample(context: Context) -> Result<String> {
 }
 
 pub(super) async fn send(context: Context) -> Result<Response> {
-    let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
+    let topic = Topic::shown(&context).await?;
     let key = encode(&context, Part::Key).await.map_err(|failure| failure.about("Key"))?;
     let value = encode(&context, Part::Value).await.map_err(|failure| failure.about("Value"))?;
-    let headers = context.input.lines("headers")?.into_iter().map(headers::parse).collect::<Result<Vec<_>>>()?;
+    let headers: Result<Vec<_>, _> = context.input.lines("headers")?.into_iter().map(parse_header_line).collect();
+    let headers = headers.map_err(|error| Failure::invalid(format!("Headers: {error}.")))?;
     let headers: Vec<_> = headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
     let index = match context.input.optional_number("partition")? {
         Some(index) => index,
+        None if context.input.get("original_key") == key_digest(key.as_deref()) => {
+            context.input.number("original_partition")?
+        }
         None => partition_of_key(key.as_deref().unwrap_or(&random::<4>()?), topic.partitions.len().max(1) as i32).0,
     };
 

@@ -7,11 +7,12 @@ use askama::Template;
 use axum::response::Response;
 use corelane_client::{AdminRequest, Destination, admin};
 use corelane_control::controller::tiering::{self, TOPIC_SETTING};
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, TopicId};
 use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::messages::DeleteTopicsRequest;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use corelane_core::protocol::messages::delete_topics_request::DeleteTopicState;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::remote::METADATA_TOPIC;
 use corelane_tokio_client::Client;
@@ -20,6 +21,7 @@ use tokio::sync::OnceCell;
 
 use super::health::roster::Roster;
 use super::reassignments::Reassignments;
+use super::topic_page::{self, check_unprotected};
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
 use crate::format::{self, Count, Size};
@@ -31,7 +33,7 @@ use crate::limits::CHANGE_MS_MAX;
 use crate::text::Text;
 
 /// The last version of DeleteTopics that takes a list of names.
-const DELETE_VERSION_MAX: i16 = 5;
+const DELETE_BY_NAME_VERSION_MAX: i16 = 5;
 
 #[derive(Template)]
 #[template(path = "topics.html")]
@@ -141,6 +143,8 @@ async fn ranges(client: &Client, topics: &[&Topic]) -> Vec<(Offsets, Offsets)> {
 #[template(path = "partitions.html")]
 struct Partitions<'a> {
     topic: &'a Text,
+    /// The query of the form that adds partitions, if that is allowed.
+    grow: Option<String>,
     rows: Vec<Partition<'a>>,
     pager: Pager,
     failure: Option<Failure>,
@@ -175,8 +179,9 @@ pub(super) async fn partitions(context: Context) -> Result<Response> {
         }
     });
     let failure = topic.partitions.keys().find_map(|&index| ends.of(index).err());
-    let page = Partitions { topic: &topic.name, rows: rows.collect(), pager, failure };
-    context.page("Topics", &topic.name, page).await
+    let grow = check_unprotected(&context, &topic.name).is_ok().then(|| topic.query());
+    let page = Partitions { topic: &topic.name, grow, rows: rows.collect(), pager, failure };
+    topic_page::render(&context, &topic, "Partitions", page).await
 }
 
 pub(super) async fn create(context: Context) -> Result<Response> {
@@ -203,7 +208,9 @@ fn setting(line: &str) -> Result<CreatableTopicConfig> {
 }
 
 pub(super) async fn grow(context: Context) -> Result<Response> {
-    let (name, count) = (context.input.name("topic")?, context.input.number("partitions")?);
+    let count = context.input.number("partitions")?;
+    let name = Topic::shown(&context).await?.name;
+    check_unprotected(&context, &name)?;
     let request = admin::create_partitions(&[name.raw().to_owned()], count, None, CHANGE_MS_MAX);
     let result = only(context.client.run(request).await?.results)?;
     check(result.error_code, result.error_message.as_ref())?;
@@ -212,8 +219,8 @@ pub(super) async fn grow(context: Context) -> Result<Response> {
 }
 
 pub(super) async fn empty(context: Context) -> Result<Response> {
-    let name = confirmed_topic(&context.input)?;
-    let topic = Topic::find(&context.client, &name).await?;
+    let topic = confirmed_topic(&context).await?;
+    let name = &topic.name;
     for &partition_index in topic.partitions.keys() {
         let end = vec![(name.raw(), partition_index, LATEST)];
         let request = admin::delete_records(topic.leader(partition_index)?, end, CHANGE_MS_MAX);
@@ -224,13 +231,21 @@ pub(super) async fn empty(context: Context) -> Result<Response> {
         }
         check(code, None).map_err(|failure| failure.about(format!("Stopped at partition {partition_index}")))?;
     }
-    context.done(format!("Deleted all records of topic {name}."), &partitions_page(&name)).await
+    context.done(format!("Deleted all records of topic {name}."), &partitions_page(name)).await
 }
 
 pub(super) async fn delete(context: Context) -> Result<Response> {
-    let name = confirmed_topic(&context.input)?;
-    let request = DeleteTopicsRequest { topic_names: vec![(&name).into()], timeout_ms: CHANGE_MS_MAX, topics: vec![] };
-    let request = AdminRequest::new(Destination::Controller, request).version_max(DELETE_VERSION_MAX);
+    let Topic { name, id, .. } = confirmed_topic(&context).await?;
+    let mut request = DeleteTopicsRequest { timeout_ms: CHANGE_MS_MAX, ..Default::default() };
+    // The broker may not know yet that the name belongs to a newer topic. Kafka before 2.8 has no ids.
+    let version_max = if id == TopicId::ZERO {
+        request.topic_names.push((&name).into());
+        DELETE_BY_NAME_VERSION_MAX
+    } else {
+        request.topics.push(DeleteTopicState { name: None, topic_id: id });
+        i16::MAX
+    };
+    let request = AdminRequest::new(Destination::Controller, request).version_max(version_max);
     let result = only(context.client.run(request).await?.responses)?;
     check(result.error_code, result.error_message.as_ref())?;
     await_propagation().await;
@@ -238,12 +253,13 @@ pub(super) async fn delete(context: Context) -> Result<Response> {
 }
 
 /// The topic of an action that destroys records. The user must have typed its name.
-fn confirmed_topic(input: &Input) -> Result<Text> {
-    let name = input.name("topic")?;
-    if input.trimmed("confirmation") != name.raw() {
+async fn confirmed_topic(context: &Context) -> Result<Topic> {
+    let name = context.input.name("topic")?;
+    check_unprotected(context, &name)?;
+    if context.input.trimmed("confirmation") != name.raw() {
         return Err(Failure::invalid(format!("Type \"{name}\" to confirm.")));
     }
-    Ok(name)
+    Topic::shown(context).await
 }
 
 fn partitions_page(topic: &Text) -> String {

@@ -78,7 +78,7 @@ impl Marked {
                 break;
             }
             marked.text += if index > 0 { separator } else { "" };
-            marked.text += if header.key.is_empty() { headers::EMPTY_NAME } else { "" };
+            marked.text += if header.key.is_empty() { corelane_client::EMPTY_HEADER_NAME } else { "" };
             let [in_name, in_value] = spans(header);
             if view == View::Row && in_name.is_empty() {
                 marked.push(header.key, 0..LEAD_BYTES, in_name, headers::print_name);

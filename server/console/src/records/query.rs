@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use corelane_core::base::TopicId;
+
 use super::{Decoding, Matcher};
 use crate::failure::{Failure, Result};
 use crate::input::Input;
@@ -75,9 +77,9 @@ impl Query {
         url_of(input, &Self::FIELDS)
     }
 
-    /// The fields that a link to a record keeps.
-    pub(crate) fn record_url(input: &Input) -> String {
-        url_of(input, &["topic", "key_decoder", "value_decoder"])
+    /// The fields that a link to a record keeps. With the id, it does not lead into a newer topic of that name.
+    pub(crate) fn record_url(input: &Input, topic_id: TopicId) -> String {
+        format!("{}&topic_id={topic_id}", url_of(input, &["topic", "key_decoder", "value_decoder"]))
     }
 }
 

@@ -5,7 +5,7 @@ use std::mem;
 use std::time::Duration;
 
 use corelane_client::{Aborted, AdminRequest, FetchedBatch};
-use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::base::{Offset, PartitionIndex, TopicId};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::FetchRequest;
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -24,7 +24,7 @@ use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, TIME_SLICE_MAX, WARNINGS_M
 use crate::text::Text;
 
 /// The last version of Fetch that names topics.
-const FETCH_VERSION_MAX: i16 = 12;
+const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
 /// Timers fire up to this much late. The pacer makes up for that, and for no longer pause.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
 const EMPTY_FETCH_PAUSE: Duration = Duration::from_millis(100);
@@ -80,7 +80,9 @@ pub(crate) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(crate) async fn new(context: &'a Context) -> Result<Self> {
-        Self::of_topic(context, &context.input.name("topic")?).await
+        let reader = Self::of_topic(context, &context.input.name("topic")?).await?;
+        reader.topic.check_id(context.input.get("topic_id"))?;
+        Ok(reader)
     }
 
     pub(crate) async fn of_topic(context: &'a Context, topic: &Text) -> Result<Self> {
@@ -143,7 +145,7 @@ impl<'a> Reader<'a> {
             let records = data.records.clone().unwrap_or_default();
             if let Some(end) = withheld_end {
                 fetched.next = end;
-                self.warn(withheld(partition, offset).to_string());
+                self.warn(Self::withheld(partition, offset).to_string());
             }
             let mut aborted = Aborted::new(&data);
             for batch in Batches::readable(records) {
@@ -186,7 +188,7 @@ impl<'a> Reader<'a> {
         let missing = || Self::missing(partition, offset);
         let mut fetched = self.fetch(partition, offset).await?;
         if self.is_withheld {
-            return Err(withheld(partition, offset));
+            return Err(Self::withheld(partition, offset));
         }
         let (batch, state) = fetched.batches.pop_front().ok_or_else(missing)?;
         let batch = self.open(partition, batch, offset)?;
@@ -196,6 +198,13 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn missing(partition: i32, offset: i64) -> Failure {
         Failure::not_found(format!("Partition {partition} has no record at offset {offset}. It may have been deleted."))
+    }
+
+    pub(crate) fn withheld(partition: i32, offset: i64) -> Failure {
+        Failure::not_found(format!(
+            "The broker sends no records of partition {partition} from offset {offset} on. \
+             Its storage may be slow, or compaction has removed them."
+        ))
     }
 
     pub(super) fn has_prefetched(&self, position: (i32, i64)) -> bool {
@@ -241,14 +250,16 @@ impl<'a> Reader<'a> {
             ..Default::default()
         };
         let partitions = [(partition, offset)].iter().chain(others).map(wanted).collect();
-        let topics = vec![FetchTopic { topic: (&self.topic.name).into(), partitions, ..Default::default() }];
+        let topics = vec![FetchTopic { topic: (&self.topic.name).into(), topic_id: self.topic.id, partitions }];
+        // A fetch by id cannot get the records of a newer topic with this name.
+        let version_max = if self.topic.id == TopicId::ZERO { FETCH_BY_NAME_VERSION_MAX } else { i16::MAX };
         let isolation_level = is_committed.into();
         let mut request = FetchRequest { isolation_level, max_bytes: FETCH_BYTES_MAX, topics, ..Default::default() };
         let mut retries = 0..EMPTY_FETCH_RETRIES_MAX;
         loop {
             self.pacer.wait().await;
             let leader = self.topic.leader(partition)?;
-            let fetch = AdminRequest::new(leader, request.clone()).version_max(FETCH_VERSION_MAX);
+            let fetch = AdminRequest::new(leader, request.clone()).version_max(version_max);
             let response = self.client.run(fetch).await?;
             check(response.error_code, None)?;
             let all: Vec<_> = response.responses.into_iter().flat_map(|topic| topic.partitions).collect();
@@ -282,13 +293,6 @@ fn has_records(data: &PartitionData) -> bool {
 fn withheld_until(data: &PartitionData, offset: i64, is_committed: bool) -> Option<i64> {
     let end = if is_committed { data.last_stable_offset.0 } else { data.high_watermark.0 };
     (data.error_code.is_none() && !has_records(data) && offset < end).then_some(end)
-}
-
-fn withheld(partition: i32, offset: i64) -> Failure {
-    Failure::not_found(format!(
-        "The broker sends no records of partition {partition} from offset {offset} on. \
-         Its storage may be slow, or compaction has removed them."
-    ))
 }
 
 fn unreadable(partition: i32, offset: i64, reason: &str) -> Failure {

@@ -1,6 +1,7 @@
 //! The rows of a message list.
 
 use askama::Template;
+use corelane_core::base::TopicId;
 
 use super::{Found, Marked, Part, Query, State, View};
 use crate::failure::Result;
@@ -51,7 +52,7 @@ pub(crate) struct Rows {
 
 impl Rows {
     /// The rows link to their records in the topic that the request names.
-    pub(crate) fn new(input: &Input, rows: Vec<Row>) -> Result<Self> {
-        input.name("topic").map(|_| Self { query: Query::record_url(input), rows })
+    pub(crate) fn new(input: &Input, topic_id: TopicId, rows: Vec<Row>) -> Result<Self> {
+        input.name("topic").map(|_| Self { query: Query::record_url(input, topic_id), rows })
     }
 }

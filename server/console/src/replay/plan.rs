@@ -114,8 +114,19 @@ impl Plan {
             }
         }
         let Target { topic, .. } = Target::find(context, &context.input.required("target")?, &choices, &extent).await?;
+        topic.check_id(context.input.get("target_id"))?;
         let target_partitions = topic.partitions.len().max(1) as i32;
         Ok(Self { choices, extent, target_id: topic.id.to_string(), target: topic.name, target_partitions })
+    }
+
+    /// Whether it copies some of these offsets to this topic.
+    pub(crate) fn overlaps(&self, extent: &Extent, target: &Topic) -> bool {
+        let is_shared = |(partition, own): (&i32, &Range<i64>)| {
+            extent.ranges.get(partition).is_some_and(|other| own.start < other.end && other.start < own.end)
+        };
+        self.extent.source_id == extent.source_id
+            && self.target_id == target.id.to_string()
+            && self.extent.ranges.iter().any(is_shared)
     }
 
     pub(super) fn target_partition(&self, source_partition: i32, key: Option<&[u8]>) -> i32 {

@@ -1,4 +1,4 @@
-//! Consumes as a member of a group, and commits the offsets of printed records.
+//! Consumes as a member of a group, and commits its position in each partition.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;

@@ -2,7 +2,10 @@
 
 mod describe;
 
+use std::io::{self, IsTerminal};
+
 use clap::{Args, Subcommand};
+use corelane_client::state_in_topic;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use serde::Serialize;
@@ -12,7 +15,7 @@ use crate::cluster::topics::{alter, create, delete};
 use crate::support::admin::Admin;
 use crate::support::arguments::{ClusterArguments, parse_pair};
 use crate::support::failure::Failure;
-use crate::support::output::{OutputArguments, line, print_json};
+use crate::support::output::{OutputArguments, line, note, print_json};
 
 /// Arguments of `corelane topics`.
 #[derive(Args, Debug)]
@@ -109,6 +112,19 @@ impl Names {
         let names = self.all();
         if names.is_empty() { Err(Failure::new("name a topic")) } else { Ok(names) }
     }
+
+    /// At a terminal, the user must repeat the name of each topic that the cluster depends on. Scripts are not asked.
+    fn confirmed(&self, harm: &str) -> Result<Vec<String>, Failure> {
+        let names = self.at_least_one()?;
+        for name in names.iter().filter(|_| io::stdin().is_terminal()) {
+            let Some(state) = state_in_topic(name) else { continue };
+            note(format!("{name} holds {state}. {harm} This cannot be undone. To go on, type its name:"));
+            if io::stdin().lines().next().transpose()?.is_none_or(|answer| answer.trim() != name) {
+                return Err(Failure::new(format!("{name} was not confirmed, so no topic was changed")));
+            }
+        }
+        Ok(names)
+    }
 }
 
 impl Topics {
@@ -150,10 +166,12 @@ impl Topics {
                 describe(admin, &names, Filter::All, output.json)
             }
             Action::Alter { cluster, output, names, partitions } => {
-                alter(&mut cluster.admin()?, &names.at_least_one()?, *partitions, None)?.report("changed", output)
+                let names = names.confirmed("With more partitions, the cluster may not find that state any more.")?;
+                alter(&mut cluster.admin()?, &names, *partitions, None)?.report("changed", output)
             }
             Action::Delete { cluster, output, names, if_exists } => {
-                delete(&mut cluster.admin()?, &names.at_least_one()?, *if_exists)?.report("deleted", output)
+                let names = names.confirmed("The cluster would lose that state.")?;
+                delete(&mut cluster.admin()?, &names, *if_exists)?.report("deleted", output)
             }
         }
     }

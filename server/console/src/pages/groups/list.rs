@@ -17,6 +17,7 @@ use crate::kafka::Topic;
 use crate::lag::{AllGroups, GroupLag, Lag, Trend};
 use crate::layout::{self, Pager};
 use crate::limits::lag::{DESCRIPTIONS_MAX, RESPONSE_TIME_MAX, ROW_TOPICS_MAX, UNCOMMITTED_GROUPS_MAX};
+use crate::pages::topic_page;
 use crate::text::Text;
 
 #[derive(Template)]
@@ -52,9 +53,10 @@ pub(in crate::pages) async fn all(context: Context) -> Result<Response> {
 }
 
 pub(in crate::pages) async fn of_topic(context: Context) -> Result<Response> {
-    let topic = Topic::find(&context.client, &context.input.name("topic")?).await?.name;
+    let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
     let all = AllGroups::read(&context, false).await?;
-    context.page("Topics", topic, Page { input: &context.input, list: List::read(&context, &all).await? }).await
+    let page = Page { input: &context.input, list: List::read(&context, &all).await? };
+    topic_page::render(&context, &topic, "Groups", page).await
 }
 
 pub(in crate::pages) async fn refresh(context: Context) -> Result<Response> {

@@ -1,7 +1,10 @@
 //! Resets the offsets of a group in one topic. The user sees the new offsets first, and can edit each.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use axum::response::Response;
+use corelane_client::{GroupDescription, GroupType};
 use corelane_core::compact::CompactCollect;
 
 use super::requests;
@@ -19,9 +22,17 @@ use crate::typed_time;
 struct Preview<'a> {
     input: &'a Input,
     group: &'a Text,
-    topic: Text,
+    topic: &'a Topic,
     is_share: bool,
     rows: Result<Vec<Row>>,
+}
+
+impl Preview<'_> {
+    /// The group's offsets as the page shows them, as lines of `partition:offset`.
+    fn shown_offsets(&self) -> String {
+        let rows = self.rows.iter().flatten();
+        rows.filter_map(|row| Some(format!("{}:{}\n", row.partition, row.current.0?))).collect()
+    }
 }
 
 struct Row {
@@ -42,9 +53,9 @@ enum Target {
 pub(in crate::pages) async fn preview(context: Context) -> Result<Response> {
     let group = context.input.name("group")?;
     let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
-    let is_share = requests::is_share_group(&context.client, &group).await?;
+    let is_share = describe(&context, &group).await?.kind == GroupType::Share;
     let rows = plan(&context, &group, is_share, &topic).await;
-    let preview = Preview { input: &context.input, group: &group, topic: topic.name, is_share, rows };
+    let preview = Preview { input: &context.input, group: &group, topic: &topic, is_share, rows };
     context.page("Groups", &group, preview).await
 }
 
@@ -57,9 +68,7 @@ async fn plan(context: &Context, group: &Text, is_share: bool, topic: &Topic) ->
         "shift" => Target::Shift(input.number("shift")?),
         _ => return Err(input.unknown("to", "latest, earliest, time, shift")),
     };
-    let stored = offsets::read(client, group.raw(), is_share).await?;
-    let stored = stored.into_iter().filter(|(name, _)| name == topic.name.raw()).flat_map(|(_, offsets)| offsets);
-    let current = stored.filter_map(|it| Some((it.partition, it.offset?))).collect_map();
+    let current = current_offsets(context, group, is_share, topic).await?;
     let (starts, ends) = (topic.offsets(client, EARLIEST).await, topic.offsets(client, LATEST).await);
     let rows = topic.partitions.keys().map(|&partition| {
         let (start, end) = (starts.of(partition)?, ends.of(partition)?);
@@ -77,7 +86,7 @@ async fn plan(context: &Context, group: &Text, is_share: bool, topic: &Topic) ->
 
 pub(in crate::pages) async fn apply(context: Context) -> Result<Response> {
     let Context { client, input, .. } = &context;
-    let (group, topic) = (input.name("group")?, Topic::find(client, &input.name("topic")?).await?);
+    let (group, topic) = (input.name("group")?, Topic::shown(&context).await?);
     let (starts, ends) = (topic.offsets(client, EARLIEST).await, topic.offsets(client, LATEST).await);
     let mut partitions = Vec::new();
     for &index in topic.partitions.keys() {
@@ -91,11 +100,42 @@ pub(in crate::pages) async fn apply(context: Context) -> Result<Response> {
     if partitions.is_empty() {
         return Err(Failure::invalid("Fill in the new offset of at least one partition."));
     }
-    if requests::is_share_group(client, &group).await? {
+    let description = describe(&context, &group).await?;
+    if !description.members.is_empty() {
+        return Err(requests::has_members());
+    }
+    let is_share = description.kind == GroupType::Share;
+    if input.name("shown").is_ok() {
+        check_unmoved(input, &current_offsets(&context, &group, is_share, &topic).await?, &partitions)?;
+    }
+    if is_share {
         requests::set_start_offsets(client, &group, &topic.name, partitions).await?;
     } else {
         requests::commit(client, &group, &topic.name, partitions).await?;
     }
     let notice = format!("Reset the offsets of group {group} in topic {}.", topic.name);
     context.done(notice, &format!("/group?group={}", group.url())).await
+}
+
+/// Fails for a group that does not exist, which a commit would create.
+async fn describe(context: &Context, group: &Text) -> Result<GroupDescription> {
+    requests::describe(&context.client, group, &GroupType::ALL).await?.ok_or_else(|| requests::missing(group))
+}
+
+async fn current_offsets(context: &Context, group: &Text, is_share: bool, topic: &Topic) -> Result<BTreeMap<i32, i64>> {
+    let stored = offsets::read(&context.client, group.raw(), is_share).await?;
+    let stored = stored.into_iter().filter(|(name, _)| name == topic.name.raw()).flat_map(|(_, offsets)| offsets);
+    Ok(stored.filter_map(|it| Some((it.partition, it.offset?))).collect_map())
+}
+
+/// Fails if a consumer, or somebody else's reset, has moved one of the partitions since the preview.
+fn check_unmoved(input: &Input, current: &BTreeMap<i32, i64>, partitions: &[(i32, i64)]) -> Result<()> {
+    let pair = |line: &str| line.split_once(':').and_then(|(left, right)| left.parse().ok().zip(right.parse().ok()));
+    let shown: BTreeMap<i32, i64> = input.lines("shown")?.into_iter().filter_map(pair).collect_map();
+    match partitions.iter().find(|(index, _)| shown.get(index) != current.get(index)) {
+        Some((index, _)) => Err(Failure::outdated(format!(
+            "The group's offset in partition {index} has changed since this preview. Press Preview again."
+        ))),
+        None => Ok(()),
+    }
 }

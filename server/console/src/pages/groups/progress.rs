@@ -122,8 +122,8 @@ impl<'a> Progress<'a> {
         })
     }
 
-    fn lag_in(&self, topic: &Text) -> Count {
-        self.group.lag(Some(topic)).records
+    fn lag_in(&self, topic: &Text) -> String {
+        self.group.shown_records(Some(topic))
     }
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn measure(context: &Context) -> Result<(GroupDescription, OneG
     let name = context.input.name("group")?;
     let described = timeout(RESPONSE_TIME_MAX * 2, requests::describe(&context.client, &name, &GroupType::ALL)).await;
     let described = described.map_err(|_| Failure::unavailable("The coordinator of this group does not answer."))??;
-    let mut description = described.ok_or_else(|| Failure::not_found(format!("There is no group \"{name}\".")))?;
+    let mut description = described.ok_or_else(|| requests::missing(&name))?;
     let group = OneGroup::read(context, &name, &description).await?;
     // Brokers do not filter the assignment of a classic group.
     for member in &mut description.members {
@@ -143,6 +143,11 @@ pub(super) async fn measure(context: &Context) -> Result<(GroupDescription, OneG
 
 fn positions(description: &GroupDescription, group: &OneGroup) -> Result<Vec<Position>> {
     let mut owners = group.partitions.keys().map(|key| (key.clone(), Vec::new())).collect_map();
+    for topic in group.total.topics.iter().filter(|topic| topic.lag.is_some()) {
+        let logs = group.topics.get(topic.name.raw()).into_iter().flat_map(|it| it.logs.iter().zip(0..));
+        let written = logs.filter(|(log, _)| log.is_written());
+        owners.extend(written.map(|(_, index)| ((topic.name.clone(), index), Vec::new())));
+    }
     owners.extend(clients_by_partition(description)?);
     let positions = owners.into_iter().filter_map(|(key, clients)| {
         let (offset, lag) = group.partitions.get(&key).copied().unwrap_or((None, Lag::UNKNOWN));

@@ -27,8 +27,12 @@ pub(super) fn is_withheld(group: &GroupDescription) -> bool {
     group.state.is_empty()
 }
 
-pub(super) async fn is_share_group(client: &Client, name: &Text) -> Result<bool> {
-    Ok(describe(client, name, &[GroupType::Share]).await?.is_some())
+pub(super) fn missing(group: &Text) -> Failure {
+    Failure::not_found(format!("There is no group \"{group}\"."))
+}
+
+pub(super) fn has_members() -> Failure {
+    Failure::invalid("The group has active members. Stop its consumers first.")
 }
 
 pub(super) async fn commit(client: &Client, group: &Text, topic: &Text, offsets: Vec<(i32, i64)>) -> Result<()> {
@@ -57,7 +61,7 @@ pub(super) async fn delete(client: &Client, group: &Text) -> Result<()> {
 fn check_inactive(code: ErrorCode) -> Result<()> {
     match code {
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::REBALANCE_IN_PROGRESS => {
-            Err(Failure::invalid("The group has active members. Stop its consumers first."))
+            Err(has_members())
         }
         _ => check(code, None),
     }

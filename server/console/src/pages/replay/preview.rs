@@ -5,7 +5,7 @@ use axum::response::Response;
 use corelane_core::compact::CompactCollect;
 
 use super::survey::Survey;
-use super::{SECTION, Selection};
+use super::{SECTION, Selection, View};
 use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::format::counted;
@@ -49,6 +49,7 @@ pub(in crate::pages) async fn show(context: Context) -> Result<Response> {
     let reading = context.with_input(choices.input.clone());
     let mut reader = Reader::new(&reading).await?;
     let (extent, mut warnings) = fix_extent(&reading, &mut reader, &choices).await?;
+    let source_id = reader.topic.id;
     let mut survey = Survey::read(&reading, reader, &choices, &extent).await?;
     let target = input.required("target").unwrap_or_else(|_| survey.only_origin().unwrap_or_default());
     let (mut start, mut refusal, mut originals) = (Vec::new(), None, None);
@@ -58,6 +59,8 @@ pub(in crate::pages) async fn show(context: Context) -> Result<Response> {
                 originals = survey.read_originals(&context, &choices, &target).await?;
                 survey.judge(&context, &choices, &found).await;
                 if survey.may_have_records() {
+                    warnings.extend(repetition(&context, &extent, &found));
+                    start.push(("target_id", found.topic.id.to_string()));
                     start.extend(Choices::FIELDS.map(|name| (name, input.get(name).to_owned())));
                     start.push(("target", target.raw().to_owned()));
                     start.push(("extent", serde_json::to_string(&extent).map_err(Failure::invalid)?));
@@ -78,7 +81,7 @@ pub(in crate::pages) async fn show(context: Context) -> Result<Response> {
         summary: survey.summary(&extent),
         warnings,
         refusal,
-        rows: Rows::new(input, survey.rows)?,
+        rows: Rows::new(input, source_id, survey.rows)?,
         originals,
         start,
     };
@@ -103,6 +106,15 @@ async fn fix_extent(context: &Context, reader: &mut Reader<'_>, choices: &Choice
     });
     let extent = Extent { id: u64::from_ne_bytes(random()?), source_id: reader.topic.id.to_string(), ranges };
     Ok((extent, Vec::from_iter(warning)))
+}
+
+/// A warning if a listed replay of this user has copied some of these offsets to the target.
+fn repetition(context: &Context, extent: &Extent, target: &Target) -> Option<String> {
+    let jobs = context.console.replays.of(&context.session.user);
+    let mut earlier = jobs.iter().filter(|job| job.plan.overlaps(extent, &target.topic)).map(|job| View::new(job));
+    let earlier = earlier.find(|view| view.status.progress.copied > 0 || view.status.phase.is_active())?;
+    let (started, name) = (earlier.started, &target.topic.name);
+    Some(format!("Your replay of {started} UTC covers some of these offsets. {name} would get its records twice."))
 }
 
 impl Origin {

@@ -148,7 +148,7 @@ impl Survey {
         }
         self.warnings
             .extend(problem.map(|it| format!("The replay will stop at a letter whose original it cannot read. {it}")));
-        (!rows.is_empty()).then(|| Rows::new(&context.input, rows)).transpose()
+        (!rows.is_empty()).then(|| Rows::new(&context.input, search.reader.topic.id, rows)).transpose()
     }
 
     /// Adds the warnings for a target.

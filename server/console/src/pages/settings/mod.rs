@@ -195,21 +195,15 @@ pub(super) fn plain_value(name: &str, value: &str) -> Result<KafkaString> {
 #[derive(Template)]
 #[template(path = "topic_settings.html")]
 struct TopicSettings<'a> {
-    topic: &'a Text,
     settings: Result<Vec<Setting>>,
     action: &'a str,
 }
 
 pub(super) async fn of_topic(context: Context) -> Result<Response> {
-    let topic = Resource::topic(context.input.name("topic")?);
-    let settings = match topic.describe(&context.client).await {
-        // The topic is missing, or its name is invalid.
-        Err(failure) if matches!(failure.status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) => {
-            return Err(failure);
-        }
-        settings => settings,
-    };
-    context.page("Topics", &topic.name, TopicSettings { topic: &topic.name, settings, action: &topic.page }).await
+    let found = crate::kafka::Topic::find(&context.client, &context.input.name("topic")?).await?;
+    let topic = Resource::topic(found.name.clone());
+    let settings = topic.describe(&context.client).await;
+    super::topic_page::render(&context, &found, "Settings", TopicSettings { settings, action: &topic.page }).await
 }
 
 pub(super) async fn change_of_topic(context: Context) -> Result<Response> {

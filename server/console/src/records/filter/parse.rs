@@ -204,6 +204,7 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// The words of many scripts have combining marks and joiners, which are not alphanumeric.
 fn is_in_name(character: char) -> bool {
-    character.is_alphanumeric() || "_-$@".contains(character)
+    character.is_alphanumeric() || unicode_ident::is_xid_continue(character) || "_-$@".contains(character)
 }

@@ -1,7 +1,8 @@
 use super::*;
 
 const VALUE: &str = r#"{"id": 9007199254740993, "zip": "0150", "paid": true, "note": null, "price": -0.50, "a": 1, "a": 2,
-    "at": "2026-01-31T15:00:00+01:00", "tags": ["x", "Zo\u00eb"], "items": [{"n": 1}, {"n": 5}], "a b": {"c": []}}"#;
+    "at": "2026-01-31T15:00:00+01:00", "tags": ["x", "Zo\u00eb"], "items": [{"n": 1}, {"n": 5}], "a b": {"c": []},
+    "शब्द": ["नमस्ते", "ไม่", "e\u0301", "\u0645\u06cc\u200c\u0631"]}"#;
 
 fn admits(filter: &str) -> bool {
     let documents: [(Source<'_>, Option<&[u8]>); 8] = [
@@ -33,6 +34,9 @@ fn each_filter_admits_the_record_and_its_neighbour_does_not() {
         ("value.a = 2", "value.a = 1"),
         ("value.at = 2026-01-31T14:00", "value.at > '2026-01-31 14:30'"),
         ("value.tags = Zoë", "value.tags[0] = Zoë"),
+        ("value.शब्द = नमस्ते", "value.शब्द = नमस्"),
+        ("value.शब्द = ไม่ and value.शब्द = e\u{301}", "value.शब्द = e"),
+        ("value.शब्द = \u{645}\u{6cc}\u{200c}\u{631}", "value.शब्द = \u{645}\u{6cc}"),
         ("value.items[*].n > 4", "value.items[2] exists"),
         ("value.items.n = 5", "value.items.n = 4"),
         ("value['a b'].c != null", "value.\"a b\".c[*] exists"),
