@@ -31,6 +31,7 @@ use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::read::{self, ReadItem};
 use crate::storage::recovery::open;
 use crate::storage::{PartitionLog, State};
+use crate::task_sync::Mutex;
 
 const LOGGER: &str = "corelane_server::cluster::metadata_store";
 
@@ -44,6 +45,8 @@ pub(super) struct MetadataStore<S: ShardSys> {
     is_synced: bool,
     /// False after a close, and after a broker's failed write, because later records would leave a gap.
     takes_copies: Cell<bool>,
+    /// Held during a follower's change, which may have several writes. A close must not come between them.
+    copying: Mutex,
     /// The last change of a controller's log has failed.
     is_failing: Cell<bool>,
     /// The file of an [`UnfinishedWrite`] may exist.
@@ -101,6 +104,7 @@ impl<S: ShardSys> MetadataStore<S> {
             directory: directory(shard),
             is_synced: shard.has_controller(),
             takes_copies: Cell::new(true),
+            copying: Mutex::default(),
             is_failing: Cell::new(false),
             is_marked: Cell::new(false),
         }
@@ -164,7 +168,11 @@ impl<S: ShardSys> MetadataStore<S> {
 
     /// Makes a follower's change. A controller repeats one that has failed, and a broker stops writing.
     pub(super) async fn copy(&self, change: LogChange) -> Result<(), AppendFailure> {
+        let _copying = self.copying.lock().await;
         if self.is_synced {
+            if !self.takes_copies.get() {
+                return Err(AppendFailure::Withheld(io::Error::other("the metadata log is closed")));
+            }
             let changed = self.change_durably(change).await;
             if let (Err(error), false) = (&changed, self.is_failing.replace(changed.is_err())) {
                 let error = WithRemedy(error);
@@ -298,6 +306,7 @@ impl<S: ShardSys> MetadataStore<S> {
     /// Waits for pending work, closes the log and returns its offsets.
     pub(super) async fn close(&self) -> io::Result<CheckpointOffsets> {
         self.takes_copies.set(false);
+        let _copying = self.copying.lock().await;
         self.snapshots.close().await;
         self.partition.close().await?;
         Ok(self.partition.checkpoint_offsets())

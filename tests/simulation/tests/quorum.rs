@@ -1,7 +1,7 @@
 //! Metadata quorums of three and five controllers. `chosen` has the variables that select runs.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use corelane_core::base::{LeaderEpoch, NodeId};
 use corelane_core::protocol::messages::AlterClientQuotasRequest;
@@ -11,6 +11,7 @@ use corelane_simulation::controller::NO_FAST_FAILOVER;
 use corelane_simulation::disk::{AfterTruncation, Crash};
 use corelane_simulation::plans::RESTLESS_METADATA;
 use corelane_simulation::quorum::{Body, Message, Plan, Quorum, QuorumCase, Report};
+use tracing::Level;
 
 use crate::chosen;
 
@@ -420,4 +421,29 @@ fn a_node_stops_rather_than_truncate_committed_records() {
     });
     // The other invariants cannot hold once a majority has lost its disks.
     assert!(!report.points.is_empty(), "{}", report.violations.last().map_or("", String::as_str));
+}
+
+/// The follower lags, so it gets several batches at once, and syncs each.
+#[test]
+fn a_follower_that_is_stopped_between_two_writes_logs_no_error() {
+    const SYNC_MS: u64 = 100;
+    let errors = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&errors);
+    let count = move || {
+        counted.fetch_add(1, Ordering::Relaxed);
+        std::io::stderr()
+    };
+    let log = tracing_subscriber::fmt().with_max_level(Level::ERROR).with_writer(count).finish();
+    let _logging = tracing::subscriber::set_default(log);
+    assert_good(&three_voters(false, &[]).run(async |quorum: Quorum| {
+        let follower = quorum.voters_but(quorum.commit_change().await)[0];
+        quorum.node(follower).machine.delay_syncs(SYNC_MS);
+        for _ in 0..3 {
+            quorum.commit_change().await;
+        }
+        quorum.executor().sleep_ms(SYNC_MS).await;
+        assert!(quorum.synced_end(follower) < quorum.committed_end(), "the follower has nothing left to write");
+        quorum.stop(follower).await;
+    }));
+    assert_eq!(errors.load(Ordering::Relaxed), 0);
 }
