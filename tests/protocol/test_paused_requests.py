@@ -1,8 +1,8 @@
-"""Requests that arrive while another one waits for a helper thread, for turns or for memory."""
+"""Requests that arrive while another one waits for a helper thread, for turns or for other members."""
 
-from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from select import select
+from socket import IPPROTO_TCP, SHUT_WR, TCP_CORK
 
 import pytest
 
@@ -19,7 +19,6 @@ from harness.waiting import CHANGE_SECONDS_MAX, until
 
 TOPIC = "topic"
 SESSION_SECONDS = 4
-STALE_MARKER_SECONDS = 5
 BACKLOG_EVENTS_MAX = 16_384
 REQUESTED_AT_ONCE_MAX = 256
 # A shard decodes a commit of so many offsets itself, and lends the coordinator for it.
@@ -47,8 +46,8 @@ class Client(Connection):
     def is_answered_within(self, seconds):
         return bool(select([self.socket], [], [], seconds)[0])
 
-    def mark(self, index, unknown_topics=0, name_bytes=8):
-        topics = [{"name": f"{number:0{name_bytes}}", "partition_indexes": []} for number in range(unknown_topics)]
+    def mark(self, index, unknown_topics=0):
+        topics = [{"name": f"{number:08}", "partition_indexes": []} for number in range(unknown_topics)]
         topics.append({"name": TOPIC, "partition_indexes": [index]})
         return self.begin("WriteTxnMarkers", 1, markers=[{"producer_id": 7, "topics": topics}])
 
@@ -68,8 +67,9 @@ class Client(Connection):
     def members(self, group):
         return self.call("DescribeGroups", 0, groups=[group]).groups[0].members
 
-    def begin_join(self, group, seconds, metadata=b""):
-        protocol = {"protocol_type": "test", "protocols": [{"name": "test", "metadata": metadata}]}
+    def begin_join(self, group, seconds, metadata=(b"",)):
+        protocols = [{"name": f"{number}", "metadata": it} for number, it in enumerate(metadata)]
+        protocol = {"protocol_type": "test", "protocols": protocols}
         timeouts = {"session_timeout_ms": seconds * 1_000, "rebalance_timeout_ms": 60_000}
         sent = self.send("JoinGroup", 3, group_id=group, **protocol, **timeouts)
 
@@ -147,28 +147,39 @@ def test_repeated_markers_are_not_answered_before_the_original_is_posted(brokers
     assert not original()
 
 
-@pytest.mark.parametrize("is_stale", [False, True], ids=["brief", "stale"])
-def test_markers_that_wait_for_memory_are_written_unless_stale(start_broker, connect, is_stale):
-    broker = start_broker({"queued.max.request.bytes": 1 << 20, "socket.request.max.bytes": 1 << 20})
-    client, holder, marker = (connect(broker.address) for _ in range(3))
-    # Only one request at a time may exceed three quarters of the pool. This join does until the first member leaves.
-    first = client.join("full", 60)
-    holder.begin_join("full", 60, metadata=bytes(960_000))
-    until("the join waits", lambda: len(client.members("full")) == 2)
+@pytest.mark.parametrize("protocols", [[bytes(960_000)], [b""] * 2_000], ids=["large", "wide"])
+def test_joins_wait_for_other_members_without_request_memory(start_broker, connect, protocols):
+    broker = start_broker({"queued.max.request.bytes": 2 << 20, "socket.request.max.bytes": 2 << 20})
+    client = connect(broker.address)
+    # Together, these joins exceed the pool, its reserve, and the one request that may go beyond them.
+    for group in map(str, range(6)):
+        client.join(group, 60)
+        connect(broker.address).begin_join(group, 60, protocols)
+        until("the join waits", lambda group=group: len(client.members(group)) == 2, 20)
+    assert client.produce(small(bytes(900_000)).encode())().base_offset == 0
 
-    def mark():
-        return marker.mark(0, unknown_topics=32, name_bytes=30_000)()
 
-    # The send may block, because the broker does not read meanwhile.
-    with ThreadPoolExecutor() as threads:
-        marked = threads.submit(mark)
-        assert not wait([marked], STALE_MARKER_SECONDS + 2 if is_stale else 0.5).done
-        assert not client.begin("LeaveGroup", 1, group_id="full", member_id=first["member_id"])()
-    if is_stale:
-        assert isinstance(marked.exception(), EOFError | ConnectionError)
-    else:
-        assert not marked.result()
-    assert client.produce(small(b"next").encode())().base_offset == (0 if is_stale else 1)
+@pytest.mark.parametrize("has_begun", [False, True], ids=["in the network", "in progress"])
+def test_a_commit_that_was_given_up_replaces_no_later_one_of_another_shard(brokers, connect, has_begun):
+    broker = brokers.create("corelane-2", **ONE_COORDINATOR).start()
+    create_topic(broker, TOPIC, 1)
+    reader = connect(broker.address)
+    reader.await_coordinator()
+    for offset in range(2, 42, 2):
+        old = connect(broker.address)
+        if has_begun:
+            old.commit(offset - 1, 2_000)
+            old.socket.shutdown(SHUT_WR)
+        assert not connect(broker.address).commit(offset)()
+        if not has_begun:
+            # The request leaves together with the close.
+            old.socket.setsockopt(IPPROTO_TCP, TCP_CORK, 1)
+            old.commit(offset - 1)
+            old.socket.shutdown(SHUT_WR)
+        while old.socket.recv(1 << 16):
+            pass
+        (topic,) = reader.call("OffsetFetch", 7, group_id="group", topics=None).topics
+        assert topic.partitions[0].committed_offset == offset
 
 
 def test_a_member_does_not_expire_while_its_heartbeat_is_in_the_backlog(broker, connect):

@@ -37,5 +37,18 @@ pub const QUOTA_ACCOUNTS_MAX: usize = 16 * 1024;
 /// closed.
 pub const HELD_CONNECTIONS_MAX: usize = 1024;
 
+/// Milliseconds by which the close of a connection may follow its last request. After a stall, TCP sends them one round
+/// trip apart.
+pub const CLOSE_WAIT_MS: u64 = 50;
+
+/// Locks that the order of a node's changes is split into.
+pub const ORDER_STRIPES: usize = 64;
+
+/// Subjects whose last change is remembered under one of those locks.
+pub const ORDER_STRIPE_SUBJECTS_MAX: usize = 256;
+
+/// Milliseconds after which a change looks again whether the one before it has ended.
+pub const ORDER_CHECK_INTERVAL_MS_MAX: u64 = 16;
+
 const _: () = assert!(EXACT_RECEIVE_BYTES_MIN <= READ_AHEAD_BYTES);
 const _: () = assert!(QUICK_PROOF_BYTES <= EXACT_RECEIVE_BYTES_MIN);

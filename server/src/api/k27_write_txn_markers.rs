@@ -21,7 +21,7 @@ use crate::request::Request;
 use crate::request::wide::drop_in_turns;
 use crate::services::Services;
 use crate::shard::ShardSys;
-use crate::shard::calls::WriteMarkers;
+use crate::shard::calls::{MarkerTimes, WriteMarkers};
 use crate::storage::PartitionKey;
 use crate::storage::append::MarkerItem;
 use crate::storage::transactions::marker_requests::Watched;
@@ -61,14 +61,17 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     // An operator's tool does not retry.
     let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
     let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
-    let deadline = shard.settings.config.takes_members().then(|| shard.sys.now().plus_ms(wait_ms));
+    let times = shard.settings.config.takes_members().then(|| MarkerTimes {
+        deadline: shard.sys.now().plus_ms(wait_ms),
+        of_coordinator: is_coordinator.then(|| request.peer.send_time()),
+    });
     let in_order = Cell::new(Some(in_order));
     let call = |owner, items| {
         // All owners are called in this poll.
         in_order.set(None);
         // No call begins before all are built, so the first one keeps the place for the others.
         let unposted = request.unposted.take().or_else(|| own.unposted());
-        shard.call(owner, WriteMarkers(items, deadline, unposted))
+        shard.call(owner, WriteMarkers(items, times, unposted))
     };
     // The topics of all markers, one after the other.
     let mut written = for_each_partition(shard, request, |_| allowed, named, to_item, call).await.into_iter();

@@ -100,6 +100,7 @@ mod peer_queries;
 mod renewal;
 mod share_requests;
 mod share_state;
+pub(crate) mod subject;
 mod telemetry;
 pub(crate) mod transactions;
 

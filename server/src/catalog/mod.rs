@@ -39,6 +39,7 @@ use crate::storage::files::log_locations::LogLocations;
 use crate::storage::moves::table::LogMoves;
 use crate::storage::remote::memory::NodeDownloads;
 use crate::storage::transactions::marker_requests::MarkerRequests;
+use crate::transport::order::ChangeOrder;
 
 /// A topic with its effective settings.
 #[derive(Clone, Debug)]
@@ -117,6 +118,7 @@ pub struct StartFacts {
     pub(crate) remote_downloads: Arc<NodeDownloads>,
     pub(crate) share_sessions: Arc<SessionDirectory>,
     pub(crate) marker_requests: Arc<MarkerRequests>,
+    pub(crate) change_order: Arc<ChangeOrder>,
 }
 
 impl StartFacts {

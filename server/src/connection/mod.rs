@@ -3,6 +3,7 @@
 //! Between two requests a connection may move to another shard: see [`placement`].
 
 mod account;
+mod changes;
 mod in_progress;
 mod large;
 pub(crate) mod liveness;

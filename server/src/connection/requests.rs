@@ -15,14 +15,14 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{
-    EXACT_RECEIVE_BYTES_MIN, LIGHT_BYTES_MAX, MEMORY_CHECK_INTERVAL_MS, PEER_TIMEOUT_MS,
-    SHARED_WAKE_UP_REQUEST_BYTES_MAX,
+    EXACT_RECEIVE_BYTES_MIN, LIGHT_BYTES_MAX, MEMORY_CHECK_INTERVAL_MS, SHARED_WAKE_UP_REQUEST_BYTES_MAX,
 };
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::wire::{Frame, next_frame};
 
 use super::End;
 use super::account::Account;
+use super::changes;
 use super::in_progress::InProgress;
 use super::large::{LargeRequest, Step, api_of, wait_for_memory};
 use super::login::Login;
@@ -48,7 +48,7 @@ use crate::transport::{Released, Transport};
 pub(super) struct RequestReader<'a, S: ShardSys> {
     shard: &'a Shard<S>,
     pub(super) connections: &'a Connections<S>,
-    transport: &'a Transport<S>,
+    transport: &'a Rc<Transport<S>>,
     pub(super) responses: &'a Rc<ResponseQueue<S>>,
     pub(super) peer: &'a Rc<Peer>,
     account: &'a Account<'a>,
@@ -84,7 +84,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     /// `received` has the bytes of the next requests that came while another shard served the connection.
     pub(super) fn new(
         connections: &'a Connections<S>,
-        transport: &'a Transport<S>,
+        transport: &'a Rc<Transport<S>>,
         responses: &'a Rc<ResponseQueue<S>>,
         peer: &'a Rc<Peer>,
         account: &'a Account<'a>,
@@ -249,8 +249,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 peer.has_awaited_memory.set(true);
                 let api = api_of(&self.buffer);
                 let budget = connections.budget_to_await(api, || peer.is_follower.get());
-                let memory = wait_for_memory(shard, budget, responses, bytes).await;
-                let Some(memory) = memory.filter(|_| !self.has_stale_markers(api)) else {
+                let Some(memory) = wait_for_memory(shard, budget, responses, bytes).await else {
                     return false;
                 };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
@@ -331,6 +330,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             Box::pin(pause.opened(shard)).await;
             self.was_held = true;
             self.now = shard.sys.now();
+            shard.catalog().start.change_order.note_absence(self.now);
         }
         // The client may have committed later offsets elsewhere, and this node may coordinate its group again by now.
         if request.key == ApiKey::OffsetCommit && self.was_held {
@@ -362,8 +362,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let may_wait = !overlaps && may_wait_for_markers(request.key, request.version);
         // A Fetch writes nothing, but a request behind it may.
         let may_write = request.key != ApiKey::Fetch || is_more_at_hand;
-        let mut handler = api::serve(Rc::clone(&connections.services), request);
         if !overlaps {
+            let handler = changes::serve(&connections.services, self.transport, request);
             let mut response = if is_watched {
                 Box::pin(self.serve_watching(handler)).await
             } else if may_wait {
@@ -373,7 +373,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             };
             if let Response::Postponed(postponed) = response {
                 response = match self.grant(*postponed, &mut memory).await {
-                    Ok(request) => api::serve(Rc::clone(&connections.services), request).await,
+                    Ok(request) => changes::serve(&connections.services, self.transport, request).await,
                     Err(refused) => refused,
                 };
             }
@@ -382,9 +382,13 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             }
             drop(memory);
             self.now = shard.sys.now();
+            if !is_more_at_hand {
+                self.peer.answered_at.set(self.now);
+            }
             responses.complete(number, response, self.now);
             return Ok(());
         }
+        let mut handler = api::serve(Rc::clone(&connections.services), request);
         let mut is_deferred = false;
         // Other connections append during a wait, and nothing would write their deferred appends.
         let mut poll = |handler: &mut Serving<S>, waker: &Waker| {
@@ -513,25 +517,11 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 // Its replica id is not decoded yet.
                 let may_follow = || connections.services.security.access(&postponed.request).may_follow();
                 let budget = connections.budget_to_await(Some(api), may_follow);
-                let more = wait_for_memory(shard, budget, responses, bytes).await;
-                more.filter(|_| !self.has_stale_markers(Some(api))).ok_or(Response::Close)?
+                wait_for_memory(shard, budget, responses, bytes).await.ok_or(Response::Close)?
             }
         };
         memory.push(more);
         Ok(postponed.granted())
-    }
-
-    /// Whether a coordinator may have repeated a request that waited for memory. Before transaction version 2, its
-    /// markers could then end later transactions. The coordinator sends them again if the connection closes.
-    fn has_stale_markers(&self, api: Option<ApiKey>) -> bool {
-        let deadline = self.received_at.plus_ms(PEER_TIMEOUT_MS / 2);
-        let is_stale = api == Some(ApiKey::WriteTxnMarkers) && deadline < self.shard.sys.now();
-        if is_stale {
-            tracing::info!(
-                "closing a connection whose WriteTxnMarkers waited too long for memory; see queued.max.request.bytes"
-            );
-        }
-        is_stale
     }
 
     /// Serves a request again, once its response may exceed the pool.
@@ -539,7 +529,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let Self { shard, connections, responses, .. } = *self;
         let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(MEMORY_CHECK_INTERVAL_MS));
         match first_of(shard.response_budget.turn(pause), responses.until_closed()).await {
-            Either::First(turn) => api::serve(Rc::clone(&connections.services), request.with_turn(turn)).await,
+            Either::First(turn) => changes::serve(&connections.services, self.transport, request.with_turn(turn)).await,
             Either::Second(()) => Response::Close,
         }
     }

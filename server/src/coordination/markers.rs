@@ -9,12 +9,13 @@ use std::future::ready;
 use std::rc::Rc;
 
 use corelane_coordinators::group::OFFSETS_TOPIC_NAME;
-use corelane_core::base::{Monotonic, ProducerId};
+use corelane_core::base::ProducerId;
 use corelane_core::limits::{LATE_MARKER_KEPT_MS, LIGHT_PARTITIONS_MAX};
 use corelane_core::protocol::ErrorCode;
 
 use super::Coordination;
 use crate::shard::ShardSys;
+use crate::shard::calls::MarkerTimes;
 use crate::storage::append::MarkerItem;
 use crate::storage::transactions::marker_requests::Unposted;
 use crate::sys::Class;
@@ -58,17 +59,16 @@ impl Postings {
 }
 
 impl<S: ShardSys> Coordination<S> {
-    /// Writes transaction markers. Later requests see the committed offsets once this returns. A marker that is not on
-    /// all replicas by the deadline gets REQUEST_TIMED_OUT, but its write continues.
+    /// Writes transaction markers. Later requests see the committed offsets once this returns.
     pub(crate) async fn write_markers(
         self: &Rc<Self>,
         items: Vec<MarkerItem>,
-        deadline: Option<Monotonic>,
+        times: Option<MarkerTimes>,
         unposted: Option<Unposted>,
     ) -> Results {
         if items.len() <= LIGHT_PARTITIONS_MAX && self.marker_postings.producers.borrow().is_empty() {
             drop(unposted);
-            return Rc::clone(self).write_piece(items, deadline).await;
+            return Rc::clone(self).write_piece(items, times).await;
         }
         let sys = &self.shard.sys;
         let posting = self.marker_postings.begin(&items).await;
@@ -77,7 +77,7 @@ impl<S: ShardSys> Coordination<S> {
             sys.pace().await;
             let slot = Rc::new(Slot::default());
             pieces.push(Rc::clone(&slot));
-            let mut written = Box::pin(Rc::clone(self).write_piece(piece.to_vec(), deadline));
+            let mut written = Box::pin(Rc::clone(self).write_piece(piece.to_vec(), times));
             match first_of(&mut written, ready(())).await {
                 Either::First(results) => slot.fill(results),
                 // A slow partition must not delay the offsets that another piece commits.
@@ -94,19 +94,23 @@ impl<S: ShardSys> Coordination<S> {
     }
 
     /// Posts all markers at the first poll.
-    async fn write_piece(self: Rc<Self>, items: Vec<MarkerItem>, deadline: Option<Monotonic>) -> Results {
-        match deadline {
-            Some(deadline) => {
-                all_of(items.into_iter().map(|item| self.write_marker_by(item, deadline)).collect()).await
-            }
+    async fn write_piece(self: Rc<Self>, items: Vec<MarkerItem>, times: Option<MarkerTimes>) -> Results {
+        match times {
+            Some(times) => all_of(items.into_iter().map(|item| self.write_marker_by(item, times)).collect()).await,
             None => all_of(items.into_iter().map(|item| self.write_marker(item)).collect()).await,
         }
     }
 
     /// Writes a marker, or waits for the same marker of an earlier attempt.
-    async fn write_marker_by(self: &Rc<Self>, item: MarkerItem, deadline: Monotonic) -> Result<(), ErrorCode> {
+    async fn write_marker_by(self: &Rc<Self>, item: MarkerItem, times: MarkerTimes) -> Result<(), ErrorCode> {
         let log = self.shard.partitions.in_role(item.partition)?;
         log.check_leads().map_err(|error| error.code)?;
+        // With transaction version 2, the producer's epoch fences a late marker.
+        let sent = times.of_coordinator.filter(|_| !item.raises_epoch);
+        if sent.is_some_and(|sent| !log.markers.admit(sent, log.led_since.get().0)) {
+            // Kafka's coordinators retry after this code too.
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         let repeated = log.markers.find(&item);
         if repeated.is_some() {
             log.machine.borrow_mut().end_verification(item.producer, item.epoch);
@@ -124,7 +128,7 @@ impl<S: ShardSys> Coordination<S> {
             });
             marker
         });
-        match first_of(marker.result(), self.shard.sys.sleep_until(deadline)).await {
+        match first_of(marker.result(), self.shard.sys.sleep_until(times.deadline)).await {
             Either::First(result) => {
                 log.markers.remove(&marker);
                 result

@@ -354,6 +354,9 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                 if let Some(settings) = self.current_settings() {
                     machine.set_settings(settings);
                 }
+                if let Some(coordination) = self.coordination.upgrade() {
+                    coordination.shard.catalog().start.change_order.note_absence(self.sys.now());
+                }
                 *self.stage.borrow_mut() = Stage::Serving(Box::new(machine));
                 self.perform(effects);
                 M::resume(self);

@@ -42,7 +42,18 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
         if !self.is_serving() {
             return;
         }
-        let answered = coordination.shard.call_broker(&coordination.marker_peers, leader, replicas, request).await;
+        let send =
+            |request| coordination.shard.call_broker(&coordination.marker_peers, leader, replicas.clone(), request);
+        let mut answered = send(request).await;
+        // The leader refuses a marker that could be a late one. The answer shows that this one is not.
+        let is_refused = |(_, code)| code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        if answered.as_ref().is_ok_and(|response| marker_results(response, mark.producer.id).all(is_refused)) {
+            let request = markers_request(&self.sys, &mark).await;
+            if !self.is_serving() {
+                return;
+            }
+            answered = send(request).await;
+        }
         let response = answered.unwrap_or_else(|error| {
             tracing::debug!(%leader, %error, "markers were not written; trying again");
             Rc::default()

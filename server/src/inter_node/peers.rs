@@ -75,6 +75,8 @@ struct Peer<S: Sys, R: Merge> {
     is_dispatch_due: Cell<bool>,
     /// Idle connections, each with the time of its last use. The most recent one is last.
     idle: RefCell<Vec<(Monotonic, Channel<S>)>>,
+    /// Counts the requests that have failed.
+    failures: Cell<u64>,
     /// The broker was fenced, or has registered again.
     is_gone: Cell<bool>,
     /// One for each request in flight, raised when the broker is gone.
@@ -112,6 +114,7 @@ impl<S: Sys, R: Merge> Peers<S, R> {
                 queue: RefCell::default(),
                 is_dispatch_due: Cell::new(false),
                 idle: RefCell::default(),
+                failures: Cell::new(0),
                 is_gone: Cell::new(false),
                 interrupts: RefCell::default(),
             })
@@ -176,8 +179,12 @@ impl<S: Sys, R: Merge> Peer<S, R> {
         let answered = first_of(within(&self.sys, PEER_TIMEOUT_MS, self.exchange(request)), interrupt.next()).await;
         self.interrupts.borrow_mut().retain(|other| !Rc::ptr_eq(other, &interrupt));
         match answered {
-            // The cause of a failure has probably broken the other connections too.
-            Either::First(answered) => answered.inspect_err(|_| self.idle.borrow_mut().clear()),
+            // The leader of a partition knows a repeated marker by its newer connection. Besides, the cause of a
+            // failure has probably broken the other connections too.
+            Either::First(answered) => answered.inspect_err(|_| {
+                self.failures.update(|count| count + 1);
+                self.idle.borrow_mut().clear();
+            }),
             Either::Second(()) => Err(gone()),
         }
     }
@@ -185,6 +192,7 @@ impl<S: Sys, R: Merge> Peer<S, R> {
     /// A connection is kept only after an answer. Otherwise a late answer might come on it.
     async fn exchange(&self, request: &R) -> io::Result<R::Response> {
         let now = self.sys.now();
+        let failures = self.failures.get();
         self.idle.borrow_mut().retain(|(since, _)| since.plus_ms(PEER_IDLE_MS_MAX) > now);
         let idle = self.idle.borrow_mut().pop();
         let mut channel = match idle {
@@ -197,7 +205,9 @@ impl<S: Sys, R: Merge> Peer<S, R> {
             }
         };
         let response = channel.call(request).await?;
-        self.idle.borrow_mut().push((self.sys.now(), channel));
+        if self.failures.get() == failures {
+            self.idle.borrow_mut().push((self.sys.now(), channel));
+        }
         Ok(response)
     }
 

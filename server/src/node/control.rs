@@ -106,6 +106,7 @@ async fn activate_when_elected<S: ShardSys>(connections: Rc<Connections<S>>, inc
         match Controller::activate(shard, quorum, &control.failover, &incarnation, earlier).await {
             Ok(controller) => {
                 controller.start_fencing();
+                shard.catalog().start.change_order.note_absence(shard.sys.now());
                 control.controller.replace(Some(controller));
             }
             Err(ChangeError::NotController) => {}

@@ -190,7 +190,7 @@ async fn accept<S: ShardSys>(
             }
             continue;
         }
-        let origin = Origin { listener: index, peer: peer.ip(), port: peer.port() };
+        let origin = Origin { listener: index, peer: peer.ip(), port: peer.port(), opened_at: shard.sys.now() };
         let admission = quotas.admit(index, origin.peer).await;
         if shard.stopping.get() {
             return;

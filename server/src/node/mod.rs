@@ -195,6 +195,7 @@ async fn lead<S: ShardSys>(
         cleanly_stopped: first.cleanly_stopped,
         share_sessions: Arc::default(),
         marker_requests: Arc::default(),
+        change_order: Arc::default(),
         refused_logs: Arc::default(),
         newest_catalog: Arc::default(),
         late_openings: Arc::default(),

@@ -98,8 +98,8 @@ pub(super) fn serve<S: ShardSys>(
         CloseShareFeed(CloseShareFeed(session, end)) => services.shares.close_feed(session, end).await,
         CheckSharePartitions(CheckSharePartitions(group, keys)) => services.shares.check_state(&group, &keys).await,
 
-        WriteMarkers(WriteMarkers(items, deadline, unposted)) => {
-            services.coordination.write_markers(items, deadline, unposted).await
+        WriteMarkers(WriteMarkers(items, times, unposted)) => {
+            services.coordination.write_markers(items, times, unposted).await
         },
         Group(Group(call)) => services.coordination.serve_group(*call).await,
         ListGroups(ListGroups(context, request, account)) => {

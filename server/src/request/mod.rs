@@ -169,6 +169,11 @@ impl Request {
         self.body.borrow().whole().clone()
     }
 
+    /// A reader at the front of the body.
+    pub(crate) fn body(&self) -> Reader {
+        self.body.borrow().clone()
+    }
+
     /// Drops this reference to the frame. The request cannot be decoded or served again afterwards.
     pub(crate) fn release_frame(&self) {
         self.body.replace_with(|body| Reader::new(Bytes::new()).with_memory(body.memory_left(), SERVED_PART_BYTES));

@@ -18,6 +18,7 @@ use corelane_core::security::sasl::Mechanism;
 use corelane_core::telemetry::ClientSoftware;
 
 use crate::sys::{Class, Flow};
+use crate::transport::order::SendTime;
 
 /// The listener and the client address of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +29,8 @@ pub struct Origin {
     pub peer: IpAddr,
     /// Port of the client.
     pub port: u16,
+    /// When it was accepted.
+    pub opened_at: Monotonic,
 }
 
 /// The client of a connection.
@@ -66,6 +69,10 @@ pub(crate) struct Peer {
     pub(crate) blocks_next_request: Cell<bool>,
     /// The arrival of its newest request.
     pub(crate) received_at: Cell<Monotonic>,
+    /// When a response was last ready, with no further request at hand.
+    pub(crate) answered_at: Cell<Monotonic>,
+    /// It has sent a request that has a [subject](crate::api::subject).
+    pub(crate) has_changed_state: Cell<bool>,
     /// A request has waited for the changes that other connections had received before.
     pub(super) is_in_order: Cell<bool>,
 }
@@ -93,6 +100,8 @@ impl Peer {
             flow: Flow::new(Class::Light),
             blocks_next_request: Cell::new(false),
             received_at: Cell::default(),
+            answered_at: Cell::new(origin.opened_at),
+            has_changed_state: Cell::new(false),
             is_in_order: Cell::new(false),
         }
     }
@@ -112,6 +121,11 @@ impl Peer {
 
     pub(crate) fn set_software(&self, software: ClientSoftware) {
         self.software.replace(software);
+    }
+
+    /// When the request in progress may have been sent.
+    pub(crate) fn send_time(&self) -> SendTime {
+        SendTime { opened_at: self.origin.opened_at, sent_after: self.answered_at.get() }
     }
 
     /// Suspends reading from the connection for at least `wait_ms`.
@@ -222,7 +236,8 @@ mod tests {
 
     #[test]
     fn the_end_wakes_tasks_that_wait_for_it_and_dropped_ones_are_forgotten() {
-        let origin = Origin { listener: 0, peer: std::net::IpAddr::from([127, 0, 0, 1]), port: 1 };
+        let origin =
+            Origin { listener: 0, peer: std::net::IpAddr::from([127, 0, 0, 1]), port: 1, opened_at: Monotonic(0) };
         let peer = Peer::new(origin, Arc::new(Principal::anonymous()), None);
         let mut context = Context::from_waker(Waker::noop());
         let mut waits = pin!(peer.ended());

@@ -5,7 +5,8 @@
 //! held up by their client, a quota or a lack of memory, nor for those in a socket or on another shard. Only the
 //! sequences of an idempotent producer order those.
 //!
-//! Other requests that change state follow the same rule, through `Request::decode_in_order`.
+//! Other requests that change state follow the same rule, through `Request::decode_in_order`. For those that their
+//! client has given up, [`order`](crate::transport::order) also covers sockets and other shards.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -58,7 +59,7 @@ impl WaitingWrites {
         }
     }
 
-    fn has_any_before(&self, received_at: Monotonic) -> bool {
+    pub(crate) fn has_any_before(&self, received_at: Monotonic) -> bool {
         self.arrivals.borrow().first().is_some_and(|(first, _)| *first < received_at)
     }
 }

@@ -73,6 +73,7 @@ use crate::storage::transactions::marker_requests::Unposted;
 use crate::storage::transactions::producers::ActiveProducer;
 use crate::sys::Class;
 use crate::task_sync::Slot;
+use crate::transport::order::SendTime;
 use corelane_core::remote::records::RemoteRecord;
 
 /// Names a call among those of the shard that made it.
@@ -130,6 +131,15 @@ pub struct TransactionCall {
     pub request: transaction::Request,
 }
 
+/// The times of a WriteTxnMarkers request in a cluster.
+#[derive(Clone, Copy)]
+pub struct MarkerTimes {
+    /// A marker that is not on all replicas by then gets REQUEST_TIMED_OUT, but its write continues.
+    pub deadline: Monotonic,
+    /// `None` for an operator's request.
+    pub of_coordinator: Option<SendTime>,
+}
+
 /// Makes [`Call`], [`Reply`] and a type for each call from one table. A call's type names its reply, so a reply of
 /// another call does not compile. `node::serve` has the code for each.
 macro_rules! calls {
@@ -180,7 +190,7 @@ calls! { <File>
     /// Advances log start offsets on all replicas. Returns the new start for each item.
     DeleteRecords(Vec<DeleteRecordsItem>) -> Vec<Result<Offset, ErrorCode>>;
     /// Writes markers that end transactions. One result for each, by the deadline if there is one.
-    WriteMarkers(Vec<MarkerItem>, Option<Monotonic>, Option<Unposted>) -> Vec<Result<(), ErrorCode>>;
+    WriteMarkers(Vec<MarkerItem>, Option<MarkerTimes>, Option<Unposted>) -> Vec<Result<(), ErrorCode>>;
     /// Lists the active producers of partitions; `None` for a partition that is not here.
     Producers(Vec<PartitionKey>, Arc<Account>) -> Vec<Option<Vec<ActiveProducer>>>;
     /// Waits for those of these logs that are being opened. Returns the number of logs that are not open then.

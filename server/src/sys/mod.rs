@@ -351,6 +351,8 @@ pub trait Sys: Clone + Sized + 'static {
     ) -> impl Future<Output = (io::Result<usize>, BytesMut)> + 'static;
     /// Whether more bytes are known to have arrived, so that the next receive need not wait for the peer.
     fn holds_more(&self, connection: &Self::Connection) -> bool;
+    /// Whether the peer's close or reset has arrived, also behind bytes that were not received yet.
+    fn is_closed_by_peer(&self, connection: &Self::Connection) -> bool;
     /// Sends all of `slices` in order. One send at a time.
     fn send(&self, connection: &Self::Connection, slices: Vec<Bytes>)
     -> impl Future<Output = io::Result<()>> + 'static;

@@ -286,6 +286,10 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         for_both!(paired!(self, connection), (runtime, connection) => runtime.holds_more(connection))
     }
 
+    fn is_closed_by_peer(&self, connection: &Connection) -> bool {
+        for_both!(paired!(self, connection), (runtime, connection) => runtime.is_closed_by_peer(connection))
+    }
+
     fn send(&self, connection: &Connection, slices: Vec<Bytes>) -> impl Future<Output = io::Result<()>> + 'static {
         // Tasks of the control thread may be long, and a heartbeat must not wait for one.
         if let Left(runtime) = &self.runtime

@@ -4,6 +4,7 @@
 //! is encrypted once, and sent in order.
 
 pub(crate) mod encrypted;
+pub(crate) mod order;
 
 use std::cell::OnceCell;
 use std::io;
@@ -79,6 +80,11 @@ impl<S: Sys> Transport<S> {
             None => self.sys.holds_more(&self.connection),
             Some(tls) => tls.holds_more(),
         }
+    }
+
+    /// Whether the client has closed the connection, or at least its sending side. Its requests may still be unread.
+    pub(crate) fn is_closed_by_peer(&self) -> bool {
+        self.sys.is_closed_by_peer(&self.connection)
     }
 
     /// Sends all of `slices` in order. One send at a time.

@@ -470,6 +470,10 @@ impl Sys for SimulatedSys {
         self.machine().network.holds_more(connection)
     }
 
+    fn is_closed_by_peer(&self, connection: &End) -> bool {
+        self.machine().network.is_closed_by_peer(connection)
+    }
+
     fn send(&self, connection: &End, slices: Vec<Bytes>) -> impl Future<Output = io::Result<()>> + 'static {
         let (sys, connection) = (self.clone(), connection.clone());
         async move {

@@ -7,16 +7,22 @@
 //! A marker of the producer's next transaction may look the same. So a marker is forgotten when a batch of its producer
 //! is queued, and a repetition ends a verification as an appended marker would. A marker that finds nothing here is
 //! appended.
+//!
+//! A coordinator that gets no response repeats its request on a new connection, or at a new leader. The original may
+//! still arrive, after the producer has begun its next transaction in the same epoch. So a marker is refused if it may
+//! have been sent before such a connection was opened, or before this leadership. A coordinator that still waits for
+//! the marker sends it again.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use corelane_core::base::ProducerId;
+use corelane_core::base::{Monotonic, ProducerId};
 use corelane_core::protocol::ErrorCode;
 
 use crate::storage::append::MarkerItem;
 use crate::task_sync::Signal;
+use crate::transport::order::SendTime;
 
 /// A marker that has entered the append queue.
 pub(crate) struct MarkerInProgress {
@@ -58,12 +64,22 @@ impl MarkerInProgress {
 
 /// The markers in progress of one partition, at most one for each producer.
 #[derive(Default)]
-pub(crate) struct MarkersInProgress(RefCell<BTreeMap<ProducerId, Rc<MarkerInProgress>>>);
+pub(crate) struct MarkersInProgress {
+    by_producer: RefCell<BTreeMap<ProducerId, Rc<MarkerInProgress>>>,
+    /// When the newest connection was accepted that has brought a coordinator's marker.
+    newest_opened_at: Cell<Monotonic>,
+}
 
 impl MarkersInProgress {
+    /// Notes the connection of a coordinator's marker. False if a repetition may have overtaken the marker.
+    pub(crate) fn admit(&self, time: SendTime, led_since: Monotonic) -> bool {
+        self.newest_opened_at.update(|newest| newest.max(time.opened_at));
+        time.sent_after >= self.newest_opened_at.get().max(led_since)
+    }
+
     /// The marker that `item` repeats.
     pub(crate) fn find(&self, item: &MarkerItem) -> Option<Rc<MarkerInProgress>> {
-        self.0.borrow().get(&item.producer).filter(|marker| marker.item == *item).cloned()
+        self.by_producer.borrow().get(&item.producer).filter(|marker| marker.item == *item).cloned()
     }
 
     /// Notes a marker that was just queued.
@@ -71,13 +87,13 @@ impl MarkersInProgress {
         let marker =
             MarkerInProgress { item, result: Cell::new(None), ended: Signal::default(), is_late: false.into() };
         let marker = Rc::new(marker);
-        self.0.borrow_mut().insert(item.producer, Rc::clone(&marker));
+        self.by_producer.borrow_mut().insert(item.producer, Rc::clone(&marker));
         marker
     }
 
     /// Forgets a marker, unless a newer one has replaced it.
     pub(crate) fn remove(&self, marker: &Rc<MarkerInProgress>) {
-        let (mut all, producer) = (self.0.borrow_mut(), marker.item.producer);
+        let (mut all, producer) = (self.by_producer.borrow_mut(), marker.item.producer);
         if all.get(&producer).is_some_and(|known| Rc::ptr_eq(known, marker)) {
             all.remove(&producer);
         }
@@ -85,7 +101,7 @@ impl MarkersInProgress {
 
     /// Forgets the marker of a producer of which a batch is queued. `producer` is called only if necessary.
     pub(in crate::storage) fn supersede(&self, producer: impl FnOnce() -> Option<ProducerId>) {
-        let mut all = self.0.borrow_mut();
+        let mut all = self.by_producer.borrow_mut();
         if !all.is_empty()
             && let Some(producer) = producer()
         {

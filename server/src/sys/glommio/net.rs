@@ -208,6 +208,10 @@ pub(super) async fn receive(
     (result, buffer)
 }
 
+pub(super) fn is_closed_by_peer(endpoint: &Endpoint) -> bool {
+    socket::is_closed_by_peer(&endpoint.descriptor)
+}
+
 pub(super) fn disconnect(endpoint: &Endpoint) {
     endpoint.disconnected.set(true);
     socket::shut_down(&endpoint.descriptor);

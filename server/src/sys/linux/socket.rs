@@ -6,6 +6,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::Duration;
 
 use bytes::Bytes;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{self, AddressFamily, SendAncillaryBuffer, SendFlags, Shutdown, SocketFlags, SocketType, sockopt};
 
 use super::file::File;
@@ -83,6 +84,13 @@ pub(crate) fn send_file_some(
 /// The number of bytes in the socket's receive buffer.
 pub(crate) fn unread_bytes(socket: &impl AsFd) -> io::Result<usize> {
     Ok(usize::try_from(rustix::io::ioctl_fionread(socket)?).unwrap_or_default())
+}
+
+/// Whether the peer's FIN or reset has arrived. Linux reports a hang-up and an error without being asked.
+pub(crate) fn is_closed_by_peer(socket: &impl AsFd) -> bool {
+    let mut polled = [PollFd::new(socket, PollFlags::RDHUP)];
+    // An interrupted call has found no event.
+    poll(&mut polled, Some(&Timespec::default())).is_ok_and(|count| count > 0)
 }
 
 /// Shuts down both directions, which ends pending calls.

@@ -347,6 +347,20 @@ fn a_peer_that_resets_ends_receives_and_sends() {
 }
 
 #[test]
+fn the_close_of_a_peer_shows_behind_unread_bytes() {
+    on_shard(|sys| async move {
+        let (connection, mut client) = pair(&sys).await;
+        client.write_all(b"unread").unwrap();
+        assert!(!sys.is_closed_by_peer(&connection));
+        drop(client);
+        while !sys.is_closed_by_peer(&connection) {
+            sys.sleep_until(sys.now().plus_ms(1)).await;
+        }
+        assert_eq!(sys.receive(&connection, BytesMut::new(), 0).await.1, &b"unread"[..]);
+    });
+}
+
+#[test]
 fn a_disconnect_ends_what_waits_and_the_peer_sees_the_end() {
     on_shard(|sys| async move {
         let (connection, mut client) = pair(&sys).await;

@@ -98,6 +98,10 @@ impl Runtime {
         connection.0.holds_more()
     }
 
+    pub(super) fn is_closed_by_peer(&self, connection: &Connection) -> bool {
+        net::is_closed_by_peer(&connection.0)
+    }
+
     pub(super) fn send(
         &self,
         connection: &Connection,

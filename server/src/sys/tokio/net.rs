@@ -168,6 +168,10 @@ impl Drop for Receiving {
     }
 }
 
+pub(super) fn is_closed_by_peer(endpoint: &Endpoint) -> bool {
+    socket::is_closed_by_peer(&endpoint.stream)
+}
+
 pub(super) fn disconnect(endpoint: &Endpoint) {
     endpoint.disconnected.set(true);
     socket::shut_down(&endpoint.stream);

@@ -1,8 +1,7 @@
 //! Transactions of a producer that adds its partitions itself, as before KIP-890. The partition leader then verifies
 //! the first batch with the coordinator, and a marker can arrive while it waits for the response.
 //!
-//! Each transaction has an epoch of its own. Within one epoch, this protocol cannot tell a late request from the next
-//! transaction.
+//! Each transaction has an epoch of its own, unless a script [continues](Transaction::continued) in the same one.
 
 use bytes::Bytes;
 use corelane_core::base::{ProducerEpoch, ProducerId, Sequence};
@@ -42,6 +41,8 @@ pub struct Transaction {
     coordinator: Partition,
     pub producer_id: i64,
     pub producer_epoch: i16,
+    /// The sequence of its batches.
+    sequence: Sequence,
     values: Vec<(Partition, Bytes)>,
 }
 
@@ -64,7 +65,15 @@ impl Clients {
             if let Some(answer) = answer.filter(|answer| answer.error_code.is_none()) {
                 let (producer_id, producer_epoch) = (answer.producer_id.0, answer.producer_epoch.0);
                 let (clients, values) = (self.clone(), Vec::new());
-                return Transaction { clients, name, coordinator, producer_id, producer_epoch, values };
+                return Transaction {
+                    clients,
+                    name,
+                    coordinator,
+                    producer_id,
+                    producer_epoch,
+                    sequence: Sequence(0),
+                    values,
+                };
             }
             self.executor().sleep_ms(RETRY_MS).await;
         }
@@ -97,6 +106,12 @@ impl Clients {
 }
 
 impl Transaction {
+    /// The next transaction in the same epoch, as librdkafka has them. It must write to the same partitions.
+    #[must_use]
+    pub fn continued(self) -> Self {
+        Self { sequence: Sequence(self.sequence.0 + 1), values: Vec::new(), ..self }
+    }
+
     /// Sends AddPartitionsToTxn.
     pub async fn add(&self, (topic, index): Partition) -> Option<ErrorCode> {
         let topic =
@@ -117,7 +132,7 @@ impl Transaction {
         let options = BatchOptions {
             producer_id: ProducerId(self.producer_id),
             producer_epoch: ProducerEpoch(self.producer_epoch),
-            base_sequence: Sequence(0),
+            base_sequence: self.sequence,
             transactional: true,
             ..BatchOptions::default()
         };

@@ -9,7 +9,7 @@ use std::task::Waker;
 
 use bytes::{Bytes, BytesMut};
 
-use super::links::Direction;
+use super::links::{Direction, Links};
 
 /// The unit that travels through a pipe.
 pub(super) enum Parcel {
@@ -29,6 +29,8 @@ pub(super) struct Pipe {
     pub(super) travelling: VecDeque<Parcel>,
     /// How many parcels, from the front, would have arrived if the link had let them pass.
     pub(super) late: usize,
+    /// Nothing arrives for now, although the link works.
+    pub(super) is_stalled: bool,
     pub(super) arrived: BytesMut,
     pub(super) held_bytes: usize,
     /// The sender has ended it; what is in it is still delivered.
@@ -74,6 +76,11 @@ impl Connection {
             (Some(from), Some(to)) if from != to => Some((from, to)),
             _ => None,
         }
+    }
+
+    /// Whether the parcels of a side arrive now.
+    pub(super) fn lets_pass(&self, side: usize, links: &Links) -> bool {
+        !self.pipes[side].is_stalled && links.let_pass(self.direction(side))
     }
 
     /// Delivers the oldest parcel that a side has sent. True if the receiver's machine has to answer with a reset.

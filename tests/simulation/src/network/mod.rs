@@ -294,6 +294,14 @@ impl Network {
         !pipe_to(&mut state.connections, end).arrived.is_empty()
     }
 
+    /// Whether the end of the connection has arrived.
+    #[must_use]
+    pub fn is_closed_by_peer(&self, end: &End) -> bool {
+        let mut state = self.state.borrow_mut();
+        let pipe = pipe_to(&mut state.connections, end);
+        pipe.broken_for_receiver || (pipe.end_arrived && pipe.travelling.is_empty())
+    }
+
     /// Whether nothing is in progress at this end.
     #[must_use]
     pub fn is_quiet(&self, end: &End) -> bool {
@@ -309,6 +317,7 @@ impl Network {
     /// # Panics
     /// If a send is begun while another is not complete: their bytes would mix.
     pub async fn send(&self, end: End, slices: Vec<Bytes>) -> io::Result<()> {
+        self.stall_if_due(&end, &slices);
         if self.is_intercepted(&end, &slices) || self.inspect(&end, &slices) == Fate::Lost {
             self.reset(&end);
         }
@@ -395,7 +404,7 @@ impl Network {
         let State { connections, links, .. } = &mut *state;
         let Some(connection) = connections.get_mut(&id) else { return };
         // Parcels stay in order behind those that are held up.
-        if connection.pipes[side].late > 0 || !links.let_pass(connection.direction(side)) {
+        if connection.pipes[side].late > 0 || !connection.lets_pass(side, links) {
             connection.pipes[side].late += 1;
         } else if connection.deliver(side) {
             self.notify_peer(&mut state, id, 1 - side, Parcel::Reset);
@@ -407,7 +416,7 @@ impl Network {
         let State { connections, links, random, .. } = state;
         let Some(connection) = connections.get_mut(&id) else { return };
         match connection.direction(side) {
-            None => connection.learn(side, &parcel),
+            None if !connection.pipes[side].is_stalled => connection.learn(side, &parcel),
             direction => {
                 let travel_ns = random.latency_ns(TRAVEL_NS) + links.delay_ns(direction);
                 self.put_on_the_way(&mut connection.pipes[side], parcel, travel_ns, (id, side));
@@ -493,7 +502,7 @@ impl Network {
         self.executor.trace(format_args!("all links are healed"));
         self.state.borrow_mut().links.heal_all();
         self.state.borrow_mut().requests.end_delays();
-        self.deliver_late();
+        self.end_stalls();
     }
 
     /// Switches a machine off without notifying its peers.
@@ -522,7 +531,7 @@ impl Network {
         let mut unknown = Vec::new();
         for (id, connection) in connections.iter_mut() {
             for side in [0, 1] {
-                if !links.let_pass(connection.direction(side)) {
+                if !connection.lets_pass(side, links) {
                     continue;
                 }
                 for _ in 0..std::mem::take(&mut connection.pipes[side].late) {

@@ -2,6 +2,9 @@
 //!
 //! A late response holds up only its own connection, as a lost packet does. So traffic on another connection between
 //! the same two machines can overtake it, which a slow link never allows.
+//!
+//! A connection can also stall at a request. That request still arrives after its sender has closed the connection,
+//! because the sender's kernel goes on retransmitting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -56,6 +59,8 @@ pub(super) struct Requests {
     /// Delay of the answers, by the sender and the API of their requests.
     delays_ms: BTreeMap<(IpAddr, ApiKey), u64>,
     late_answers: u64,
+    /// The next request of this API stalls its connection.
+    stalls_at: Option<ApiKey>,
     /// Senders and APIs whose requests are lost.
     lost: BTreeSet<(IpAddr, ApiKey)>,
     /// By the sender of the answers.
@@ -68,6 +73,7 @@ pub(super) struct Requests {
 impl Requests {
     pub(super) fn end_delays(&mut self) {
         self.delays_ms.clear();
+        self.stalls_at = None;
     }
 }
 
@@ -76,6 +82,31 @@ impl Network {
     pub fn delay_answers(&self, machine: IpAddr, api: ApiKey, delay_ms: u64) {
         self.executor.trace(format_args!("answers to {} of {machine} are delayed by {delay_ms} ms", api.name()));
         self.state.borrow_mut().requests.delays_ms.insert((machine, api), delay_ms);
+    }
+
+    /// Stalls the connection that sends the next request of one API, also if it is a test client's.
+    pub fn stall_next(&self, api: ApiKey) {
+        self.state.borrow_mut().requests.stalls_at = Some(api);
+    }
+
+    /// Whether a connection is stalled.
+    #[must_use]
+    pub fn has_stall(&self) -> bool {
+        self.state.borrow().connections.values().any(|connection| connection.pipes[0].is_stalled)
+    }
+
+    /// Delivers all that stalled connections have sent.
+    pub fn end_stalls(&self) {
+        self.state.borrow_mut().connections.values_mut().for_each(|connection| connection.pipes[0].is_stalled = false);
+        self.deliver_late();
+    }
+
+    pub(super) fn stall_if_due(&self, end: &End, frame: &[Bytes]) {
+        let State { connections, requests, .. } = &mut *self.state.borrow_mut();
+        if let Some(api) = requests.stalls_at.take_if(|api| end.0.side == 0 && api_of(frame) == Some(*api)) {
+            self.executor.trace(format_args!("connection {} stalls at {}", end.0.id, api.name()));
+            connections.entry(end.0.id).or_default().pipes[0].is_stalled = true;
+        }
     }
 
     /// Sets the faults of the answers that a machine sends from now on.

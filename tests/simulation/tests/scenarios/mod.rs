@@ -9,6 +9,7 @@ mod deletions;
 mod directories;
 mod elections;
 mod idle_followers;
+mod late_requests;
 mod owners;
 mod starts;
 mod transactions;
