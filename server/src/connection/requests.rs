@@ -363,6 +363,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         // A Fetch writes nothing, but a request behind it may.
         let may_write = request.key != ApiKey::Fetch || is_more_at_hand;
         if !overlaps {
+            request.release_early(&memory);
             let handler = changes::serve(&connections.services, self.transport, request);
             let mut response = if is_watched {
                 Box::pin(self.serve_watching(handler)).await
@@ -521,6 +522,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             }
         };
         memory.push(more);
+        postponed.request.release_early(memory);
         Ok(postponed.granted())
     }
 

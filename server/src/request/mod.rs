@@ -28,6 +28,7 @@ use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, KafkaString, R
 use corelane_core::protocol::{ApiError, ApiKey, Message, Weigh};
 
 use self::memory_budget::ResponseBudget;
+use self::memory_budget::requests::RequestMemory;
 use self::memory_budget::responses::{Account, Turn};
 use self::meter::Meter;
 use self::outcome::Refuse;
@@ -172,6 +173,20 @@ impl Request {
     /// A reader at the front of the body.
     pub(crate) fn body(&self) -> Reader {
         self.body.borrow().clone()
+    }
+
+    /// Lets a request that waits for the members of a group give all its memory back with its frame. Its coordinator
+    /// copies what it keeps, within a bound of its own.
+    pub(crate) fn release_early(&self, memory: &[RequestMemory]) {
+        if memory.is_empty() || !matches!(self.key, ApiKey::JoinGroup | ApiKey::SyncGroup) {
+            return;
+        }
+        self.body.replace_with(|body| {
+            let frame = memory.iter().fold(body.whole().clone(), |frame, memory| memory.release_all_with(frame));
+            let mut reader = Reader::new(frame).with_memory(body.memory_left(), SERVED_PART_BYTES);
+            reader.skip(body.position()).expect("the frame is the same");
+            reader
+        });
     }
 
     /// Drops this reference to the frame. The request cannot be decoded or served again afterwards.

@@ -16,6 +16,7 @@
 //! | request | waits for | when the pool is full |
 //! | --- | --- | --- |
 //! | Produce | the disk, and the verification of its transaction; with many partitions also for followers | waits |
+//! | JoinGroup, SyncGroup | its coordinator; it waits for other members without memory | as the next row |
 //! | any other | followers, the controller, or its own timeout | uses a reserve, and waits if that is full too |
 //! | the Fetch of a client that may follow | only its own timeout | also uses a second pool, which is only for these |
 
@@ -239,9 +240,11 @@ impl RequestMemory {
     /// Gives this memory back as soon as `frame` is freed, if that comes before the end of the request. The right to
     /// exceed the bound stays, because it also covers the decoded request.
     pub(crate) fn release_with(&self, frame: Bytes) -> Bytes {
-        if self.reservation.source == Source::Beyond {
-            return frame;
-        }
+        if self.reservation.source == Source::Beyond { frame } else { self.release_all_with(frame) }
+    }
+
+    /// The same, including that right. The decoded request must not outlive the frame.
+    pub(crate) fn release_all_with(&self, frame: Bytes) -> Bytes {
         Bytes::from_owner(ChargedFrame { frame, reservation: Arc::clone(&self.reservation) })
     }
 
