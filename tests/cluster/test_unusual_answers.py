@@ -13,6 +13,7 @@ from cluster.test_batches_in_flight import BATCHES, IN_FLIGHT, SETTINGS, TOPIC, 
 from harness.batch import small
 from harness.drivers import Confluent, KafkaError
 from harness.errors import (
+    DUPLICATE_SEQUENCE_NUMBER,
     INVALID_TXN_STATE,
     KAFKA_STORAGE_ERROR,
     NOT_COORDINATOR,
@@ -22,6 +23,7 @@ from harness.errors import (
 from harness.links import Links, NoLinks
 from harness.machine import NO_FLOOR, SmallDisk
 from harness.members import Group
+from harness.records import Record
 from harness.session import Session, until_ready
 from harness.transactor import END_KEEPING, Transactor
 from harness.voting_cluster import INTERNAL_TOPICS
@@ -168,6 +170,28 @@ def test_a_commit_finds_the_coordinator_that_began_its_transaction(start):
     assert_sent_away_by_node_1(scene)
     scene.delivery.result()
     until_equal(lambda: read_committed(scene, 1), list(range(BATCHES)))
+
+
+@each_library
+def test_a_duplicate_before_the_last_five_batches_is_delivered(start):
+    """Only the Java producer gets that far ahead by itself, so the test writes the later batches in its name."""
+    scene = start()
+    gate = scene.gates[2]
+    gate.allow(answers=0)
+    records = [Record(1, int(time.time() * 1000), None, b"0")]
+    submit = ThreadPoolExecutor(1).submit
+    scene.delivery = submit(scene.client.produce, scene.gates[3].address, TOPIC, records, idempotent=True)
+    scene.until("the batch is stored", lambda: gate.errors == [0])
+    with Session(scene.cluster.brokers[2].address) as session:
+        described = session.call("DescribeProducers", 0, topics=[{"name": TOPIC, "partitions": [1]}])
+        [producer] = described.topics[0].partitions[0].producers
+        identity = {"producer_id": producer.producer_id, "producer_epoch": producer.epoch}
+        for sequence in range(1, BATCHES):
+            batch = small(str(sequence).encode(), base_sequence=sequence, **identity)
+            assert session.produce(TOPIC, batch, partition=1).error == 0
+    gate.disconnect()
+    scene.assert_stored_once(1)
+    assert gate.errors == [0, DUPLICATE_SEQUENCE_NUMBER]
 
 
 @each_library

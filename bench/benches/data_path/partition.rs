@@ -62,6 +62,7 @@ fn empty_partition() -> Partition {
         compaction: None,
         producer_expiration_ms: 86_400_000,
         producers_max: 10_000,
+        broker_producers_max: None,
         verifies_transactions: false,
         tiering: None,
     };

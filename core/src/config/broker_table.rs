@@ -120,6 +120,7 @@ pub static BROKER: &[Definition] = &[
     list("cordoned.log.dirs").default("").per_broker().acts(),
     string("corelane.admin.address").default("").acts(),
     string("corelane.append.engine").default("auto").one_of(&["auto", "inline", "ring", "direct", "journal"]).acts(),
+    int("corelane.broker.max.producers").at_least(1_000).cluster_wide().acts(),
     boolean("corelane.connections.move").default("true").acts(),
     string("corelane.console.address").default("").acts(),
     password("corelane.console.password").acts(),

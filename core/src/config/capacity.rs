@@ -3,9 +3,10 @@
 use super::broker::BrokerConfig;
 use crate::limits::{CONNECTIONS_MAX, PARTITION_PRODUCERS_MAX};
 
+pub const BROKER_PRODUCERS: &str = "corelane.broker.max.producers";
 pub const COORDINATOR_PERCENT: &str = "corelane.coordinator.limit.percent";
 pub const METADATA_PERCENT: &str = "corelane.metadata.limit.percent";
-pub const PARTITION_PRODUCERS: &str = "corelane.partition.max.producers";
+const PARTITION_PRODUCERS: &str = "corelane.partition.max.producers";
 pub const SHARD_CONNECTIONS: &str = "corelane.shard.max.connections";
 
 impl BrokerConfig {
@@ -23,6 +24,12 @@ impl BrokerConfig {
     #[must_use]
     pub fn partition_producers_max(&self) -> usize {
         self.count(PARTITION_PRODUCERS).unwrap_or(PARTITION_PRODUCERS_MAX)
+    }
+
+    /// `None` if the memory of the machine decides.
+    #[must_use]
+    pub fn broker_producers_max(&self) -> Option<usize> {
+        self.count(BROKER_PRODUCERS)
     }
 
     #[must_use]

@@ -185,7 +185,8 @@ impl TopicConfig {
     #[must_use]
     pub fn has_same_defaults(one: &BrokerConfig, other: &BrokerConfig) -> bool {
         let beside = |broker: &BrokerConfig| {
-            (broker.producer_id_expiration_ms, broker.partition_producers_max(), broker.verifies_transactions)
+            let producers_max = (broker.partition_producers_max(), broker.broker_producers_max());
+            (broker.producer_id_expiration_ms, producers_max, broker.verifies_transactions)
         };
         beside(one) == beside(other)
             && TOPIC.iter().all(|definition| inherited(one, definition.name) == inherited(other, definition.name))

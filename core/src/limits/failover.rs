@@ -70,6 +70,9 @@ pub const CONFIRMATION_RETRY_MS: u64 = 2_000;
 const _: () = assert!(LIVENESS_INTERVAL_MS * 4 <= SILENCE_MS_MIN / 2, "a healthy node never seems half silent");
 const _: () = assert!(PROBE_MS_MIN + EARLY_ELECTION_STEP_MS < FAILOVER_HOLD_MS_MAX);
 
-/// The latest partitions for which a connection remembers unanswered or refused batches of a producer. It keeps up to
-/// twice as many. Older ones are treated as in Kafka, which remembers none.
-pub const IN_FLIGHT_PARTITIONS_MAX: usize = 4_096;
+/// The partitions for which a connection remembers unanswered or refused batches of a producer. Beyond them, it takes
+/// each batch for one that may follow a refused one.
+pub const IN_FLIGHT_PARTITIONS_MAX: usize = 8_192;
+
+/// A connection that has had too many of them for this long starts afresh. Producers have retried by then.
+pub const IN_FLIGHT_FULL_MS: u64 = 30_000;

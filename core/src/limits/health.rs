@@ -27,10 +27,6 @@ pub const FULL_WINDOW_WARNING_MS: u64 = 5_000;
 /// A limit is a finding once this share of it is taken.
 pub const LIMIT_WARNING_PERCENT: u64 = 80;
 
-/// The memory of one producer in one partition, and the total of a node that is a finding even without a memory limit.
-pub const PRODUCER_ENTRY_BYTES: usize = 300;
-pub const PRODUCERS_WARNING_BYTES: usize = 1024 * 1024 * 1024;
-
 /// A broker's clock is a finding once it differs by this much from the others.
 pub const CLOCK_WARNING_MS: i64 = 30_000;
 

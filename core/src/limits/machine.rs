@@ -1,6 +1,8 @@
 //! The bounds that follow the limits of the process.
 
-use super::{CACHED_FILES, CACHED_FILES_MAX, CACHED_FILES_OF_A_SHARD_MIN};
+use super::{
+    BROKER_PRODUCERS_BYTES_MAX, CACHED_FILES, CACHED_FILES_MAX, CACHED_FILES_OF_A_SHARD_MIN, PRODUCER_ENTRY_BYTES,
+};
 
 /// The limits of the process. `None` is no known limit.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,6 +18,12 @@ impl MachineLimits {
     #[must_use]
     pub fn buffer_bytes(self, usual_bytes: usize) -> usize {
         self.memory_bytes.map_or(usual_bytes, |limit| usual_bytes.min(limit / 8))
+    }
+
+    /// The producers that all partitions of a broker remember by default.
+    #[must_use]
+    pub fn producers(self) -> usize {
+        self.buffer_bytes(BROKER_PRODUCERS_BYTES_MAX) / PRODUCER_ENTRY_BYTES
     }
 
     /// Segment files that one shard keeps open for their next use. Responses may hold as many again.

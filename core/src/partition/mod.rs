@@ -35,14 +35,14 @@ use self::stored_start::StoredStart;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::base::{FilePosition, LeaderEpoch, Offset, ProducerId, Timestamp};
+use crate::base::{FilePosition, LeaderEpoch, Offset, Timestamp};
 use crate::compact::CompactCollect;
 use crate::limits::RECENT_BATCHES_MAX;
 use crate::log::aborted::AbortedTransaction;
 use crate::log::compaction::{CompactedLog, CompactedSegment, CompactionRules, LastBatches};
 use crate::log::epochs::LeaderEpochs;
 use crate::log::index::{IndexBuilder, IndexOptions, TimeEntry};
-use crate::log::producers::{EndedTransaction, ProducerStates, ProducerVerdict};
+use crate::log::producers::{EndedTransaction, ProducerRound, ProducerStates, ProducerVerdict};
 use crate::log::read_plan::BatchAt;
 use crate::log::retention::{Expired, LogEnds, RetainedSegment, RetentionRules};
 use crate::log::roll::{ActiveSegment, IncomingBatch, RollRules};
@@ -77,6 +77,8 @@ pub struct LogSettings {
     pub producer_expiration_ms: i64,
     /// `corelane.partition.max.producers`
     pub producers_max: usize,
+    /// `corelane.broker.max.producers`
+    pub broker_producers_max: Option<usize>,
     /// A transaction begins here only once its coordinator has said that it may
     /// (`transaction.partition.verification.enable`).
     pub verifies_transactions: bool,
@@ -119,7 +121,7 @@ impl Segment {
 pub enum Admission {
     /// It is in the log already. Answered like the original, once `end` is visible.
     Duplicate {
-        /// Offset that the original got.
+        /// Offset that the original got, or −1 if that is no longer remembered.
         base_offset: Offset,
         /// Append time that the original got, or −1.
         log_append_time: Timestamp,
@@ -225,7 +227,8 @@ impl Partition {
     /// In a strict topic nothing above `recovered.durable` is visible until the first sync has succeeded.
     #[must_use]
     pub fn new(settings: LogSettings, leadership: Leadership, recovered: Recovered, random: u64) -> Self {
-        let Recovered { segments, index, log_start, log_end, durable, producers, mut epochs } = recovered;
+        let Recovered { segments, index, log_start, log_end, durable, mut producers, mut epochs } = recovered;
+        producers.end_history();
         let active = segments.last().expect("a log has at least one segment");
         let written = Mark { offset: log_end, segment: active.base, bytes: active.bytes };
         assert!(log_start <= log_end, "a log starts before it ends");
@@ -422,6 +425,9 @@ impl Partition {
             ProducerVerdict::Duplicate { base_offset, timestamp, last_offset } => {
                 let log_append_time = if self.settings.log_append_time { timestamp } else { Timestamp::NONE };
                 return Admission::Duplicate { base_offset, log_append_time, end: last_offset.plus(1) };
+            }
+            ProducerVerdict::OldDuplicate { end } => {
+                return Admission::Duplicate { base_offset: Offset(-1), log_append_time: Timestamp::NONE, end };
             }
             ProducerVerdict::Reject(rejection) => {
                 let error = ApiError::new(ErrorCode(rejection.code()), rejection.to_string());
@@ -713,8 +719,13 @@ impl Partition {
         Ok(self.log_start)
     }
 
-    /// Forgets producers that were silent for too long.
-    pub fn expire_producers(&mut self, from: ProducerId, wall: Timestamp) -> Option<ProducerId> {
-        self.producers.expire(from, wall, self.settings.producer_expiration_ms)
+    /// See [`ProducerStates::begin_round`]. The partition's own limit may keep fewer than `producers_kept`.
+    pub fn begin_producer_round(&mut self, producers_kept: usize, wall: Timestamp) -> Option<ProducerRound> {
+        let kept = producers_kept.min(self.producers.limit());
+        self.producers.begin_round(kept, wall, self.settings.producer_expiration_ms)
+    }
+
+    pub fn continue_producer_round(&mut self, round: ProducerRound) -> Option<ProducerRound> {
+        self.producers.continue_round(round)
     }
 }

@@ -97,6 +97,15 @@ impl Partition {
         self.replicated.map_or(self.acknowledged(), |replicated| replicated.min(self.acknowledged()))
     }
 
+    /// Precedes the batches of a leader's response. Those below its high watermark may be of any age.
+    pub fn expect_replicated(&mut self, leader_high_watermark: Offset, wall: Timestamp) {
+        if leader_high_watermark > self.log_end {
+            self.producers.expect_history(leader_high_watermark, wall);
+        } else {
+            self.producers.end_history();
+        }
+    }
+
     /// Admits a batch of the leader unchanged and without validation. `marker` is the content of a control batch.
     /// `after` is the end of the previous batch in the leader's log: if that batch was not appended here, this one must
     /// not be either.

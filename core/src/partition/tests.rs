@@ -19,6 +19,7 @@ fn settings(flush_messages: i64) -> LogSettings {
         compaction: None,
         producer_expiration_ms: 86_400_000,
         producers_max: 10_000,
+        broker_producers_max: None,
         verifies_transactions: false,
         tiering: None,
     }

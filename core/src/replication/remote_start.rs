@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::base::{LeaderEpoch, Offset};
+use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::log::epochs::LeaderEpochs;
 use crate::log::producers::ProducerStates;
 use crate::record::{Batch, BatchError, EndMarker};
@@ -118,6 +118,12 @@ impl ProducerReplay {
         let producers = ProducerStates::from_snapshot(snapshot, end)
             .map_err(|error| InvalidObject(format!("its producer snapshot cannot be read: {error}")))?;
         Ok(Self { producers, next: end, incomplete: Bytes::new() })
+    }
+
+    /// Bounds the producers that a long replay collects: see [`ProducerStates::expect_history`].
+    pub fn limit_producers(&mut self, producers_max: usize, wall: Timestamp) {
+        self.producers.set_limit(producers_max);
+        self.producers.expect_history(Offset(i64::MAX), wall);
     }
 
     /// Takes the next bytes of a segment, of which the batches below `end` count. `is_last` says that the segment ends

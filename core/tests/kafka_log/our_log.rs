@@ -74,6 +74,8 @@ impl OurLog {
             ProducerVerdict::Duplicate { base_offset, last_offset, timestamp } => {
                 return Outcome::Stored(base_offset.0, last_offset.0, timestamp.0);
             }
+            // Kafka takes it for out of order.
+            ProducerVerdict::OldDuplicate { .. } => return Outcome::Refused(45, Vec::new()),
             ProducerVerdict::Reject(rejection) => return Outcome::Refused(rejection.code(), Vec::new()),
         }
         self.producers.append(valid.header(), base, max_timestamp);

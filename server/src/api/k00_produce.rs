@@ -74,6 +74,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     request.peer.affinity.note(appends.owners());
     let place = |position: ResultPosition, result: AppendResult| {
+        let result =
+            result.and_then(|it| if it.base_offset < Offset(0) { Err(old_duplicate(request)) } else { Ok(it) });
         position.note_result(request, result.as_ref().map_or_else(|error| error.code, |_| ErrorCode::NONE));
         let topic = response.responses.get_mut(position.topic).expect("placed by this request");
         *topic.partition_responses.get_mut(position.partition).expect("placed by this request") =
@@ -287,7 +289,7 @@ impl<S: ShardSys> Produce<'_, S> {
             Sequences { epoch: header.producer_epoch(), first: header.base_sequence(), last: header.last_sequence() };
         let mut in_flight = self.request.peer.in_flight.borrow_mut();
         in_flight.reserve(self.batch_count.min(EXPECTED_BATCHES_MAX));
-        Some(in_flight.arrived(key, sequences))
+        Some(in_flight.arrived(key, sequences, self.services.shard.sys.recent()))
     }
 
     fn has_valid_acks(&self) -> bool {
@@ -386,6 +388,20 @@ fn known_to(version: i16, error: AppendError) -> AppendError {
         code => code,
     };
     AppendError { code, ..error }
+}
+
+/// The answer to a batch whose sequences are stored, but not among the last five batches of its producer.
+///
+/// Clients take DUPLICATE_SEQUENCE_NUMBER for success, and Kafka never sends it. A client that gives old sequences to
+/// new records would lose them, so an unknown one gets Kafka's answer.
+#[cold]
+fn old_duplicate(request: &Request) -> AppendError {
+    let code = if forced_refresh::is_known(&request.peer.software()) {
+        ErrorCode::DUPLICATE_SEQUENCE_NUMBER
+    } else {
+        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+    };
+    AppendError::new(code, "records with these sequences are stored already")
 }
 
 fn partition_response(index: i32, result: AppendResult) -> PartitionProduceResponse {

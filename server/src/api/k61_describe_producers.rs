@@ -1,6 +1,5 @@
 //! DescribeProducers: lists the producers that have written to partitions lately.
 
-use corelane_core::base::Offset;
 use corelane_core::metadata::{check_topic_name, quoted};
 use corelane_core::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use corelane_core::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
@@ -15,7 +14,6 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::Producers;
-use crate::storage::transactions::producers::ActiveProducer;
 use crate::task_sync::collect_paced;
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
@@ -57,24 +55,13 @@ fn topic_error(catalog: &Catalog, name: &str) -> Option<(ErrorCode, String)> {
     catalog.topic_by_name(name).is_none().then(|| (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message.to_owned()))
 }
 
-fn partition_response(index: i32, producers: Result<Option<Vec<ActiveProducer>>, ErrorCode>) -> PartitionResponse {
-    let producers = match producers {
-        Ok(Some(producers)) => producers,
-        Ok(None) => return refused(index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-        Err(error) => return refused(index, error),
-    };
-    let state = |ActiveProducer { id, entry }: ActiveProducer| ProducerState {
-        producer_id: id,
-        producer_epoch: i32::from(entry.epoch.0),
-        last_sequence: entry.last_sequence(),
-        last_timestamp: entry.last_timestamp,
-        coordinator_epoch: entry.coordinator_epoch,
-        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
-    };
-    PartitionResponse {
-        partition_index: index,
-        active_producers: producers.into_iter().map(state).collect(),
-        ..Default::default()
+fn partition_response(index: i32, producers: Result<Option<Vec<ProducerState>>, ErrorCode>) -> PartitionResponse {
+    match producers {
+        Ok(Some(active_producers)) => {
+            PartitionResponse { partition_index: index, active_producers, ..Default::default() }
+        }
+        Ok(None) => refused(index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        Err(error) => refused(index, error),
     }
 }
 

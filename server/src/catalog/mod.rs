@@ -40,6 +40,7 @@ use crate::storage::moves::table::LogMoves;
 use crate::storage::remote::memory::NodeDownloads;
 use crate::storage::transactions::marker_requests::MarkerRequests;
 use crate::transport::order::ChangeOrder;
+use crate::storage::transactions::producer_limit::ProducerTotal;
 
 /// A topic with its effective settings.
 #[derive(Clone, Debug)]
@@ -115,6 +116,7 @@ pub struct StartFacts {
     pub(crate) plan_progress: Arc<Mutex<Option<PlanProgress>>>,
     pub(crate) cleaning_permits: Arc<CleaningPermits>,
     pub(crate) retention_clock: Arc<SharedClock>,
+    pub(crate) producer_total: Arc<ProducerTotal>,
     pub(crate) remote_downloads: Arc<NodeDownloads>,
     pub(crate) share_sessions: Arc<SessionDirectory>,
     pub(crate) marker_requests: Arc<MarkerRequests>,
@@ -372,6 +374,7 @@ pub(crate) fn log_settings(config: &TopicConfig, broker: &BrokerConfig) -> LogSe
         compaction: config.compaction_rules(),
         producer_expiration_ms: broker.producer_id_expiration_ms,
         producers_max: broker.partition_producers_max(),
+        broker_producers_max: broker.broker_producers_max(),
         verifies_transactions: broker.verifies_transactions,
     }
 }

@@ -18,9 +18,14 @@ const PRODUCE_VERSION_MIN: i16 = 10;
 const FETCH_VERSION_MIN: i16 = 13;
 
 /// Whether the client waits for its batches at the old leader before it sends any to the new one. The Java producer
-/// does not, and the new leader would no longer recognize the late retry as a duplicate.
+/// does not, and the new leader would no longer know the offset of the late retry.
 fn drains_old_leader(software: &ClientSoftware) -> bool {
     matches!(&*software.name, FRANZ_GO | "corelane") || is_librdkafka(software)
+}
+
+/// Whether answers that Kafka never gives are checked against the source of this client.
+pub(crate) fn is_known(software: &ClientSoftware) -> bool {
+    software.name == JAVA_CLIENT || drains_old_leader(software)
 }
 
 pub(crate) fn is_librdkafka(software: &ClientSoftware) -> bool {
@@ -33,7 +38,7 @@ pub(super) fn suits_producer(software: &ClientSoftware, version: i16) -> bool {
 }
 
 pub(crate) fn suits_consumer(software: &ClientSoftware, version: i16) -> bool {
-    version >= FETCH_VERSION_MIN && (software.name == JAVA_CLIENT || drains_old_leader(software))
+    version >= FETCH_VERSION_MIN && is_known(software)
 }
 
 /// Whether a produce error with this message names no leader (KIP-951). Both messages come from the leader itself.

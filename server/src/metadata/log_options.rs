@@ -49,6 +49,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         tail_cache: Rc::clone(&shard.tail_cache),
         due_logs: Rc::default(),
         retention_clock: Arc::default(),
+        producer_total: Arc::default(),
         remote_tier: None,
         // The metadata log has no producer transactions.
         verify_with_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),

@@ -60,6 +60,7 @@ use crate::storage::PartitionLog;
 use crate::storage::cleanup::clock::SharedClock;
 use crate::storage::files::checkpoints::CheckpointScope;
 use crate::storage::files::log_directories::FailingLogs;
+use crate::storage::transactions::producer_limit::ProducerTotal;
 use crate::sys::Class;
 use crate::task_sync::{Either, Slot, all_of, first_of};
 
@@ -192,6 +193,7 @@ async fn lead<S: ShardSys>(
         plan_progress: Arc::default(),
         cleaning_permits: Arc::default(),
         retention_clock: Arc::new(SharedClock::new(config.takes_members())),
+        producer_total: Arc::new(ProducerTotal::new(shard.settings.machine.producers())),
         cleanly_stopped: first.cleanly_stopped,
         share_sessions: Arc::default(),
         marker_requests: Arc::default(),

@@ -83,8 +83,8 @@ pub(super) fn serve<S: ShardSys>(
             all_of(collect_paced(&shard.sys, deleted).await).await
         },
         Producers(Producers(keys, account)) => {
-            let found = keys.into_iter().map(|key| producers(shard.partitions.get(key).filter(|_| account.is_open())));
-            let charged = found.map(|it| it.filter(|producers| account.charge(size_of_val(producers.as_slice()))));
+            let logs = keys.into_iter().map(|key| shard.partitions.get(key).filter(|_| account.is_open()));
+            let charged = logs.map(|log| producers(&*log?, |bytes| account.charge(bytes)));
             collect_paced(&shard.sys, charged).await
         },
         AwaitLogs(AwaitLogs(keys)) => shard.partitions.count_failed_openings(&keys).await,

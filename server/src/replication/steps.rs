@@ -257,6 +257,7 @@ async fn append<S: ShardSys>(
         // Order: on a full disk, the append begins a new segment if it knows that all records before it are deleted.
         apply(log, offsets);
     }
+    log.machine.borrow_mut().expect_replicated(offsets.high_watermark, shard.sys.recent_wall());
     let bytes = records.size_bytes();
     let mut must_sync = false;
     let batches = records.into_batches().inspect(|batch| must_sync = must_sync || needs_sync(shard, log, batch));

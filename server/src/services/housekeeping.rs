@@ -9,9 +9,7 @@ use std::sync::Arc;
 
 use corelane_core::compact::CompactSort;
 use corelane_core::config::LogCleanupConfig;
-use corelane_core::limits::{
-    CLEANER_ROUND_MS_MAX, CLEANER_ROUND_MS_MIN, PRODUCER_EXPIRY_INTERVAL_MS, RESUME_INTERVAL_MS,
-};
+use corelane_core::limits::{CLEANER_ROUND_MS_MAX, CLEANER_ROUND_MS_MIN, PRODUCER_ROUND_MS, RESUME_INTERVAL_MS};
 
 use super::Services;
 use crate::logging::loggers;
@@ -158,8 +156,10 @@ async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<(Wea
 /// Periodically forgets the producers that were silent for too long.
 pub(crate) async fn expire_producers<S: ShardSys>(shard: Rc<Shard<S>>) {
     loop {
-        shard.sys.sleep_until(shard.sys.now().plus_ms(PRODUCER_EXPIRY_INTERVAL_MS)).await;
+        shard.sys.sleep_until(shard.sys.now().plus_ms(PRODUCER_ROUND_MS)).await;
+        shard.catalog().start.producer_total.allow_warning();
         for (_, log) in &shard.partitions.all() {
+            shard.sys.pace_small_step().await;
             log.expire_producers().await;
         }
     }

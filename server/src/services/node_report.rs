@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use corelane_control::controller::metadata_percent;
 use corelane_control::health::{Blocked, Certificate, Disk, NodeReport, Operations, Usage};
 use corelane_core::config::queues;
-use corelane_core::limits::{PRODUCER_ENTRY_BYTES, PRODUCERS_WARNING_BYTES, percent};
+use corelane_core::limits::{PRODUCER_ENTRY_BYTES, percent};
 
 use super::{Services, remote_report};
 use crate::settings::program_version;
@@ -105,18 +105,19 @@ pub(crate) async fn usage<S: ShardSys>(services: &Services<S>, connections: usiz
         producers.push(log.machine.borrow().producers().len());
         shard.sys.pace_small_step().await;
     }
-    let most_producers = producers.iter().copied().fold(0, usize::max);
+    let total = &catalog.start.producer_total;
+    let producers_max = total.limit(catalog.broker.broker_producers_max());
     Usage {
         blocked: Box::pin(blocked(services)).await,
         remote: remote_report::collect(shard),
         groups_percent: coordination.groups.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
         transactions_percent: coordination.transactions.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
-        producers_percent: percent(most_producers, catalog.broker.partition_producers_max()),
+        producers_percent: percent(total.producers(), producers_max),
         connections_percent: percent(connections, catalog.broker.shard_connections_max()),
         metadata_percent: metadata_percent(&catalog.image, &catalog.broker),
         descriptors: (producers.len() + connections) as u64,
         descriptors_max: machine.descriptors.map(|limit| limit as u64),
         producer_bytes: (producers.iter().sum::<usize>() * PRODUCER_ENTRY_BYTES) as u64,
-        producer_warning_bytes: Some(machine.buffer_bytes(PRODUCERS_WARNING_BYTES) as u64),
+        producer_warning_bytes: Some((machine.producers() * PRODUCER_ENTRY_BYTES) as u64),
     }
 }

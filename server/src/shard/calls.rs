@@ -34,6 +34,7 @@ use corelane_core::id_map::IdMap;
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
+use corelane_core::protocol::messages::describe_producers_response::ProducerState;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionRequest, AlterPartitionResponse,
@@ -70,7 +71,6 @@ use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
 use crate::storage::remote::{Freshness, HistoryResult, MetadataUnavailable, SampledSegment};
 use crate::storage::transactions::marker_requests::Unposted;
-use crate::storage::transactions::producers::ActiveProducer;
 use crate::sys::Class;
 use crate::task_sync::Slot;
 use crate::transport::order::SendTime;
@@ -192,7 +192,7 @@ calls! { <File>
     /// Writes markers that end transactions. One result for each, by the deadline if there is one.
     WriteMarkers(Vec<MarkerItem>, Option<MarkerTimes>, Option<Unposted>) -> Vec<Result<(), ErrorCode>>;
     /// Lists the active producers of partitions; `None` for a partition that is not here.
-    Producers(Vec<PartitionKey>, Arc<Account>) -> Vec<Option<Vec<ActiveProducer>>>;
+    Producers(Vec<PartitionKey>, Arc<Account>) -> Vec<Option<Vec<ProducerState>>>;
     /// Waits for those of these logs that are being opened. Returns the number of logs that are not open then.
     AwaitLogs(Vec<PartitionKey>) -> usize;
 

@@ -3,8 +3,6 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use corelane_core::base::ProducerId;
-use corelane_core::config::capacity::PARTITION_PRODUCERS;
 use corelane_core::id_map::IdSet;
 
 use super::{PartitionKey, PartitionLog, State};
@@ -51,7 +49,6 @@ impl<S: Sys> PartitionLog<S> {
     /// Called several times a second while the log is among the [`DueLogs`].
     pub(crate) fn run_housekeeping(self: &Rc<Self>) {
         self.is_housekeeping_due.set(false);
-        self.warn_of_forgotten_producers();
         if !self.needs_housekeeping() {
             return;
         }
@@ -64,33 +61,6 @@ impl<S: Sys> PartitionLog<S> {
             }
             State::Paused => self.reopen_if_due(),
             State::Serving | State::Fenced | State::Closed => {}
-        }
-    }
-
-    fn warn_of_forgotten_producers(&self) {
-        let machine = self.machine.borrow();
-        let producers = machine.producers();
-        if producers.len() >= producers.limit()
-            && producers.has_forgotten_recent(self.sys.recent_wall())
-            && !self.has_warned_of_producers.replace(true)
-        {
-            tracing::warn!(
-                partition = %self.name, limit = producers.limit(),
-                "a recent producer is forgotten, so its retry would be stored as a duplicate; reuse producers, or \
-                 raise {PARTITION_PRODUCERS}"
-            );
-        }
-    }
-
-    /// Forgets the producers that were silent for too long.
-    pub(crate) async fn expire_producers(&self) {
-        self.has_warned_of_producers.set(false);
-        let mut next = Some(ProducerId(i64::MIN));
-        while let Some(from) = next
-            && self.state.get() == State::Serving
-        {
-            next = self.machine.borrow_mut().expire_producers(from, self.sys.recent_wall());
-            self.sys.pace().await;
         }
     }
 

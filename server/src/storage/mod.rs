@@ -46,6 +46,7 @@
 //! | | `tail`, `tail_cache` | keep the newest writes in memory for readers at the end |
 //! | | `watches` | notifies readers when a log changes |
 //! | [`transactions`] | `producers` | writes producer snapshots |
+//! | | `producer_limit` | bounds the producers of all logs |
 //! | | `index` | stores aborted transactions |
 //! | | `verification` | holds batches until their transaction is verified (KIP-890) |
 //! | | `markers_in_progress` | lets a repeated transaction marker wait for the first |
@@ -127,6 +128,7 @@ use self::read::watches::Watches;
 use self::remote::RemoteLog;
 use self::remote::takeover::Takeover;
 use self::transactions::markers_in_progress::MarkersInProgress;
+use self::transactions::producer_limit::CountedProducers;
 use self::transactions::verification::PendingVerifications;
 use self::writer::LogWriter;
 use crate::counters::latency::Stages;
@@ -192,8 +194,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     pub(crate) writer: Rc<LogWriter<S>>,
     due_logs: Rc<DueLogs>,
     is_housekeeping_due: Cell<bool>,
-    /// Limits a warning to one for each expiry of producers.
-    has_warned_of_producers: Cell<bool>,
+    counted_producers: CountedProducers,
 
     /// Held by the one task that removes or replaces segments, or reopens or closes the log.
     maintenance: Mutex,

@@ -25,6 +25,7 @@ mod members;
 mod metadata_snapshots;
 mod ordered;
 mod overload;
+mod producer_limit;
 mod provoked;
 mod quorum;
 mod quorum_judge;

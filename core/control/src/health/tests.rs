@@ -117,7 +117,7 @@ fn each_fault_gives_one_finding() {
         (|it| own(it).ignoring_queue_settings.push(NodeId(2)), "ignored by broker 2"),
         (|it| own(it).usage.groups_percent = 80, "80 % of the limit on the groups"),
         (|it| own(it).usage.transactions_percent = 80, "transactional ids"),
-        (|it| own(it).usage.producers_percent = 80, "producers of a partition"),
+        (|it| own(it).usage.producers_percent = 80, "limit on idempotent producers"),
         (|it| own(it).usage.connections_percent = 80, "connections of a shard"),
         (|it| own(it).usage.metadata_percent = 80, "ACLs"),
         (|it| own(it).usage.descriptors += 1, "open files"),

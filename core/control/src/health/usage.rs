@@ -1,7 +1,7 @@
 //! How close a node is to its limits.
 
 use corelane_core::base::NodeId;
-use corelane_core::config::capacity::{COORDINATOR_PERCENT, METADATA_PERCENT, PARTITION_PRODUCERS, SHARD_CONNECTIONS};
+use corelane_core::config::capacity::{BROKER_PRODUCERS, COORDINATOR_PERCENT, METADATA_PERCENT, SHARD_CONNECTIONS};
 use corelane_core::limits::LIMIT_WARNING_PERCENT;
 
 use super::finding::size;
@@ -9,7 +9,7 @@ use super::json::json_struct;
 use super::{Blocked, Finding, Kind, Remote};
 
 json_struct! {
-    /// Each share is that of the fullest coordinator, partition, shard or kind of metadata.
+    /// Each share is that of the fullest coordinator, shard or kind of metadata. That of producers is the broker's.
     Usage {
         groups_percent: u64,
         transactions_percent: u64,
@@ -55,11 +55,10 @@ impl Usage {
             }
         };
         let refusal = "At the limit, new ones are refused.";
-        let duplicates = "At the limit, the oldest is forgotten, and its retry would be stored as a duplicate.";
         for (percent, what, cause, setting) in [
             (self.groups_percent, "the groups and offsets of a coordinator", refusal, COORDINATOR_PERCENT),
             (self.transactions_percent, "the transactional ids of a coordinator", refusal, COORDINATOR_PERCENT),
-            (self.producers_percent, "the producers of a partition", duplicates, PARTITION_PRODUCERS),
+            (self.producers_percent, "idempotent producers", refusal, BROKER_PRODUCERS),
             (self.metadata_percent, "topics, settings, ACLs, quotas, users or tokens", refusal, METADATA_PERCENT),
         ] {
             let command = format!("configs alter --broker-defaults --add-config {setting}=VALUE");

@@ -11,10 +11,14 @@
 //! So a batch that *follows* an unanswered or refused one gets a retriable error if it does not continue the log. A
 //! producer retries from its oldest batch, which follows nothing. A real gap therefore shows at the first retry, and no
 //! timer is needed.
+//!
+//! Once a connection has lacked the room to note a batch, any batch without an entry may follow a refused one.
 
-use crate::base::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use std::collections::hash_map::Entry;
+
+use crate::base::{Monotonic, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 use crate::id_map::IdMap;
-use crate::limits::{IN_FLIGHT_IDLE_ENTRIES_MAX, IN_FLIGHT_PARTITIONS_MAX};
+use crate::limits::{IN_FLIGHT_FULL_MS, IN_FLIGHT_IDLE_ENTRIES_MAX, IN_FLIGHT_PARTITIONS_MAX};
 use crate::protocol::ErrorCode;
 
 /// A producer in one partition.
@@ -47,28 +51,43 @@ pub struct SentBatch {
 /// Each entry reaches from the start of the latest batch to the highest sequence that was sent.
 #[derive(Debug, Default)]
 pub struct InFlightBatches {
-    recent: IdMap<ProducerPartition, Sequences>,
-    /// The entries from before `recent` was last full. A batch that was retried at another broker leaves one behind.
-    older: IdMap<ProducerPartition, Sequences>,
+    entries: IdMap<ProducerPartition, Sequences>,
+    /// A batch that was not noted, or whose entry was cleared, may have been refused.
+    has_overflowed: bool,
+    /// The first overflow since the entries were last cleared. A batch that was retried at another broker leaves an
+    /// entry behind, so they need not go by themselves.
+    full_since: Option<Monotonic>,
 }
 
 impl InFlightBatches {
     /// Makes room for the batches of a request at once.
     pub fn reserve(&mut self, batches: usize) {
-        if self.recent.is_empty() {
-            self.recent.reserve(batches.min(IN_FLIGHT_PARTITIONS_MAX));
+        if self.entries.is_empty() {
+            self.entries.reserve(batches.min(IN_FLIGHT_PARTITIONS_MAX));
         }
     }
 
     /// Notes a batch. Batches must be noted in the order of their arrival.
-    pub fn arrived(&mut self, key: ProducerPartition, sequences: Sequences) -> SentBatch {
-        if self.recent.len() >= IN_FLIGHT_PARTITIONS_MAX {
-            self.older = std::mem::take(&mut self.recent);
+    pub fn arrived(&mut self, key: ProducerPartition, sequences: Sequences, now: Monotonic) -> SentBatch {
+        let is_unnoted = self.entries.len() >= IN_FLIGHT_PARTITIONS_MAX && !self.entries.contains_key(&key);
+        if is_unnoted {
+            self.has_overflowed = true;
+            if now >= self.full_since.get_or_insert(now).plus_ms(IN_FLIGHT_FULL_MS) {
+                self.entries.clear();
+                self.full_since = None;
+            }
         }
-        let open = self.recent.entry(key).or_insert_with(|| self.older.remove(&key).unwrap_or(sequences));
-        if open.epoch != sequences.epoch {
-            *open = sequences;
+        let may_follow = self.has_overflowed && sequences.first != Sequence(0);
+        if is_unnoted {
+            return SentBatch { key, sequences, follows: may_follow };
         }
+        let open = match self.entries.entry(key) {
+            Entry::Occupied(open) if open.get().epoch == sequences.epoch => open.into_mut(),
+            other => {
+                other.insert_entry(sequences);
+                return SentBatch { key, sequences, follows: may_follow };
+            }
+        };
         let follows = is_before(open.first, sequences.first) && !is_before(open.last.plus(1), sequences.first);
         open.first = sequences.first;
         if is_before(open.last, sequences.last) {
@@ -83,12 +102,10 @@ impl InFlightBatches {
         if code.is_retriable() || (follows && !code.is_none()) {
             return;
         }
-        for entries in [&mut self.recent, &mut self.older] {
-            if entries.get(&key).is_some_and(|open| open.epoch == sequences.epoch && open.last == sequences.last) {
-                entries.remove(&key);
-                if entries.is_empty() && entries.capacity() > IN_FLIGHT_IDLE_ENTRIES_MAX {
-                    *entries = IdMap::default();
-                }
+        if self.entries.get(&key).is_some_and(|open| open.epoch == sequences.epoch && open.last == sequences.last) {
+            self.entries.remove(&key);
+            if self.entries.is_empty() && self.entries.capacity() > IN_FLIGHT_IDLE_ENTRIES_MAX {
+                self.entries = IdMap::default();
             }
         }
     }
@@ -108,10 +125,14 @@ mod tests {
     const INVALID: Option<ErrorCode> = Some(ErrorCode::INVALID_RECORD);
 
     fn send(batches: &mut InFlightBatches, producer: usize, epoch: i16, sequence: i32) -> SentBatch {
+        send_at(batches, producer, epoch, sequence, Monotonic(0))
+    }
+
+    fn send_at(batches: &mut InFlightBatches, producer: usize, epoch: i16, sequence: i32, now: Monotonic) -> SentBatch {
         let producer = ProducerId(i64::try_from(producer).expect("it is small"));
         let first = Sequence(sequence);
         let key = ProducerPartition { index: PartitionIndex(0), topic_hash: 0, producer };
-        batches.arrived(key, Sequences { epoch: ProducerEpoch(epoch), first, last: first })
+        batches.arrived(key, Sequences { epoch: ProducerEpoch(epoch), first, last: first }, now)
     }
 
     #[test]
@@ -142,12 +163,26 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_partitions_are_remembered() {
+    fn no_refusal_is_overlooked_beyond_the_limit() {
         let mut batches = InFlightBatches::default();
-        for producer in 0..=3 * IN_FLIGHT_PARTITIONS_MAX {
-            send(&mut batches, producer, 0, 0);
-            assert!(batches.recent.len() + batches.older.len() <= 2 * IN_FLIGHT_PARTITIONS_MAX);
+        let producers = 0..3 * IN_FLIGHT_PARTITIONS_MAX;
+        for sequence in [0, 1] {
+            for producer in producers.clone() {
+                assert_eq!(send(&mut batches, producer, 0, sequence).follows, sequence == 1);
+            }
         }
-        assert!(send(&mut batches, 2 * IN_FLIGHT_PARTITIONS_MAX, 0, 1).follows);
+        assert_eq!(batches.entries.len(), IN_FLIGHT_PARTITIONS_MAX);
+        assert!(producers.into_iter().all(|producer| !send(&mut batches, producer, 0, 0).follows));
+    }
+
+    #[test]
+    fn a_retry_gets_through_although_the_entries_of_others_never_go() {
+        let mut batches = InFlightBatches::default();
+        for producer in 1..=IN_FLIGHT_PARTITIONS_MAX {
+            send(&mut batches, producer, 0, 0);
+        }
+        let times = [0, IN_FLIGHT_FULL_MS - 1, IN_FLIGHT_FULL_MS, IN_FLIGHT_FULL_MS, IN_FLIGHT_FULL_MS];
+        let marks = times.map(|ms| send_at(&mut batches, 0, 0, 7, Monotonic(0).plus_ms(ms)).follows);
+        assert_eq!(marks, [true, true, true, true, false]);
     }
 }

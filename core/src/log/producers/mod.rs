@@ -2,16 +2,18 @@
 //!
 //! A batch is checked and recorded before it is written, because batches are appended in groups and each is checked
 //! against those before it. If the write fails, the partition is fenced and this state is discarded, so nothing is ever
-//! rolled back.
+//! rolled back. Only `forgetting` removes a producer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::forgetting::History;
 use super::aborted::AbortedTransaction;
 use crate::base::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use crate::limits::{PARTITION_PRODUCERS_MAX, PRODUCER_BATCHES_MAX, PRODUCER_RETRY_MS, PRODUCERS_PER_STEP_MAX};
+use crate::limits::{PARTITION_PRODUCERS_MAX, PRODUCER_BATCHES_MAX, PRODUCER_EARLIER_RECORDS_MAX};
 use crate::protocol::ErrorCode;
 use crate::record::{BatchHeader, EndMarker};
 
+mod forgetting;
 pub mod in_flight;
 mod recent_batches;
 mod snapshot;
@@ -21,6 +23,7 @@ mod tests;
 /// The sequence of a coordinator's batch. It needs none, because it is the only writer of its records.
 const NO_SEQUENCE: Sequence = Sequence(-1);
 
+pub use forgetting::ProducerRound;
 pub use recent_batches::RECENT_BATCHES_FILE;
 pub use snapshot::{SnapshotBuilder, SnapshotError};
 
@@ -38,6 +41,11 @@ pub enum ProducerVerdict {
         /// Largest timestamp of the original as stored.
         timestamp: Timestamp,
     },
+    /// Its sequences are stored, but their offsets are no longer remembered.
+    OldDuplicate {
+        /// The original lies below this offset.
+        end: Offset,
+    },
     /// It is refused.
     Reject(ProducerRejection),
 }
@@ -45,7 +53,7 @@ pub enum ProducerVerdict {
 /// Why a batch is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerRejection {
-    /// A batch before this one is missing, or this one is older than those remembered.
+    /// A batch before this one is missing, or this one is not known to be stored.
     #[error("sequence {found} where {expected} is next")]
     OutOfOrderSequence {
         /// Sequence that would have been accepted.
@@ -110,6 +118,11 @@ impl StoredBatch {
         // Back across the wrap from the largest sequence to 0.
         Sequence(self.last_sequence.0.wrapping_sub(self.offset_delta) & i32::MAX)
     }
+
+    /// The sequences from `sequence` up to its first one, across the wrap.
+    fn distance_from(&self, sequence: Sequence) -> i32 {
+        self.base_sequence().0.wrapping_sub(sequence.0) & i32::MAX
+    }
 }
 
 /// A transaction that has ended in this partition, by its marker.
@@ -140,12 +153,15 @@ pub struct ProducerEntry {
     pub epoch: ProducerEpoch,
     /// Epoch of the coordinator that ended its last transaction here; −1 is none.
     pub coordinator_epoch: i32,
-    /// Largest timestamp of its last batch, or that of its last marker. Decides when it is forgotten.
+    /// Largest timestamp of its last batch, or that of its last marker. Decides when it expires.
     pub last_timestamp: Timestamp,
     /// First offset of its open transaction.
     pub transaction_start: Option<Offset>,
-    /// Last offset of its batches and markers; −1 if a snapshot did not have it.
-    last_written: Offset,
+    /// The round of its last batch or marker.
+    round: u32,
+    /// So many sequences directly before `batches` are known to be stored. An unknown producer may begin with any
+    /// sequence, so a lower one alone proves nothing.
+    earlier_records: i32,
     /// Its last batches of this epoch, oldest first.
     batches: Vec<StoredBatch>,
 }
@@ -157,7 +173,8 @@ impl ProducerEntry {
             coordinator_epoch: -1,
             last_timestamp: Timestamp::NONE,
             transaction_start: None,
-            last_written: Offset(-1),
+            round: 0,
+            earlier_records: 0,
             batches: Vec::new(),
         }
     }
@@ -183,14 +200,35 @@ impl ProducerEntry {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();
+            self.earlier_records = 0;
         }
     }
 
     fn remember(&mut self, batch: StoredBatch) {
-        if self.batches.len() >= PRODUCER_BATCHES_MAX {
-            self.batches.remove(0);
+        match self.batches.len() {
+            // A short-lived producer often writes only once.
+            0 => self.batches.reserve_exact(1),
+            1 => self.batches.reserve_exact(PRODUCER_BATCHES_MAX - 1),
+            PRODUCER_BATCHES_MAX.. => self.forget_oldest_batch(),
+            _ => {}
         }
         self.batches.push(batch);
+    }
+
+    fn forget_oldest_batch(&mut self) {
+        let oldest = self.batches.remove(0);
+        // A gap remains where a leader had forgotten the producer, or where a recovery missed a batch.
+        let is_continued = self.batches.first().is_some_and(|next| next.distance_from(oldest.last_sequence) == 1);
+        if is_continued {
+            self.add_earlier(oldest);
+        } else {
+            self.earlier_records = 0;
+        }
+    }
+
+    fn add_earlier(&mut self, batch: StoredBatch) {
+        let records = self.earlier_records.saturating_add(batch.offset_delta).saturating_add(1);
+        self.earlier_records = records.min(PRODUCER_EARLIER_RECORDS_MAX);
     }
 
     /// Inserts an older batch in offset order, and keeps the last five.
@@ -199,28 +237,38 @@ impl ProducerEntry {
         if index == self.batches.len() || self.batches.iter().any(|known| known.last_offset == batch.last_offset) {
             return;
         }
-        self.batches.insert(index, batch);
-        if self.batches.len() > PRODUCER_BATCHES_MAX {
-            self.batches.remove(0);
+        if self.batches.len() < PRODUCER_BATCHES_MAX {
+            self.batches.insert(index, batch);
+        } else if index > 0 {
+            self.batches.insert(index, batch);
+            self.forget_oldest_batch();
+        } else if self.batches.first().map(|it| it.distance_from(batch.last_sequence)) == Some(self.earlier_records + 1)
+        {
+            self.add_earlier(batch);
         }
     }
 
-    fn find(&self, header: &BatchHeader) -> Option<&StoredBatch> {
+    /// The verdict on a batch that is stored already.
+    fn find(&self, header: &BatchHeader) -> Option<ProducerVerdict> {
         if self.epoch != header.producer_epoch() {
             return None;
         }
         let wanted = (header.base_sequence(), header.last_sequence());
-        self.batches.iter().find(|batch| (batch.base_sequence(), batch.last_sequence) == wanted)
+        if let Some(original) = self.batches.iter().find(|it| (it.base_sequence(), it.last_sequence) == wanted) {
+            let StoredBatch { last_offset, timestamp, .. } = *original;
+            return Some(ProducerVerdict::Duplicate { base_offset: original.base_offset(), last_offset, timestamp });
+        }
+        let oldest = self.batches.first().filter(|_| header.base_sequence() >= Sequence(0))?;
+        let distance = oldest.distance_from(header.base_sequence());
+        let is_earlier = header.last_offset_delta() < distance && distance <= self.earlier_records;
+        is_earlier.then(|| ProducerVerdict::OldDuplicate { end: oldest.base_offset() })
     }
 }
 
-/// The producers of one partition, up to a [limit](Self::set_limit). Beyond that the one that wrote least
-/// recently is forgotten, unless it has a transaction open.
+/// The producers of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerStates {
     entries: BTreeMap<ProducerId, ProducerEntry>,
-    /// Producers without an open transaction, by last written offset. The first is evicted when there are too many.
-    idle: BTreeSet<(Offset, ProducerId)>,
     /// Open transactions by their first offset.
     open: BTreeSet<(Offset, ProducerId)>,
     /// A snapshot already covers the batches below this offset.
@@ -230,8 +278,9 @@ pub struct ProducerStates {
     verifications: BTreeMap<ProducerId, Verification>,
     /// The producers that it may have beyond [`PARTITION_PRODUCERS_MAX`].
     extra: usize,
-    /// The last write of the producer that the limit has evicted last.
-    forgotten: Option<Timestamp>,
+    /// The rounds that have begun since the log was opened.
+    round: u32,
+    history: Option<Box<History>>,
 }
 
 /// Ties a coordinator's answer to the transaction that it was asked about. The marker that ends the transaction removes
@@ -269,10 +318,9 @@ impl ProducerStates {
         Self::default()
     }
 
-    /// Sets the limit, which is never below the default.
+    /// Sets the limit on silent producers and on open transactions, which is never below the default.
     pub fn set_limit(&mut self, producers_max: usize) {
         self.extra = producers_max.saturating_sub(PARTITION_PRODUCERS_MAX);
-        self.evict_beyond(self.limit());
     }
 
     #[must_use]
@@ -280,10 +328,9 @@ impl ProducerStates {
         PARTITION_PRODUCERS_MAX + self.extra
     }
 
-    /// Whether the limit has evicted a producer that may still retry its last batch.
     #[must_use]
-    pub fn has_forgotten_recent(&self, now: Timestamp) -> bool {
-        self.forgotten.is_some_and(|written| now.0.abs_diff(written.0) < PRODUCER_RETRY_MS)
+    pub fn contains(&self, producer: ProducerId) -> bool {
+        self.entries.contains_key(&producer)
     }
 
     /// Producers remembered.
@@ -301,7 +348,7 @@ impl ProducerStates {
     /// Whether batches of the producer may be missing before this one.
     #[must_use]
     pub fn may_lack_predecessor(&self, batch: &BatchHeader) -> bool {
-        !self.entries.contains_key(&batch.producer_id())
+        !self.contains(batch.producer_id())
             || matches!(self.check(batch), ProducerVerdict::Reject(ProducerRejection::OutOfOrderSequence { .. }))
     }
 
@@ -333,12 +380,8 @@ impl ProducerStates {
                 ProducerVerdict::Append
             };
         };
-        if let Some(original) = entry.find(batch) {
-            return ProducerVerdict::Duplicate {
-                base_offset: original.base_offset(),
-                last_offset: original.last_offset,
-                timestamp: original.timestamp,
-            };
+        if let Some(duplicate) = entry.find(batch) {
+            return duplicate;
         }
         match self.check_beginning(batch, entry.is_blank()).and_then(|()| check_order(entry, batch)) {
             Ok(()) if entry.transaction_start.is_some() && !batch.attributes().is_transactional() => {
@@ -520,7 +563,6 @@ impl ProducerStates {
                 entry.remember(StoredBatch { last_sequence, last_offset, offset_delta, timestamp });
             }
             entry.last_timestamp = timestamp;
-            entry.last_written = last_offset;
             if batch.attributes().is_transactional() {
                 entry.transaction_start.get_or_insert(base_offset);
             }
@@ -550,7 +592,6 @@ impl ProducerStates {
             entry.set_epoch(batch.producer_epoch());
             entry.coordinator_epoch = marker.coordinator_epoch;
             entry.last_timestamp = timestamp;
-            entry.last_written = offset;
             entry.transaction_start = None;
         });
         let last_stable_offset = self.first_open_transaction().unwrap_or(offset.plus(1));
@@ -569,6 +610,7 @@ impl ProducerStates {
     ///
     /// Returns the transaction that a marker ends.
     pub fn replay(&mut self, stored: &BatchHeader, marker: Option<EndMarker>) -> Option<EndedTransaction> {
+        self.forget_in_history(stored);
         if !stored.has_producer() || stored.base_offset() < self.known_to {
             return None;
         }
@@ -617,31 +659,10 @@ impl ProducerStates {
         }
     }
 
-    /// Forgets producers whose last write is `expiration_ms` old (`producer.id.expiration.ms`), unless they have a
-    /// transaction open. One call visits a few producers, and returns the first of the rest.
-    pub fn expire(&mut self, from: ProducerId, now: Timestamp, expiration_ms: i64) -> Option<ProducerId> {
-        let is_expired = |entry: &ProducerEntry| {
-            entry.transaction_start.is_none() && now.0.saturating_sub(entry.last_timestamp.0) >= expiration_ms
-        };
-        let mut rest = self.entries.range(from..);
-        let visited = rest.by_ref().take(PRODUCERS_PER_STEP_MAX);
-        let expired: Vec<_> = visited.filter(|(_, entry)| is_expired(entry)).map(|(id, _)| *id).collect();
-        let next = rest.next().map(|(id, _)| *id);
-        for id in &expired {
-            self.remove(*id);
-        }
-        next
-    }
-
     fn update(&mut self, id: ProducerId, epoch: ProducerEpoch, change: impl FnOnce(&mut ProducerEntry)) {
-        let lists_idle = self.lists_idle();
-        let Some(entry) = self.entries.get_mut(&id) else {
-            self.evict_beyond(self.limit() - 1);
-            let mut entry = ProducerEntry::new(epoch);
-            change(&mut entry);
-            return self.insert(id, entry);
-        };
-        let (start, last_written) = (entry.transaction_start, entry.last_written);
+        let entry = self.entries.entry(id).or_insert_with(|| ProducerEntry::new(epoch));
+        let start = entry.transaction_start;
+        entry.round = self.round;
         change(entry);
         if entry.transaction_start != start {
             if let Some(start) = start {
@@ -649,47 +670,6 @@ impl ProducerStates {
             }
             self.open.extend(entry.transaction_start.map(|start| (start, id)));
         }
-        if lists_idle {
-            self.idle.remove(&(last_written, id));
-            self.idle.extend(entry.transaction_start.is_none().then_some((entry.last_written, id)));
-        }
-    }
-
-    /// Only evictions need `idle`, and each batch would have to update it. So it is empty while they are far off.
-    fn lists_idle(&self) -> bool {
-        self.entries.len() >= PARTITION_PRODUCERS_MAX / 2
-    }
-
-    fn evict_beyond(&mut self, count: usize) {
-        while self.entries.len() > count {
-            let Some((_, oldest)) = self.idle.first().copied() else { return };
-            self.forgotten = self.remove(oldest).map(|entry| entry.last_timestamp);
-        }
-    }
-
-    fn insert(&mut self, id: ProducerId, entry: ProducerEntry) {
-        let listed_idle = self.lists_idle();
-        match entry.transaction_start {
-            Some(start) => self.open.insert((start, id)),
-            None => listed_idle && self.idle.insert((entry.last_written, id)),
-        };
-        self.entries.insert(id, entry);
-        if self.lists_idle() && !listed_idle {
-            let idle = self.entries.iter().filter(|(_, entry)| entry.transaction_start.is_none());
-            self.idle.extend(idle.map(|(id, entry)| (entry.last_written, *id)));
-        }
-    }
-
-    fn remove(&mut self, id: ProducerId) -> Option<ProducerEntry> {
-        let entry = self.entries.remove(&id)?;
-        match entry.transaction_start {
-            Some(start) => self.open.remove(&(start, id)),
-            None => self.idle.remove(&(entry.last_written, id)),
-        };
-        if !self.lists_idle() {
-            self.idle.clear();
-        }
-        Some(entry)
     }
 }
 

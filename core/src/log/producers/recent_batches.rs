@@ -20,7 +20,14 @@ impl ProducerStates {
     pub fn to_recent_batches(&self, end: Offset, epochs: &LeaderEpochs) -> Bytes {
         let mut file = Vec::new();
         for (id, entry) in &self.entries {
-            for batch in entry.batches.iter().rev().skip(1) {
+            // The earlier records go as a sixth batch, which earlier releases skip.
+            let earlier = entry.batches.first().filter(|_| entry.earlier_records > 0).map(|oldest| StoredBatch {
+                last_sequence: oldest.base_sequence().plus(i32::MAX),
+                last_offset: oldest.base_offset().plus(-1),
+                offset_delta: entry.earlier_records - 1,
+                timestamp: Timestamp::NONE,
+            });
+            for batch in entry.batches.iter().rev().skip(1).chain(&earlier) {
                 file.put_i64(id.0);
                 file.put_i32(batch.last_sequence.0);
                 file.put_i64(batch.last_offset.0);
@@ -91,9 +98,9 @@ mod tests {
         let restored = |id, file: &[u8], end, epoch| {
             let mut states = ProducerStates::from_snapshot(&written_by(id).to_snapshot(), end).unwrap();
             let is_used = states.restore_recent_batches(file, end, &epochs(epoch));
-            is_used.then(|| states.entries[&ProducerId(id)].batches.clone())
+            is_used.then(|| states.entries[&ProducerId(id)].clone())
         };
-        assert_eq!(restored(1, &file, END, 1).unwrap(), written_by(1).entries[&ProducerId(1)].batches);
+        assert_eq!(restored(1, &file, END, 1).unwrap(), written_by(1).entries[&ProducerId(1)]);
         assert_eq!(restored(2, &file, END, 1), None);
         assert_eq!(restored(1, &file, END.plus(1), 1), None);
         assert_eq!(restored(1, &file, END, 2), None);

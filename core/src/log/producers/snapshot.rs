@@ -91,8 +91,7 @@ impl ProducerStates {
         builder.finish()
     }
 
-    /// Reads the `.snapshot` file whose name has the offset `known_to`. If it lists too many producers, the most recent
-    /// writers are kept.
+    /// Reads the `.snapshot` file whose name has the offset `known_to`.
     ///
     /// # Errors
     /// The file is damaged or has an unknown version.
@@ -115,10 +114,10 @@ impl ProducerStates {
         let mut states = Self { known_to, ..Self::new() };
         for bytes in entries {
             let (id, entry) = decode_entry(bytes);
-            if states.entries.contains_key(&id) {
+            states.open.extend(entry.transaction_start.map(|start| (start, id)));
+            if states.entries.insert(id, entry).is_some() {
                 return Err(SnapshotError::DuplicateProducer(id));
             }
-            states.insert(id, entry);
         }
         Ok(states)
     }
@@ -135,7 +134,6 @@ fn decode_entry(bytes: &[u8; SNAPSHOT_ENTRY_BYTES]) -> (ProducerId, ProducerEntr
     entry.coordinator_epoch = bytes.get_i32();
     let transaction_start = Offset(bytes.get_i64());
     entry.last_timestamp = timestamp;
-    entry.last_written = last_offset;
     entry.transaction_start = (transaction_start >= Offset(0)).then_some(transaction_start);
     if last_offset >= Offset(0) {
         entry.remember(StoredBatch { last_sequence, last_offset, offset_delta, timestamp });

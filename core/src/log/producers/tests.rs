@@ -1,16 +1,17 @@
 //! The rules by rows, and random histories against a model that remembers everything.
 
 use super::*;
+use crate::limits::PRODUCERS_PER_STEP_MAX;
 use crate::record::{Batch, BatchBuilder, BatchOptions, EndMarker};
 use crate::test_support::{Random, with_producer};
 
-const AT: Timestamp = Timestamp(1_000);
+pub(super) const AT: Timestamp = Timestamp(1_000);
 
-fn batch(id: i64, epoch: i16, sequence: i32, records: usize) -> Batch {
+pub(super) fn batch(id: i64, epoch: i16, sequence: i32, records: usize) -> Batch {
     batch_with(id, epoch, sequence, records, false)
 }
 
-fn batch_with(id: i64, epoch: i16, sequence: i32, records: usize, transactional: bool) -> Batch {
+pub(super) fn batch_with(id: i64, epoch: i16, sequence: i32, records: usize, transactional: bool) -> Batch {
     let options = BatchOptions { transactional, ..BatchOptions::default() };
     let mut builder = BatchBuilder::new(with_producer(options, id, epoch, sequence));
     for _ in 0..records {
@@ -25,7 +26,7 @@ fn marker(id: i64, epoch: i16) -> BatchHeader {
 }
 
 /// Checks the batch, appends it if it is accepted, and returns the verdict.
-fn offer(states: &mut ProducerStates, batch: &Batch, base_offset: i64) -> ProducerVerdict {
+pub(super) fn offer(states: &mut ProducerStates, batch: &Batch, base_offset: i64) -> ProducerVerdict {
     let verdict = states.check(batch.header());
     if verdict == ProducerVerdict::Append {
         states.append(batch.header(), Offset(base_offset), AT);
@@ -36,6 +37,7 @@ fn offer(states: &mut ProducerStates, batch: &Batch, base_offset: i64) -> Produc
 fn code(verdict: &ProducerVerdict) -> i16 {
     match verdict {
         ProducerVerdict::Append | ProducerVerdict::Duplicate { .. } => 0,
+        ProducerVerdict::OldDuplicate { .. } => 46,
         ProducerVerdict::Reject(rejection) => rejection.code(),
     }
 }
@@ -179,38 +181,50 @@ fn a_transaction_keeps_its_first_offset_until_its_marker() {
 }
 
 #[test]
-fn producers_expire_unless_a_transaction_is_open() {
-    let mut states = ProducerStates::new();
-    offer(&mut states, &batch(1, 0, 0, 1), 0);
-    offer(&mut states, &batch_with(2, 0, 0, 1, true), 1);
-    let known = states.len();
-    states.expire(ProducerId(0), AT + 99, 100);
-    assert_eq!(states.len(), known);
-    states.expire(ProducerId(0), AT + 100, 100);
-    assert_eq!(states.len(), known - 1);
-    assert_eq!(states.iter().map(|(id, _)| id).collect::<Vec<_>>(), [ProducerId(2)]);
+fn a_duplicate_before_the_last_five_is_known_only_if_all_its_sequences_are_stored() {
+    // The batches before `first` were lost with another leader.
+    for first in [0, 40, i32::MAX - 2] {
+        let at = |records: i32| Sequence(first).plus(records).0;
+        let mut states = ProducerStates::new();
+        for number in 0..8 {
+            offer(&mut states, &batch_with(1, 0, at(2 * number), 2, true), (10 * number).into());
+        }
+        let old = batch_with(1, 0, at(0), 2, true);
+        assert_eq!(states.check(old.header()), ProducerVerdict::OldDuplicate { end: Offset(30) });
+        for (case, records, count, expected) in [
+            ("a part that the producer has split off", 5, 1, 46),
+            ("before the first stored one", -2, 2, 45),
+            ("partly before it", -1, 2, 45),
+            ("partly in the last five", 5, 2, 45),
+            ("after a gap", 17, 1, 45),
+        ] {
+            assert_eq!(code(&states.check(batch(1, 0, at(records), count).header())), expected, "{first}: {case}");
+        }
+        states.end_transaction(&marker(1, 0), EndMarker { committed: true, coordinator_epoch: 3 }, Offset(80), AT);
+        assert!(!states.begins_transaction(old.header()) && !states.enforces_order(old.header()));
+        // A follower also stores what a leader took after it had forgotten the producer.
+        for number in 0..6 {
+            states.append(batch(1, 0, at(20 + number), 1).header(), Offset((90 + number).into()), AT);
+        }
+        let codes = [19, 20].map(|records| code(&states.check(batch(1, 0, at(records), 1).header())));
+        assert_eq!(codes, [45, 46]);
+    }
 }
 
 #[test]
-fn too_many_producers_push_out_the_one_that_wrote_least_recently() {
+fn no_producer_pushes_out_another_but_open_transactions_are_limited() {
     let mut states = ProducerStates::new();
     let all = i64::try_from(PARTITION_PRODUCERS_MAX).unwrap();
-    offer(&mut states, &batch_with(0, 0, 0, 1, true), 0);
-    for id in 1..all {
-        offer(&mut states, &batch(id, 0, 0, 1), id);
+    offer(&mut states, &batch(0, 0, 0, 1), 0);
+    for id in 1..=all {
+        assert_eq!(offer(&mut states, &batch_with(id, 0, 0, 1, true), id), ProducerVerdict::Append);
     }
-    offer(&mut states, &batch(1, 0, 1, 1), all);
-    offer(&mut states, &batch(all, 0, 0, 1), all + 1);
-    assert_eq!(states.len(), PARTITION_PRODUCERS_MAX);
-    assert_eq!(code(&states.check(batch(0, 0, 7, 1).header())), 45, "has a transaction open");
-    assert_eq!(code(&states.check(batch(1, 0, 7, 1).header())), 45, "has written since");
-    assert_eq!(states.check(batch(2, 0, 7, 1).header()), ProducerVerdict::Append, "forgotten");
-    for id in 0..all {
-        offer(&mut states, &batch_with(all + 2 + id, 0, 0, 1, true), all + 2 + id);
+    for states in [&states, &ProducerStates::from_snapshot(&states.to_snapshot(), Offset(all + 1)).unwrap()] {
+        assert!(matches!(states.check(batch(0, 0, 0, 1).header()), ProducerVerdict::Duplicate { .. }));
+        assert_eq!(code(&states.check(batch(0, 0, 7, 1).header())), 45, "a gap");
+        assert_eq!(code(&states.check(batch(-1, 0, 0, 1).header())), 0, "no producer");
+        assert_eq!(code(&states.check(batch(all + 1, 0, 0, 1).header())), 19);
     }
-    assert_eq!(states.len(), PARTITION_PRODUCERS_MAX);
-    assert_eq!(code(&states.check(batch(-7 + 1, 0, 0, 1).header())), 0, "no producer");
-    assert_eq!(code(&states.check(batch(9_999_999, 0, 0, 1).header())), 19);
 }
 
 #[test]
@@ -246,6 +260,13 @@ impl Model {
         let window = &of_epoch[of_epoch.len().saturating_sub(5)..];
         if let Some(original) = window.iter().find(|entry| (entry.1, entry.2) == (sequence, records)) {
             return (0, Some(original.3));
+        }
+        let earlier = &of_epoch[..of_epoch.len() - window.len()];
+        let sequences =
+            |first: i32, records| (0..i32::try_from(records).unwrap()).map(move |it| Sequence(first).plus(it));
+        let is_earlier = |wanted| earlier.iter().any(|entry| sequences(entry.1, entry.2).any(|it| it == wanted));
+        if sequences(sequence, records).all(is_earlier) {
+            return (46, None);
         }
         let next = (i64::from(last_sequence) + i64::try_from(last_records).unwrap()) % (1 << 31);
         match epoch.cmp(&current) {
@@ -304,9 +325,19 @@ fn random_histories_agree_with_a_model_that_remembers_everything() {
             }
         }
     }
-    for kind in [(0, false), (0, true), (45, false), (47, false)] {
+    for kind in [(0, false), (0, true), (45, false), (46, false), (47, false)] {
         assert!(verdicts.get(&kind).is_some_and(|count| *count > 500), "{kind:?} hardly occurs: {verdicts:?}");
     }
+}
+
+/// Whether the entries are the same, except that `found` may know of fewer earlier records.
+fn has_windows_of(found: &ProducerStates, whole: &ProducerStates) -> bool {
+    let is_same = |(id, entry): (ProducerId, &ProducerEntry)| {
+        let whole = &whole.entries[&id];
+        let earlier_records = whole.earlier_records;
+        entry.earlier_records <= earlier_records && ProducerEntry { earlier_records, ..entry.clone() } == *whole
+    };
+    found.len() == whole.len() && found.iter().all(is_same)
 }
 
 #[test]
@@ -333,15 +364,15 @@ fn a_snapshot_and_the_log_before_it_give_back_every_window() {
         }
         let mut found = ProducerStates::from_snapshot(&snapshot, known_to).unwrap();
         log.iter().for_each(|header| assert_eq!(found.replay(header, None), None));
-        lacking += usize::from(found.iter().ne(states.iter()));
-        assert!(found.iter().eq(states.iter()) || found.lacks_batches_from(Offset(0)), "seed {seed}");
+        lacking += usize::from(!has_windows_of(&found, &states));
+        assert!(has_windows_of(&found, &states) || found.lacks_batches_from(Offset(0)), "seed {seed}");
         // Parts of the log come newest first, the batches in each in order.
         while !log.is_empty() {
             let part = log.split_off(random.below(log.len()));
             part.iter().for_each(|header| found.restore(header));
         }
-        completed += usize::from(found.iter().eq(states.iter()));
-        assert!(found.iter().eq(states.iter()), "seed {seed}");
+        completed += usize::from(has_windows_of(&found, &states));
+        assert!(has_windows_of(&found, &states), "seed {seed}");
     }
     assert!(completed == 300 && lacking > 100, "{completed} {lacking}");
 }
@@ -360,11 +391,9 @@ fn sequence_zero_ends_the_search_only_where_it_cannot_have_wrapped() {
 fn steps_reach_every_producer() {
     let mut states = ProducerStates::new();
     for id in (0..).take(2 * PRODUCERS_PER_STEP_MAX + 1) {
-        states.insert(ProducerId(id), ProducerEntry::new(ProducerEpoch(0)));
+        states.entries.insert(ProducerId(id), ProducerEntry::new(ProducerEpoch(0)));
     }
     let mut builder = SnapshotBuilder::new(states.len());
     (0..3).for_each(|_| builder.add(&states, PRODUCERS_PER_STEP_MAX));
     assert_eq!(builder.finish(), states.to_snapshot());
-    assert_eq!(std::iter::successors(Some(ProducerId(0)), |from| states.expire(*from, AT, 0)).count(), 3);
-    assert!(states.is_empty());
 }

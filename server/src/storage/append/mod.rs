@@ -128,7 +128,7 @@ pub(crate) type Validation = fn(&ProducedRecords, &AppendRules, Timestamp) -> Re
 /// An acknowledged batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Offset of its first record.
+    /// Offset of its first record, or −1 for a duplicate whose offset is no longer remembered.
     pub base_offset: Offset,
     /// Append time, or −1 where the topic keeps the client's.
     pub log_append_time: Timestamp,

@@ -135,6 +135,10 @@ impl<S: Sys> PartitionLog<S> {
                 queued.refuse(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, BEHIND_REFUSAL));
                 return true;
             }
+            if let Some(error) = self.producer_refusal(&machine, &queued.batch) {
+                queued.refuse(error);
+                return true;
+            }
             if !self.credit.borrow().spend(queued.batch.bytes() as u64)
                 && let Some(error) = self.floor_refusal(&machine, &queued.batch)
             {
@@ -149,6 +153,7 @@ impl<S: Sys> PartitionLog<S> {
                 Incoming::Replicated(batch, marker, after) => machine.admit_replicated(batch, *marker, *after, wall),
                 Incoming::Unopened(..) => unreachable!("it was opened when it was taken from the queue"),
             };
+            self.counted_producers.update(&machine);
             (admission, machine.log_start())
         };
         match admission {

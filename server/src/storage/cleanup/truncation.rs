@@ -383,6 +383,7 @@ mod tests {
             compaction: None,
             producer_expiration_ms: i64::MAX,
             producers_max: 10_000,
+            broker_producers_max: None,
             verifies_transactions: false,
             tiering: None,
         };
@@ -409,6 +410,7 @@ mod tests {
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             due_logs: Rc::default(),
             retention_clock: std::sync::Arc::default(),
+            producer_total: Default::default(),
             remote_tier: None,
             verify_with_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             on_progress: None,

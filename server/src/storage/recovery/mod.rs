@@ -140,6 +140,7 @@ async fn recover_once<S: Sys>(
     let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
     let (plan, mut producers) = plan(sys, directory, scope, &mut listing).await?;
     producers.set_limit(settings.producers_max);
+    producers.expect_history(Offset(i64::MAX), sys.wall());
     let starts = epochs_in_file.entries().first().zip(listing.segments.first());
     let has_remote_records =
         settings.tiering.is_some() && starts.is_some_and(|(epoch, segment)| epoch.start_offset < segment.base_offset);

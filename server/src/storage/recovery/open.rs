@@ -48,6 +48,7 @@ use crate::storage::remote::takeover::Takeover;
 use crate::storage::remote::{RemoteLog, RemoteTier};
 use crate::storage::transactions::index::TransactionIndexes;
 use crate::storage::transactions::markers_in_progress::MarkersInProgress;
+use crate::storage::transactions::producer_limit::{CountedProducers, ProducerTotal};
 use crate::storage::transactions::producers::ProducerSnapshots;
 use crate::storage::transactions::verification::{PendingVerifications, VerifyWithCoordinator};
 use crate::storage::writer::unsynced::FileSet;
@@ -89,6 +90,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) due_logs: Rc<DueLogs>,
     pub(crate) retention_clock: Arc<SharedClock>,
+    pub(crate) producer_total: Arc<ProducerTotal>,
     pub(crate) remote_tier: Option<Rc<RemoteTier<S>>>,
     pub(crate) verify_with_coordinator: VerifyWithCoordinator,
     /// Set if the high watermark depends on other replicas.
@@ -221,7 +223,7 @@ pub(crate) fn open<'a, S: Sys>(
             due_logs: options.due_logs,
             retention_clock: options.retention_clock,
             is_housekeeping_due: Cell::new(true),
-            has_warned_of_producers: Cell::new(false),
+            counted_producers: CountedProducers::new(options.producer_total, &machine),
             maintenance: Mutex::default(),
             is_removal_queued: Cell::new(false),
             is_removal_unsynced: Cell::new(false),
@@ -301,6 +303,7 @@ impl<S: Sys> PartitionLog<S> {
             let leadership = self.machine.borrow().leadership();
             let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
             machine.go_on_from(&self.machine.borrow());
+            self.counted_producers.update(&machine);
             *self.machine.borrow_mut() = machine;
             self.verification.note_guards_lost();
             self.interrupt_readers();

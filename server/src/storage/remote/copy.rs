@@ -128,6 +128,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         let settings = self.machine.borrow().settings().clone();
         producers.set_limit(settings.producers_max);
+        producers.expect_history(end, self.sys.wall());
         for segment in &segments[first..] {
             let file = self.open_own(segment.base, SegmentFileKind::Log).await?;
             let depth = ScanDepth { from: Offset(i64::MIN), checksums_from: Offset(i64::MAX) };

@@ -167,6 +167,7 @@ impl<S: Sys> PartitionLog<S> {
             let restored = ProducerReplay::after(&indexes.producer_snapshot, copy.end);
             replay = restored.map_err(|error| damaged(&keys.indexes, &error))?;
         }
+        replay.limit_producers(self.machine.borrow().settings().producers_max, self.sys.wall());
         for Readable { segment, end } in plan.copies {
             let keys = tier.keys(&self.topic, self.key, &segment);
             let manifest = tier.manifest(&keys).await?;

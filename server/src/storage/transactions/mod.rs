@@ -3,5 +3,6 @@
 pub(crate) mod index;
 pub(crate) mod marker_requests;
 pub(crate) mod markers_in_progress;
+pub(crate) mod producer_limit;
 pub(crate) mod producers;
 pub(crate) mod verification;

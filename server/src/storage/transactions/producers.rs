@@ -3,14 +3,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
-use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{FilePosition, Offset, ProducerId};
+use corelane_core::base::{FilePosition, Offset};
 use corelane_core::limits::PRODUCERS_PER_STEP_MAX;
 use corelane_core::log::names::SegmentFileKind;
-use corelane_core::log::producers::{ProducerEntry, RECENT_BATCHES_FILE, SnapshotBuilder};
+use corelane_core::log::producers::{RECENT_BATCHES_FILE, SnapshotBuilder};
 use corelane_core::partition::Segment;
+use corelane_core::protocol::messages::describe_producers_response::ProducerState;
 
 use crate::storage::PartitionLog;
 use crate::storage::files::segments::{path_of, remove_all};
@@ -23,18 +23,21 @@ use crate::sys::{OpenMode, Sys};
 /// may go back far. Kafka's tiered storage also needs one for each segment.
 const SNAPSHOTS_KEPT: usize = 3;
 
-/// A producer that has written to a partition.
-#[derive(Clone, Debug)]
-pub struct ActiveProducer {
-    pub id: ProducerId,
-    pub entry: ProducerEntry,
-}
-
-/// The producers that a partition knows.
-pub(crate) fn producers<S: Sys>(log: Option<Rc<PartitionLog<S>>>) -> Option<Vec<ActiveProducer>> {
-    let log = log?;
+/// The producers that a partition knows. They may be millions, so `charge` must grant their bytes first.
+pub(crate) fn producers<S: Sys>(
+    log: &PartitionLog<S>,
+    charge: impl FnOnce(usize) -> bool,
+) -> Option<Vec<ProducerState>> {
     let machine = log.machine.borrow();
-    Some(machine.producers().iter().map(|(id, entry)| ActiveProducer { id, entry: entry.clone() }).collect())
+    let states = machine.producers().iter().map(|(id, entry)| ProducerState {
+        producer_id: id,
+        producer_epoch: i32::from(entry.epoch.0),
+        last_sequence: entry.last_sequence(),
+        last_timestamp: entry.last_timestamp,
+        coordinator_epoch: entry.coordinator_epoch,
+        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
+    });
+    charge(machine.producers().len() * size_of::<ProducerState>()).then(|| states.collect())
 }
 
 /// The producer snapshots in a partition's directory, by the offsets that name them.
