@@ -1,5 +1,6 @@
 """Every leader of a compacted partition gives the same result, and tombstones and markers still go in the end."""
 
+import shutil
 from functools import partial
 
 import pytest
@@ -90,6 +91,45 @@ def test_a_returning_replica_revives_no_deleted_or_aborted_record(cluster):
     assert logged(cluster.brokers[2], "t", "corelane cluster move --from 3")
     await_removal(cluster, "t", fill, b"deleted")
     await_removal(cluster, "t", fill, ABORT_MARKER)
+
+
+@pytest.mark.parametrize("way", ["restored", "moved away and back"])
+def test_a_replica_that_nobody_has_waited_for_revives_no_deleted_or_aborted_record(cluster, way, tmp_path):
+    fill = partial(write, cluster)
+    old = cluster.brokers[3]
+    cluster.create_topic("t", [1, 3], **COMPACTED)
+    write(cluster, b"deleted", b"value")
+    write(cluster, b"kept", b"value")
+    producer = Producer({"bootstrap.servers": cluster.address, "transactional.id": "writer",
+                         "transaction.timeout.ms": 900_000, "log_level": 0})
+    producer.init_transactions(CHANGE_SECONDS_MAX)
+    begin(producer, b"aborted")
+    old.stop()
+    if way == "restored":
+        copy = shutil.copytree(old.directory / "t-0", tmp_path / "copy")
+        cluster.start_broker(3)
+    else:
+        reassign(cluster, 1)
+    write(cluster, b"deleted", None)
+    producer.abort_transaction(CHANGE_SECONDS_MAX)
+    begin(producer, b"committed")
+    producer.commit_transaction(CHANGE_SECONDS_MAX)
+    for content in (b"deleted", ABORT_MARKER):
+        write_until(f"{content} is gone", fill, lambda it=content: it not in served(cluster.brokers[1], "t"))
+
+    if way == "restored":
+        old.stop()
+        shutil.rmtree(old.directory / "t-0")
+        shutil.copytree(copy, old.directory / "t-0")
+    else:
+        reassign(cluster, 1, 3)
+    cluster.start_broker(3)
+    assert table_under(cluster, 3, 1) == {b"kept": b"value", b"committed": b"value"}
+
+
+def reassign(cluster, *replicas):
+    topics = [{"name": "t", "partitions": [{"index": 0, "replicas": list(replicas)}]}]
+    assert cluster.change("AlterPartitionReassignments", 0, topics=topics).topics[0].partitions[0].error == 0
 
 
 def restart_with(cluster, number, settings):

@@ -186,6 +186,26 @@ def test_damage_does_not_make_a_loaded_snapshot_look_unfinished(quorum_with):
         assert segment(folder).read_bytes() == damaged
 
 
+def test_a_stale_mark_and_a_damaged_header_do_not_empty_the_log(quorum_with):
+    voter, end = with_records_beyond_a_snapshot(quorum_with)
+    folder = voter.metadata_directory
+    whole = log_of(voter)
+    positions = [0]
+    while struct.unpack_from(">q", whole, positions[-1])[0] < end:
+        positions.append(positions[-1] + 12 + struct.unpack_from(">i", whole, positions[-1] + 8)[0])
+    covered, beyond = positions[-2:]
+    only = whole[beyond : beyond + 12 + struct.unpack_from(">i", whole, beyond + 8)[0]]
+    epochs = (folder / "leader-epoch-checkpoint").read_bytes()
+    for base, damaged in [(0, whole[:covered] + bytes(8) + whole[covered + 8 :]), (end, only[:12] + bytes(4) + only[16:])]:
+        for path in [*folder.glob("*.log"), *folder.glob("*index")]:
+            path.unlink()
+        (folder / f"{base:020}.log").write_bytes(damaged)
+        (folder / "leader-epoch-checkpoint").write_bytes(epochs)
+        (folder / "unfinished-write").write_text(f"snapshot {end}\n")
+        assert "Replace a dead voter" in voter.refusal()
+        assert segment(folder).read_bytes() == damaged
+
+
 @pytest.mark.parametrize("ending", ["kill", "stop"])
 def test_a_voter_with_a_gap_behind_a_snapshot_gives_a_follower_the_snapshot(quorum_with, ending):
     cluster = quorum_with(is_combined=False, settings=SMALL_SEGMENTS).start()

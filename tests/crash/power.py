@@ -58,7 +58,7 @@ class Machine(SmallDisk):
             for descriptor in descriptors:
                 os.close(descriptor)
 
-    def boot(self) -> None:
+    def boot(self, keeps_boot_id: bool = False) -> None:
         def is_unmounted(mount_point: Path) -> bool:
             return subprocess.run([*self.inside, "umount", mount_point], check=False).returncode == 0
 
@@ -66,10 +66,11 @@ class Machine(SmallDisk):
         for mount_point in self.mount_point, self.cache:
             until(f"{mount_point.name} is unmounted", partial(is_unmounted, mount_point))
         boot_id = self.mount_point.with_suffix(".boot")
-        if not boot_id.exists():
-            boot_id.touch()
-            self._run("mount", "--bind", boot_id, "/proc/sys/kernel/random/boot_id")
-        boot_id.write_text(f"{uuid.uuid4()}\n")
+        if not keeps_boot_id:
+            if not boot_id.exists():
+                boot_id.touch()
+                self._run("mount", "--bind", boot_id, "/proc/sys/kernel/random/boot_id")
+            boot_id.write_text(f"{uuid.uuid4()}\n")
         self._run("mount", "-o", "loop", self.cache_image, self.cache)
         self._run("mount", "-o", self.mount_options, self.image, self.mount_point)
 

@@ -183,3 +183,20 @@ def test_the_only_replica_in_a_cluster_keeps_the_records_behind_a_gap_of_compact
     cluster.start_broker(1)
     cluster.await_leader("table", 1)
     assert [it.base_offset for path in segments(data, "table", 0) for it in decode_all(path.read_bytes())] == [0, 2]
+
+
+def test_a_file_system_that_was_mounted_again_is_checked_like_one_that_lost_power(rack):
+    """The pages of the first segment were lost when the file system shut down, and the boot is the same."""
+    rack.start_single({})
+    rack.create_topic("ledger", 1, segment_ms=1000)
+    with Session(rack.address) as session:
+        for hours in (4, 3, 2, 1):
+            assert session.produce("ledger", hours_ago(hours)).error == 0
+    [machine] = rack.machines
+    rack.nodes[0].kill()
+    first = machine.data / "ledger-0" / f"{0:020}.log"
+    first.write_bytes(bytes(first.stat().st_size))
+    machine.boot(keeps_boot_id=True)
+    rack.start()
+    with Session(rack.address) as session:
+        assert session.end_offset("ledger") == 0

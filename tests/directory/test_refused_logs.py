@@ -3,6 +3,8 @@
 import shutil
 import socket
 import subprocess
+import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -21,6 +23,7 @@ pytestmark = pytest.mark.in_turn
 BATCHES = 6
 SEGMENT = f"{0:020}.log"
 REFUSED = "log is refused"
+FIRST_MS = int(time.time() * 1000)
 
 
 def batch(offset: int = 0) -> bytes:
@@ -122,16 +125,57 @@ def test_a_raised_offset_at_the_end_of_a_segment_costs_no_later_one(brokers, bro
     assert cause in broker.log_path.read_text()
 
 
-def test_a_compacted_log_that_keeps_overlapping_segments_warns(brokers, broker_kind):
+@pytest.mark.parametrize(("ending", "is_synced"), [("stop", True), ("kill", False), ("loss of power", True)])
+def test_a_raised_offset_in_the_last_batch_is_refused(brokers, broker_kind, ending, is_synced):
+    broker = with_records(brokers, broker_kind)
+    if is_synced:
+        broker.stop()
+        broker.start()
+    end(broker, ending)
+    partition = broker.directory / "t-0"
+    position = (BATCHES - 1) * BATCH_BYTES
+    flip(partition / SEGMENT, position + 6)
+    before = files(partition)
+    assert_only_t_is_offline(broker.start())
+    assert files(partition) == before
+    assert f"{SEGMENT} is corrupt at byte {position}, where offset {BATCHES - 1} is next" in broker.log_path.read_text()
+    broker.kill()
+
+
+def keyed(offset: int, *keys: bytes) -> Batch:
+    return Batch([(key, b"value") for key in keys], base_offset=offset, base_timestamp=FIRST_MS + offset)
+
+
+@pytest.mark.parametrize("kept", [[b"a", b"b"], [b"a"], []], ids=["whole", "thinned", "emptied"])
+def test_a_raised_offset_in_the_cleaners_copy_removes_no_other_segment(brokers, broker_kind, kept):
+    broker = brokers.create(broker_kind).start()
+    for topic in ["t", "other"]:
+        create_topic(broker, topic, cleanup_policy="compact")
+    broker.stop()
+    last = replace(keyed(2, *kept), last_offset_delta=1)
+    for topic, offset in [("t", 6), ("other", 2)]:
+        partition = broker.directory / f"{topic}-0"
+        replace_segments(partition, {base: keyed(base, b"a", b"b").encode() for base in range(0, 10, 2)})
+        (partition / f"{SEGMENT}.swap").write_bytes(replace(last, base_offset=offset).encode())
+    before = files(broker.directory / "t-0")
+    with Session(broker.start().address) as session:
+        assert session.fetch("t", 0).error == KAFKA_STORAGE_ERROR
+        assert session.fetch("other", 0).records == last.encode()
+    assert files(broker.directory / "t-0") == before
+    assert sorted(int(path.stem) for path in broker.directory.glob("other-0/*.log")) == [0, 4, 6, 8]
+
+
+def test_a_raised_offset_that_was_not_synced_is_cut_after_a_loss_of_power(brokers, broker_kind):
     broker = brokers.create(broker_kind).start()
     create_topic(broker, "t", cleanup_policy="compact")
     with Session(broker.address) as session:
         assert session.end_offset("t") == 0
     end(broker, "loss of power")
-    replace_segments(broker.directory / "t-0", {0: batch(0) + batch(5), 2: batch(2), 3: batch(3)})
-    with Session(broker.start().address) as session:
-        assert session.end_offset("t") == 4
-    assert broker.log_path.read_text().count("it ends beyond the first offset of the next one") == 1
+    for later in [{}, {2: batch(2), 3: batch(3)}]:
+        replace_segments(broker.directory / "t-0", {0: batch(0) + batch(5), **later})
+        with Session(broker.start().address) as session:
+            assert session.end_offset("t") == 1
+        end(broker, "loss of power")
 
 
 def test_a_torn_base_offset_does_not_blame_the_synced_batch_before_it(brokers, broker_kind):

@@ -106,6 +106,16 @@ impl Partition {
         }
     }
 
+    /// Whether other replicas may have removed tombstones or markers that follow the end of this log. They wait only for
+    /// assigned replicas, and not for a restored copy. A timestamp far in the future says nothing about the age.
+    #[must_use]
+    pub fn is_older_than_tombstones(&self, wall: Timestamp) -> bool {
+        let last = self.segments.iter().rfind(|segment| segment.bytes > 0);
+        self.settings.compaction.zip(last).is_some_and(|(rules, last)| {
+            wall.0.abs_diff(self.largest(last).timestamp.0) >= rules.delete_retention_ms.unsigned_abs()
+        })
+    }
+
     /// Admits a batch of the leader unchanged and without validation. `marker` is the content of a control batch.
     /// `after` is the end of the previous batch in the leader's log: if that batch was not appended here, this one must
     /// not be either.

@@ -56,6 +56,14 @@ impl ReplicatedRecords {
         self.first.iter().chain(&self.rest).map(|batch| batch.bytes().len()).sum()
     }
 
+    /// Whether compaction has removed any of the offsets from `from` to the end of these batches.
+    #[must_use]
+    pub fn lack_records(&self, from: Offset) -> bool {
+        let headers = || self.first.iter().chain(&self.rest).map(Batch::header);
+        let records: i64 = headers().map(|header| i64::from(header.record_count())).sum();
+        headers().next_back().is_some_and(|last| from.plus(records) <= last.last_offset())
+    }
+
     /// The batches, to be stored as they are. Messages of formats 0 and 1 are among them.
     pub fn into_batches(self) -> impl Iterator<Item = Batch> {
         self.first.into_iter().chain(self.rest)

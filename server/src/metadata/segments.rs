@@ -11,6 +11,7 @@ use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 
 use crate::logging::loggers;
+use crate::storage::recovery::segment_scan::scan_whole;
 use crate::sys::{OpenMode, Sys};
 
 /// The base offset of the segment whose `.log` has this name.
@@ -40,7 +41,7 @@ pub(super) async fn tail_start<S: Sys>(
 }
 
 /// The last header that a walk through a segment reaches. It may be damaged, since no checksum is verified.
-pub(crate) async fn last_header<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<Option<BatchHeader>> {
+async fn last_header<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<Option<BatchHeader>> {
     let mut position = tail_start(sys, directory, base, Offset(i64::MAX)).await?;
     let log = sys.open(directory.join(SegmentFile::live(base, SegmentFileKind::Log).name()), OpenMode::Read).await?;
     let mut last: Option<BatchHeader> = None;
@@ -57,32 +58,23 @@ pub(crate) async fn last_header<S: Sys>(sys: &S, directory: &Path, base: Offset)
     }
 }
 
-/// Whether a segment shows that it has no batch of `epoch` or later. One that cannot be walked to its end does not.
-pub(crate) async fn is_before_epoch<S: Sys>(
+/// Whether a segment shows that it has no batch that `is_wanted`. A damaged one does not.
+pub(crate) async fn lacks_batch<S: Sys>(
     sys: &S,
     directory: &Path,
     base: Offset,
-    epoch: LeaderEpoch,
+    is_wanted: &dyn Fn(&BatchHeader) -> bool,
 ) -> io::Result<bool> {
     let log = sys.open(directory.join(SegmentFile::live(base, SegmentFileKind::Log).name()), OpenMode::Read).await?;
-    let mut position = FilePosition(0);
-    let mut next_offset = base;
-    while let Some(header) = BatchHeader::parse(&sys.read_at(&log, position, HEADER_BYTES).await?)
-        && let Some(batch_bytes) = header.batch_bytes()
-        && header.base_offset() == next_offset
-        && header.leader_epoch() < epoch
-    {
-        position = position.plus(batch_bytes as u64);
-        next_offset = header.last_offset().plus(1);
-    }
+    let mut lacks = true;
+    let mut position = scan_whole(sys, &log, base, &mut |header, _| lacks &= !is_wanted(header)).await?.good_end();
     // Only the zeros of reserved space may follow.
     let end = FilePosition(sys.len(&log)?);
-    let mut is_clean = position <= end;
-    while is_clean && position < end {
-        is_clean = sys.read_at(&log, position, RECOVERY_CHUNK_BYTES).await?.iter().all(|byte| *byte == 0);
+    while lacks && position < end {
+        lacks = sys.read_at(&log, position, RECOVERY_CHUNK_BYTES).await?.iter().all(|byte| *byte == 0);
         position = position.plus(RECOVERY_CHUNK_BYTES as u64);
     }
-    Ok(is_clean)
+    Ok(lacks)
 }
 
 /// Removes the segments before a gap that this snapshot covers. A follower could not read across the gap, and gets the

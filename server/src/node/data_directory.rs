@@ -17,6 +17,7 @@ use crate::settings::Settings;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{Availability, Checkpoints, RECOVERY_POINTS};
 use crate::storage::files::directory::remove_tree;
+use crate::storage::files::failed_sync;
 use crate::storage::files::log_directories::{LogDirectories, LogDirectory};
 use crate::storage::files::run_file::{CLEAN_SHUTDOWN, RunFile};
 use crate::storage::journal::replay::replay_all;
@@ -194,8 +195,10 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
     let is_new = sys.read_file(root.join(META_PROPERTIES)).await.map_err(|error| broken(&error))?.is_none();
     let meta = load_or_create_identity(shard, root).await?;
     let names = sys.list(root.to_owned()).await.map_err(|error| broken(&error))?;
+    let is_failure_noted = names.iter().any(|entry| entry.name == failed_sync::NAME);
+    let mut has_failed_sync = is_failure_noted || run.boot_id == failed_sync::NO_BOOT;
     if run != RunFile::default() || names.iter().any(shows_use) {
-        sync_copied_files(sys, root).await;
+        has_failed_sync |= !sync_copied_files(sys, root).await;
     } else {
         run.journals_by_default = true;
         if config.takes_members() {
@@ -206,14 +209,26 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
 
     let clean = sys.read_file(root.join(CLEAN_SHUTDOWN)).await.map_err(|error| broken(&error))?;
     let clean = clean.and_then(|bytes| CleanShutdown::parse(&String::from_utf8_lossy(&bytes)));
+    has_failed_sync &= clean.is_none();
+    if has_failed_sync {
+        distrust_page_cache(sys, root, &mut run).await.map_err(|error| broken(&error))?;
+    }
+    if is_failure_noted {
+        sys.remove_file(root.join(failed_sync::NAME)).await.map_err(|error| broken(&error))?;
+    }
+    let mount_id = sys.mount_id(root.to_owned()).await;
+    let is_remounted = run.mount_id.zip(mount_id).is_some_and(|(before, now)| before != now);
     let same_boot = !run.boot_id.is_empty() && run.boot_id == shard.settings.boot_id;
     let previous = match clean {
         Some(_) => PreviousRun::Stopped,
-        None if same_boot => PreviousRun::SameBoot,
+        None if same_boot && !is_remounted => PreviousRun::SameBoot,
         None => PreviousRun::OtherBoot,
     };
     replay_all(sys, root, &names, previous).await.map_err(|error| broken(&error))?;
     let checkpoints = Checkpoints::read(sys, root, previous).await.map_err(|error| broken(&error))?;
+    if has_failed_sync {
+        checkpoints.note_failed_sync();
+    }
 
     // Only existing single nodes can have coordinator records that need relocation.
     run.is_relocated |= is_new || config.takes_members();
@@ -222,6 +237,7 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
     let recovers_from_power_loss = previous == PreviousRun::OtherBoot;
     if !recovers_from_power_loss {
         run.boot_id.clone_from(&shard.settings.boot_id);
+        run.mount_id = mount_id;
         run.write(sys, root).await.map_err(|error| broken(&error))?;
     }
     let cleanly_stopped =
@@ -241,13 +257,24 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
 }
 
 /// A directory may have been copied or restored a moment ago. Its record of a clean stop and its checkpoints then say
-/// nothing about the device.
-async fn sync_copied_files<S: ShardSys>(sys: &S, root: &Path) {
+/// nothing about the device. Returns false if a writeback has failed, now or since the last such sync.
+async fn sync_copied_files<S: ShardSys>(sys: &S, root: &Path) -> bool {
+    let synced = sys.sync_file_system(root.to_owned()).await;
     // The error may concern another program's file, and a node must start on a full disk.
-    if let Err(error) = sys.sync_file_system(root.to_owned()).await {
+    if let Err(error) = &synced {
         tracing::warn!(directory = %root.display(), %error,
             "the file system could not be fsynced; if you have just copied this directory, check the disk and copy it again");
     }
+    synced.is_ok()
+}
+
+/// Keeps the evidence of a [failed sync](failed_sync) until every log is recovered.
+async fn distrust_page_cache<S: ShardSys>(sys: &S, root: &Path, run: &mut RunFile) -> io::Result<()> {
+    failed_sync::NO_BOOT.clone_into(&mut run.boot_id);
+    run.write(sys, root).await?;
+    tracing::warn!(directory = %root.display(),
+        "the disk has failed a write or an fsync, so the unsynced records of its logs are checked and written again");
+    Ok(())
 }
 
 /// Whether a name shows that a broker has served from its data directory.
@@ -269,6 +296,7 @@ pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, r
         return Ok(());
     }
     run.boot_id.clone_from(&shard.settings.boot_id);
+    run.mount_id = shard.sys.mount_id(root.to_owned()).await;
     run.write(&shard.sys, root).await
 }
 

@@ -12,10 +12,12 @@ use std::path::{Path, PathBuf};
 
 use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::log::names::parse_metadata_snapshot_name;
+use corelane_core::record::BatchHeader;
 
 use super::store::{self, LogState, open_log};
-use crate::metadata::segments::{base_of, is_before_epoch, last_header};
+use crate::metadata::segments::{base_of, lacks_batch};
 use crate::shard::{Shard, ShardSys};
+use crate::storage::files::leader_epoch_file::LeaderEpochFile;
 use crate::sys::Sys;
 
 #[derive(Clone, Copy, Debug)]
@@ -95,21 +97,22 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
 }
 
 /// Whether a segment may have a batch that the log before the load cannot have had. That log ended before the snapshot,
-/// in an earlier epoch, or at the snapshot's end in another epoch. A damaged segment behind the snapshot counts too.
+/// in an earlier epoch, or at the snapshot's end in another epoch. A damaged segment counts too.
 async fn continues_snapshot<S: Sys>(
     sys: &S,
     directory: &Path,
     bases: &[Offset],
     (end, epoch): (Offset, LeaderEpoch),
 ) -> io::Result<bool> {
+    // No checksum covers the epoch of a batch. A load clears this file only after it has removed the segments.
+    let epochs = LeaderEpochFile::read(sys, directory).await?;
+    let continues = |batch: &BatchHeader| {
+        let its_end = batch.last_offset().plus(1);
+        let its_epoch = batch.leader_epoch().max(epochs.epoch_of(batch.base_offset()).unwrap_or(LeaderEpoch::NONE));
+        (its_end > end && its_epoch >= epoch) || (its_end, its_epoch) == (end, epoch)
+    };
     for base in bases.iter().rev() {
-        if *base >= end && !is_before_epoch(sys, directory, *base, epoch).await? {
-            return Ok(true);
-        }
-        let Some(last) = last_header(sys, directory, *base).await? else { continue };
-        let its_end = last.last_offset().plus(1);
-        let its_epoch = last.leader_epoch();
-        if (its_end > end && its_epoch >= epoch) || (its_end, its_epoch) == (end, epoch) {
+        if !lacks_batch(sys, directory, *base, &continues).await? {
             return Ok(true);
         }
     }

@@ -3,6 +3,9 @@
 //!
 //! Leaders and followers ask alike, before each pass. Nothing is stored, so restarts and elections need no care. A log
 //! is compacted only where it is synced, so a loss of power takes no answer back.
+//!
+//! Nobody waits for a restored copy, or for a replica that was moved away and back. So a follower
+//! [checks](may_miss_tombstones) the age of its own log too.
 
 use std::io;
 
@@ -13,6 +16,7 @@ use corelane_core::metadata::Partition;
 use corelane_core::protocol::messages::ListOffsetsRequest;
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::replication::{LeaderOffsets, ReplicatedRecords};
 
 use crate::inter_node::channel::{Channel, within};
 use crate::logging::loggers;
@@ -40,6 +44,27 @@ pub(crate) async fn cleaned_by_others<S: ShardSys>(shard: &Shard<S>, log: &Parti
     // A replica that was added meanwhile may have copied records which the others have removed since.
     let is_unchanged = current().is_some_and(|it| it.partition_epoch == partition.partition_epoch);
     if is_unchanged { lowest } else { Offset(0) }
+}
+
+/// Whether a follower must drop its log instead of appending these records, because the ones that compaction has
+/// removed between them may have deleted or aborted some of its own.
+pub(super) fn may_miss_tombstones<S: ShardSys>(
+    log: &PartitionLog<S>,
+    records: &ReplicatedRecords,
+    offsets: LeaderOffsets,
+) -> bool {
+    let machine = log.machine.borrow();
+    let end = machine.log_end();
+    if records.restart_at.is_some() || machine.log_start().max(offsets.log_start) >= end {
+        // The others wait for this replica from now on, however old the records are that it copies.
+        log.is_first_copy.set(true);
+    }
+    // A replica that is in sync or an eligible leader is never below the high watermark.
+    end < offsets.high_watermark
+        && machine.settings().compaction.is_some()
+        && !log.is_first_copy.get()
+        && records.lack_records(end)
+        && machine.is_older_than_tombstones(log.sys.wall())
 }
 
 async fn ask<S: ShardSys>(

@@ -20,6 +20,7 @@ use corelane_core::replication::{
     Checksums, FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, RecordsFault, split_records, truncation_point,
 };
 
+use super::compaction::may_miss_tombstones;
 use super::log_starts;
 use super::roles::Leader;
 use super::strict_transactions::needs_sync;
@@ -251,6 +252,11 @@ async fn append<S: ShardSys>(
     offsets: LeaderOffsets,
 ) -> Result<(), StoreError> {
     let records = split_records(records, valid_batches, offsets, state_of(log), leader_epoch)?;
+    if may_miss_tombstones(log, &records, offsets) {
+        tracing::warn!(partition = %log.name, end = %state_of(log).end,
+            "log is older than delete.retention.ms and may keep deleted records, so it is fetched again from its start");
+        return log.truncate_fully_and_start_at(offsets.log_start).await.map_err(StoreError::Reset);
+    }
     if let Some(offset) = records.restart_at {
         log.truncate_fully_and_start_at(offset).await.map_err(StoreError::Reset)?;
     } else if offsets.log_start == state_of(log).end {
@@ -278,6 +284,9 @@ async fn append<S: ShardSys>(
 
 /// Applies the leader's high watermark and log start offset.
 fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
+    if state_of(log).end >= offsets.high_watermark {
+        log.is_first_copy.set(false);
+    }
     let offsets = offsets.applied(state_of(log));
     log.set_replicated(offsets.high_watermark);
     if offsets.log_start > log.machine.borrow().log_start() {

@@ -119,6 +119,7 @@ use self::cleanup::clock::SharedClock;
 use self::cleanup::cut_records::CutRecords;
 use self::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use self::files::checkpoints::{Availability, CheckpointOffsets, LowerEntries};
+use self::files::failed_sync::{self, is_device_error};
 use self::files::log_files::LogFiles;
 use self::files::segment_lock::SegmentLock;
 use self::housekeeping::DueLogs;
@@ -172,6 +173,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     pub(crate) led_since_epoch: Cell<LeaderEpoch>,
     /// The leader epoch of the last record at the opening, or that of the partition if there was none.
     pub(crate) opened_epoch: LeaderEpoch,
+    /// This follower began with an empty log in this run, and has not reached its leader's high watermark since.
+    pub(crate) is_first_copy: Cell<bool>,
     state: Rc<Cell<State>>,
     /// The log is fenced for its content, not for its device.
     is_refused: Cell<bool>,
@@ -313,7 +316,11 @@ impl<S: Sys> PartitionLog<S> {
             if self.write_failure.needs_reopen() {
                 self.reopen().await?;
             }
-            self.writer.finish_files().await
+            let finished = self.writer.finish_files().await;
+            if finished.as_ref().is_err_and(is_device_error) {
+                failed_sync::note(&self.sys, self.files.directory()).await;
+            }
+            finished
         })
     }
 

@@ -7,6 +7,7 @@ use corelane_core::protocol::ErrorCode;
 
 use super::append::AppendError;
 use super::cleanup::truncation::TruncationState;
+use super::files::failed_sync;
 use super::writer::WriteObserver;
 use super::{PartitionLog, State};
 use crate::sys::Sys;
@@ -55,6 +56,9 @@ impl<S: Sys> PartitionLog<S> {
     pub(in crate::storage) fn fence(&self, what: &str, error: &io::Error) {
         tracing::error!(partition = %self.name, %error, "{what} failed; the log is fenced");
         self.state.set(State::Fenced);
+        let sys = self.sys.clone();
+        let directory = self.files.directory().clone();
+        self.sys.spawn("failed sync", async move { failed_sync::note(&sys, &directory).await });
         self.schedule_housekeeping();
         self.notify_readers();
         self.writer.unsynced.close_logs();

@@ -432,6 +432,10 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         self.work(Lane::Device, move || directory::sync_file_system_now(&path))
     }
 
+    fn mount_id(&self, path: PathBuf) -> impl Future<Output = Option<u64>> + 'static {
+        self.work(Lane::Quick, move || directory::mount_id_now(&path))
+    }
+
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
         map_both!(&self.runtime, runtime => runtime.sync_directory(path))
     }

@@ -21,6 +21,9 @@ MISTAKES = {
         [Edit(
             "core/src/log/compaction/expiry.rs", "last_offset < self.below &&",
             "(PLANTED && horizon != self.at) || last_offset < self.below &&",
+        ), Edit(
+            "server/src/replication/compaction.rs", "&& !log.is_first_copy.get()",
+            "&& !PLANTED && !log.is_first_copy.get()",
         )],
         [Check(Suite.SIMULATION, "bad_days::a_replica_is_away_during_compaction")],
     ),

@@ -281,14 +281,10 @@ impl Broker {
         machine.set_faults(case.faults);
         machine.plant(case.planted);
         machine.0.bounds.set(case.bounds);
-        let mut promises = Promises::default();
-        if case.faults.failing_sync.is_some() || case.faults.sync_errors_per_mille > 0 {
-            promises.syncs_fail();
-        }
         let clients = Clients {
             network: simulation.network.clone(),
             address: SocketAddr::from(([127, 0, 0, 1], 9092)),
-            promises: Rc::new(RefCell::new(promises)),
+            promises: Rc::new(RefCell::new(Promises::default())),
         };
         Self {
             machine,

@@ -66,8 +66,6 @@ pub struct Promises {
     incarnation: Incarnation,
     /// The last process that ended with a loss of power.
     power_lost: Option<Incarnation>,
-    /// Syncs may fail. The pages that they lost stay in the page cache until a loss of power.
-    syncs_fail: bool,
     violations: Vec<String>,
 }
 
@@ -90,18 +88,6 @@ impl Promises {
     #[must_use]
     pub fn may_have_lost(&self, partition: Partition) -> bool {
         self.power_lost.is_some_and(|lost| !self.still_promised(partition, lost))
-    }
-
-    /// Syncs may fail from now on.
-    pub fn syncs_fail(&mut self) {
-        self.syncs_fail = true;
-    }
-
-    /// Whether a plain partition may be corrupt. Recovery after a kill trusts the page cache, as Kafka's does, but
-    /// after a failed sync the device differs from it. A strict partition is rewritten, and is never corrupt.
-    #[must_use]
-    pub fn may_be_damaged(&self, partition: Partition) -> bool {
-        self.syncs_fail && self.may_have_lost(partition)
     }
 
     /// A topic was acknowledged.
@@ -166,9 +152,6 @@ impl Promises {
 
     /// A record was acknowledged or shown by that process.
     pub fn observed(&mut self, partition: Partition, offset: i64, value: Bytes, evidence: Evidence, by: Incarnation) {
-        if self.may_be_damaged(partition) {
-            return;
-        }
         if evidence == Evidence::Shown && !self.sent.get(&partition).is_some_and(|sent| sent.contains(&value)) {
             self.violations
                 .push(format!("{partition:?} offset {offset}: shown {}, which was never sent", text(&value)));

@@ -658,8 +658,12 @@ impl Sys for SimulatedSys {
     }
 
     fn sync_file_system(&self, _path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
-        // As on FUSE, so that this hides no missing sync of a file.
-        std::future::ready(Ok(()))
+        // It syncs nothing, as on FUSE, so that this hides no missing sync of a file.
+        std::future::ready(self.machine().disk.borrow_mut().take_writeback_error())
+    }
+
+    fn mount_id(&self, _path: PathBuf) -> impl Future<Output = Option<u64>> + 'static {
+        std::future::ready(None)
     }
 
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {

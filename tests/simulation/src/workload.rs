@@ -298,7 +298,6 @@ impl Clients {
                                     offset += 1;
                                 }
                             }
-                            Err(_) if promises.may_be_damaged(partition) => return,
                             Err(fault) => promises.violation(format!("{partition:?} from {offset}: {fault}")),
                         }
                     }
@@ -328,9 +327,6 @@ impl Clients {
         for partition in partitions.into_iter().flat_map(|(name, count)| (0..count).map(move |index| (name, index))) {
             let (values, fault) = read_partition(&mut session.link, partition).await;
             left.records.insert(partition, values);
-            if self.promises.borrow().may_be_damaged(partition) {
-                continue;
-            }
             left.faults.extend(fault.map(|fault| format!("{partition:?}: {fault}")));
         }
         left

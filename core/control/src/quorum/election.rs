@@ -219,6 +219,7 @@ impl Replica {
             return Err(if is_later { ErrorCode::UNKNOWN_LEADER_EPOCH } else { ErrorCode::INCONSISTENT_VOTER_SET });
         }
         self.false_leader.note_elected(NodeId(leader), epoch);
+        self.history.passed = Some((NodeId(leader), epoch));
         self.learn(epoch, Some(NodeId(leader)), endpoints).map_err(|_| ErrorCode::INCONSISTENT_VOTER_SET)
     }
 

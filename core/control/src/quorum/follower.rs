@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopi
 use corelane_core::protocol::messages::fetch_response::PartitionData;
 use corelane_core::protocol::messages::fetch_snapshot_request::{PartitionSnapshot, SnapshotId, TopicSnapshot};
 use corelane_core::protocol::messages::{FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse};
-use corelane_core::record::Batches;
+use corelane_core::record::{BatchHeader, Batches};
 
 use super::replica::Role;
 use super::requests::Purpose;
@@ -77,14 +77,16 @@ impl Replica {
             false if self.writes.may_run_ahead() && self.appending.is_none() => NodeId::NONE,
             false => return None,
         };
+        let compared = self.batch_to_compare();
         let is_ready = |to: &Address| self.requests.is_ready(Purpose::Fetch, to, self.now) && !self.is_avoided(to);
         if let Role::Follower(follower) = &self.role
             && let Some(to) = self.leader_address().filter(is_ready)
         {
             let request = match &follower.download {
                 Some(download) => QuorumRequest::FetchSnapshot(self.snapshot_request(sender, download)),
-                None => QuorumRequest::Fetch(self.fetch_request(sender)),
+                None => QuorumRequest::Fetch(self.fetch_request(sender, compared)),
             };
+            self.history.asked = compared;
             return Some((Purpose::Fetch, to, request));
         }
         let mut servers = self.known_controllers();
@@ -95,7 +97,8 @@ impl Replica {
         let in_order = servers.iter().enumerate().cycle().skip(self.searches.checked_rem(servers.len())?);
         let (index, to) = in_order.take(servers.len()).find(|(_, to)| is_ready(to))?;
         self.searches = index + 1;
-        Some((Purpose::Fetch, to.clone(), QuorumRequest::Fetch(self.fetch_request(sender))))
+        self.history.asked = compared;
+        Some((Purpose::Fetch, to.clone(), QuorumRequest::Fetch(self.fetch_request(sender, compared))))
     }
 
     fn is_of_removed_node(&self, address: &Address) -> bool {
@@ -121,11 +124,11 @@ impl Replica {
         known
     }
 
-    fn fetch_request(&self, sender: NodeId) -> FetchRequest {
+    fn fetch_request(&self, sender: NodeId, compared: Option<BatchHeader>) -> FetchRequest {
         let partition = FetchPartition {
             partition: 0,
             current_leader_epoch: self.state.epoch.0,
-            fetch_offset: self.log.end().0,
+            fetch_offset: compared.map_or(self.log.end(), |last| last.base_offset()).0,
             last_fetched_epoch: self.log.last_epoch().0,
             log_start_offset: -1,
             partition_max_bytes: 0,
@@ -168,6 +171,7 @@ impl Replica {
     }
 
     pub(super) fn fetch_failed(&mut self, to: &Address) -> Trouble {
+        self.history.passed = None;
         if self.leader_address().as_ref() == Some(to)
             && let Role::Follower(follower) = &mut self.role
         {
@@ -238,6 +242,13 @@ impl Replica {
                 return Err(Trouble::Mismatch);
             }
             self.writes.push(LogChange::Truncate(self.log.end()));
+            self.history.passed = None;
+            return Ok(());
+        }
+        let mut records = partition.records.unwrap_or_default();
+        if let Some(last) = self.history.asked.take()
+            && !self.compare(leader, &last, &mut records)?
+        {
             return Ok(());
         }
         if snapshot.end_offset >= Offset(0) {
@@ -252,7 +263,8 @@ impl Replica {
             }
             return Ok(());
         }
-        let records = partition.records.unwrap_or_default();
+        // Records that come from this leader need no comparison with it.
+        self.history.passed = Some((leader, self.state.epoch));
         let has_records = !records.is_empty();
         self.append(records);
         if partition.high_watermark >= Offset(0) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::metadata::{MetadataDelta, MetadataImage, RecoveredMetadata, Replay, ReplayError, Voter, voters_in};
-use corelane_core::record::{Batch, Batches};
+use corelane_core::record::{Batch, BatchHeader, Batches};
 
 use super::QuorumFault;
 use super::publication::{Effect, Unpublished};
@@ -22,6 +22,8 @@ pub struct ReplicatedLog {
     high_watermark: Offset,
     /// Epoch of the last committed record.
     committed_epoch: LeaderEpoch,
+    /// Of the last committed batch, unless that is in the snapshot.
+    committed_header: Option<BatchHeader>,
     /// The batches that are not known to be committed. The leader knows the effect of its own.
     tail: VecDeque<(Batch, Option<Effect>)>,
     /// The sets of voters in the tail, each with the end of its batch.
@@ -51,6 +53,7 @@ impl ReplicatedLog {
             replay,
             high_watermark: committed.position.end_offset,
             committed_epoch: committed.position.epoch,
+            committed_header: None,
             committed,
             tail: VecDeque::new(),
             tail_voters: VecDeque::new(),
@@ -101,6 +104,10 @@ impl ReplicatedLog {
     /// Epoch of the last record.
     pub(super) fn last_epoch(&self) -> LeaderEpoch {
         self.tail.back().map_or(self.committed_epoch, |(batch, _)| batch.header().leader_epoch())
+    }
+
+    pub(super) fn last_header(&self) -> Option<BatchHeader> {
+        self.tail.back().map(|(batch, _)| *batch.header()).or(self.committed_header)
     }
 
     pub(super) fn high_watermark(&self) -> Offset {
@@ -162,6 +169,7 @@ impl ReplicatedLog {
                 }
             }
             (self.high_watermark, self.committed_epoch) = (end_of(&batch), header.leader_epoch());
+            self.committed_header = Some(*header);
         }
         if self.high_watermark != before {
             self.tail_voters.retain(|(end, _)| *end > self.high_watermark);

@@ -33,6 +33,7 @@ mod false_leader;
 mod fetch;
 mod fetch_snapshot;
 mod follower;
+mod history;
 mod invariants;
 mod leader;
 mod log;

@@ -28,6 +28,7 @@ use super::early_election::EarlyElection;
 use super::election::Ballot;
 use super::false_leader::FalseLeader;
 use super::follower::Follower;
+use super::history::HistoryCheck;
 use super::invariants::Checked;
 use super::leader::{Appending, Leader};
 use super::other_quorum::OtherQuorum;
@@ -69,6 +70,7 @@ pub struct Replica {
     /// This node's candidacies since the last commit.
     candidacies: u32,
     pub(super) false_leader: FalseLeader,
+    pub(super) history: HistoryCheck,
     pub(super) other_quorum: OtherQuorum,
     /// Addresses of voters that take precedence over their entries.
     pub(super) moved_voters: BTreeMap<NodeId, Address>,
@@ -119,6 +121,7 @@ impl Replica {
             early_election: None,
             candidacies: 0,
             false_leader: FalseLeader::default(),
+            history: HistoryCheck::default(),
             other_quorum: OtherQuorum::default(),
             moved_voters: BTreeMap::new(),
             checked: None,

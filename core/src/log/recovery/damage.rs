@@ -36,6 +36,29 @@ pub enum DamageKind {
     /// The segment is whole, but the next one begins at one of its offsets.
     #[error("the segment ends beyond the first offset of the next one")]
     Overlap,
+    /// The last batch of a log begins behind a gap that nothing explains.
+    #[error("the base offset of the batch is too high")]
+    Gap,
+}
+
+/// A gap in front of the last batch of a segment. No checksum covers a base offset, so that may be corrupt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastGap {
+    /// The batch, if it is corrupt.
+    pub damage: Damage,
+    /// The offset after the batch.
+    pub end: Offset,
+    /// The same, if there were no gap.
+    pub end_without_gap: Offset,
+}
+
+/// Whether the active segment of a log can have gaps. Only a follower writes them, when it copies compacted records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gaps {
+    Possible,
+    /// Only if the topic was compacted earlier. Other replicas have such a batch, so it is fetched again.
+    Unlikely,
+    Impossible,
 }
 
 /// The first damage in a segment.
@@ -72,6 +95,7 @@ impl Damage {
     fn is_unfinished_write(&self, examined: &[u8]) -> bool {
         match self.kind {
             _ if self.has_indexed_successor => false,
+            DamageKind::Gap => false,
             DamageKind::Torn => !has_wrong_length(examined),
             // The missing sector may lie in the part that was not read.
             _ if self.bytes > DAMAGE_EXAMINED_BYTES_MAX as u64 => true,
@@ -109,6 +133,7 @@ pub struct CrashScope {
     compacted_to: Offset,
     /// The checkpoint of the log cleaner.
     pub cleaned_to: Option<Offset>,
+    pub gaps: Gaps,
 }
 
 impl CrashScope {
@@ -131,7 +156,24 @@ impl CrashScope {
         // Kafka, so the only replica is never truncated on this evidence.
         let is_known = high_watermark.is_some() && recovery_point > log_start;
         let compacted_to = if is_known { recovery_point } else { Offset(i64::MAX) };
-        Self { previous, recovery_point, intact_to, kept_to: Offset(i64::MIN), compacted_to, cleaned_to: None }
+        let kept_to = Offset(i64::MIN);
+        Self { previous, recovery_point, intact_to, kept_to, compacted_to, cleaned_to: None, gaps: Gaps::Possible }
+    }
+
+    #[must_use]
+    pub fn with_gaps(self, gaps: Gaps) -> Self {
+        Self { gaps, ..self }
+    }
+
+    /// How far a gap in front of the last batch of the log is to be believed.
+    #[must_use]
+    pub fn judge_gap(&self, gap: &LastGap) -> Gaps {
+        // A log is synced up to the end of a batch, and a clean stop syncs all of it.
+        if self.recovery_point == gap.end_without_gap && self.intact_to > Offset(i64::MIN) {
+            return Gaps::Impossible;
+        }
+        let is_vouched_for = self.recovery_point.max(self.kept_to) >= gap.end || self.cleaned_to >= Some(gap.end);
+        if is_vouched_for || self.previous == PreviousRun::Stopped { Gaps::Possible } else { self.gaps }
     }
 
     /// For a log whose batches below `offset` are known to have been synced, whatever its checkpoint says.

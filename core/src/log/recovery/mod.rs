@@ -31,10 +31,10 @@ mod segment_swap;
 #[cfg(test)]
 mod tests;
 
-pub use damage::{CrashScope, Damage, DamageKind, NotTorn};
+pub use damage::{CrashScope, Damage, DamageKind, Gaps, LastGap, NotTorn};
 pub use producer_scan::{ProducerScan, producer_scans};
 pub use scan::{IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentScan};
-pub use segment_swap::InterruptedSwap;
+pub use segment_swap::{InterruptedSwap, is_copy_of};
 
 /// How the run before this one ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

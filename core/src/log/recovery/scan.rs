@@ -2,7 +2,7 @@
 //!
 //! Memory does not grow with what the file claims: a payload passes through in pieces.
 
-use super::damage::{Damage, DamageKind};
+use super::damage::{Damage, DamageKind, LastGap};
 use crate::base::{FilePosition, Offset};
 use crate::limits::SECTOR_BYTES;
 use crate::log::index::{IndexBuilder, IndexOptions, OffsetEntry, OffsetIndex, TimeIndex};
@@ -51,6 +51,8 @@ pub struct SegmentScan {
     next_offset: Offset,
     /// If nothing vouches for the offsets of the last good batch: its position, and the offset that was next before it.
     doubtful: Option<(FilePosition, Offset)>,
+    /// The offsets that this batch has skipped, if its format tells.
+    skipped_offsets: i64,
     /// The header that ended the scan has an offset that this batch has passed.
     is_contradicted: bool,
     batch: Option<OpenBatch>,
@@ -175,6 +177,7 @@ impl SegmentScan {
             unproven_entry,
             next_offset: base_offset,
             doubtful: None,
+            skipped_offsets: 0,
             is_contradicted: false,
             batch: None,
             end: None,
@@ -266,6 +269,14 @@ impl SegmentScan {
         Some(Damage { position, next_offset, bytes: damage.bytes + (damage.position.0 - position.0), ..damage })
     }
 
+    /// The gap in front of the last good batch, unless the index confirms the offsets of that batch.
+    #[must_use]
+    pub fn last_gap(&self) -> Option<LastGap> {
+        let (position, next_offset) = self.doubtful.filter(|_| self.skipped_offsets > 0)?;
+        let damage = Damage { kind: DamageKind::Gap, position, bytes: 0, next_offset, has_indexed_successor: false };
+        Some(LastGap { damage, end: self.next_offset, end_without_gap: self.next_offset.plus(-self.skipped_offsets) })
+    }
+
     /// The indexes of the good part.
     #[must_use]
     pub fn into_index(self) -> IndexBuilder {
@@ -351,6 +362,8 @@ impl SegmentScan {
         let is_proven_by_index = self.unproven_entry.take().is_some();
         let is_doubtful = !is_proven_by_index && (header.base_offset() > self.next_offset || batch.checksum.is_none());
         self.doubtful = is_doubtful.then_some((self.good_end, self.next_offset));
+        // A wrapper of an old format names only its last offset.
+        self.skipped_offsets = if header.is_legacy() { 0 } else { header.base_offset() - self.next_offset };
         let bytes = batch.end.0 - self.good_end.0;
         self.index.add_batch(self.good_end, bytes, header.last_offset(), header.max_timestamp());
         self.good_end = batch.end;

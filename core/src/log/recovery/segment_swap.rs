@@ -6,7 +6,7 @@
 //!
 //! | found | what it means | what is done |
 //! | --- | --- | --- |
-//! | `.deleted` | out of the log | removed |
+//! | `.deleted` | out of the log | removed last: it may have the original of a copy's last batch |
 //! | `.cleaned` | copies that are not all there yet | removed, after any `.swap` at or above the lowest of them |
 //! | `.swap` | all copies are there | the segments that they replace are removed, then they are renamed |
 //!
@@ -16,13 +16,14 @@ use std::ops::Range;
 
 use crate::base::Offset;
 use crate::log::names::{FileStage, SegmentFile, SegmentFileKind};
+use crate::record::{Batch, BatchHeader, KeyedRecord, Opened, PayloadError, TimestampType};
 
 /// The leftover files of a swap in a partition's folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InterruptedSwap {
     /// `.swap` files of an incomplete swap. They are removed first.
     pub incomplete: Vec<SegmentFile>,
-    /// `.cleaned` and `.deleted` files. They are removed second.
+    /// `.cleaned` and `.deleted` files. They are removed after the segments that the swap replaces.
     pub worthless: Vec<SegmentFile>,
     /// `.swap` files that replace live ones.
     pub swaps: Vec<SegmentFile>,
@@ -54,6 +55,36 @@ impl InterruptedSwap {
     pub fn replaced(files: &[SegmentFile], offsets: Range<Offset>) -> impl Iterator<Item = SegmentFile> + '_ {
         files.iter().copied().filter(move |file| file.stage == FileStage::Live && offsets.contains(&file.base_offset))
     }
+}
+
+/// Whether a cleaner can have made `copy` of `original`. This confirms its base offset, which no checksum covers.
+#[must_use]
+pub fn is_copy_of(copy: &Batch, original: &Batch) -> bool {
+    let identity = |it: &BatchHeader| (it.base_offset(), it.last_offset(), it.producer_id());
+    identity(copy.header()) == identity(original.header())
+        && (copy.header().crc() == original.header().crc() || has_record_of(copy, original).unwrap_or(false))
+}
+
+/// Compares the first record of a batch that was written anew. An empty one keeps only its largest timestamp.
+fn has_record_of(copy: &Batch, original: &Batch) -> Result<bool, PayloadError> {
+    let timestamp = |header: &BatchHeader, record: &KeyedRecord<'_>| match header.attributes().timestamp_type() {
+        TimestampType::LogAppendTime => header.max_timestamp().0,
+        TimestampType::CreateTime => header.base_timestamp().0.wrapping_add(record.timestamp_delta_ms),
+    };
+    let opened = Opened::new(copy)?;
+    let mut kept = opened.records(copy.header().record_count())?;
+    let Some(first) = kept.next_keyed().transpose()? else {
+        return Ok(copy.header().max_timestamp() == original.header().max_timestamp());
+    };
+    let opened = Opened::new(original)?;
+    let mut records = opened.records(original.header().record_count())?;
+    while let Some(record) = records.next_keyed().transpose()? {
+        if record.offset_delta == first.offset_delta {
+            let is_as_old = timestamp(original.header(), &record) == timestamp(copy.header(), &first);
+            return Ok(is_as_old && record.key == first.key);
+        }
+    }
+    Ok(false)
 }
 
 #[cfg(test)]

@@ -4,21 +4,22 @@
 //! ([`cleaner`](super::cleaner)).
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::log::SegmentFile;
-use corelane_core::log::index::IndexOptions;
 use corelane_core::log::journal::Token;
 use corelane_core::log::names::{FileStage, SegmentFileKind};
-use corelane_core::log::recovery::{IndexFiles, InterruptedSwap, ScanDepth, ScanEnd, SegmentScan};
+use corelane_core::log::recovery::{Damage, InterruptedSwap, LastGap, SegmentScan, is_copy_of};
 use corelane_core::partition::Segment;
+use corelane_core::record::{Batch, BatchHeader};
 
 use super::cleaner::PassError;
 use crate::storage::PartitionLog;
 use crate::storage::files::segments::{self, SEGMENT_FILES, path_of, staged_path_of};
-use crate::storage::recovery::segment_scan::scan_batches;
+use crate::storage::recovery::segment_scan::scan_whole;
 use crate::storage::recovery::unusable::unusable_log;
 use crate::sys::{OpenMode, Sys};
 
@@ -141,8 +142,11 @@ pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &
         return Ok(());
     }
     let mut span: Option<(Offset, Offset)> = None;
+    let mut gaps = Vec::new();
     for base in swap.new_segments() {
-        let end = end_of(sys, directory, base).await?;
+        let scan = scan_swap(sys, directory, base).await?;
+        gaps.extend(scan.last_gap().map(|gap| (base, gap)));
+        let end = scan.next_offset();
         let (first, last) = span.unwrap_or((base, end));
         span = Some((first.min(base), last.max(end)));
     }
@@ -157,14 +161,21 @@ pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &
             directory.display()
         )));
     }
+    for (base, gap) in gaps {
+        check_last_batch(sys, directory, &files, base, gap).await?;
+    }
     tracing::info!(target: LOGGER, directory = %directory.display(), swaps = swap.swaps.len(), "finishing an interrupted cleaning");
     // Order: each step is on the device before the next begins.
     remove_durably(sys, directory, &swap.incomplete).await?;
-    remove_durably(sys, directory, &swap.worthless).await?;
     if let Some((first, end)) = span {
         let replaced: Vec<SegmentFile> = InterruptedSwap::replaced(&files, first..end).collect();
-        remove_durably(sys, directory, &replaced).await?;
+        // The last segment goes last, because a repeated check needs it.
+        let last = replaced.iter().filter(|file| file.kind == SegmentFileKind::Log).map(|file| file.base_offset).max();
+        let (earlier, last): (Vec<_>, Vec<_>) = replaced.into_iter().partition(|file| Some(file.base_offset) < last);
+        remove_durably(sys, directory, &earlier).await?;
+        remove_durably(sys, directory, &last).await?;
     }
+    remove_durably(sys, directory, &swap.worthless).await?;
     for file in &swap.swaps {
         let final_name = SegmentFile { stage: FileStage::Live, ..*file }.name();
         sys.rename(directory.join(file.name()), directory.join(final_name)).await?;
@@ -177,19 +188,66 @@ async fn remove_durably<S: Sys>(sys: &S, directory: &Path, files: &[SegmentFile]
     if files.is_empty() { Ok(()) } else { sys.sync_directory(directory.to_owned()).await }
 }
 
-/// The offset behind the last record of a `.swap` segment. Checks every batch of it.
-async fn end_of<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<Offset> {
-    let name = SegmentFile { base_offset: base, kind: SegmentFileKind::Log, stage: FileStage::Swap }.name();
-    let log = sys.open(directory.join(&name), OpenMode::Read).await?;
-    let depth = ScanDepth { from: Offset(i64::MIN), checksums_from: Offset(i64::MIN) };
-    let len = FilePosition(sys.len(&log)?);
-    let mut scan = SegmentScan::new(base, len, depth, IndexOptions::default(), IndexFiles::default());
-    match scan_batches(sys, &log, &mut scan, &mut |_, _| {}).await? {
-        ScanEnd::Whole => Ok(scan.next_offset()),
-        end => {
-            let path = directory.join(name);
-            let message = format!("{}: corrupt at byte {} ({end:?}); {SWAP_REMEDY}", path.display(), scan.good_end());
-            Err(unusable_log(message))
+/// Scans a `.swap` segment, and checks every batch of it.
+async fn scan_swap<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<SegmentScan> {
+    let path = staged_path_of(directory, base, SegmentFileKind::Log, FileStage::Swap);
+    let log = sys.open(path.clone(), OpenMode::Read).await?;
+    let scan = scan_whole(sys, &log, base, &mut |_, _| {}).await?;
+    let Some(Damage { kind, position, .. }) = scan.damage() else { return Ok(scan) };
+    Err(unusable_log(format!("{}: corrupt at byte {position} ({kind}); {SWAP_REMEDY}", path.display())))
+}
+
+/// Refuses the log if only the last batch of the copy at `base` covers a segment, and its original is not found. A
+/// raised base offset would otherwise remove segments that the copy does not replace.
+async fn check_last_batch<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    files: &[SegmentFile],
+    base: Offset,
+    gap: LastGap,
+) -> io::Result<()> {
+    let Damage { position, next_offset, .. } = gap.damage;
+    let covered = files.iter().filter(|file| {
+        file.kind == SegmentFileKind::Log && (next_offset.max(base.plus(1))..gap.end).contains(&file.base_offset)
+    });
+    let covered: Vec<&SegmentFile> = covered.collect();
+    if !covered.iter().any(|file| file.stage == FileStage::Live) {
+        return Ok(());
+    }
+    let path = staged_path_of(directory, base, SegmentFileKind::Log, FileStage::Swap);
+    let log = sys.open(path.clone(), OpenMode::Read).await?;
+    let copy = read_batch(sys, &log, position..FilePosition(sys.len(&log)?)).await?;
+    for file in covered.iter().rev().filter(|file| matches!(file.stage, FileStage::Live | FileStage::Deleted)) {
+        let log = sys.open(directory.join(file.name()), OpenMode::Read).await?;
+        let Some(original) = batch_ending_at(sys, &log, file.base_offset, gap.end).await? else { continue };
+        let copy = copy.clone();
+        // Kafka's cleaner converts messages of the old formats.
+        if original.header().is_legacy() || sys.spawn_blocking(move || is_copy_of(&copy, &original)).await {
+            return Ok(());
         }
     }
+    Err(unusable_log(format!(
+        "{}: corrupt at byte {position} (the segments have no such batch at its offset); {SWAP_REMEDY}",
+        path.display()
+    )))
+}
+
+async fn batch_ending_at<S: Sys>(sys: &S, log: &S::File, base: Offset, end: Offset) -> io::Result<Option<Batch>> {
+    let mut position = FilePosition(0);
+    let mut found = None;
+    let mut on_batch = |header: &BatchHeader, _| {
+        let next = position.plus(header.stored_bytes().unwrap_or(0) as u64);
+        if header.last_offset().plus(1) == end {
+            found = Some(position..next);
+        }
+        position = next;
+    };
+    scan_whole(sys, log, base, &mut on_batch).await?;
+    let Some(range) = found else { return Ok(None) };
+    read_batch(sys, log, range).await.map(Some)
+}
+
+async fn read_batch<S: Sys>(sys: &S, log: &S::File, range: Range<FilePosition>) -> io::Result<Batch> {
+    let len = usize::try_from(range.end.0 - range.start.0).map_err(io::Error::other)?;
+    Batch::split_stored(&mut sys.read_at(log, range.start, len).await?).map_err(io::Error::other)
 }

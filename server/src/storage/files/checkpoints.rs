@@ -7,6 +7,8 @@ use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use corelane_core::base::{Offset, PartitionIndex};
@@ -80,6 +82,8 @@ impl CheckpointOffsets {
 pub(crate) struct Checkpoints {
     /// The way in which the last run ended.
     pub(crate) previous: PreviousRun,
+    /// A [sync has failed](super::failed_sync) on this boot, in the last run or in a recovery.
+    has_failed_sync: Arc<AtomicBool>,
     recovery_points: OffsetCheckpoint,
     log_starts: OffsetCheckpoint,
     cleaned: OffsetCheckpoint,
@@ -99,6 +103,7 @@ impl Checkpoints {
         let nothing = OffsetCheckpoint::default;
         Self {
             previous,
+            has_failed_sync: Arc::default(),
             recovery_points: nothing(),
             log_starts: nothing(),
             cleaned: nothing(),
@@ -110,11 +115,21 @@ impl Checkpoints {
     pub(crate) async fn read<S: Sys>(sys: &S, root: &Path, previous: PreviousRun) -> io::Result<Self> {
         Ok(Self {
             previous,
+            has_failed_sync: Arc::default(),
             recovery_points: read(sys, root, RECOVERY_POINTS).await?,
             log_starts: read(sys, root, LOG_STARTS).await?,
             cleaned: read(sys, root, CLEANED).await?,
             high_watermarks: read(sys, root, HIGH_WATERMARKS).await?,
         })
+    }
+
+    /// Whether the page cache may have bytes above the recovery points that no sync would write.
+    pub(crate) fn has_failed_sync(&self) -> bool {
+        self.has_failed_sync.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_failed_sync(&self) {
+        self.has_failed_sync.store(true, Ordering::Relaxed);
     }
 
     /// The entries of all files.

@@ -17,7 +17,7 @@ const LOGGER: &str = "corelane_server::storage::leader_epoch_file";
 const FILE_NAME: &str = "leader-epoch-checkpoint";
 
 /// The file of one partition.
-pub(in crate::storage) struct LeaderEpochFile {
+pub(crate) struct LeaderEpochFile {
     /// The contents as they were last read or written.
     contents: RefCell<LeaderEpochs>,
     /// Syncs, retention and truncations all replace the file, through one temporary name.
@@ -31,7 +31,7 @@ impl LeaderEpochFile {
     }
 
     /// Reads the file in a partition's directory. The batches have the epochs too, so a damaged file is ignored.
-    pub(in crate::storage) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<LeaderEpochs> {
+    pub(crate) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<LeaderEpochs> {
         let Some(bytes) = sys.read_file(directory.join(FILE_NAME)).await? else { return Ok(LeaderEpochs::default()) };
         Ok(LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)).unwrap_or_else(|error| {
             tracing::warn!(target: LOGGER, directory = %directory.display(), %error, "leader epochs are corrupt; those of the batches are used");

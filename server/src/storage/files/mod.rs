@@ -2,6 +2,7 @@
 
 pub(crate) mod checkpoints;
 pub(crate) mod directory;
+pub(crate) mod failed_sync;
 pub(crate) mod leader_epoch_file;
 pub(crate) mod log_directories;
 pub(crate) mod log_files;

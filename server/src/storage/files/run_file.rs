@@ -1,6 +1,7 @@
 //! `.corelane_run`: the facts about the last run that no file of Kafka's holds.
 //!
 //! - The first line names the boot of the machine. If it is the same at the next start, the page cache has survived.
+//! - [`MOUNT`] shows that it has not, because the file system was mounted again.
 //! - [`RELOCATED`] is missing in directories of the first data format, which need a
 //!   [relocation](crate::coordination::relocation). Releases of that format replace the file at each start, so the line
 //!   also goes when one of them has used the directory in between.
@@ -34,11 +35,15 @@ const JOURNAL: &str = "append.engine=journal";
 /// Precedes the number of other data directories.
 const OTHER_DIRECTORIES: &str = "other.directories=";
 
+/// Precedes the [id of the mount](Sys::mount_id).
+const MOUNT: &str = "mount=";
+
 /// The content of the file. The default is that of a missing file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunFile {
     /// The boot; empty if it is not known.
     pub(crate) boot_id: String,
+    pub(crate) mount_id: Option<u64>,
     /// Groups and transactional ids are in the partitions that Kafka maps them to.
     pub(crate) is_relocated: bool,
     /// The node was a broker of a cluster.
@@ -54,6 +59,7 @@ impl RunFile {
         let others = text.lines().find_map(|line| line.strip_prefix(OTHER_DIRECTORIES)?.parse().ok());
         Self {
             boot_id,
+            mount_id: text.lines().find_map(|line| line.strip_prefix(MOUNT)?.parse().ok()),
             is_relocated: has(RELOCATED),
             is_of_cluster: has(OF_CLUSTER),
             journals_by_default: has(JOURNAL),
@@ -70,6 +76,9 @@ impl RunFile {
         }
         if self.other_directories > 0 {
             text = format!("{}\n{OTHER_DIRECTORIES}{}\n", text.trim_end(), self.other_directories);
+        }
+        if let Some(mount_id) = self.mount_id {
+            text = format!("{}\n{MOUNT}{mount_id}\n", text.trim_end());
         }
         text
     }
@@ -104,6 +113,7 @@ mod tests {
         {
             let run = RunFile {
                 boot_id: "79e05564-ad94".to_owned(),
+                mount_id: is_of_cluster.then_some(21_307),
                 is_relocated,
                 is_of_cluster,
                 journals_by_default: other_directories > 0,

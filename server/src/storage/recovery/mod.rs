@@ -18,7 +18,7 @@ use corelane_core::log::epochs::LeaderEpochs;
 use corelane_core::log::index::IndexBuilder;
 use corelane_core::log::journal::Token;
 use corelane_core::log::names::{SegmentFile, SegmentFileKind};
-use corelane_core::log::recovery::{CrashScope, LogPlan, SegmentFacts, SegmentPlan};
+use corelane_core::log::recovery::{CrashScope, Gaps, LogPlan, SegmentFacts, SegmentPlan};
 use corelane_core::log::{PreviousRun, ProducerStates};
 use corelane_core::partition::{LogSettings, Recovered, Segment};
 use corelane_core::record::{BatchHeader, EndMarker};
@@ -116,11 +116,15 @@ pub(in crate::storage) fn recover<'a, S: Sys>(
     sys: &'a S,
     directory: &'a Path,
     settings: &'a LogSettings,
-    scope: CrashScope,
+    mut scope: CrashScope,
 ) -> LocalBoxFuture<'a, io::Result<RecoveredLog<S>>> {
     Box::pin(async move {
         loop {
-            let log = recover_once(sys, directory, settings, scope).await?;
+            let Some(log) = recover_once(sys, directory, settings, scope).await? else {
+                // The removed batch has confirmed the offsets of the one before it.
+                scope = scope.with_gaps(Gaps::Possible);
+                continue;
+            };
             // A producer snapshot beyond the end knows of batches and markers that are gone, as after a manual
             // truncation. It has been removed now, so the next round begins at an earlier one.
             if log.recovered.producers.known_to() <= log.recovered.log_end {
@@ -130,12 +134,13 @@ pub(in crate::storage) fn recover<'a, S: Sys>(
     })
 }
 
+/// Returns `None` if it has removed a batch with a raised offset, which its state knows of.
 async fn recover_once<S: Sys>(
     sys: &S,
     directory: &Path,
     settings: &LogSettings,
     scope: CrashScope,
-) -> io::Result<RecoveredLog<S>> {
+) -> io::Result<Option<RecoveredLog<S>>> {
     let mut listing = list(sys, directory).await?;
     let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
     let (plan, mut producers) = plan(sys, directory, scope, &mut listing).await?;
@@ -164,14 +169,18 @@ async fn recover_once<S: Sys>(
         transaction_indexes: IndexLengths::new(),
         last: None,
         is_truncated: false,
+        is_outdated: false,
     };
     for (segment_index, plan) in plan.segments.iter().enumerate() {
         recovery.segment(segment_index, plan).await?;
+        if recovery.is_outdated {
+            return Ok(None);
+        }
         if recovery.is_truncated {
             break;
         }
     }
-    recovery.finish().await
+    recovery.finish().await.map(Some)
 }
 
 /// Plans the recovery from the newest producer snapshot that can be read. Removes those that are damaged.
@@ -227,6 +236,8 @@ struct Recovery<'a, S: Sys> {
     last: Option<ScannedEnd<S>>,
     /// Batches were lost, so the later segments were removed: offsets would have a gap that was never acknowledged.
     is_truncated: bool,
+    /// The epochs and the producers know of a batch that was removed.
+    is_outdated: bool,
 }
 
 impl<S: Sys> Recovery<'_, S> {
@@ -290,7 +301,10 @@ impl<S: Sys> Recovery<'_, S> {
             }
             Ok(())
         };
-        let scanned = segment.run(sys, &mut on_batch, repair_aborts).await?;
+        let Some(scanned) = segment.run(sys, &mut on_batch, repair_aborts).await? else {
+            self.is_outdated = true;
+            return Ok(());
+        };
         self.is_truncated = scanned.is_truncated;
         if !self.is_truncated && self.has_gap_behind(segment_index, scanned.next_offset) {
             let (next_offset, segments) = (scanned.next_offset.0, later.len());

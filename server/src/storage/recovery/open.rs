@@ -9,7 +9,7 @@ use std::sync::Arc;
 use corelane_core::base::{NodeId, Offset};
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
-use corelane_core::log::recovery::CrashScope;
+use corelane_core::log::recovery::{CrashScope, Gaps};
 use corelane_core::owners::LoadMeter;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
@@ -31,6 +31,7 @@ use crate::storage::cleanup::cut_records::CutRecords;
 use crate::storage::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use crate::storage::files::checkpoints::{Checkpoints, LowerEntries};
 use crate::storage::files::directory;
+use crate::storage::files::failed_sync::{self, is_device_error};
 use crate::storage::files::leader_epoch_file::LeaderEpochFile;
 use crate::storage::files::log_files::LogFiles;
 use crate::storage::files::open_files::OpenFiles;
@@ -115,8 +116,18 @@ pub(crate) fn open<'a, S: Sys>(
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
         let scope = if options.is_sole { scope.of_sole_replica() } else { scope };
         let scope = options.synced_to.map_or(scope, |offset| scope.keeping(offset));
+        let scope = scope.with_gaps(match (is_replica, settings.compaction) {
+            (true, Some(_)) => Gaps::Possible,
+            (true, None) if !options.is_sole => Gaps::Unlikely,
+            _ => Gaps::Impossible,
+        });
         let reserve = Reserve::beside(sys, &directory, Priority::of(key));
-        let log = reserve.write(|| recover(sys, &directory, &settings, scope)).await?;
+        let log = reserve.write(|| recover_at_start(sys, &directory, &settings, scope, checkpoints)).await;
+        if log.as_ref().is_err_and(is_device_error) {
+            // The next attempt must not trust the page cache either.
+            checkpoints.note_failed_sync();
+            failed_sync::note(sys, &directory).await;
+        }
         let RecoveredLog {
             mut recovered,
             active,
@@ -126,7 +137,7 @@ pub(crate) fn open<'a, S: Sys>(
             transaction_indexes,
             epochs_in_file,
             mut unsynced,
-        } = log;
+        } = log?;
         // The start has checked the tokens. The mark of a lost journal is left, and that loss is reported by now.
         remove_tokens(sys, &directory, &tokens).await?;
         if settings.tiering.is_some() && checkpoints.log_start(topic, key.index) < recovered.log_start {
@@ -204,6 +215,7 @@ pub(crate) fn open<'a, S: Sys>(
             led_since: Cell::new((sys.now(), machine.log_end())),
             led_since_epoch: Cell::new(machine.leader_epoch()),
             opened_epoch: machine.epochs().epoch_of(machine.log_end().plus(-1)).unwrap_or(machine.leader_epoch()),
+            is_first_copy: Cell::new(false),
             state,
             is_refused: Cell::new(false),
             queue: AppendQueue::default(),
@@ -238,6 +250,22 @@ pub(crate) fn open<'a, S: Sys>(
             machine: Rc::clone(&shared_machine),
         }))
     })
+}
+
+async fn recover_at_start<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    settings: &LogSettings,
+    scope: CrashScope,
+    checkpoints: &Checkpoints,
+) -> io::Result<RecoveredLog<S>> {
+    let mut log = recover(sys, directory, settings, scope).await?;
+    if !checkpoints.has_failed_sync() || log.unsynced.is_empty() {
+        return Ok(log);
+    }
+    sync_recovered(sys, directory, &mut log.recovered, log.unsynced).await?;
+    // A page may have been evicted between its check and its rewrite.
+    recover(sys, directory, settings, scope).await
 }
 
 /// Makes everything in a recovered log durable.

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset, Timestamp};
 use corelane_core::limits::{CACHED_INDEX_ENTRIES, RECOVERY_CHUNK_BYTES};
 use corelane_core::log::PreviousRun;
-use corelane_core::log::index::{IndexBuilder, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TimeIndex, UnwrittenEntries};
+use corelane_core::log::index::{
+    IndexBuilder, IndexOptions, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TimeIndex, UnwrittenEntries,
+};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::recovery::{
-    CrashScope, Damage, IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentFacts, SegmentScan,
+    CrashScope, Damage, Gaps, IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentFacts, SegmentScan,
 };
 use corelane_core::partition::{LogSettings, Segment};
 use corelane_core::record::header::HEADER_BYTES;
@@ -52,13 +54,14 @@ pub(in crate::storage) struct ScannedSegment<S: Sys> {
 }
 
 impl SegmentToScan<'_> {
-    /// Scans the segment, truncates a tail that a crash has torn, and repairs the index files.
+    /// Scans the segment, truncates a tail that a crash has torn, and repairs the index files. Returns `None` if it has
+    /// removed a batch that it had reported, so that the recovery must begin again.
     pub(in crate::storage) async fn run<S: Sys>(
         &self,
         sys: &S,
         on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>),
         repair_aborts: impl AsyncFnOnce(Offset) -> io::Result<()>,
-    ) -> io::Result<ScannedSegment<S>> {
+    ) -> io::Result<Option<ScannedSegment<S>>> {
         let log = sys.open(path_of(self.directory, self.base, SegmentFileKind::Log), OpenMode::Create).await?;
         let file_bytes = sys.len(&log)?;
         // Order: missing indexes are created after the scan. The next start would trust a refused segment that has
@@ -91,14 +94,9 @@ impl SegmentToScan<'_> {
         let good_end = scan.good_end();
         let next_offset = scan.next_offset();
         let damage = scan.damage();
-        if let Some(found) = damage.or_else(|| scan.overlap(self.later.first()?.base_offset)) {
-            // A wrong offset would make the damage behind it seem to lie beyond all that was synced.
-            if let Some(raised) = scan.raised_batch(found)
-                && !begins_intact(sys, &log, raised).await?
-            {
-                self.refuse_unless_torn(sys, &log, raised).await?;
-            }
-            self.refuse_unless_torn(sys, &log, found).await?;
+        if let Some(raised) = self.judge(sys, &log, &scan).await? {
+            self.truncate_at_damage(sys, &log, raised).await?;
+            return Ok(None);
         }
         if let Some(damage) = damage {
             self.truncate_at_damage(sys, &log, damage).await?;
@@ -111,7 +109,7 @@ impl SegmentToScan<'_> {
         if is_trusted && !is_truncated {
             // The index files are on the device and the next start trusts them, so they stay as they are.
             let segment = trusted_segment(sys, self.directory, self.base).await?;
-            return Ok(ScannedSegment { segment, log, index, next_offset, is_truncated });
+            return Ok(Some(ScannedSegment { segment, log, index, next_offset, is_truncated }));
         }
         if !self.later.is_empty() && !is_truncated {
             index.finish();
@@ -138,7 +136,34 @@ impl SegmentToScan<'_> {
             largest: index.largest(),
             ..Segment::new(self.base, sys.wall())
         };
-        Ok(ScannedSegment { segment, log, index, next_offset, is_truncated })
+        Ok(Some(ScannedSegment { segment, log, index, next_offset, is_truncated }))
+    }
+
+    /// Refuses the log unless it may be truncated at what the scan has found. Returns the last batch that the scan has
+    /// accepted, if that must go because its offsets are too high.
+    async fn judge<S: Sys>(&self, sys: &S, log: &S::File, scan: &SegmentScan) -> io::Result<Option<Damage>> {
+        if let Some(found) = scan.damage().or_else(|| scan.overlap(self.later.first()?.base_offset)) {
+            let mut raised = scan.raised_batch(found);
+            if let Some(suspected) = raised
+                && begins_intact(sys, log, suspected).await?
+            {
+                raised = None;
+            }
+            // Order: a wrong offset would make the damage behind it seem to lie beyond all that was synced.
+            for damage in raised.into_iter().chain([found]) {
+                self.refuse_unless_torn(sys, log, damage).await?;
+            }
+            if raised.is_some() {
+                return Ok(raised);
+            }
+        }
+        let Some(gap) = scan.last_gap().filter(|_| self.later.is_empty()) else { return Ok(None) };
+        match self.scope.judge_gap(&gap) {
+            Gaps::Possible => return Ok(None),
+            Gaps::Unlikely => {}
+            Gaps::Impossible => self.refuse_unless_torn(sys, log, gap.damage).await?,
+        }
+        Ok(Some(gap.damage))
     }
 
     /// After a clean stop, the last entries usually suffice for the active segment.
@@ -237,6 +262,20 @@ pub(in crate::storage) async fn trusted_segment<S: Sys>(
     let largest = TimeIndex::new(base, &entry).last();
     let segment = Segment::new(base, sys.wall());
     Ok(Segment { bytes, largest: largest.unwrap_or(segment.largest), ..segment })
+}
+
+/// Checks all batches of a segment, up to the first damage, and reports them.
+pub(crate) async fn scan_whole<S: Sys>(
+    sys: &S,
+    log: &S::File,
+    base: Offset,
+    on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>),
+) -> io::Result<SegmentScan> {
+    let depth = ScanDepth { from: Offset(i64::MIN), checksums_from: Offset(i64::MIN) };
+    let len = FilePosition(sys.len(log)?);
+    let mut scan = SegmentScan::new(base, len, depth, IndexOptions::default(), IndexFiles::default());
+    scan_batches(sys, log, &mut scan, on_batch).await?;
+    Ok(scan)
 }
 
 /// Feeds a segment's file to a scan until it ends. Reports each good batch, and its marker if it has one.

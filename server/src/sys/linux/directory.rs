@@ -1,6 +1,7 @@
 //! Blocking calls on directories and file systems, for helper threads.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::btrfs;
@@ -19,6 +20,16 @@ pub(crate) fn create_directory_now(path: &Path) -> io::Result<()> {
 
 pub(crate) fn sync_file_system_now(path: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(std::fs::File::open(path)?)?)
+}
+
+/// ext4 and XFS have a folder in sysfs for as long as they are mounted anywhere, and sysfs reuses no inode number.
+pub(crate) fn mount_id_now(path: &Path) -> Option<u64> {
+    let device = std::fs::metadata(path).ok()?.dev();
+    let link = format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    let target = std::fs::read_link(link).ok()?;
+    let name = target.file_name()?;
+    let folders = ["/sys/fs/ext4", "/sys/fs/xfs"].map(|kind| Path::new(kind).join(name));
+    folders.iter().find_map(|folder| Some(std::fs::metadata(folder).ok()?.ino()))
 }
 
 pub(crate) fn list_now(path: &Path) -> io::Result<Vec<DirectoryEntry>> {

@@ -68,6 +68,8 @@ pub struct Faults {
     pub failing_write: Option<u64>,
     /// The one sync, counted over all syncs of files from 0, that fails with EIO.
     pub failing_sync: Option<u64>,
+    /// Another program syncs the file system, and so takes the error that a failed sync has left for that call.
+    pub hides_writeback_errors: bool,
     /// The one sync of a directory, counted from 0, that fails with EIO; its names are as uncertain as before.
     pub failing_directory_sync: Option<u64>,
     /// The first read, counted from 0, that fails with EIO.
@@ -144,6 +146,8 @@ pub struct Disk {
     reads: u64,
     /// The point at which [`Faults`] first made a change fail.
     failed_at: Option<u64>,
+    /// A sync has failed on this boot, and no sync of the file system has reported that.
+    has_writeback_error: bool,
 
     /// Begins and completions so far.
     points: u64,
@@ -184,6 +188,7 @@ impl Disk {
             directory_syncs: 0,
             reads: 0,
             failed_at: None,
+            has_writeback_error: false,
             points: 0,
             crash_at: None,
             after_truncation: None,
@@ -215,6 +220,11 @@ impl Disk {
     #[must_use]
     pub fn failed_at(&self) -> Option<u64> {
         self.failed_at
+    }
+
+    /// The result of a sync of the file system.
+    pub(crate) fn take_writeback_error(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.has_writeback_error) { Err(device_error()) } else { Ok(()) }
     }
 
     /// Schedules a crash at that point.
@@ -336,6 +346,7 @@ impl Disk {
         if crash == Crash::PowerLoss {
             self.names.lose_power(&mut self.random);
             self.count_only_copies();
+            self.has_writeback_error = false;
         }
         self.file_faults.clear();
         self.locks.clear();
@@ -387,6 +398,7 @@ impl Disk {
                     || self.has_fault(*inode, FileFault::FailSyncs)
                     || self.random.chance(self.faults.sync_errors_per_mille);
                 fails.then(|| {
+                    self.has_writeback_error = !self.faults.hides_writeback_errors;
                     let file = self.files.entry(*inode).or_default();
                     file.fail_sync(begun.below, &mut self.random);
                     device_error()

@@ -86,7 +86,9 @@ impl History {
             return Err(format!("the batch up to {after} is sent to a log that ends at {before}"));
         }
         let known = self.batches.entry(after).or_insert_with(|| (before, batch.clone()));
-        if (known.0, known.1.bytes()) != (before, batch.bytes()) {
+        // A replica that asks for its last batch again names the epoch of that batch, which may be its first.
+        let follows = known.0 == before || (known.0.end == before.end && before.epoch == after.epoch);
+        if !follows || known.1.bytes() != batch.bytes() {
             return Err(format!("two different logs end at {after}"));
         }
         Ok(())

@@ -60,6 +60,37 @@ fn a_leader_that_lacks_records_of_its_own_epoch_truncates_nobody() {
     assert_others_go_on(&mut nodes, leader);
 }
 
+/// The restored leader has written more in the epoch of the others' last records. It leads that epoch, or the next.
+#[test]
+fn nobody_continues_its_log_with_another_history() {
+    for (later_epochs, do_followers_restart) in [(0, true), (1, true), (0, false), (1, false)] {
+        let mut nodes = cluster();
+        let leader = nodes.elect();
+        let before = nodes.status(leader);
+        let followers = nodes.followers();
+        nodes.nodes.remove(&leader);
+        nodes.run(20);
+        for id in followers.into_iter().filter(|id| do_followers_restart && *id != 9) {
+            nodes.get(id).restart(controller(id));
+        }
+        forget_others(&mut nodes, leader, usize::try_from(before.epoch.0 - 1).unwrap());
+        for number in 2..20 {
+            nodes.get(leader).commit(&[topic(number)]);
+        }
+        for _ in 0..later_epochs {
+            nodes.get(leader).restart(controller(leader));
+        }
+        assert!(nodes.status(leader).log_end > before.log_end);
+        nodes.run(500);
+        for (id, node) in nodes.nodes.iter().filter(|(id, _)| **id != leader) {
+            assert_eq!(node.replica.status().log_end, before.log_end, "node {id}, {later_epochs} epochs later");
+        }
+        nodes.nodes.remove(&leader);
+        nodes.run(FALSE_LEADER_WAIT_MS_MAX);
+        assert_others_go_on(&mut nodes, leader);
+    }
+}
+
 #[test]
 fn a_leader_without_a_majority_does_not_stop_the_only_voter_of_a_later_epoch() {
     let mut nodes = cluster();
