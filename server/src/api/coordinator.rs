@@ -126,7 +126,12 @@ pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
 ) -> Q::Answer {
     let body = typed.into_request();
     let Some((partition, owner)) = coordinator_of(shard, group_id) else {
-        return Q::response_from(body.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
+        // Another shard or node may have just created the topic. After any other code, librdkafka never asks for its
+        // offsets again.
+        let is_fetch = matches!(body, GroupRequest::OffsetFetch { .. });
+        let code =
+            if is_fetch { ErrorCode::COORDINATOR_LOAD_IN_PROGRESS } else { ErrorCode::COORDINATOR_NOT_AVAILABLE };
+        return Q::response_from(body.refuse(request.version, code));
     };
     if !shard.view(request.origin).reaches(owner) {
         return Q::response_from(body.refuse(request.version, ErrorCode::NOT_COORDINATOR));

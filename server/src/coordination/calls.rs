@@ -1,17 +1,22 @@
 //! Serves the calls of shards to the coordinators here.
 
 use std::rc::Rc;
+use std::sync::PoisonError;
 
 use corelane_coordinators::group::{self, RequestContext};
 use corelane_coordinators::transaction::{self, ListFilter};
+use corelane_core::base::PartitionIndex;
+use corelane_core::partition::Leadership;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use corelane_core::protocol::{ErrorCode, Weigh};
 
 use super::Coordination;
+use crate::catalog::Catalog;
 use crate::request::memory_budget::responses::Account;
 use crate::shard::ShardSys;
 use crate::shard::calls::{GroupCall, TransactionCall};
+use crate::storage::PartitionKey;
 
 impl<S: ShardSys> Coordination<S> {
     pub(crate) async fn serve_group(&self, call: GroupCall) -> Box<group::Answer> {
@@ -33,10 +38,26 @@ impl<S: ShardSys> Coordination<S> {
                 request.refuse(context.version, ErrorCode::NOT_COORDINATOR)
             }
             Some(coordinator) => coordinator.prepare_and_call(&context, request, &account).await,
+            None if self.will_coordinate_groups(partition) => {
+                request.refuse(context.version, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+            }
             None => request.refuse(context.version, ErrorCode::NOT_COORDINATOR),
         };
         account.charge(read_bytes(&answer));
         Box::new(answer)
+    }
+
+    /// Whether FindCoordinator may name this shard already, while it still opens logs. librdkafka never asks for its
+    /// offsets again after NOT_COORDINATOR.
+    fn will_coordinate_groups(&self, index: PartitionIndex) -> bool {
+        let own = self.shard.catalog();
+        let newest = own.start.newest_catalog.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let catalog: &Catalog = newest.as_deref().unwrap_or(&own);
+        let Some(topic) = catalog.topic_by_name(group::OFFSETS_TOPIC_NAME) else { return false };
+        let key = PartitionKey { topic: topic.image.id, index };
+        matches!(catalog.leadership(key), Leadership::Ours(_))
+            && !self.shard.partitions.is_offline(key)
+            && !self.shard.stopping.get()
     }
 
     pub(crate) async fn list_groups(

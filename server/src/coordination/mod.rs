@@ -706,12 +706,10 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
         let keys = topic.image.partitions().map(|(index, _)| PartitionKey { topic: topic.image.id, index });
         let mut here = keys.filter(|key| shard.owner_of(*key) == shard.sys.shard());
         // A log that is offline never gets a coordinator. As in Kafka, it does not keep the others from being listed.
-        let is_offline = |key| match shard.partitions.served(key) {
-            Ok(log) => log.is_refused(),
-            Err(error) => error == ErrorCode::KAFKA_STORAGE_ERROR,
-        };
         here.all(|key| {
-            matches!(catalog.leadership(key), Leadership::Theirs(_)) || self.get(key.index).is_some() || is_offline(key)
+            matches!(catalog.leadership(key), Leadership::Theirs(_))
+                || self.get(key.index).is_some()
+                || shard.partitions.is_offline(key)
         })
     }
 

@@ -113,6 +113,11 @@ impl<S: ShardSys> Partitions<S> {
         })
     }
 
+    /// Whether the log of a partition could not be opened, or is refused.
+    pub(crate) fn is_offline(&self, key: PartitionKey) -> bool {
+        self.served(key).map_or_else(|error| error == ErrorCode::KAFKA_STORAGE_ERROR, |log| log.is_refused())
+    }
+
     /// As [`served`](Self::served), for a request that depends on the log's role. See [`Self::take_due_role`].
     pub(crate) fn in_role(&self, key: PartitionKey) -> Result<Rc<PartitionLog<S>>, ErrorCode> {
         self.take_due_role(key);
