@@ -9,7 +9,7 @@ from harness.drivers import Confluent
 from harness.session import Session, until_ready
 from harness.transactor import END_KEEPING, Transactor
 from harness.waiting import until
-from tiered.logs import LAST_COPIED, LOCAL_START, LOG_END, SEGMENT_RECORDS, VALUE_BYTES, Log
+from tiered.logs import LAST_COPIED, LOCAL_START, LOG_END, SEGMENT_RECORDS, VALUE_BYTES, Log, checked
 
 pytestmark = pytest.mark.full_only
 
@@ -116,3 +116,21 @@ def test_an_abort_of_remote_records_outlives_the_snapshots(tiered_broker, topic,
     tiered_broker.start()
     records = Confluent().consume(tiered_broker.address, topic, 0, read_committed=True)
     assert [record.offset for record in records] == list(range(1, end))
+
+
+def test_a_missing_snapshot_is_rebuilt_before_the_segments_below_it_go(tiered_broker, topic):
+    """Without it, a truncation forgets the open transactions of remote records, and misses their aborts."""
+    log = Log.create(tiered_broker, topic, local_retention_bytes=None)
+    with Session(tiered_broker.address) as session:
+        producer_id, epoch = session.producer_id()
+        batch = small(b"once", producer_id=producer_id, producer_epoch=epoch, base_sequence=0)
+        assert session.produce(topic, batch).base_offset == 0
+    log.await_offset(LAST_COPIED, log.fill(3) - SEGMENT_RECORDS - 1)
+    for snapshot in (tiered_broker.directory / f"{topic}-0").glob("*.snapshot"):
+        snapshot.unlink()
+    log.alter(local_retention_bytes=1)
+    until("only one segment is local", lambda: len(log.local_bases()) == 1)
+    tiered_broker.kill()
+    tiered_broker.start()
+    with Session(tiered_broker.address) as session:
+        assert until("the batch is answered", lambda: checked(session.produce(topic, batch))).base_offset == 0

@@ -105,6 +105,18 @@ impl<S: Sys> PartitionLog<S> {
         Ok(self.sys.spawn_blocking(parse).await)
     }
 
+    /// Writes the snapshot at the start of a segment, if it is missing. Once the earlier segments are gone, no other
+    /// file knows the transactions that began in them.
+    pub(super) async fn restore_snapshot(&self, base: Offset) -> io::Result<()> {
+        if self.stored_snapshot(base).await?.is_none() {
+            let contents = self.snapshot_at(base, None).await?;
+            let path = path_of(self.files.directory(), base, SegmentFileKind::ProducerSnapshot);
+            self.files.retry_opening(|| self.sys.replace_file(&path, contents.clone())).await?;
+            self.writer.producer_snapshots.add(base);
+        }
+        Ok(())
+    }
+
     /// The producers as of `end`, where a segment begins. Older releases kept only three snapshots, and a full disk can
     /// cost one. The headers of the batches since the last snapshot replace it then.
     async fn snapshot_at(&self, end: Offset, earlier: Option<Snapshot>) -> io::Result<Bytes> {

@@ -58,7 +58,7 @@ impl<S: Sys> PartitionLog<S> {
     /// nothing can truncate the log, and names an offset below which all local records have a durable copy.
     ///
     /// # Errors
-    /// The leader epochs could not be written, or a file could not be removed. The next call tries again.
+    /// The leader epochs or the producers could not be written, or a file could not be removed. The next call tries again.
     pub(crate) async fn remove_copied_segments(self: &Rc<Self>, copied_to: &dyn Fn() -> Offset) -> io::Result<()> {
         let _guard = self.maintenance.lock().await;
         if !self.is_intact() {
@@ -67,6 +67,15 @@ impl<S: Sys> PartitionLog<S> {
         // Order: only that file knows the epochs of remote records, and with them the log's start.
         self.writer.write_leader_epochs().await?;
         let offset = copied_to();
+        let base = self.machine.borrow().segment_start_at(offset);
+        if base > self.machine.borrow().segments()[0].base
+            && let Err(error) = Box::pin(self.restore_snapshot(base)).await
+            // A full disk needs the removal first.
+            && !self.is_near_floor()
+            && error.kind() != io::ErrorKind::StorageFull
+        {
+            return Err(error);
+        }
         self.machine.borrow_mut().advance_local_start(offset);
         self.notify_readers();
         self.writer.sync_ended_segments();

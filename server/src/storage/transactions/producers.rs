@@ -53,7 +53,7 @@ impl ProducerSnapshots {
         *self.0.borrow_mut() = offsets;
     }
 
-    fn add(&self, offset: Offset) {
+    pub(in crate::storage) fn add(&self, offset: Offset) {
         self.0.borrow_mut().insert(offset);
     }
 
