@@ -322,6 +322,41 @@ def test_replicas_follow_an_unclean_winner_that_ends_inside_a_remote_segment(clu
     assert uploaded <= objects(store), "the outdated segments may be the last copy"
 
 
+@pytest.mark.parametrize("is_committed", [False, pytest.param(True, marks=pytest.mark.full_only)])
+def test_an_unclean_winner_does_not_give_a_transaction_the_outcome_of_the_next(cluster, store, is_committed):
+    history = History(cluster.start(), [1, 2], tail_bytes=1)
+    transactor, writer = history.transactor, history.transactional
+    transactor.add("t")
+    first = writer.write()
+    cluster.brokers[2].stop()
+    transactor.coordinator = history.coordinator()
+    transactor.end(END_KEEPING, is_committed)
+    history.await_stable()
+    for _ in range(2):
+        history.plain.write(15)
+    history.log.await_offset(LAST_COPIED, 0)
+    cluster.brokers[1].stop()
+    cluster.start_broker(2)
+
+    with unmounted(store):
+        cluster.corelane("elect", "--unclean", "--topic", "t")
+        winner = cluster.await_leader("t", 2)
+        transactor.coordinator = history.coordinator()
+        transactor.add("t")
+        with Connection(winner.address) as connection:
+            early = connection.call("Produce", 9, **transactor.produce_request("t", writer.sequence))
+        writer.sequence += int(early.topics[0].partitions[0].error == 0)
+        history.committed += first if is_committed else []
+        history.committed += history.dormant.write()
+    second = writer.write()
+    history.committed += [] if is_committed else second
+    transactor.end(END_KEEPING, not is_committed)
+    history.await_stable()
+    read = Confluent().consume(winner.address, "t", 0, read_committed=True)
+    assert [record.value[:12] for record in read] == [value[:12] for value in history.committed]
+    assert early.topics[0].partitions[0].error == NOT_LEADER_OR_FOLLOWER
+
+
 @pytest.mark.full_only
 def test_a_clean_election_of_an_empty_log_revives_nothing_that_was_left_aside(cluster):
     cluster.start().create_topic("t", [1, 2], **TIERED_TOPIC)
@@ -351,7 +386,7 @@ def test_a_sole_replica_on_a_new_disk_goes_on_behind_its_remote_records(cluster,
     history.fill(6)
     # The records of this transaction will be remote, and its marker only local.
     history.transactor.add("t")
-    history.transactional.write()
+    history.committed += history.transactional.write()
     history.committed += history.plain.write(15)
     copied = history.log.offset(LOG_END)
     history.plain.write()

@@ -4,10 +4,14 @@ import json
 
 import pytest
 
+from harness.session import Session
 from harness.tiered_kafka import plugin_settings, succeed
 from harness.topics import create_topic
-from tiered.ledger import Ledger, verify
-from tiered.logs import LOCAL_START, TIERED_TOPIC, TOPIC_RESOURCE, alter
+from harness.transactor import END_KEEPING
+from harness.waiting import until
+from tiered.ledger import SECONDS_MAX, Ledger, verify
+from tiered.logs import LOCAL_START, SEGMENT_RECORDS, TIERED_TOPIC, TOPIC_RESOURCE, Log, alter, value_at
+from tiered.test_lost_logs import begin_transaction, delete_before
 
 COMPRESSED = {
     "rsm.config.compression.enabled": "true",
@@ -59,6 +63,23 @@ def test_kafka_reads_our_uploads_and_continues_them(brokers, store):
     assert verify(kafka.address, settings) == (0, [])
     starts = [manifest["remoteLogSegmentMetadata"]["startOffset"] for manifest in manifests(store)]
     assert starts.count(0) == 1, "Kafka has uploaded a segment again"
+
+
+@pytest.mark.full_only
+def test_kafka_reads_a_copy_with_later_commits_and_a_log_start(brokers, store):
+    settings = plugin_settings(store) | {"node.id": 1}
+    log = Log.create(brokers.create("corelane-2", **settings).start(), "t")
+    spanning = begin_transaction(log, "spanning")
+    end = log.fill(2)
+    spanning.end(END_KEEPING, committed=True)
+    log.await_offset(LOCAL_START, SEGMENT_RECORDS)
+    delete_before(log, 6)
+    assert [it["segmentIndexes"]["offset"]["position"] for it in manifests(store)] == [8]
+
+    kafka = succeed(log.broker, brokers.create("kafka", **settings))
+    with Session(kafka.address) as session:
+        until("Kafka serves remote records", lambda: session.fetch("t", 6, max_wait_ms=500).records, SECONDS_MAX)
+    assert Log(kafka, "t").read(6, end) == [value_at(offset) for offset in range(6, end)]
 
 
 @pytest.mark.full_only

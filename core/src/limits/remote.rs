@@ -15,6 +15,9 @@ pub const REMOTE_VISITS_MAX: usize = 16;
 /// Segments of one partition that are deleted in one step. They share their appends to the metadata topic.
 pub const REMOTE_DELETIONS_MAX: usize = 64;
 
+/// Attempts to record a log start. The first fails if the deletion of its segment overtakes it.
+pub const REMOTE_START_TRIES_MAX: usize = 2;
+
 /// Copies that a replica looks for in the store in one round, beyond those whose local segments are due to go.
 pub const REMOTE_EARLY_CONFIRMATIONS_MAX: usize = 8;
 

@@ -7,6 +7,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::log_start::RecordedStart;
 use super::segment::{RemoteSegment, SegmentChange, SegmentState};
 use crate::base::{Offset, Uuid};
 use crate::log::epochs::LeaderEpochs;
@@ -58,6 +59,8 @@ pub struct RemoteHistory {
     span_max: i64,
     /// The highest end of a finished copy whose deletion has begun.
     deleted_to: Offset,
+    /// It outlives the segment whose record has brought it.
+    recorded_start: Option<RecordedStart>,
     /// The number of records that have changed it.
     version: u64,
 }
@@ -94,6 +97,7 @@ impl RemoteHistory {
         if was_finished && segment.state == SegmentState::DeletionStarted {
             self.deleted_to = self.deleted_to.max(segment.end);
         }
+        self.recorded_start = self.recorded_start.max(RecordedStart::of(&segment));
         if segment.state == SegmentState::DeletionFinished {
             self.starts.remove_cow(&segment.id);
             self.segments.remove_cow(&(segment.start, segment.id));
@@ -109,6 +113,18 @@ impl RemoteHistory {
     #[must_use]
     pub fn deleted_to(&self) -> Offset {
         self.deleted_to
+    }
+
+    /// A log that goes on behind `newest` has no record below this offset. If a later leader than that of the recorded
+    /// start has written into `newest`, only the copy's own leader epochs know the start.
+    #[must_use]
+    pub fn start_behind(&self, newest: &Readable) -> Offset {
+        let is_of_its_log = |start: &RecordedStart| {
+            newest.segment.epochs.iter().all(|it| it.epoch <= start.epoch || it.start_offset >= newest.end)
+        };
+        let recorded = self.recorded_start.filter(is_of_its_log).map(|start| start.offset);
+        let first = self.finished_from(Offset(0)).next().map(|first| first.start);
+        recorded.max(first).unwrap_or_default()
     }
 
     /// Rises with each change.

@@ -4,12 +4,14 @@ use proptest::prelude::*;
 
 use super::expiry::{Expiry, TieredLog};
 use super::history::{Lineage, RemoteHistory};
+use super::log_start::RecordedStart;
 use super::segment::SegmentState::{self, CopyFinished, CopyStarted, DeletionFinished, DeletionStarted};
 use super::segment::{RemoteSegment, SegmentChange};
 use crate::base::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use crate::limits::REMOTE_UNFINISHED_COPY_MS_MAX;
 use crate::log::epochs::{EpochEntry, LeaderEpochs};
 use crate::log::retention::{LogEnds, RetainedSegment, RetentionRules};
+use crate::replication::newest_copy;
 
 fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
     let mut epochs = LeaderEpochs::default();
@@ -169,4 +171,28 @@ proptest! {
             prop_assert_eq!(history.first_copied(Offset(offset), lineage).map(|it| it.0), rest().find(|it| it.1).map(|it| it.0));
         }
     }
+}
+
+#[test]
+fn a_recorded_start_outlives_its_segment_and_hides_no_record_of_a_later_leader() {
+    let mut history = finished(&[(0, 10)]);
+    let start = |history: &RemoteHistory| history.start_behind(&newest_copy(history).unwrap()).0;
+    let record = |history: &mut RemoteHistory, id, epoch, offset| {
+        let start = RecordedStart { epoch: LeaderEpoch(epoch), offset: Offset(offset) };
+        assert!(history.apply(start.update(history.get(Uuid([id; 16])).unwrap(), NodeId(1), Timestamp(0)).unwrap()));
+    };
+    record(&mut history, 0, 1, 15);
+    // A retry of an earlier deletion.
+    record(&mut history, 0, 1, 12);
+    add(&mut history, &segment(1, 10, 20, &[(0, 10), (1, 18)]), &[CopyFinished]);
+    for state in [DeletionStarted, DeletionFinished] {
+        assert!(history.apply(segment(0, 0, 10, &[(0, 0)]).update(state, NodeId(1), Timestamp(0))));
+    }
+    assert_eq!(start(&history), 15);
+
+    // An unclean winner uses the offsets from 11 on again.
+    add(&mut history, &segment(2, 10, 14, &[(0, 10), (2, 11)]), &[CopyFinished]);
+    assert_eq!(start(&history), 10);
+    record(&mut history, 2, 2, 13);
+    assert_eq!(start(&history), 13);
 }

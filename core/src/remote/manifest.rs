@@ -14,7 +14,7 @@ use super::segment::RemoteSegment;
 use crate::limits::{REMOTE_CHUNK_BYTES, REMOTE_INDEXES_BYTES_MAX};
 use crate::partition_key::PartitionKey;
 
-/// The small files of a segment, each in Kafka's format.
+/// The small files of a segment in Kafka's formats, and one list of our own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SegmentIndexes {
     pub offsets: Bytes,
@@ -24,6 +24,9 @@ pub struct SegmentIndexes {
     /// All epochs of the log up to the segment's end.
     pub leader_epochs: Bytes,
     pub transactions: Option<Bytes>,
+    /// The producers whose transactions span the segment's end and were [committed](super::outcomes). It precedes the
+    /// indexes in their object, where the plugin does not look.
+    pub later_commits: Bytes,
 }
 
 /// The reason why a manifest, or an object that it describes, cannot be used.
@@ -63,9 +66,10 @@ impl Manifest {
         segment: &RemoteSegment,
         indexes: &SegmentIndexes,
     ) -> (Bytes, Bytes) {
-        let SegmentIndexes { offsets, times, producer_snapshot, leader_epochs, transactions } = indexes;
+        let SegmentIndexes { offsets, times, producer_snapshot, leader_epochs, transactions, later_commits } = indexes;
         let files = [Some(offsets), Some(times), Some(producer_snapshot), Some(leader_epochs), transactions.as_ref()];
-        let mut object = Vec::with_capacity(files.iter().flatten().map(|file| file.len()).sum());
+        let mut object = later_commits.to_vec();
+        object.reserve_exact(files.iter().flatten().map(|file| file.len()).sum());
         let mut places = Vec::new();
         for (name, file) in INDEX_NAMES.into_iter().zip(files) {
             let Some(file) = file else {
@@ -209,7 +213,9 @@ impl Manifest {
             let place = place.as_ref()?;
             Some(object.slice(usize::try_from(place.start).ok()?..usize::try_from(place.end).ok()?))
         });
+        let first = self.indexes.iter().flatten().map(|place| place.start).min();
         Ok(SegmentIndexes {
+            later_commits: object.slice(..first.and_then(|first| usize::try_from(first).ok()).unwrap_or(0)),
             offsets: offsets.unwrap_or_default(),
             times: times.unwrap_or_default(),
             producer_snapshot: producer_snapshot.unwrap_or_default(),

@@ -10,10 +10,12 @@ pub mod expiry;
 #[cfg(test)]
 mod format_tests;
 pub mod history;
+pub mod log_start;
 #[cfg(test)]
 mod log_tests;
 pub mod manifest;
 pub mod objects;
+pub mod outcomes;
 pub mod read_ahead;
 pub mod records;
 pub mod replay;

@@ -22,6 +22,7 @@ use crate::storage::read;
 use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
 use crate::storage::transactions::producers::producers;
 use crate::task_sync::{all_of, collect_paced, each_paced};
+use crate::tiering::log_start::record_log_start;
 
 /// Matches a call to its arm. Each arm is a future of its own, so a call that waits takes only the memory that it
 /// needs.
@@ -79,7 +80,14 @@ pub(super) fn serve<S: ShardSys>(
             collect_paced(&shard.sys, ends).await
         },
         DeleteRecords(DeleteRecords(items)) => {
-            let deleted = items.into_iter().map(|item| services.leading.delete_records(item));
+            let deleted = items.into_iter().map(|item| {
+                let key = item.partition;
+                let start = services.leading.delete_records(item);
+                async move {
+                    let start = start.await?;
+                    record_log_start(shard, key, start).await.map(|()| start)
+                }
+            });
             all_of(collect_paced(&shard.sys, deleted).await).await
         },
         Producers(Producers(keys, account)) => {

@@ -6,7 +6,7 @@
 //! | --- | --- | --- | --- |
 //! | the metadata topic is read, and the newest segment's state is downloaded | an empty log | get NOT_LEADER_OR_FOLLOWER | the next empty leader does the same |
 //! | that state is installed | an empty log, or the new state | the same | the same, or the next step follows |
-//! | abort markers are queued for the transactions that it leaves open | the new state | are served | the next leader queues them |
+//! | the transactions that it leaves open [get their markers](super::lost_markers) | the new state | are served, except for those producers | the next leader writes them |
 
 use std::rc::Rc;
 
@@ -39,7 +39,7 @@ impl<S: ShardSys> Services<S> {
         if log.awaits_remote_history() {
             return false;
         }
-        log.abort_remote_transactions();
+        self.seek_lost_markers(log);
         true
     }
 
@@ -51,6 +51,11 @@ impl<S: ShardSys> Services<S> {
         }
         // A replica that was in sync is empty because its records are deleted. Later offsets in the store are those
         // that an unclean election has left aside.
+        self.was_elected_uncleanly(log)
+    }
+
+    pub(super) fn was_elected_uncleanly(&self, log: &PartitionLog<S>) -> bool {
+        let catalog = self.shard.catalog();
         let partition = catalog.topic_by_id(log.key.topic).and_then(|topic| topic.image.partition(log.key.index));
         partition.is_none_or(|partition| partition.leader_recovery_state != RECOVERED)
     }
@@ -72,7 +77,7 @@ impl<S: ShardSys> Services<S> {
                 _ if !is_wanted() => return,
                 Ok(()) => {
                     log.end_seeking_history();
-                    log.abort_remote_transactions();
+                    self.seek_lost_markers(&log);
                     log.interrupt_readers();
                     return self.lead_or_step_down(Rc::clone(&log));
                 }

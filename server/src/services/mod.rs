@@ -14,6 +14,7 @@ mod log_deletion;
 pub(crate) mod log_moves;
 mod log_opening;
 mod lost_logs;
+mod lost_markers;
 mod metadata_updates;
 pub(crate) mod node;
 pub(crate) mod node_report;

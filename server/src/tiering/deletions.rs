@@ -11,7 +11,7 @@ use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
 use corelane_core::remote::store::{StoreCall, StoreError};
 
-use super::{StepError, TieredPartition, Tiering};
+use super::{StepError, TieredPartition, Tiering, record};
 use crate::shard::ShardSys;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
@@ -132,7 +132,7 @@ impl<S: ShardSys> Tiering<S> {
         let mut unmarked = segments.iter().filter(|segment| segment.state != SegmentState::DeletionStarted);
         let starts = updates(&mut unmarked, SegmentState::DeletionStarted);
         if !starts.is_empty() {
-            self.record(log, starts).await?;
+            record(&self.shard, log, starts).await?;
         }
         for segment in segments {
             if !is_due() {
@@ -142,7 +142,7 @@ impl<S: ShardSys> Tiering<S> {
             self.delete_objects(log, segment).await?;
             tracing::info!(partition = %log.name, base_offset = segment.start.0, id = %segment.id, "remote segment deleted");
         }
-        self.record(log, updates(&mut segments.iter(), SegmentState::DeletionFinished)).await.map(Some)
+        record(&self.shard, log, updates(&mut segments.iter(), SegmentState::DeletionFinished)).await.map(Some)
     }
 
     /// The manifest goes first, so no reader finds one without its objects.

@@ -19,6 +19,7 @@
 
 mod deletions;
 mod local_retention;
+pub(crate) mod log_start;
 mod marker;
 mod pace;
 mod uploads;
@@ -261,15 +262,19 @@ impl<S: ShardSys> Tiering<S> {
         });
     }
 
-    /// Appends to the metadata topic. Returns the history with these changes.
-    async fn record(&self, log: &PartitionLog<S>, changes: Vec<SegmentChange>) -> Result<RemoteHistory, StepError> {
-        let record = |change| RemoteRecord { topic: log.topic.clone(), partition: log.key, change };
-        let append = AppendRemoteRecords(changes.into_iter().map(record).collect());
-        Ok(log.note_remote_history(self.shard.call(FIRST_SHARD, append).await?))
-    }
-
     /// Whether this node still leads in `epoch`, and may go on with uploads and deletions.
     fn leads(&self, partition: &TieredPartition<S>, epoch: LeaderEpoch) -> bool {
         partition.led_in() == Some(epoch) && !self.shard.stopping.get()
     }
+}
+
+/// Appends to the metadata topic. Returns the history with these changes.
+async fn record<S: ShardSys>(
+    shard: &Shard<S>,
+    log: &PartitionLog<S>,
+    changes: Vec<SegmentChange>,
+) -> Result<RemoteHistory, StepError> {
+    let record = |change| RemoteRecord { topic: log.topic.clone(), partition: log.key, change };
+    let append = AppendRemoteRecords(changes.into_iter().map(record).collect());
+    Ok(log.note_remote_history(shard.call(FIRST_SHARD, append).await?))
 }

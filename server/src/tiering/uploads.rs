@@ -7,13 +7,16 @@ use std::sync::Arc;
 use corelane_core::base::{LeaderEpoch, Offset, Uuid};
 use corelane_core::limits::{REMOTE_PACE_INTERVAL_MS, REMOTE_UPLOADS_MAX};
 use corelane_core::partition::Segment;
+use corelane_core::remote::history::RemoteHistory;
+use corelane_core::remote::log_start::RecordedStart;
 use corelane_core::remote::manifest::Manifest;
 use corelane_core::remote::segment::{RemoteSegment, SegmentChange, SegmentState};
 use corelane_core::remote::store::StoreCall;
 
-use super::{StepError, TieredPartition, Tiering};
+use super::{StepError, TieredPartition, Tiering, record};
 use crate::counters::remote::RemotePartitionState;
 use crate::shard::ShardSys;
+use crate::storage::PartitionLog;
 use crate::storage::remote::Freshness;
 use crate::storage::remote::copy::SegmentCopy;
 use crate::task_sync::{Either, first_of};
@@ -86,8 +89,7 @@ impl<S: ShardSys> Tiering<S> {
         let mut recorded = None;
         if self.leads(partition, epoch) {
             stored?;
-            let finish = segment.update(SegmentState::CopyFinished, log.node, self.shard.sys.wall());
-            recorded = Some(self.record(log, vec![finish]).await);
+            recorded = Some(self.record_finish(log, epoch, &segment).await);
         }
         let history = match &recorded {
             Some(Ok(history)) => history.clone(),
@@ -125,8 +127,23 @@ impl<S: ShardSys> Tiering<S> {
             return Ok(earlier);
         }
         partition.unfinished.replace(Some((epoch, new.clone())));
-        self.record(&partition.log, vec![SegmentChange::Add(new.clone())]).await?;
+        record(&self.shard, &partition.log, vec![SegmentChange::Add(new.clone())]).await?;
         Ok(new)
+    }
+
+    /// DeleteRecords may have reached into the segment since its leader epochs were read.
+    async fn record_finish(
+        &self,
+        log: &PartitionLog<S>,
+        epoch: LeaderEpoch,
+        segment: &RemoteSegment,
+    ) -> Result<RemoteHistory, StepError> {
+        let _guard = log.remote_part().finishing.lock().await;
+        let now = self.shard.sys.wall();
+        let start = Some(RecordedStart { epoch, offset: log.machine.borrow().log_start() });
+        let finish = start.filter(|it| it.offset > segment.start).and_then(|it| it.update(segment, log.node, now));
+        let finish = finish.unwrap_or_else(|| segment.update(SegmentState::CopyFinished, log.node, now));
+        record(&self.shard, log, vec![finish]).await
     }
 
     /// Gives up once the leadership has ended.

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
+use super::log_start::RecordedStart;
 use super::manifest::{Manifest, SegmentIndexes};
 use super::objects::ObjectKeys;
 use super::records::{RemoteRecord, metadata_partition};
@@ -80,6 +81,7 @@ fn upload(name: &str) -> Upload {
         producer_snapshot: "snapshot".into(),
         leader_epochs: "epochs".into(),
         transactions: has_aborts.then(|| "aborts".into()),
+        later_commits: Bytes::new(),
     };
     let log_object = unhex(&written[&keys.log]);
     Upload { segment, indexes, log_object, indexes_object: text(&keys.indexes), manifest_object: text(&keys.manifest) }
@@ -299,4 +301,16 @@ fn damaged_objects_are_refused_or_read_within_their_bounds() {
         assert_eq!(manifest.split_indexes(&indexes).is_ok(), indexes.len() as u64 >= manifest.indexes_bytes());
     }
     assert!(parsed > 0, "no damaged manifest got past the parser");
+}
+
+#[test]
+fn a_recorded_start_keeps_the_fields_of_the_plugin() {
+    let before = upload("aborts").segment;
+    let start = RecordedStart { epoch: LeaderEpoch(6), offset: Offset(120) };
+    let update = |segment: &RemoteSegment| start.update(segment, NodeId(2), Timestamp(0));
+    let Some(SegmentChange::Update(updated)) = update(&before) else { panic!("the plugin's fields are not read") };
+    let after = RemoteSegment { custom_metadata: updated.custom_metadata, ..before.clone() };
+    assert_eq!(RecordedStart::of(&after), Some(start));
+    assert_eq!(ObjectKeys::of("", "other", partition(), &after), ObjectKeys::of("", "other", partition(), &before));
+    assert_eq!(update(&RemoteSegment { custom_metadata: Some("foreign".into()), ..before }), None);
 }

@@ -170,6 +170,9 @@ impl<S: Sys> PartitionLog<S> {
         if self.awaits_remote_history() {
             return queued.refuse(self.history_awaited());
         }
+        if self.takeover.lost_markers.hold_back(&queued.batch) {
+            return queued.refuse(self.outcome_awaited());
+        }
         if queued.acks == Acks::All && !self.has_min_isr.get() {
             let message = format!("fewer replicas of {} are in sync than min.insync.replicas asks for", self.name);
             return queued.refuse(AppendError::new(ErrorCode::NOT_ENOUGH_REPLICAS, message));

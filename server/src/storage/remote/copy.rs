@@ -11,6 +11,7 @@ use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::recovery::{IndexFiles, ScanDepth, SegmentScan};
 use corelane_core::partition::Segment;
 use corelane_core::remote::manifest::SegmentIndexes;
+use corelane_core::remote::outcomes::later_commits;
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
 
 use crate::storage::PartitionLog;
@@ -63,8 +64,11 @@ impl<S: Sys> PartitionLog<S> {
             }
             None => None,
         };
-        // A crash of Kafka can leave zeros behind the entries.
-        let (offsets, times) = self.sys.spawn_blocking(move || without_padding(local, &offsets, &times)).await;
+        let aborted_later = self.aborted(end, end, end).await?;
+        let snapshot = producer_snapshot.clone();
+        let prepare = move || (without_padding(local, &offsets, &times), later_commits(&snapshot, end, &aborted_later));
+        let ((offsets, times), later_commits) = self.sys.spawn_blocking(prepare).await;
+        let later_commits = later_commits.map_err(io::Error::other)?;
         let has_timestamps = local.largest.timestamp >= Timestamp(0);
         let segment = RemoteSegment {
             id,
@@ -80,7 +84,7 @@ impl<S: Sys> PartitionLog<S> {
             has_no_aborts: transactions.is_none(),
         };
         let leader_epochs = Bytes::from(all_epochs.to_text());
-        let indexes = SegmentIndexes { offsets, times, producer_snapshot, leader_epochs, transactions };
+        let indexes = SegmentIndexes { offsets, times, producer_snapshot, leader_epochs, transactions, later_commits };
         Ok(SegmentCopy { segment, file, indexes })
     }
 
@@ -159,6 +163,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 }
 
+/// A crash of Kafka can leave zeros behind the entries.
 fn without_padding(local: Segment, offsets: &Bytes, times: &Bytes) -> (Bytes, Bytes) {
     let offset_entries = OffsetIndex::new(local.base, offsets).ascending_prefix(FilePosition(local.bytes));
     let time_entries = TimeIndex::new(local.base, times).ascending_prefix(Offset(i64::MAX));

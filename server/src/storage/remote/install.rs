@@ -137,11 +137,14 @@ impl<S: Sys> PartitionLog<S> {
         let corrupt = |error| damaged(&keys.indexes, &error);
         let mut epochs = epochs_up_to(copy, &indexes.leader_epochs, log_start.unwrap_or(Offset(0))).map_err(corrupt)?;
         if log_start.is_none() {
-            // Retention has gone on since the upload.
-            let first = history.first_copied(Offset(0), Lineage { epochs: &epochs, end });
-            epochs.advance_to(first.unwrap_or(copy.segment.start));
+            // Retention and DeleteRecords have gone on since the upload.
+            let deleted_to = history.start_behind(copy).min(end);
+            epochs.advance_to(history.first_copied(deleted_to, Lineage { epochs: &epochs, end }).unwrap_or(deleted_to));
         }
-        let producers = if end == copy.segment.end {
+        let producers = if log_start.is_none() && epochs.entries().first().is_some_and(|it| it.start_offset >= end) {
+            // All records are deleted, and no marker would come for a transaction among them.
+            ProducerReplay::default()
+        } else if end == copy.segment.end {
             ProducerReplay::after(&indexes.producer_snapshot, end).map_err(corrupt)?
         } else {
             let plan = ReplayPlan::new(history, Lineage { epochs: &epochs, end }).ok_or(InstallError::NoCopy(end))?;
@@ -150,7 +153,7 @@ impl<S: Sys> PartitionLog<S> {
         Ok(RemoteState { epochs, end, producer_snapshot: producers.to_snapshot() })
     }
 
-    async fn download_indexes(
+    pub(super) async fn download_indexes(
         &self,
         tier: &RemoteTier<S>,
         copy: &Readable,

@@ -6,6 +6,7 @@ mod download;
 pub(crate) mod install;
 mod local_segments;
 pub(crate) mod lookup;
+pub(crate) mod lost_markers;
 pub(crate) mod memory;
 pub(crate) mod objects;
 pub(in crate::storage) mod offsets;
@@ -31,7 +32,7 @@ use self::lookup::LogReads;
 use super::{PartitionKey, PartitionLog};
 use crate::counters::remote::{RemoteCounters, note_attempt};
 use crate::sys::Sys;
-use crate::task_sync::{LocalBoxFuture, Semaphore};
+use crate::task_sync::{LocalBoxFuture, Mutex, Semaphore};
 
 /// How new a partition's history must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,11 +127,13 @@ pub(crate) struct RemoteLog<S: Sys> {
     /// `None` until the metadata topic has been read.
     history: RefCell<Option<RemoteHistory>>,
     reads: LogReads,
+    /// An upload holds it from its last look at the log start until its copy is recorded as finished.
+    pub(crate) finishing: Mutex,
 }
 
 impl<S: Sys> RemoteLog<S> {
     pub(in crate::storage) fn new(tier: Rc<RemoteTier<S>>) -> Box<Self> {
-        Box::new(Self { tier, history: RefCell::default(), reads: LogReads::default() })
+        Box::new(Self { tier, history: RefCell::default(), reads: LogReads::default(), finishing: Mutex::default() })
     }
 }
 

@@ -74,7 +74,7 @@ pub(super) struct Window {
 
 impl<S: Sys> PartitionLog<S> {
     /// Only for a log that has remote records.
-    pub(super) fn remote_part(&self) -> &RemoteLog<S> {
+    pub(crate) fn remote_part(&self) -> &RemoteLog<S> {
         self.remote.as_ref().expect("a tiered log is opened only on a broker with tiered storage")
     }
 
