@@ -39,8 +39,8 @@ use crate::storage::files::log_locations::LogLocations;
 use crate::storage::moves::table::LogMoves;
 use crate::storage::remote::memory::NodeDownloads;
 use crate::storage::transactions::marker_requests::MarkerRequests;
-use crate::transport::order::ChangeOrder;
 use crate::storage::transactions::producer_limit::ProducerTotal;
+use crate::transport::order::ChangeOrder;
 
 /// A topic with its effective settings.
 #[derive(Clone, Debug)]
