@@ -31,7 +31,7 @@ def pipelined(session, api, version, items, send):
             yield session.receive(api, version, number)
 
 
-def test_producers_of_a_partition(brokers):
+def test_producers_of_a_broker(brokers):
     def write(producers):
         """Returns the offset of the last batch."""
         with Session(broker.address) as session:
@@ -39,16 +39,14 @@ def test_producers_of_a_partition(brokers):
             *_, last = pipelined(session, "Produce", 9, batches, lambda batch: session.send_produce("t", batch))
         return last.topics[0].partitions[0].base_offset
 
-    broker = brokers.create("corelane-2").start()
+    broker = brokers.create("corelane-2", **{"corelane.broker.max.producers": 12_000}).start()
     create_topic(broker, "t")
-    write(range(7_999))
+    write(range(9_599))
     assert not near_limits(broker)
-    write([7_999])
-    assert "80 % of the limit on the producers" in near_limits(broker)[0]["title"]
-    write(range(8_000, 10_001))
-    until("the broker warns", lambda: "a recent producer is forgotten" in broker.log_path.read_text())
+    write([9_599])
+    assert "80 % of the limit on idempotent producers" in near_limits(broker)[0]["title"]
     follow_remedy(broker, 20_000)
-    write(range(10_001, 10_100))
+    assert write(range(9_600, 12_100)) == 12_099
     assert write([1]) == 1, "the retry is a duplicate"
     for end in (broker.kill, broker.stop):
         end()
