@@ -50,8 +50,10 @@ def test_each_replica_knows_a_retry_after_many_other_producers_and_batches(quoru
             assert session.produce(TOPIC, batch(0, 2)).error == OUT_OF_ORDER_SEQUENCE_NUMBER, "a gap"
             assert session.produce(TOPIC, batch(1, 1)).error == DUPLICATE_SEQUENCE_NUMBER
             assert session.produce(TOPIC, batch(1, 0)).error == OUT_OF_ORDER_SEQUENCE_NUMBER, "it was never stored"
-        with session_of(node.address, "unchecked") as session:
-            assert session.produce(TOPIC, batch(1, 1)).error == OUT_OF_ORDER_SEQUENCE_NUMBER
+        # These may give old sequences to new records.
+        for software in ("kgo", "librdkafka", "unknown"):
+            with session_of(node.address, software) as session:
+                assert session.produce(TOPIC, batch(1, 1)).error == OUT_OF_ORDER_SEQUENCE_NUMBER, software
 
     cluster = quorum_with(settings=SETTINGS).start()
     cluster.create_topic(TOPIC, [1, 2], retention_ms=-1)

@@ -172,9 +172,9 @@ def test_a_commit_finds_the_coordinator_that_began_its_transaction(start):
     until_equal(lambda: read_committed(scene, 1), list(range(BATCHES)))
 
 
-@each_library
+@pytest.mark.parametrize("library", ["java"])
 def test_a_duplicate_before_the_last_five_batches_is_delivered(start):
-    """Only the Java producer gets that far ahead by itself, so the test writes the later batches in its name."""
+    """The test writes the later batches in the producer's name."""
     scene = start()
     gate = scene.gates[2]
     gate.allow(answers=0)

@@ -392,16 +392,16 @@ fn known_to(version: i16, error: AppendError) -> AppendError {
 
 /// The answer to a batch whose sequences are stored, but not among the last five batches of its producer.
 ///
-/// Clients take DUPLICATE_SEQUENCE_NUMBER for success, and Kafka never sends it. A client that gives old sequences to
-/// new records would lose them, so an unknown one gets Kafka's answer.
+/// Clients take DUPLICATE_SEQUENCE_NUMBER for success, and Kafka never sends it. Only the Java producer retries so
+/// late. Others may give old sequences to new records and would lose them, as franz-go does after it purged a topic.
 #[cold]
 fn old_duplicate(request: &Request) -> AppendError {
-    let code = if forced_refresh::is_known(&request.peer.software()) {
+    let code = if forced_refresh::is_java(&request.peer.software()) {
         ErrorCode::DUPLICATE_SEQUENCE_NUMBER
     } else {
         ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
     };
-    AppendError::new(code, "records with these sequences are stored already")
+    AppendError::new(code, "the producer has used these sequences before")
 }
 
 fn partition_response(index: i32, result: AppendResult) -> PartitionProduceResponse {

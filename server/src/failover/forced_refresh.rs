@@ -23,9 +23,8 @@ fn drains_old_leader(software: &ClientSoftware) -> bool {
     matches!(&*software.name, FRANZ_GO | "corelane") || is_librdkafka(software)
 }
 
-/// Whether answers that Kafka never gives are checked against the source of this client.
-pub(crate) fn is_known(software: &ClientSoftware) -> bool {
-    software.name == JAVA_CLIENT || drains_old_leader(software)
+pub(crate) fn is_java(software: &ClientSoftware) -> bool {
+    software.name == JAVA_CLIENT
 }
 
 pub(crate) fn is_librdkafka(software: &ClientSoftware) -> bool {
@@ -38,7 +37,7 @@ pub(super) fn suits_producer(software: &ClientSoftware, version: i16) -> bool {
 }
 
 pub(crate) fn suits_consumer(software: &ClientSoftware, version: i16) -> bool {
-    version >= FETCH_VERSION_MIN && is_known(software)
+    version >= FETCH_VERSION_MIN && (is_java(software) || drains_old_leader(software))
 }
 
 /// Whether a produce error with this message names no leader (KIP-951). Both messages come from the leader itself.
