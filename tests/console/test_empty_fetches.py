@@ -16,7 +16,7 @@ from harness.web import served
 
 
 def position(offset):
-    """The offset of a partition in Fetch 12, between its unset neighbours."""
+    """The offset of a partition in Fetch 12 and later, between its unset neighbours."""
     return struct.pack(">iqiq", -1, offset, -1, -1)
 
 

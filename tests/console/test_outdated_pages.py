@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 from console.replaying import ends, messages
 from console.site import WAIT_SECONDS_MAX
 from console.test_messages import numbered, values
+from console.test_settings import edit, row
 from harness.topics import create_topic
 from harness.waiting import until_equal
 from harness.web import CONSOLE_PASSWORD, avro, served
@@ -99,6 +100,11 @@ def test_no_button_acts_on_a_newer_topic_of_the_same_name(site, tab, topic):
         expect(tab.page.get_by_role("alert")).to_contain_text(RECREATED)
     assert len(messages(site.broker.address, topic)) == 60
 
+    tab.open("/topic/settings", topic=topic)
+    edit(tab, "retention.bytes")
+    recreate(site, topic)
+    tab.refused("Save", RECREATED, value=1)
+
 
 def test_a_live_tail_goes_on_at_the_start_of_a_recreated_topic(site, tab, topic):
     tab.open("/messages", topic=topic, **{"from": "live"})
@@ -113,7 +119,7 @@ def test_a_live_tail_goes_on_at_the_start_of_a_recreated_topic(site, tab, topic)
     tab.sees("Live · 12 records")
     tab.sees(RECREATED)
     saved = [json.loads(line)["value"] for line in tab.download(tab.button("Export JSON lines")).splitlines()]
-    assert saved == [row[4] for row in tab.table()] == values(11, -1, -1)
+    assert saved == [cells[4] for cells in tab.table()] == values(11, -1, -1)
 
     site.admin.delete_topics([topic])[topic].result(WAIT_SECONDS_MAX)
     tab.sees("Trying again")
@@ -138,3 +144,8 @@ def test_the_topics_that_the_cluster_needs_are_kept(site, tab, new_tab, topic):
             for action in ("delete", "empty", "partitions"):
                 response = viewer.post(f"/topic/{action}", topic=name, confirmation=name, partitions=9)
                 assert "does not delete, empty or grow it" in response.text()
+            viewer.open("/topic/settings", topic=name)
+            settings = ("cleanup.policy", "retention.ms", "flush.ms")
+            assert [row(viewer, it).locator("button").count() for it in settings] == [0, 0, 1]
+            response = viewer.post("/topic/settings", topic=name, name="cleanup.policy", reset=1)
+            assert "change its retention" in response.text()

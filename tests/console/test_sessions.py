@@ -4,6 +4,8 @@ import pytest
 from playwright.sync_api import expect
 
 from console.site import PASSWORD
+from console.test_export import exported
+from console.test_messages import numbered, values
 from harness.web import avro
 
 
@@ -45,6 +47,18 @@ def test_a_page_refreshes_again_after_a_new_login(site, own, topic):
     own.sees(topic, "table")
     own.follow(topic)
     own.submit("Delete group")
+
+
+def test_a_search_and_its_export_go_on_after_a_new_login(site, own, topic):
+    site.produce(topic, numbered(range(120)))
+    own.open("/messages", topic=topic, search="v")
+    assert own.values() == values(119, 69, -1)
+    assert own.post("/logout").ok
+    own.button("Load more").click()
+    log_in_again(own)
+    assert own.values() == values(119, 19, -1)
+    assert exported(own) == values(119, -1, -1)
+    assert own.page.inner_text("#problems") == ""
 
 
 def test_a_page_of_one_user_sends_nothing_as_another(site, new_tab, topic):

@@ -117,7 +117,7 @@ def test_a_producer_that_could_still_commit_is_fenced_before_the_marker(site, ta
     tab.open("/transactions/hanging", filter=topic)
     assert [(row[0], row[5]) for row in tab.table()] == [(f"{topic}-1", topic)]
     tab.button("Abort…").click()
-    tab.sees("it is fenced first", "dialog")
+    tab.sees("it is fenced first", "dialog[open]")
     tab.submit("Abort")
     with pytest.raises(AssertionError):
         producer.end(END_KEEPING, committed=True)

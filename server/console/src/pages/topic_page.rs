@@ -32,5 +32,7 @@ pub(super) fn check_unprotected(context: &Context, topic: &Text) -> Result<()> {
     let Some(state) = state_in_topic(if is_of_registry { DEFAULT_REGISTRY_TOPIC } else { topic.raw() }) else {
         return Ok(());
     };
-    Err(Failure::invalid(format!("{topic} holds {state}. The console does not delete, empty or grow it.")))
+    Err(Failure::invalid(format!(
+        "{topic} holds {state}. The console does not delete, empty or grow it, or change its retention."
+    )))
 }

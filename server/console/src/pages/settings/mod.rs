@@ -4,7 +4,6 @@ mod help;
 pub(super) mod units;
 
 use askama::Template;
-use axum::http::StatusCode;
 use axum::response::Response;
 use corelane_client::{Destination, admin, plain_setting};
 use corelane_core::base::NodeId;
@@ -16,9 +15,10 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_tokio_client::Client;
 
 use self::help::Help;
+use super::topic_page::{self, check_unprotected};
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, needs, only};
-use crate::kafka::{await_propagation, feature_level};
+use crate::kafka::{Topic, await_propagation, feature_level};
 use crate::session::fingerprint;
 use crate::text::{Text, hex};
 
@@ -36,6 +36,8 @@ const UNUSED: &str = "Without effect in Corelane";
 /// A section with more settings starts folded.
 const UNFOLDED_SETTINGS_MAX: usize = 50;
 const DIGEST_BYTES: usize = 8;
+/// The settings of a topic that can make brokers delete its records.
+const RETENTION: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
 pub(super) struct Section<'a> {
     pub(super) title: &'static str,
@@ -67,6 +69,7 @@ pub(super) struct Setting {
     pub(super) is_own: bool,
     pub(super) is_sensitive: bool,
     pub(super) is_read_only: bool,
+    pub(super) can_reset: bool,
     /// The query of a change. It has the name, and a digest of the value that the page shows.
     pub(super) query: String,
 }
@@ -77,18 +80,22 @@ pub(super) struct Resource {
     name: Text,
     own_source: i8,
     destination: Destination,
+    /// The refusal to change its retention, if the cluster depends on it.
+    protection: Option<Failure>,
     pub(super) page: String,
 }
 
 impl Resource {
-    fn topic(name: Text) -> Self {
+    fn topic(context: &Context, name: Text) -> Self {
+        let protection = check_unprotected(context, &name).err();
         let page = format!("/topic/settings?topic={}", name.url());
-        Self { kind: Kind::TOPIC, name, own_source: FROM_TOPIC, destination: Destination::Any, page }
+        Self { kind: Kind::TOPIC, name, own_source: FROM_TOPIC, destination: Destination::Any, protection, page }
     }
 
     pub(super) fn broker(id: i32) -> Self {
         let (name, page) = (Text::new(&id.to_string()), format!("/broker?id={id}"));
-        Self { kind: Kind::BROKER, name, own_source: FROM_BROKER, destination: Destination::Node(NodeId(id)), page }
+        let destination = Destination::Node(NodeId(id));
+        Self { kind: Kind::BROKER, name, own_source: FROM_BROKER, destination, protection: None, page }
     }
 
     /// All settings, the most specific ones first.
@@ -109,6 +116,10 @@ impl Resource {
         Ok(result.configs)
     }
 
+    fn protection_of(&self, setting: &str) -> Option<&Failure> {
+        self.protection.as_ref().filter(|_| RETENTION.contains(&setting))
+    }
+
     /// A broker refuses more changes than its description says. Only Apache Kafka sends documentation.
     fn is_read_only(&self, config: &DescribeConfigsResourceResult, has_elr: bool) -> bool {
         let name = config.name.as_str();
@@ -118,7 +129,7 @@ impl Resource {
             Some(_) => config::STORES.contains(&name),
             None => !config::can_change_at_run_time(name),
         };
-        config.read_only || (self.kind == Kind::BROKER && is_refused)
+        config.read_only || self.protection_of(name).is_some() || (self.kind == Kind::BROKER && is_refused)
     }
 
     fn setting(&self, config: &DescribeConfigsResourceResult, has_elr: bool) -> Setting {
@@ -155,12 +166,16 @@ impl Resource {
             is_own: config.config_source == self.own_source,
             is_sensitive: config.is_sensitive,
             is_read_only: self.is_read_only(config, has_elr),
+            can_reset: config.config_source == self.own_source && self.protection_of(config.name.as_str()).is_none(),
             query: format!("name={}&shown={}", Text::new(&config.name).url(), digest(config)),
         }
     }
 
     async fn change(self, context: &Context) -> Result<Response> {
         let name = context.input.required("name")?;
+        if let Some(refusal) = self.protection_of(name.raw()) {
+            return Err(refusal.clone());
+        }
         if let Some(present) = self.configs(&context.client).await?.iter().find(|config| config.name == name.raw())
             && context.input.is_outdated("shown", &digest(present))
         {
@@ -200,14 +215,16 @@ struct TopicSettings<'a> {
 }
 
 pub(super) async fn of_topic(context: Context) -> Result<Response> {
-    let found = crate::kafka::Topic::find(&context.client, &context.input.name("topic")?).await?;
-    let topic = Resource::topic(found.name.clone());
+    let found = Topic::find(&context.client, &context.input.name("topic")?).await?;
+    let topic = Resource::topic(&context, found.name.clone());
     let settings = topic.describe(&context.client).await;
-    super::topic_page::render(&context, &found, "Settings", TopicSettings { settings, action: &topic.page }).await
+    let action = format!("/topic/settings?{}", found.query());
+    topic_page::render(&context, &found, "Settings", TopicSettings { settings, action: &action }).await
 }
 
 pub(super) async fn change_of_topic(context: Context) -> Result<Response> {
-    Resource::topic(context.input.name("topic")?).change(&context).await
+    let name = Topic::shown(&context).await?.name;
+    Resource::topic(&context, name).change(&context).await
 }
 
 pub(super) async fn change_of_broker(context: Context) -> Result<Response> {
