@@ -1,5 +1,6 @@
 //! Serves a request that changes state in the [order of connections](crate::transport::order).
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -44,8 +45,10 @@ async fn serve_change<S: ShardSys>(
         port: request.origin.port,
         shard: shard.sys.shard(),
         is_first: !request.peer.has_changed_state.replace(true),
+        close_awaited_at: request.peer.close_awaited_at.get(),
     };
-    let Some(admitted) = await_admission(&shard.sys, &transport, &order, &change, subject.is_awaited).await else {
+    let close_awaited_at = subject.is_awaited.then_some(&request.peer.close_awaited_at);
+    let Some(admitted) = await_admission(&shard.sys, &transport, &order, &change, close_awaited_at).await else {
         let client = request.client_id.as_deref().unwrap_or_default();
         tracing::info!(
             api = request.key.name(),
@@ -76,21 +79,24 @@ async fn serve_change<S: ShardSys>(
     }
 }
 
-/// `None` if the request is dropped.
+/// `None` if the request is dropped. Without `close_awaited_at`, it does not wait for a close.
 async fn await_admission<'a, S: ShardSys>(
     sys: &S,
     transport: &Transport<S>,
     order: &'a ChangeOrder,
     change: &Change,
-    mut may_await_close: bool,
+    mut close_awaited_at: Option<&Cell<Monotonic>>,
 ) -> Option<Admitted<'a>> {
     let mut interval_ms = 1;
     loop {
+        let may_await_close = close_awaited_at.is_some();
         let pause_ms = match order.admit(change, sys.now(), may_await_close, || transport.is_closed_by_peer()) {
             Admission::Begin(admitted) => return Some(admitted),
             Admission::Drop => return None,
             Admission::AwaitClose => {
-                may_await_close = false;
+                if let Some(at) = close_awaited_at.take() {
+                    at.set(sys.now());
+                }
                 CLOSE_WAIT_MS
             }
             Admission::AwaitEarlier => {

@@ -71,6 +71,8 @@ pub(crate) struct Peer {
     pub(crate) received_at: Cell<Monotonic>,
     /// When a response was last ready, with no further request at hand.
     pub(crate) answered_at: Cell<Monotonic>,
+    /// When a request last began to wait for the close of the connection.
+    pub(crate) close_awaited_at: Cell<Monotonic>,
     /// It has sent a request that has a [subject](crate::api::subject).
     pub(crate) has_changed_state: Cell<bool>,
     /// A request has waited for the changes that other connections had received before.
@@ -101,6 +103,7 @@ impl Peer {
             blocks_next_request: Cell::new(false),
             received_at: Cell::default(),
             answered_at: Cell::new(origin.opened_at),
+            close_awaited_at: Cell::default(),
             has_changed_state: Cell::new(false),
             is_in_order: Cell::new(false),
         }

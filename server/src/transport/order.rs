@@ -39,6 +39,8 @@ pub(crate) struct Change {
     pub(crate) shard: ShardId,
     /// Its connection has changed nothing before.
     pub(crate) is_first: bool,
+    /// When its connection last began to wait for a close that did not come.
+    pub(crate) close_awaited_at: Monotonic,
 }
 
 impl Change {
@@ -136,7 +138,9 @@ impl ChangeOrder {
         if open_at.is_none() && (is_superseded || sent_after.0 < self.absent_until_ns.load(Ordering::Relaxed)) {
             return Admission::Drop;
         }
-        if may_await_close && sent_after < latest.newest_opened_at {
+        // A client that pipelines its requests keeps its `sent_after`, and must not wait for each of them.
+        let is_unchecked = change.close_awaited_at < latest.newest_opened_at;
+        if may_await_close && is_unchecked && sent_after < latest.newest_opened_at {
             return Admission::AwaitClose;
         }
         let others = stripe.running.range((subject, ConnectionId::default())..);
@@ -195,7 +199,8 @@ mod tests {
     fn change(opened_ns: u64) -> Change {
         let at = Monotonic(opened_ns);
         let time = SendTime { opened_at: at, sent_after: at };
-        Change { subject: 0, time, received_at: at, port: 1, shard: ShardId(0), is_first: true }
+        let close_awaited_at = Monotonic(0);
+        Change { subject: 0, time, received_at: at, port: 1, shard: ShardId(0), is_first: true, close_awaited_at }
     }
 
     fn admit(order: &ChangeOrder, change: Change, now_ns: u64, is_closed: bool) -> Admission<'_> {
@@ -212,6 +217,16 @@ mod tests {
         assert!(matches!(admit(&order, Change { subject: 1, ..change(4) }, 7, CLOSED), Admission::Begin(_)));
         assert!(matches!(order.admit(&change(4), Monotonic(7), true, || OPEN), Admission::AwaitClose));
         assert!(matches!(admit(&order, change(4), 8, OPEN), Admission::Begin(_)));
+    }
+
+    #[test]
+    fn a_connection_waits_for_its_close_once_for_each_newer_one() {
+        let order = ChangeOrder::default();
+        let pipelined = Change { close_awaited_at: Monotonic(7), ..change(1) };
+        assert!(matches!(admit(&order, change(5), 6, OPEN), Admission::Begin(_)));
+        assert!(matches!(order.admit(&pipelined, Monotonic(8), true, || OPEN), Admission::Begin(_)));
+        assert!(matches!(admit(&order, change(9), 10, OPEN), Admission::Begin(_)));
+        assert!(matches!(order.admit(&pipelined, Monotonic(11), true, || OPEN), Admission::AwaitClose));
     }
 
     #[test]

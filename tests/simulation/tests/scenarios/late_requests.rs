@@ -185,6 +185,8 @@ fn a_wide_commit_that_was_given_up_replaces_no_later_one() {
         create_group(&cluster).await;
         for round in 0..20 {
             let mut link = cluster.connect(0);
+            // Only a virtual clock can show the same time for two connections.
+            cluster.executor().sleep_ms(ROUND_TRIP_MS).await;
             link.send(COMMIT_VERSION, &commit(2 * round + 1, 600)).await.expect("the broker listens");
             cluster.executor().sleep_ms(round.unsigned_abs() % 2).await;
             drop(link);
