@@ -35,10 +35,12 @@ const HIGH_WATERMARK: i64 = -1;
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DeleteRecordsRequest = request.decode()?;
     let shard = &services.shard;
+    shard.try_to_catch_up().await;
     let catalog = shard.catalog();
+    let newest = shard.newest_catalog();
     let deadline = shard.sys.now().plus_ms(u64::try_from(body.timeout_ms).unwrap_or(0));
     let named = body.topics.iter().map(|topic| {
-        let may_delete = may_delete(&catalog, &topic.name);
+        let may_delete = may_delete(&catalog, &newest, &topic.name);
         let partitions = topic.partitions.iter();
         (&topic.name, partitions.map(move |partition| (partition.partition_index, (may_delete, partition.offset))))
     });
@@ -81,9 +83,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond_wide(&services.shard.sys, DeleteRecordsResponse { topics, ..Default::default() }).await
 }
 
-/// Whether clients may delete records of a topic.
-fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
+/// Whether clients may delete records of a topic. The shard's `own` catalog chooses the logs.
+fn may_delete(own: &Catalog, catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
     let topic = catalog.topic_by_name(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    if own.image.topic_id(name) != Some(topic.image.id) {
+        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    }
     if is_internal_topic(name) {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }

@@ -21,6 +21,8 @@ use crate::task_sync::collect_paced;
 type ResponseTopic = DeleteShareGroupOffsetsResponseTopic;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    // A name must not stand for a deleted topic. The wait comes first, so that it holds up no commit.
+    services.shard.try_to_catch_up().await;
     let (body, in_order) = request.decode_in_order(&services.shard.sys).await?;
     let response = match delete(services, request, body, in_order).await {
         Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },
@@ -40,7 +42,7 @@ async fn delete<S: ShardSys>(
     in_order: InOrder,
 ) -> Result<Vec<ResponseTopic>, ApiError> {
     let sys = &services.shard.sys;
-    let (access, catalog) = (services.security.access(request), services.shard.catalog());
+    let (access, catalog) = (services.security.access(request), services.shard.newest_catalog());
     coordinator::check_share_groups(&catalog)?;
     access.group(Operation::DELETE, &body.group_id).map_err(refusal)?;
     let resolve = |name: &str| {
