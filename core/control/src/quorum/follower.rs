@@ -151,7 +151,7 @@ impl Replica {
     /// A Fetch that the leader answers at once with its high watermark. It names no replica, so it counts for nothing.
     #[must_use]
     pub fn high_watermark_request(&self) -> FetchRequest {
-        FetchRequest { max_wait_ms: 0, max_bytes: 1, ..self.fetch_request(NodeId(-1)) }
+        FetchRequest { max_wait_ms: 0, max_bytes: 1, ..self.fetch_request(NodeId(-1), None) }
     }
 
     fn snapshot_request(&self, sender: NodeId, download: &Download) -> FetchSnapshotRequest {

@@ -129,7 +129,7 @@ impl ProducerStates {
         let Phase::Counting(counts) = &round.phase else { return None };
         let cutoff = Cutoff::new(counts, self.len().saturating_sub(round.producers_kept));
         let has_work = cutoff.ties > 0 || round.expiry.is_some();
-        has_work.then(|| ProducerRound { from: ProducerId(i64::MIN), phase: Phase::Forgetting(cutoff), ..round })
+        has_work.then_some(ProducerRound { from: ProducerId(i64::MIN), phase: Phase::Forgetting(cutoff), ..round })
     }
 
     /// The batches below `end` that are [replayed](Self::replay) from now on may be of any age.
