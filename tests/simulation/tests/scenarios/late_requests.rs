@@ -203,8 +203,10 @@ fn set_retention(value: &'static str) -> IncrementalAlterConfigsRequest {
     IncrementalAlterConfigsRequest { resources, validate_only: false }
 }
 
+/// It has no timeout, because it may wait until the broker has given an earlier Envelope up.
 async fn change_retention(cluster: &Script, value: &'static str) {
-    assert_eq!(cluster.call(0, 1, &set_retention(value)).await.responses[0].error_code, ErrorCode::NONE);
+    let response = cluster.connect(0).call(1, &set_retention(value)).await.expect("the broker answers");
+    assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
 }
 
 fn retention(cluster: &Script) -> String {
@@ -222,7 +224,7 @@ fn a_late_change_of_settings_undoes_no_later_one() {
         deliver(&cluster, given_up).await;
         assert_eq!(retention(&cluster), "2000000", "the client's request was late");
 
-        // The broker gives its Envelope up, and repeats it.
+        // The broker gives its Envelope up, and forwards the later change on a new connection.
         cluster.network().stall_next(ApiKey::Envelope);
         let mut link = cluster.connect(0);
         link.send(1, &set_retention("3000000")).await.expect("the broker listens");
