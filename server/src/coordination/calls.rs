@@ -1,7 +1,6 @@
 //! Serves the calls of shards to the coordinators here.
 
 use std::rc::Rc;
-use std::sync::PoisonError;
 
 use corelane_coordinators::group::{self, RequestContext};
 use corelane_coordinators::transaction::{self, ListFilter};
@@ -12,7 +11,6 @@ use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use corelane_core::protocol::{ErrorCode, Weigh};
 
 use super::Coordination;
-use crate::catalog::Catalog;
 use crate::request::memory_budget::responses::Account;
 use crate::shard::ShardSys;
 use crate::shard::calls::{GroupCall, TransactionCall};
@@ -50,9 +48,7 @@ impl<S: ShardSys> Coordination<S> {
     /// Whether FindCoordinator may name this shard already, while it still opens logs. librdkafka never asks for its
     /// offsets again after NOT_COORDINATOR.
     fn will_coordinate_groups(&self, index: PartitionIndex) -> bool {
-        let own = self.shard.catalog();
-        let newest = own.start.newest_catalog.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
-        let catalog: &Catalog = newest.as_deref().unwrap_or(&own);
+        let catalog = self.shard.newest_catalog();
         let Some(topic) = catalog.topic_by_name(group::OFFSETS_TOPIC_NAME) else { return false };
         let key = PartitionKey { topic: topic.image.id, index };
         matches!(catalog.leadership(key), Leadership::Ours(_))

@@ -79,7 +79,6 @@ impl Administrator {
                     promises.shown((NAME, 0), offset, value, session.incarnation);
                 }
             }
-            Err(_) if promises.may_be_damaged((NAME, 0)) => {}
             Err(fault) => promises.violation(format!("{NAME}-0: {fault}")),
         }
     }

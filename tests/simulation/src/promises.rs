@@ -216,7 +216,7 @@ impl Promises {
             }
         }
         let mut seen = BTreeMap::new();
-        for (partition, records) in left.records.iter().filter(|(partition, _)| !self.may_be_damaged(**partition)) {
+        for (partition, records) in &left.records {
             for (offset, value) in records.iter().enumerate() {
                 if !self.sent.get(partition).is_some_and(|sent| sent.contains(value)) {
                     violations.push(format!("{partition:?} offset {offset} is {}, which was never sent", text(value)));

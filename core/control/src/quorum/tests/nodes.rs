@@ -247,9 +247,6 @@ impl Nodes {
     fn step(&mut self, id: u8) {
         let node = self.get(id);
         node.replica.run_timers();
-        if std::env::var("PLANT").is_ok() {
-            node.replica.history.passed = node.replica.state.leader.map(|it| (it, node.replica.state.epoch));
-        }
         node.write();
         for Outbound { id: request_id, to, request, .. } in
             Vec::from_iter(std::iter::from_fn(|| node.replica.next_request()))
