@@ -185,6 +185,23 @@ def test_the_only_replica_in_a_cluster_keeps_the_records_behind_a_gap_of_compact
     assert [it.base_offset for path in segments(data, "table", 0) for it in decode_all(path.read_bytes())] == [0, 2]
 
 
+@pytest.mark.cluster
+def test_the_only_replica_in_a_cluster_keeps_a_last_batch_behind_a_gap(rack, toolbox):
+    """It may have copied that batch as a follower, while the topic was still compacted."""
+    rack.start_cluster({}, toolbox)
+    cluster = rack.cluster
+    cluster.create_topic("table", [1])
+    with Session(cluster.await_leader("table", 1).address) as session:
+        assert session.produce("table", hours_ago(1)).error == 0
+    cluster.kill(1)
+    [segment] = segments(rack.machines[0].data, "table", 0)
+    with segment.open("r+b") as file:
+        file.write((5).to_bytes(8))
+    cluster.start_broker(1)
+    with Session(cluster.await_leader("table", 1).address) as session:
+        assert session.end_offset("table") == 6
+
+
 def test_a_file_system_that_was_mounted_again_is_checked_like_one_that_lost_power(rack):
     """The pages of the first segment were lost when the file system shut down, and the boot is the same."""
     rack.start_single({})

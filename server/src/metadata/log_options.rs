@@ -36,6 +36,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         is_cache: !is_synced,
         synced_to: None,
         is_sole: false,
+        may_have_followed: false,
         // A start reads and checks every batch of this log, wherever its recovery point is.
         lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
         // Metadata records do not count as topic traffic.

@@ -355,6 +355,7 @@ impl<S: ShardSys> Services<S> {
             is_cache: false,
             synced_to: None,
             is_sole: topic.image.partition(key.index).is_some_and(|partition| partition.replicas.len() == 1),
+            may_have_followed: self.shard.settings.config.takes_members(),
             lower_entries: lower_entries(&self.shard, directory_index),
             stages: Rc::clone(&self.shard.counters.stages),
             traffic: self.shard.counters.traffic.of(key.topic),

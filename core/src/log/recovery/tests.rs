@@ -22,6 +22,29 @@ fn scan_plan(from: i64, checksums_from: i64) -> SegmentPlan {
 }
 
 #[test]
+fn a_gap_before_the_last_batch_is_believed_on_any_evidence() {
+    use PreviousRun::{OtherBoot, SameBoot, Stopped};
+    let position = FilePosition(0);
+    let damage =
+        Damage { kind: DamageKind::Gap, position, bytes: 0, next_offset: Offset(10), has_indexed_successor: false };
+    let gap = LastGap { damage, end: Offset(22), end_without_gap: Offset(12) };
+    // The last run, the recovery point, the log start and the cleaner's checkpoint.
+    for (previous, recovery_point, log_start, cleaned_to, expected) in [
+        (Stopped, 12, 0, None, Gaps::Impossible),
+        (OtherBoot, 12, 0, None, Gaps::Impossible),
+        (Stopped, 0, 0, None, Gaps::Possible),
+        (SameBoot, 22, 0, None, Gaps::Possible),
+        (SameBoot, 0, 0, Some(Offset(22)), Gaps::Possible),
+        (SameBoot, 10, 0, None, Gaps::Unlikely),
+        (SameBoot, 12, 12, None, Gaps::Unlikely),
+    ] {
+        let scope = CrashScope::new(previous, Offset(recovery_point), Offset(log_start), None);
+        let scope = scope.with_cleaned_to(cleaned_to).with_gaps(Gaps::Unlikely);
+        assert_eq!(scope.judge_gap(&gap), expected, "{scope:?}");
+    }
+}
+
+#[test]
 fn each_row_of_the_table() {
     use SegmentPlan::{Replay, Trust};
     let bases = segments(&[0, 100, 200, 300]);

@@ -399,6 +399,7 @@ mod tests {
             is_cache: false,
             synced_to: None,
             is_sole: false,
+            may_have_followed: true,
             lower_entries: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             stages: Rc::default(),
             traffic: Rc::default(),

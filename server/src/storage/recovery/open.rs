@@ -77,6 +77,8 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) synced_to: Option<Offset>,
     /// No other broker has a replica. At its start, a broker of a cluster does not lead such a log yet.
     pub(crate) is_sole: bool,
+    /// The log may have copied the gaps of a compacted one, even if it has no other replica now.
+    pub(crate) may_have_followed: bool,
     pub(crate) lower_entries: LowerEntries,
     /// Latency histograms of the shard.
     pub(crate) stages: Rc<Stages>,
@@ -116,10 +118,10 @@ pub(crate) fn open<'a, S: Sys>(
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
         let scope = if options.is_sole { scope.of_sole_replica() } else { scope };
         let scope = options.synced_to.map_or(scope, |offset| scope.keeping(offset));
-        let scope = scope.with_gaps(match (is_replica, settings.compaction) {
-            (true, Some(_)) => Gaps::Possible,
+        let scope = scope.with_gaps(match (options.may_have_followed, settings.compaction) {
+            (false, _) => Gaps::Impossible,
             (true, None) if !options.is_sole => Gaps::Unlikely,
-            _ => Gaps::Impossible,
+            (true, _) => Gaps::Possible,
         });
         let reserve = Reserve::beside(sys, &directory, Priority::of(key));
         let log = reserve.write(|| recover_at_start(sys, &directory, &settings, scope, checkpoints)).await;
