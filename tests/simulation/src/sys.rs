@@ -115,6 +115,7 @@ impl SimulatedSys {
         self.process.group(self.shard)
     }
 
+    #[expect(clippy::result_large_err, reason = "a full mailbox returns the mail, as in `Sys::post`")]
     fn post_now(&self, to: ShardId, mail: Mail) -> Result<(), Mail> {
         if !self.process.0.alive.get() {
             return Ok(());
