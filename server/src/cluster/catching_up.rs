@@ -2,6 +2,8 @@
 //!
 //! The question is a Fetch without a replica id. DescribeQuorum would need the right Describe, which a node may lack.
 
+use std::convert::Infallible;
+
 use corelane_core::base::{Monotonic, Offset};
 use corelane_core::limits::{CATCH_UP_MS_MAX, CONTROLLER_BACKOFF_MS_MIN};
 
@@ -13,19 +15,28 @@ use crate::task_sync::{Either, first_of};
 struct Unconfirmed;
 
 impl<S: ShardSys> Cluster<S> {
-    /// Whether the newest catalog now has every change that was committed before the call. Callers share requests.
+    /// Whether the newest catalog now has every change that was committed before the call.
+    ///
+    /// Callers share a round, also one that fails, so each waits for two at most. If each repeated it in the rest of
+    /// its own time, a steady queue of callers would leave no round enough time to connect again.
     pub(crate) async fn catch_up(&self, shard: &Shard<S>) -> bool {
+        let round = async || {
+            self.has_caught_up.set(self.run_catch_up(shard).await.is_ok());
+            Ok::<(), Infallible>(())
+        };
+        let Ok(()) = self.catch_up_rounds.share(round).await;
+        self.has_caught_up.get()
+    }
+
+    async fn run_catch_up(&self, shard: &Shard<S>) -> Result<(), Unconfirmed> {
         // An election is worth a wait. A longer absence of all controllers must not delay each caller again.
         let waited_ms = if self.quorum.leader.is_known() { 0 } else { self.quorum.leaderless_ms() };
         let deadline = shard.sys.now().plus_ms(CATCH_UP_MS_MAX.saturating_sub(waited_ms));
-        let round = async || {
-            let end = self.committed_end(shard, deadline).await?;
-            match first_of(self.quorum.installed_up_to(end), shard.sys.sleep_until(deadline)).await {
-                Either::First(()) => Ok(()),
-                Either::Second(()) => Err(Unconfirmed),
-            }
-        };
-        self.catch_up_rounds.share(round).await.is_ok()
+        let end = self.committed_end(shard, deadline).await?;
+        match first_of(self.quorum.installed_up_to(end), shard.sys.sleep_until(deadline)).await {
+            Either::First(()) => Ok(()),
+            Either::Second(()) => Err(Unconfirmed),
+        }
     }
 
     async fn committed_end(&self, shard: &Shard<S>, deadline: Monotonic) -> Result<Offset, Unconfirmed> {

@@ -57,6 +57,8 @@ pub(crate) struct Cluster<S: ShardSys> {
     /// For the high watermark of the metadata log, which consumers wait for.
     pub(super) high_watermarks: ControllerChannel<S>,
     pub(super) catch_up_rounds: GroupCommit,
+    /// The outcome of the last of those rounds.
+    pub(super) has_caught_up: Cell<bool>,
     pub(super) creations: TopicCreations,
 }
 
@@ -87,6 +89,7 @@ impl<S: ShardSys> Cluster<S> {
             producer_ids: channel(),
             high_watermarks: channel(),
             catch_up_rounds: GroupCommit::default(),
+            has_caught_up: Cell::new(false),
             creations: TopicCreations::default(),
         })
     }
