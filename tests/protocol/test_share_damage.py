@@ -95,3 +95,32 @@ def test_a_base_offset_that_moves_a_little_skips_no_job(broker, topic, order, ma
         assert held == list(range(true))[: len(held)]
         set_base_offset(true)
         assert queue.member().finished(26) == list(range(26))
+
+
+@pytest.mark.parametrize("true", [2, 10])
+def test_a_batch_that_moves_below_the_next_offset_skips_no_job(broker, topic, true):
+    """The group has finished the batch before. The moved one still has its next offset, so no gap comes first."""
+    batch = keyed("--", bytes(80_000)).encode()
+
+    def set_base_offset(offset):
+        broker.stop()
+        with (broker.directory / f"{topic}-0" / f"{0:020}.log").open("r+b") as segment:
+            segment.seek(true // 2 * len(batch))
+            segment.write(offset.to_bytes(8, "big"))
+        broker.start()
+
+    with Queue(broker, topic, segment_bytes=1 << 20) as queue:
+        queue.append(*[batch] * (true // 2))
+        assert queue.member().finished(true) == list(range(true))
+        queue.append(*[batch] * (13 - true // 2))
+        set_base_offset(true - 1)
+        member = queue.member()
+
+        def has_failed():
+            answer = member.fetch(max_records=1)
+            assert not offsets(acquired(answer))
+            return any(row.error == errors.KAFKA_STORAGE_ERROR for row in rows(answer))
+
+        until("a fetch fails", has_failed, seconds=20)
+        set_base_offset(true)
+        assert queue.member().finished(26 - true) == list(range(true, 26))

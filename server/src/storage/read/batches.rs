@@ -179,6 +179,7 @@ impl<S: Sys> PartitionLog<S> {
         let Ok(mut next) = self.machine.borrow().locate(from) else { return Ok(list) };
         while let Some(extent) = next {
             // No checksum covers the offsets of a batch. Wrong ones would make healthy records look removed.
+            let high_watermark = self.visible_end(false);
             let segment_end = {
                 let machine = self.machine.borrow();
                 machine.next_extent(extent.segment).map_or(machine.end_for_followers(), |next| next.segment)
@@ -201,9 +202,16 @@ impl<S: Sys> PartitionLog<S> {
             // Only a log's first segment may begin within a batch.
             let lowest = if extent.segment > self.machine.borrow().local_start() { extent.segment } else { Offset(0) };
             let mut is_damaged = false;
+            let mut wants_more = true;
+            // The walk reads one header more: only its neighbour shows that the last batch has moved.
+            let mut follows_at = None;
             let add = |at: BatchAt, header: &BatchHeader| {
                 is_damaged = at.base_offset < lowest || at.last_offset >= segment_end || !is_plausible(header);
-                !is_damaged && at.base_offset < visible_end && list.add(query, at, header)
+                let bytes_before = list.bytes;
+                wants_more = wants_more && !is_damaged && at.base_offset < visible_end && list.add(query, at, header);
+                let is_listed = list.bytes > bytes_before;
+                follows_at = (!is_listed && !is_damaged && !header.is_legacy()).then_some(at.base_offset);
+                is_listed
             };
             match self.visit_headers(&file, &cached, first, FilePosition(extent.visible_bytes), add).await {
                 // The healthy batches go out, and the next list begins at the damage.
@@ -212,6 +220,10 @@ impl<S: Sys> PartitionLog<S> {
                 other => other?,
             }
             let last = first.position.plus(list.bytes);
+            if list.bytes > 0 {
+                let ends_early = last.0 >= extent.visible_bytes && ![segment_end, high_watermark].contains(&list.end);
+                list.has_jump |= ends_early || follows_at.is_some_and(|next| next != list.end);
+            }
             if list.has_jump
                 && let Some(suspect) = Box::pin(self.find_disorder(&file, extent, from..segment_end, last)).await?
             {
