@@ -368,6 +368,7 @@ impl<S: ShardSys> Services<S> {
             tail_cache: Rc::clone(&self.shard.tail_cache),
             due_logs: Rc::clone(&self.shard.partitions.due_logs),
             retention_clock: Arc::clone(&self.shard.catalog().start.retention_clock),
+            confirm_settings: Some(self.shard.settings_confirmation()),
             producer_total: Arc::clone(&catalog.start.producer_total),
             verify_with_coordinator,
             on_progress: sole_leadership.is_none().then(|| self.leading.on_progress()),

@@ -20,6 +20,7 @@ use corelane_core::base::TopicId;
 use super::calls::CatchUp;
 use super::{Shard, ShardCatalog, ShardSys};
 use crate::catalog::Catalog;
+use crate::storage::ConfirmSettings;
 
 impl<S: ShardSys> Shard<S> {
     /// The newest catalog of this node. This shard may not have opened its logs yet.
@@ -47,5 +48,18 @@ impl<S: ShardSys> Shard<S> {
         settings(&self.catalog())
             .zip(settings(&self.newest_catalog()))
             .is_some_and(|(own, newest)| own.log != newest.log)
+    }
+
+    /// The same check after a catch-up, for a log that applies retention by itself.
+    pub(crate) fn settings_confirmation(self: &Rc<Self>) -> ConfirmSettings {
+        let weak = Rc::downgrade(self);
+        Rc::new(move |topic| {
+            let shard = weak.upgrade();
+            Box::pin(async move {
+                let Some(shard) = shard else { return false };
+                shard.try_to_catch_up().await;
+                !shard.awaits_settings_of(topic)
+            })
+        })
     }
 }

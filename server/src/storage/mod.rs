@@ -113,6 +113,7 @@ use self::append::pending::PendingAppends;
 use self::append::queue::AppendQueue;
 use self::append::stall::Stall;
 use self::append::write_batching::WriteBatcher;
+pub(crate) use self::append::write_failure::ConfirmSettings;
 use self::append::write_failure::WriteFailure;
 use self::cleanup::cleaner::CleaningState;
 use self::cleanup::clock::SharedClock;

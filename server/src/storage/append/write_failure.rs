@@ -24,7 +24,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::{FilePosition, Monotonic};
+use corelane_core::base::{FilePosition, Monotonic, TopicId};
 use corelane_core::limits::{RESUME_FREE_BYTES, RESUME_INTERVAL_MS};
 use corelane_core::partition::Segment;
 use corelane_core::protocol::ErrorCode;
@@ -36,6 +36,9 @@ use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
 const LOGGER: &str = "corelane_server::storage::write_failure";
+
+/// Catches up with the metadata, and returns whether the shard's logs have the newest settings of a topic.
+pub(crate) type ConfirmSettings = Rc<dyn Fn(TopicId) -> LocalBoxFuture<'static, bool>>;
 
 /// The state of a log after a failed write.
 pub(in crate::storage) struct WriteFailure {
@@ -49,17 +52,19 @@ pub(in crate::storage) struct WriteFailure {
     is_lasting: Cell<bool>,
     /// It failed because the disk is full.
     lacks_space: Cell<bool>,
+    confirm_settings: Option<ConfirmSettings>,
 }
 
 impl WriteFailure {
     /// No write has failed.
-    pub(in crate::storage) fn none(now: Monotonic) -> Self {
+    pub(in crate::storage) fn none(now: Monotonic, confirm_settings: Option<ConfirmSettings>) -> Self {
         Self {
             needs_reopen: Cell::new(false),
             message: RefCell::default(),
             tried_at: Cell::new(now),
             is_lasting: Cell::new(false),
             lacks_space: Cell::new(false),
+            confirm_settings,
         }
     }
 
@@ -181,6 +186,10 @@ impl<S: Sys> PartitionLog<S> {
     /// Removes expired segments. The caller holds the maintenance mutex and the append queue, so the active segment can
     /// end here too.
     async fn apply_retention_while_paused(self: &Rc<Self>) -> io::Result<()> {
+        if self.expired().await?.is_none() || !self.confirms_settings().await {
+            return Ok(());
+        }
+        // The settings may have changed during the wait.
         let Some(expired) = self.expired().await? else { return Ok(()) };
         self.writer.sync_ended_segments();
         self.remove_segments_below(expired.log_start).await?;
@@ -198,6 +207,12 @@ impl<S: Sys> PartitionLog<S> {
             self.writer.wait_until_durable(base).await;
         }
         self.remove_segments_below(expired.log_start).await
+    }
+
+    /// Whether no newer settings are on their way to this log, and it is still paused.
+    async fn confirms_settings(&self) -> bool {
+        let Some(confirm) = &self.write_failure.confirm_settings else { return true };
+        confirm(self.key.topic).await && self.state.get() == State::Paused
     }
 
     /// Truncates the remains of the failed write, and checks that the disk has free space.

@@ -411,6 +411,7 @@ mod tests {
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             due_logs: Rc::default(),
             retention_clock: std::sync::Arc::default(),
+            confirm_settings: None,
             producer_total: Default::default(),
             remote_tier: None,
             verify_with_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),

@@ -54,7 +54,7 @@ use crate::storage::transactions::producers::ProducerSnapshots;
 use crate::storage::transactions::verification::{PendingVerifications, VerifyWithCoordinator};
 use crate::storage::writer::unsynced::FileSet;
 use crate::storage::writer::{LogWriter, WriterParts};
-use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
+use crate::storage::{ConfirmSettings, OnProgress, PartitionKey, PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::{GroupCommit, LocalBoxFuture, Mutex};
 
@@ -93,6 +93,8 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) due_logs: Rc<DueLogs>,
     pub(crate) retention_clock: Arc<SharedClock>,
+    /// Set if the settings are those of a topic, which can change.
+    pub(crate) confirm_settings: Option<ConfirmSettings>,
     pub(crate) producer_total: Arc<ProducerTotal>,
     pub(crate) remote_tier: Option<Rc<RemoteTier<S>>>,
     pub(crate) verify_with_coordinator: VerifyWithCoordinator,
@@ -226,7 +228,7 @@ pub(crate) fn open<'a, S: Sys>(
             markers: MarkersInProgress::default(),
             verification: PendingVerifications::new(options.verify_with_coordinator),
             pending: PendingAppends::default(),
-            write_failure: WriteFailure::none(sys.now()),
+            write_failure: WriteFailure::none(sys.now(), options.confirm_settings),
             stall: Stall::default(),
             truncation: Cell::new(TruncationState::Done),
             truncations_in_progress: TruncationsInProgress::default(),

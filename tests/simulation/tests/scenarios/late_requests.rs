@@ -197,7 +197,7 @@ fn a_wide_commit_that_was_given_up_replaces_no_later_one() {
     });
 }
 
-fn set_retention(value: &'static str) -> IncrementalAlterConfigsRequest {
+pub(super) fn set_retention(value: &'static str) -> IncrementalAlterConfigsRequest {
     let configs = vec![AlterableConfig { name: "retention.ms".into(), config_operation: 0, value: Some(value.into()) }];
     let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: ORDERS.0.into(), configs }];
     IncrementalAlterConfigsRequest { resources, validate_only: false }

@@ -11,6 +11,7 @@ mod elections;
 mod idle_followers;
 mod late_requests;
 mod owners;
+mod stale_settings;
 mod starts;
 mod transactions;
 
