@@ -110,6 +110,7 @@ def test_a_batch_that_moves_below_the_next_offset_skips_no_job(broker, topic, tr
         broker.start()
 
     with Queue(broker, topic, segment_bytes=1 << 20) as queue:
+        queue.configure(order="none", order_takeover_ms=0)
         queue.append(*[batch] * (true // 2))
         assert queue.member().finished(true) == list(range(true))
         queue.append(*[batch] * (13 - true // 2))
