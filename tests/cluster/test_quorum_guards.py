@@ -196,7 +196,9 @@ def test_a_stale_mark_and_a_damaged_header_do_not_empty_the_log(quorum_with):
     covered, beyond = positions[-2:]
     only = whole[beyond : beyond + 12 + struct.unpack_from(">i", whole, beyond + 8)[0]]
     epochs = (folder / "leader-epoch-checkpoint").read_bytes()
-    for base, damaged in [(0, whole[:covered] + bytes(8) + whole[covered + 8 :]), (end, only[:12] + bytes(4) + only[16:])]:
+    lowered_offset = whole[:covered] + bytes(8) + whole[covered + 8 :]
+    lowered_epoch = only[:12] + bytes(4) + only[16:]
+    for base, damaged in [(0, lowered_offset), (end, lowered_epoch)]:
         for path in [*folder.glob("*.log"), *folder.glob("*index")]:
             path.unlink()
         (folder / f"{base:020}.log").write_bytes(damaged)

@@ -13,7 +13,7 @@ pub const CONTROLLER_BACKOFF_MS_MIN: u64 = 20;
 /// See [`CONTROLLER_BACKOFF_MS_MIN`].
 pub const CONTROLLER_BACKOFF_MS_MAX: u64 = 500;
 
-/// The wait of a lasting decision for current metadata. An OffsetFetch or a round of retention then goes on without.
+/// The time of one attempt to get current metadata. An OffsetFetch or a round of retention then goes on without.
 pub const CATCH_UP_MS_MAX: u64 = 3_000;
 
 /// Pause before a decision that cannot go on without current metadata asks for it again.

@@ -1,4 +1,4 @@
-//! The time by which records expire: this broker's own, but no later than the median of the clocks that it has compared.
+//! The time by which records expire: this broker's own, but no later than the median of the brokers' clocks.
 //!
 //! Followers take over their leader's log start, and any of them may lead next. So a single clock that is ahead would
 //! delete records on all replicas. A clock that is behind only keeps records longer.

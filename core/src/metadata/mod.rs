@@ -6,6 +6,7 @@
 //!
 //! An image is made by applying records, and in no other way.
 
+mod acl_mistake;
 mod apply;
 mod batches;
 mod broker;
@@ -27,6 +28,7 @@ mod topic_name;
 mod totals;
 mod usable_replicas;
 
+pub use acl_mistake::AclMistake;
 pub use apply::{ApplyError, apply};
 pub use batches::EncodeBatchError;
 pub use batches::{control_batch, data_batch};

@@ -106,8 +106,8 @@ impl Partition {
         }
     }
 
-    /// Whether other replicas may have removed tombstones or markers that follow the end of this log. They wait only for
-    /// assigned replicas, and not for a restored copy. A timestamp far in the future says nothing about the age.
+    /// Whether other replicas may have removed tombstones or markers that follow the end of this log. They wait only
+    /// for assigned replicas, and not for a restored copy. A timestamp far in the future says nothing about the age.
     #[must_use]
     pub fn is_older_than_tombstones(&self, wall: Timestamp) -> bool {
         let last = self.segments.iter().rfind(|segment| segment.bytes > 0);

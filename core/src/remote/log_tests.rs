@@ -11,7 +11,6 @@ use crate::base::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use crate::limits::REMOTE_UNFINISHED_COPY_MS_MAX;
 use crate::log::epochs::{EpochEntry, LeaderEpochs};
 use crate::log::retention::{LogEnds, RetainedSegment, RetentionRules};
-use crate::replication::newest_copy;
 
 fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
     let mut epochs = LeaderEpochs::default();
@@ -176,7 +175,10 @@ proptest! {
 #[test]
 fn a_recorded_start_outlives_its_segment_and_hides_no_record_of_a_later_leader() {
     let mut history = finished(&[(0, 10)]);
-    let start = |history: &RemoteHistory| history.start_behind(&newest_copy(history).unwrap()).0;
+    let start = |history: &RemoteHistory, id| {
+        let segment = history.segments().find(|segment| segment.id == Uuid([id; 16])).unwrap().clone();
+        history.start_behind(&super::Readable { end: segment.end, segment }).0
+    };
     let record = |history: &mut RemoteHistory, id, epoch, offset| {
         let start = RecordedStart { epoch: LeaderEpoch(epoch), offset: Offset(offset) };
         assert!(history.apply(start.update(history.get(Uuid([id; 16])).unwrap(), NodeId(1), Timestamp(0)).unwrap()));
@@ -188,11 +190,11 @@ fn a_recorded_start_outlives_its_segment_and_hides_no_record_of_a_later_leader()
     for state in [DeletionStarted, DeletionFinished] {
         assert!(history.apply(segment(0, 0, 10, &[(0, 0)]).update(state, NodeId(1), Timestamp(0))));
     }
-    assert_eq!(start(&history), 15);
+    assert_eq!(start(&history, 1), 15);
 
     // An unclean winner uses the offsets from 11 on again.
     add(&mut history, &segment(2, 10, 14, &[(0, 10), (2, 11)]), &[CopyFinished]);
-    assert_eq!(start(&history), 10);
+    assert_eq!(start(&history, 2), 10);
     record(&mut history, 2, 2, 13);
-    assert_eq!(start(&history), 13);
+    assert_eq!(start(&history, 2), 13);
 }

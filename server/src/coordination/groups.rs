@@ -361,7 +361,7 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         matches!(newest.leadership(self.log.key), Leadership::Ours(_))
     }
 
-    /// Finds the deletions that the former coordinator has missed. It may have known topics that this node does not yet.
+    /// Finds the deletions that the former coordinator has missed. It may have known newer topics than this node.
     async fn check_loaded_topics(self: Rc<Self>) {
         while let Some(coordination) = self.coordination.upgrade().filter(|_| self.is_serving()) {
             if let Some(current) = coordination.shard.current_catalog().await {

@@ -107,7 +107,7 @@ impl<S: ShardSys> Coordination<S> {
         log.check_leads().map_err(|error| error.code)?;
         // With transaction version 2, the producer's epoch fences a late marker.
         let sent = times.of_coordinator.filter(|_| !item.raises_epoch);
-        if sent.is_some_and(|sent| !log.markers.admit(sent, log.led_since.get().0)) {
+        if sent.is_some_and(|sent| !log.markers.admit(sent.opened_at, sent.sent_after, log.led_since.get().0)) {
             // Kafka's coordinators retry after this code too.
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }

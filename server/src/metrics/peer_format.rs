@@ -182,7 +182,8 @@ fn clients(response: &DescribeConfigsResponse) -> Option<ClientShares> {
     shares.map(|ppm| Some((Client::new(&text()?, &text()?, text()?.parse().ok()?), ppm))).collect()
 }
 
-/// The answer to [`PeerQuery::RecordTimes`] or [`PeerQuery::Clock`]. An unknown time travels as -1, like that of a record without one.
+/// The answer to [`PeerQuery::RecordTimes`] or [`PeerQuery::Clock`]. An unknown time travels as -1, like that of a
+/// record without one.
 pub(crate) fn time_lists(times: &[Option<Timestamp>]) -> Lists {
     vec![("times", times.iter().map(|time| time.unwrap_or(Timestamp::NONE).0 as u64).collect())]
 }

@@ -1,4 +1,4 @@
-//! Finds out whether this broker still leads a partition, while it has no [lease](crate::failover) from the controllers.
+//! Finds out whether this broker still leads a partition, while it has no [lease](crate::failover).
 //!
 //! A successor comes from the in-sync or eligible replicas, and knows a later leader epoch before it serves. So the
 //! leader asks each of them for the end of its own epoch. That needs no controller.

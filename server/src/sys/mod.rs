@@ -474,8 +474,8 @@ pub trait Sys: Clone + Sized + 'static {
     /// Syncs every file of the file system that holds `path` (syncfs), off the shard. Some file systems, such as FUSE,
     /// do nothing. An error may concern the file of another program, or a writeback that failed earlier.
     fn sync_file_system(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
-    /// A number that changes when the file system that holds `path` is mounted anew, and so loses its page cache. A bind
-    /// mount, as of a container, keeps it. `None` if the file system has no such number.
+    /// A number that changes when the file system that holds `path` is mounted anew, and so loses its page cache. A
+    /// bind mount, as of a container, keeps it. `None` if the file system has no such number.
     fn mount_id(&self, path: PathBuf) -> impl Future<Output = Option<u64>> + 'static;
 
     /// The size and free space of the file system that holds `path`, queried off the shard.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, ShardId, Uuid};
-use corelane_core::limits::CONTROLLER_QUEUE_MAX;
+use corelane_core::limits::{CLOSE_WAIT_MS, CONTROLLER_QUEUE_MAX};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataImage, Partition};
 use corelane_core::protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -331,6 +331,8 @@ fn a_request_that_waits_past_its_timeout_is_not_carried_out() {
     let world = World::running(6);
     let (simulation, address) = (&world.simulation, world.controller.address());
     world.flood(10, 2000);
+    // The requests of other connections enter the queue once the first one is seen to be still awaited.
+    world.wait(3 * CLOSE_WAIT_MS);
     let (created, ms) = ask(simulation, address, 7, creation("late", 1, 300));
     assert_eq!((created.topics[0].error_code, ms / 100), (ErrorCode::REQUEST_TIMED_OUT, 3));
     let deletion = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 300, ..Default::default() };

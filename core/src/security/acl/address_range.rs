@@ -7,14 +7,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The addresses that begin with the same bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct AddressRange {
+pub(crate) struct AddressRange {
     address: IpAddr,
     prefix_bits: u32,
 }
 
 impl AddressRange {
     /// Reads CIDR notation. Bits behind the prefix may be set.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (address, prefix) = text.split_once('/')?;
         let (address, prefix_bits, bits) = if address.contains(':') {
             (parse_v6(address)?.into(), prefix.parse().ok()?, Ipv6Addr::BITS)

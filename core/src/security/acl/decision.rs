@@ -165,7 +165,7 @@ impl AclRules {
 }
 
 /// An address as Java writes it, which is how Kafka compares it: that of an IPv6 client has all its eight groups.
-pub(super) fn host_text(address: IpAddr) -> String {
+pub(crate) fn host_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => groups(address),

@@ -9,21 +9,21 @@ mod address_range;
 mod codes;
 mod decision;
 mod entry;
-mod mistake;
 mod search;
 mod store;
 
+pub(crate) use address_range::AddressRange;
 pub use codes::{Operation, PatternType, Permission, ResourceType};
+pub(crate) use decision::host_text;
 pub use decision::{AclRules, Client, Rule};
 pub use entry::{Acl, AclFilter, CLUSTER_NAME};
-pub use mistake::AclMistake;
 pub use search::AclSearch;
 pub use store::Acls;
 
 /// The principal that matches every user, including anonymous ones.
 const EVERY_USER: &str = "User:*";
 /// The host, or the name of a literal pattern, that stands for all of them.
-const WILDCARD: &str = "*";
+pub(crate) const WILDCARD: &str = "*";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -173,7 +173,7 @@ impl GroupLag {
         topics.filter_map(|topic| Some((topic.series, topic.lag?)))
     }
 
-    /// The number of partitions with records that [`Self::lag`] leaves out, in the topics in which the group has offsets.
+    /// The number of partitions with records that [`Self::lag`] leaves out, in topics where the group has offsets.
     pub(crate) fn left_out(&self, only: Option<&Text>) -> usize {
         let topics = self.topics.iter().filter(|it| it.lag.is_some() && only.is_none_or(|only| it.name == *only));
         topics.map(|topic| topic.left_out).sum()

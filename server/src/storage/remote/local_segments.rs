@@ -58,7 +58,8 @@ impl<S: Sys> PartitionLog<S> {
     /// nothing can truncate the log, and names an offset below which all local records have a durable copy.
     ///
     /// # Errors
-    /// The leader epochs or the producers could not be written, or a file could not be removed. The next call tries again.
+    /// The leader epochs or the producers could not be written, or a file could not be removed. The next call tries
+    /// again.
     pub(crate) async fn remove_copied_segments(self: &Rc<Self>, copied_to: &dyn Fn() -> Offset) -> io::Result<()> {
         let _guard = self.maintenance.lock().await;
         if !self.is_intact() {

@@ -22,7 +22,6 @@ use corelane_core::protocol::ErrorCode;
 
 use crate::storage::append::MarkerItem;
 use crate::task_sync::Signal;
-use crate::transport::order::SendTime;
 
 /// A marker that has entered the append queue.
 pub(crate) struct MarkerInProgress {
@@ -72,9 +71,9 @@ pub(crate) struct MarkersInProgress {
 
 impl MarkersInProgress {
     /// Notes the connection of a coordinator's marker. False if a repetition may have overtaken the marker.
-    pub(crate) fn admit(&self, time: SendTime, led_since: Monotonic) -> bool {
-        self.newest_opened_at.update(|newest| newest.max(time.opened_at));
-        time.sent_after >= self.newest_opened_at.get().max(led_since)
+    pub(crate) fn admit(&self, opened_at: Monotonic, sent_after: Monotonic, led_since: Monotonic) -> bool {
+        self.newest_opened_at.update(|newest| newest.max(opened_at));
+        sent_after >= self.newest_opened_at.get().max(led_since)
     }
 
     /// The marker that `item` repeats.

@@ -269,7 +269,8 @@ pub(super) fn values(log: &ReplicaLog) -> Vec<Option<Bytes>> {
     (0..end(log)).map(|offset| found.remove(&offset)).collect()
 }
 
-/// Finds a batch that follows the marker of its own transaction. Cluster clients use a new epoch for each transaction.
+/// Finds a batch that follows the marker of its own transaction. A transaction that continues an epoch has later
+/// sequences.
 pub(super) fn batch_behind_its_marker(log: &ReplicaLog) -> Option<String> {
     let mut markers = BTreeMap::new();
     for (offset, (_, bytes)) in log {
@@ -278,7 +279,7 @@ pub(super) fn batch_behind_its_marker(log: &ReplicaLog) -> Option<String> {
         let transaction = (header.producer_id(), header.producer_epoch());
         if header.attributes().is_control() {
             markers.insert(transaction, offset);
-        } else if let Some(marker) = markers.get(&transaction) {
+        } else if let Some(marker) = markers.get(&transaction).filter(|_| header.base_sequence().0 == 0) {
             return Some(format!("the batch at offset {offset} is behind the marker of its transaction at {marker}"));
         }
     }

@@ -47,5 +47,7 @@ fn a_clock_that_is_behind_keeps_no_record_on_other_brokers() {
         cluster.settle().await;
         assert!(cluster.produce(ORDERS, 1, 0).await.is_none());
         cluster.until("the record expires", || !has_first_segment(&cluster, 0)).await;
+        // Its own copy expires only now.
+        cluster.machine(2).set_clock_error(0);
     });
 }

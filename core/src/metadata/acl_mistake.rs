@@ -4,12 +4,8 @@
 
 use std::net::IpAddr;
 
-use super::WILDCARD;
-use super::address_range::AddressRange;
-use super::codes::{Operation, PatternType, ResourceType};
-use super::decision::host_text;
-use super::entry::Acl;
-use crate::metadata::{METADATA_VERSION_WITH_ADDRESS_RANGES, TopicNameError, check_topic_name};
+use super::{METADATA_VERSION_WITH_ADDRESS_RANGES, TopicNameError, check_topic_name};
+use crate::security::acl::{Acl, AddressRange, Operation, PatternType, ResourceType, WILDCARD, host_text};
 
 /// Why an ACL would have no effect. Each text says how to write it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
