@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::expiry::{Expiry, TieredLog};
-use super::history::{Lineage, RemoteHistory};
+use super::history::{Lineage, Readable, RemoteHistory};
 use super::log_start::RecordedStart;
 use super::segment::SegmentState::{self, CopyFinished, CopyStarted, DeletionFinished, DeletionStarted};
 use super::segment::{RemoteSegment, SegmentChange};
@@ -177,7 +177,7 @@ fn a_recorded_start_outlives_its_segment_and_hides_no_record_of_a_later_leader()
     let mut history = finished(&[(0, 10)]);
     let start = |history: &RemoteHistory, id| {
         let segment = history.segments().find(|segment| segment.id == Uuid([id; 16])).unwrap().clone();
-        history.start_behind(&super::Readable { end: segment.end, segment }).0
+        history.start_behind(&Readable { end: segment.end, segment }).0
     };
     let record = |history: &mut RemoteHistory, id, epoch, offset| {
         let start = RecordedStart { epoch: LeaderEpoch(epoch), offset: Offset(offset) };
