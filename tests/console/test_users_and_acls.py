@@ -54,6 +54,7 @@ def test_a_password_goes_only_to_the_user_that_the_form_names(site, tab, new_tab
     assert sorted(site.users()) == before
     assert new_tab(site.url).post("/login", user="sam", password=PASSWORD).ok
 
+    tab.open("/users", filter="sam")
     tab.button("Change password").last.click()
     tab.sees("Change the password of sam", "#password")
     assert tab.post("/users/delete", user=name).ok

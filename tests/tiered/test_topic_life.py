@@ -146,6 +146,8 @@ def test_the_next_process_deletes_the_remote_records_of_a_topic_that_is_no_longe
     log = Log.create(tiered_broker, "t")
     end = log.fill(4)
     local_start = log.await_tiered()
+    # The files go after the local start has risen, and a kill would keep them.
+    until_equal(log.local_bases, [local_start])
     away = store.rename(store.with_name("away"))
     log.alter(remote_storage_enable="false", remote_log_delete_on_disable=" true")
     tiered_broker.kill()

@@ -31,7 +31,10 @@ impl<S: ShardSys> Shard<S> {
 
     /// A catalog with every change that was committed before the call; `None` if no controller confirms one soon.
     pub(crate) async fn current_catalog(&self) -> Option<ShardCatalog> {
-        self.call(self.sys.control(), CatchUp).await.then(|| self.newest_catalog())
+        let is_confirmed = self.call(self.sys.control(), CatchUp).await;
+        // Thousands of callers may have shared the request.
+        self.sys.pace().await;
+        is_confirmed.then(|| self.newest_catalog())
     }
 
     /// Brings the newest catalog up to date, for work that goes on without a controller too.
