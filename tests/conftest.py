@@ -158,8 +158,14 @@ def full(request) -> bool:
 
 
 @pytest.fixture(scope="session")
+def format_5_program(full) -> Path:
+    """The last release, from which a rolling upgrade is promised."""
+    return program_of("format_5_program", full)
+
+
+@pytest.fixture(scope="session")
 def released_program(full) -> Path:
-    """The last release, of data format 4."""
+    """The release of data format 4."""
     return program_of("released_program", full)
 
 

@@ -9,8 +9,8 @@ RECORDS_PER_SECOND = 300
 
 
 @pytest.fixture
-def released_cluster(released_program, tmp_path, cluster_toolbox, monkeypatch):
-    monkeypatch.setitem(KINDS, "released", type("ReleasedBroker", (CorelaneBroker,), {"binary": released_program}))
+def released_cluster(format_5_program, tmp_path, cluster_toolbox, monkeypatch):
+    monkeypatch.setitem(KINDS, "released", type("ReleasedBroker", (CorelaneBroker,), {"binary": format_5_program}))
     with Cluster(tmp_path, ["released"] * 3, cluster_toolbox) as cluster:
         yield cluster.start()
 

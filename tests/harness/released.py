@@ -10,6 +10,7 @@ from harness.paths import REPOSITORY, WORK
 
 # The fixture of each release, its commit, and the variable that may name a program instead.
 RELEASES = {
+    "format_5_program": ("d5c024a7", "CORELANE_FORMAT_5"),
     "released_program": ("fd7462c5", "CORELANE_BEFORE"),
     "format_3_program": ("f29572a", "CORELANE_FORMAT_3"),
 }
