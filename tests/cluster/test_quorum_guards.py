@@ -155,9 +155,15 @@ def with_records_beyond_a_snapshot(quorum_with):
     voter = cluster.standbys()[0]
     rates = itertools.count(1)
     until("it has a snapshot", lambda: set_quota(cluster, next(rates)) == 0 and newest_snapshot(voter))
-    for _ in range(10):
-        assert set_quota(cluster, next(rates)) == 0
-    cluster.await_caught_up()
+
+    def add_records() -> bool:
+        snapshot = newest_snapshot(voter)
+        for _ in range(10):
+            assert set_quota(cluster, next(rates)) == 0
+        cluster.await_caught_up()
+        return newest_snapshot(voter) == snapshot
+
+    until("no further snapshot covers the records", add_records)
     for node in cluster.voters.values():
         node.kill()
     (voter.metadata_directory / "committed-offset").unlink()
