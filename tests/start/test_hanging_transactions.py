@@ -33,6 +33,8 @@ def test_orphans_stay_until_the_printed_command_aborts_them(brokers):
     assert orphan.write(broker.address, PRODUCE_ADDED, "orders", [0]) == {0}
     orphan.producer_id += 500
     assert orphan.write(broker.address, PRODUCE_ADDED, "orders", [1]) == {0}
+    printed = corelane("cluster", "status", "-b", broker.address).stdout
+    assert f"--exit --json -b {broker.address}`" in printed
     for count, partition, offset in ((2, "orders:0", 1), (1, "orders:1", 0)):
         [finding], _ = status(broker)
         assert finding["title"].startswith(f"{count} open transaction")

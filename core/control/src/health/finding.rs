@@ -147,8 +147,10 @@ impl Finding {
 /// Adds the options that name a cluster to the command of a finding, unless it works on the files of a node.
 #[must_use]
 pub fn with_connection(command: &str, options: &str) -> String {
-    let connects =
-        matches!(command.split(' ').nth(1), Some("cluster" | "configs" | "groups" | "topics" | "transactions"));
+    let connects = matches!(
+        command.split(' ').nth(1),
+        Some("cluster" | "configs" | "consume" | "groups" | "topics" | "transactions")
+    );
     if connects && !options.is_empty() { format!("{command} {options}") } else { command.to_owned() }
 }
 

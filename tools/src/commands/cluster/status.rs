@@ -120,6 +120,12 @@ fn print(status: &Status, found: &[Finding], lists_partitions: bool, flags: &str
     for Finding { severity, title, cause, remedy, command, .. } in found {
         let (severity, title, cause) = (severity.name().to_uppercase(), escaped(title), escaped(cause));
         let command = health::with_connection(command, flags);
+        // Every second part of a remedy is a command.
+        let mut parts: Vec<String> = remedy.split('`').map(str::to_owned).collect();
+        for part in parts.iter_mut().skip(1).step_by(2) {
+            *part = health::with_connection(part, flags);
+        }
+        let remedy = parts.join("`");
         line(format!("\n{severity}: {title}\n  {cause}\n  {remedy}\n    {command}"))?;
     }
     if status.lacking.is_empty() {
