@@ -69,7 +69,9 @@ impl Trend {
         let for_ms = now.at_ms - since.at_ms;
         // A record that has just arrived has not waited, however old the previous sample is.
         if for_ms >= patience_ms && !(since.is_done() && now.age_ms.is_some_and(|age_ms| age_ms < patience_ms)) {
-            let per_second = slope(since, now);
+            // Records that arrived long ago do not make the lag grow now.
+            let earlier = samples.iter().rfind(|it| now.at_ms - it.at_ms >= COMMIT_INTERVAL_MS);
+            let per_second = slope(earlier.filter(|it| it.at_ms > since.at_ms).unwrap_or(since), now);
             return if per_second > 0.0 { Self::FallingBehind { per_second } } else { Self::Stalled { for_ms } };
         }
         match Self::of_commits(since_jump(&commits)) {
@@ -271,6 +273,14 @@ mod tests {
             assert_eq!(Trend::of(&samples, false), Trend::FallingBehind { per_second: 100.0 });
             assert_eq!(Trend::of(&samples, true), Trend::KeepingUp);
         }
+    }
+
+    #[test]
+    fn a_stopped_group_stalls_once_no_records_arrive() {
+        let sample = |at_ms, records| Sample { at_ms, records, age_ms: Some(at_ms), committed: 7 };
+        let samples = [sample(0, 0.0), sample(30_000, 600.0), sample(60_000, 600.0), sample(120_000, 600.0)];
+        assert_eq!(Trend::of(&samples[..2], false), Trend::FallingBehind { per_second: 20.0 });
+        assert_eq!(Trend::of(&samples, false), Trend::Stalled { for_ms: 120_000 });
     }
 
     #[test]
