@@ -65,6 +65,16 @@ def test_an_export_counts_the_records_that_were_deleted_meanwhile(site, tab, top
     tab.sees("Exported 7 records. Left out 2")
 
 
+def test_an_export_does_not_claim_to_count_deleted_records_that_it_never_listed(site, tab, topic):
+    site.produce(topic, [{"value": f"v{number}", "partition": 0} for number in range(300)])
+    tab.open("/messages", topic=topic, **{"from": "oldest"})
+    assert len(tab.values()) == 50
+    [deleted] = site.admin.delete_records([TopicPartition(topic, 0, 100)]).values()
+    deleted.result(WAIT_SECONDS_MAX)
+    assert len(exported(tab)) == 200
+    tab.sees("Exported 200 records. Left out at least 50")
+
+
 def test_produce_reads_an_export_back(site, tab, topic):
     schema = site.registry.register(topic, avro(count="int"))
     parts = [None, b"", b"\xff\x00", 'zwölf "\n'.encode(), b"\0" + schema.to_bytes(4) + b"\x0e"]

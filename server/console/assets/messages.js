@@ -201,7 +201,9 @@ async function save(format, signal) {
   Object.assign(document.createElement("a"), { href, download: `${form.topic}.${format}` }).click();
   URL.revokeObjectURL(href);
   const parts = [`Exported ${count(saved)} ${saved === 1 ? "record" : "records"}.`];
-  if (saved < wanted) parts.push(`Left out ${count(wanted - saved)} that the topic no longer has.`);
+  // A step that skips deleted records only warns, so those are not counted.
+  const atLeast = warnings.size > 0 ? "at least " : "";
+  if (saved < wanted) parts.push(`Left out ${atLeast}${count(wanted - saved)} that the topic no longer has.`);
   if (warnings.size > 0) parts.push("The warnings above hold for the file too.");
   return parts.join(" ");
 }
