@@ -102,6 +102,8 @@ def test_a_consumer_goes_on_after_the_abort_of_a_hanging_transaction(site, tab, 
         end = consumer.poll(WAIT_SECONDS_MAX)
         assert (end.error().name(), end.offset()) == ("_PARTITION_EOF", 0)
         tab.button("Abort…").click()
+        tab.sees("It may have been committed.", "dialog[open]")
+        tab.sees(f"corelane consume {topic} --partition 0 --offset 0 --exit --json", "dialog[open]")
         tab.submit("Abort")
         tab.sees("No hanging transactions")
         assert consumer.poll(WAIT_SECONDS_MAX).value() == b"after"
