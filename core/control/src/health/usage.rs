@@ -78,7 +78,7 @@ impl Usage {
                 Kind::ManyProducers,
                 &[id],
                 &format!("Idempotent producers take about {} on broker {id}", size(self.producer_bytes)),
-                "An application may create a producer for each message. The broker can run out of memory.",
+                "An application may create a producer for each message. At its limit, the broker refuses new ones.",
                 "Reuse producers, or have the brokers forget them after an hour:",
                 "configs alter --broker-defaults --add-config producer.id.expiration.ms=3600000",
             ));
