@@ -29,6 +29,8 @@ def test_an_export_has_the_whole_query_in_the_order_of_the_list(site, tab, topic
     assert [row["value"] for row in rows] == values(599, -1, -1)
     tab.sees("Exported 600 records.")
     assert len(tab.values()) == 50
+    tab.page.get_by_label("Search", exact=True).fill("v1")
+    assert tab.button("Export CSV").is_disabled() and tab.page.locator("#replay").is_hidden()
     tab.submit("Show", search="v1", **{"from": "oldest"})
     assert exported(tab) == [value for value in values(600) if "v1" in value]
 

@@ -27,6 +27,8 @@ let scan = newScan(rows.dataset.topicId);
 const warnings = new Set();
 let running = null;
 let exporting = null;
+// The list, its export and its replay belong to the query that was sent.
+let isQueryEdited = false;
 
 function describe() {
   if (scan.remaining === null) return running ? "Reading…" : "Stopped";
@@ -54,7 +56,9 @@ function showState() {
   element("stop").hidden = !running && !exporting;
   element("continue").hidden = !canContinue;
   element("more").hidden = !canContinue || isLive || scan.found === 0;
-  for (const button of document.querySelectorAll("[data-export]")) button.disabled = scan.found === 0 || exporting;
+  const canExport = scan.found > 0 && !exporting && !isQueryEdited;
+  for (const button of document.querySelectorAll("[data-export]")) button.disabled = !canExport;
+  element("replay")?.toggleAttribute("hidden", isQueryEdited);
 }
 
 function showError(error) {
@@ -232,6 +236,18 @@ rows.addEventListener("click", (event) => {
 for (const button of document.querySelectorAll("[data-export]")) {
   button.addEventListener("click", () => download(button.dataset.export));
 }
+element("query").addEventListener("input", () => {
+  isQueryEdited = true;
+  showState();
+});
+// Back shows the form as it was sent.
+window.addEventListener("pageshow", ({ persisted }) => {
+  if (!persisted) return;
+  element("query").reset();
+  element("query").dispatchEvent(new Event("input", { bubbles: true }));
+  isQueryEdited = false;
+  showState();
+});
 element("stop").addEventListener("click", () => (exporting ?? running)?.abort());
 element("continue").addEventListener("click", run);
 element("more").firstElementChild.addEventListener("click", run);
