@@ -56,6 +56,22 @@ def test_linked_blocks_of_lz4_are_refused(session, made):
     assert session.end_offset(made) == 0
 
 
+def framed_snappy(plain: bytes) -> bytes:
+    block = snappy.compress(plain)
+    return b"\x82SNAPPY\0" + (1).to_bytes(4, "big") * 2 + len(block).to_bytes(4, "big") + block
+
+
+@each_size
+@pytest.mark.parametrize(("codec_id", "compress"), [(1, gzip.compress), (2, framed_snappy)], ids=["gzip", "snappy"])
+def test_a_payload_of_two_streams_is_refused(session, broker, made, codec_id, compress, size):
+    """Kafka stores it, and librdkafka then skips records or stops."""
+    batch = small(bytes(size), b"second")
+    assert session.produce(made, with_payload(batch, codec_id, compress)).error == 0
+    for at in (0, 10):
+        split = with_payload(batch, codec_id, lambda plain, at=at: compress(plain[:at]) + compress(plain[at:]))
+        assert session.produce(made, split).error == (0 if broker.is_reference else INVALID_RECORD), at
+
+
 @each_size
 @pytest.mark.parametrize("codec", CODECS)
 def test_a_fresh_record_is_found_although_the_header_names_an_earlier_time(session, made, codec, size):

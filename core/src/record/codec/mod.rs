@@ -118,9 +118,36 @@ pub fn decompress(codec: Codec, compressed: &[u8], limit_bytes: usize) -> Result
     }
 }
 
-/// Whether the clients can read a payload in which [`reader`] finds no fault.
-pub(super) fn is_portable(codec: Codec, compressed: &[u8]) -> bool {
-    codec != Codec::Lz4 || lz4_frame::Frame::parse(compressed).is_some()
+/// Why some client could not read a payload, even if [`portable_reader`] finds no fault in it.
+pub(super) fn portability_fault(codec: Codec, compressed: &[u8]) -> Option<&'static str> {
+    match codec {
+        Codec::Lz4 if lz4_frame::Frame::parse(compressed).is_none() => {
+            Some("the compressed data are not one whole LZ4 frame with independent blocks")
+        }
+        Codec::Snappy if snappy::repeats_head(compressed) => Some("the compressed data are several snappy streams"),
+        _ => None,
+    }
+}
+
+/// As [`reader`], but a second gzip member is an error, because librdkafka reads only the first.
+pub(super) fn portable_reader(codec: Codec, compressed: &[u8]) -> Result<Box<dyn Read + '_>, CodecError> {
+    if codec == Codec::Gzip {
+        return Ok(Box::new(SoleGzipMember(flate2::bufread::GzDecoder::new(compressed))));
+    }
+    reader(codec, compressed)
+}
+
+struct SoleGzipMember<'a>(flate2::bufread::GzDecoder<&'a [u8]>);
+
+impl Read for SoleGzipMember<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(into)?;
+        let has_ended = count == 0 && !into.is_empty();
+        if has_ended && !self.0.get_ref().is_empty() {
+            return Err(io::Error::other(CodecError::Corrupt));
+        }
+        Ok(count)
+    }
 }
 
 /// A streaming decompressor, for payloads that should not be in memory whole. [`CodecError::of_stream`] translates its
@@ -388,6 +415,20 @@ mod tests {
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Zstd] {
             let two = [with(codec, None, b"one "), with(codec, None, b"two")].concat();
             assert_eq!(decompress(codec, &two, 100), Ok(b"one two".to_vec()), "{codec:?}");
+        }
+    }
+
+    #[test]
+    fn a_second_stream_of_gzip_or_snappy_is_not_portable() {
+        for codec in [Codec::Gzip, Codec::Snappy] {
+            let is_portable = |payload: &[u8]| {
+                portability_fault(codec, payload).is_none()
+                    && read_bounded(portable_reader(codec, payload).unwrap(), 100).is_ok()
+            };
+            let one = with(codec, None, b"one");
+            assert!(is_portable(&one), "{codec:?}");
+            assert!(!is_portable(&one.repeat(2)), "{codec:?}");
+            assert!(!is_portable(&[with(codec, None, b""), one].concat()), "{codec:?}");
         }
     }
 

@@ -37,6 +37,20 @@ pub(super) fn decompress_into(compressed: &[u8], output: &mut [u8]) -> Option<us
     Some(length)
 }
 
+/// Whether a second stream follows the first. librdkafka takes its head for the length of a block.
+pub(super) fn repeats_head(compressed: &[u8]) -> bool {
+    if !compressed.starts_with(magic()) {
+        return false;
+    }
+    let mut blocks = Blocks { rest: compressed.get(HEAD.len()..).unwrap_or_default(), is_framed: true };
+    while !blocks.rest.starts_with(magic()) {
+        if !matches!(blocks.next(), Ok(Some(_))) {
+            return false;
+        }
+    }
+    true
+}
+
 /// The compressed blocks of a payload.
 struct Blocks<'a> {
     rest: &'a [u8],

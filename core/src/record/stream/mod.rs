@@ -59,6 +59,18 @@ impl<'a> RecordStream<'a> {
     /// # Errors
     /// The codec is unknown, or refuses the stream at once.
     pub fn new(batch: &'a Batch) -> Result<Self, CodecError> {
+        Self::with_reader(batch, codec::reader)
+    }
+
+    /// The same for a produced batch, which every client must be able to decompress.
+    pub(super) fn portable(batch: &'a Batch) -> Result<Self, CodecError> {
+        Self::with_reader(batch, codec::portable_reader)
+    }
+
+    fn with_reader(
+        batch: &'a Batch,
+        reader: impl FnOnce(Codec, &'a [u8]) -> Result<Box<dyn Read + 'a>, CodecError>,
+    ) -> Result<Self, CodecError> {
         let count = batch.header().record_count();
         match batch.header().attributes().codec().ok_or(CodecError::UnknownCodec)? {
             Codec::None => Ok(Self::plain(batch.payload_slice(), count)),
@@ -68,7 +80,7 @@ impl<'a> RecordStream<'a> {
                 }
                 // The error for an overlong record depends on whether the last piece was read.
                 Some(plain) => Self::compressed(Box::new(io::Cursor::new(plain)), count),
-                None => Self::compressed(codec::reader(codec, batch.payload_slice())?, count),
+                None => Self::compressed(reader(codec, batch.payload_slice())?, count),
             }),
         }
     }

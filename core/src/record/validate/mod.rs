@@ -127,7 +127,7 @@ pub fn validate_produce(
     let max_timestamp = match (produced.check_if_quick(), produced.target) {
         (Some(checked), _) => checked?,
         (None, Some(target)) => return fit_segment(produced.recompress(target)?, rules),
-        (None, None) => produced.check_stream(RecordStream::new(&produced.batch).map_err(reject_unreadable)?)?,
+        (None, None) => produced.check_stream(RecordStream::portable(&produced.batch).map_err(reject_unreadable)?)?,
     };
     fit_segment(ValidBatch::keep(produced.batch, max_timestamp), rules)
 }
@@ -174,8 +174,7 @@ impl<'a> ProducedBatch<'a> {
         let batch = single_batch(records)?;
         check_envelope(&batch, rules)?;
         let codec = check_header(batch.header())?;
-        if !codec::is_portable(codec, batch.payload_slice()) {
-            let message = "the compressed data are not one whole LZ4 frame with independent blocks";
+        if let Some(message) = codec::portability_fault(codec, batch.payload_slice()) {
             return Err(AppendError::new(ErrorCode::INVALID_RECORD, message));
         }
         let target = match rules.compression {
