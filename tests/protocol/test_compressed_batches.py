@@ -1,6 +1,7 @@
 """A compressed batch whose records do not fit its header is refused. Stored, it would hide or block later records."""
 
 import gzip
+from concurrent.futures import ThreadPoolExecutor
 
 import lz4.frame
 import pytest
@@ -9,6 +10,8 @@ import zstandard
 
 from harness.batch import HEADER, Batch, small, with_crc
 from harness.errors import INVALID_RECORD
+from harness.session import Session
+from protocol.test_data_path_bounds import peak_bytes
 
 CODECS = {
     "gzip": (1, gzip.compress),
@@ -80,3 +83,22 @@ def test_a_fresh_record_is_found_although_the_header_names_an_earlier_time(sessi
     assert session.produce(made, with_payload(batch, *CODECS[codec])).error == 0
     found = session.list_offset(made, batch.base_timestamp + 1)
     assert (found.error, found.offset, found.timestamp) == (0, 1, batch.base_timestamp + 5_000)
+
+
+def test_wide_windows_of_zstd_are_not_in_memory_together(brokers):
+    window_bytes, count = 128 * 2**20, 16
+    parameters = zstandard.ZstdCompressionParameters(window_log=27, compression_level=1)
+    compress = zstandard.ZstdCompressor(compression_params=parameters).compress
+    batch = with_payload(small(*[bytes(2**20)] * 160), 4, compress)
+    broker = brokers.create("corelane-2").start()
+    with Session(broker.address) as session:
+        session.create("wide", count)
+    before = peak_bytes(broker)
+
+    def produce(partition):
+        with Session(broker.address) as session:
+            return session.produce("wide", batch, partition=partition).error
+
+    with ThreadPoolExecutor(count) as pool:
+        assert list(pool.map(produce, range(count))) == [0] * count
+    assert window_bytes / 2 < peak_bytes(broker) - before < window_bytes * 1.75

@@ -32,6 +32,7 @@ use self::newest::NewestCatalog;
 use crate::settings::Settings;
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
+use crate::storage::append::wide_windows::WideWindows;
 use crate::storage::cleanup::clock::SharedClock;
 use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
@@ -116,6 +117,7 @@ pub struct StartFacts {
     pub(crate) plan_progress: Arc<Mutex<Option<PlanProgress>>>,
     pub(crate) cleaning_permits: Arc<CleaningPermits>,
     pub(crate) retention_clock: Arc<SharedClock>,
+    pub(crate) wide_windows: Arc<WideWindows>,
     pub(crate) producer_total: Arc<ProducerTotal>,
     pub(crate) remote_downloads: Arc<NodeDownloads>,
     pub(crate) share_sessions: Arc<SessionDirectory>,

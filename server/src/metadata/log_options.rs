@@ -50,6 +50,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         tail_cache: Rc::clone(&shard.tail_cache),
         due_logs: Rc::default(),
         retention_clock: Arc::default(),
+        wide_windows: Arc::default(),
         confirm_settings: None,
         producer_total: Arc::default(),
         remote_tier: None,

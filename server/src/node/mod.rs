@@ -193,6 +193,7 @@ async fn lead<S: ShardSys>(
         plan_progress: Arc::default(),
         cleaning_permits: Arc::default(),
         retention_clock: Arc::new(SharedClock::new(config.takes_members())),
+        wide_windows: Arc::default(),
         producer_total: Arc::new(ProducerTotal::new(shard.settings.machine.producers())),
         cleanly_stopped: first.cleanly_stopped,
         share_sessions: Arc::default(),

@@ -112,6 +112,7 @@ use self::append::floor::Credit;
 use self::append::pending::PendingAppends;
 use self::append::queue::AppendQueue;
 use self::append::stall::Stall;
+use self::append::wide_windows::WideWindows;
 use self::append::write_batching::WriteBatcher;
 pub(crate) use self::append::write_failure::ConfirmSettings;
 use self::append::write_failure::WriteFailure;
@@ -209,6 +210,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     segment_lock: SegmentLock,
     cleaning: CleaningState,
     pub(crate) retention_clock: Arc<SharedClock>,
+    wide_windows: Arc<WideWindows>,
     moving: MoveState,
     /// Set on a broker with tiered storage, whether or not the topic is tiered now.
     pub(crate) remote: Option<Box<RemoteLog<S>>>,

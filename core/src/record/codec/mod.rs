@@ -12,6 +12,7 @@ mod small;
 mod snappy;
 mod xxhash;
 mod zstd_encoder;
+pub(super) mod zstd_window;
 
 pub(super) use small::{decompress_small, with_quick};
 pub(super) use xxhash::xxh32;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::limits::{PRODUCE_RECORD_ERRORS_FREE, RECORD_ERROR_BYTES, RECORD_ERRORS_MAX};
 use crate::record::batch::{Batch, BatchError};
-use crate::record::codec::Codec;
+use crate::record::codec::{Codec, zstd_window};
 use crate::record::header::{BatchHeader, MAGIC};
 
 /// Produced records with their first header, which is parsed only once. The handler uses it to decide which checks to
@@ -52,6 +52,13 @@ impl ProducedRecords {
     #[must_use]
     pub fn is_compressed(&self) -> bool {
         self.batch_header().is_some_and(|header| header.attributes().codec() != Some(Codec::None))
+    }
+
+    /// Whether validation may take much memory. It walks the headers of all blocks, so a shard must not call it.
+    #[must_use]
+    pub fn has_wide_window(&self) -> bool {
+        self.batch_header().is_some_and(|header| header.attributes().codec() == Some(Codec::Zstd))
+            && self.split().is_ok_and(|(batch, _)| zstd_window::is_wide(batch.payload_slice()))
     }
 
     /// All that was sent.

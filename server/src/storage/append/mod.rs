@@ -21,6 +21,7 @@ pub(crate) mod results;
 mod runner;
 pub(crate) mod stall;
 pub(crate) mod task;
+pub(crate) mod wide_windows;
 pub(crate) mod write_batching;
 pub(crate) mod write_failure;
 

@@ -16,7 +16,7 @@ use corelane_core::limits::{APPEND_GROUP_BATCHES_MAX, APPEND_GROUP_BYTES_MAX};
 use corelane_core::log::roll::segment_base_for;
 use corelane_core::partition::{Admission, Admitted, Leadership};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::StampedBatch;
+use corelane_core::record::{ProducedRecords, StampedBatch};
 
 use super::pending::PendingAppend;
 use super::queue::QueuedBatch;
@@ -25,6 +25,7 @@ use crate::counters::latency::Stage;
 use crate::storage::writer::append::WriteError;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
+use crate::task_sync::Either;
 
 /// Batches that were admitted for one write.
 #[derive(Default)]
@@ -105,8 +106,20 @@ impl<S: Sys> PartitionLog<S> {
             return Some(QueuedBatch { batch, since, acks, follows, result });
         };
         let wall = self.sys.wall();
-        let opened = self.excuse_wait(self.sys.spawn_blocking(move || validate(&records, &rules, wall))).await;
-        match opened {
+        let open = move |records: &ProducedRecords| validate(records, &rules, wall);
+        let opening = async {
+            let usual = move || {
+                if records.has_wide_window() { Either::Second((open, records)) } else { Either::First(open(&records)) }
+            };
+            match self.sys.spawn_blocking(usual).await {
+                Either::First(opened) => opened,
+                Either::Second((open, records)) => {
+                    let _turn = self.wide_windows.turn(&self.sys).await;
+                    self.sys.spawn_blocking(move || open(&records)).await
+                }
+            }
+        };
+        match self.excuse_wait(opening).await {
             Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, follows, result }),
             Err(rejection) => {
                 result.fill(Err(rejection));

@@ -411,6 +411,7 @@ mod tests {
             tail_cache: Rc::new(TailCache::new(sys.shard())),
             due_logs: Rc::default(),
             retention_clock: std::sync::Arc::default(),
+            wide_windows: std::sync::Arc::default(),
             confirm_settings: None,
             producer_total: Default::default(),
             remote_tier: None,

@@ -23,6 +23,7 @@ use crate::storage::append::floor::Credit;
 use crate::storage::append::pending::PendingAppends;
 use crate::storage::append::queue::AppendQueue;
 use crate::storage::append::stall::Stall;
+use crate::storage::append::wide_windows::WideWindows;
 use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::append::write_failure::WriteFailure;
 use crate::storage::cleanup::cleaner::CleaningState;
@@ -93,6 +94,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) tail_cache: Rc<TailCache>,
     pub(crate) due_logs: Rc<DueLogs>,
     pub(crate) retention_clock: Arc<SharedClock>,
+    pub(crate) wide_windows: Arc<WideWindows>,
     /// Set if the settings are those of a topic, which can change.
     pub(crate) confirm_settings: Option<ConfirmSettings>,
     pub(crate) producer_total: Arc<ProducerTotal>,
@@ -238,6 +240,7 @@ pub(crate) fn open<'a, S: Sys>(
             files,
             due_logs: options.due_logs,
             retention_clock: options.retention_clock,
+            wide_windows: options.wide_windows,
             is_housekeeping_due: Cell::new(true),
             counted_producers: CountedProducers::new(options.producer_total, &machine),
             maintenance: Mutex::default(),
