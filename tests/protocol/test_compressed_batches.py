@@ -7,10 +7,10 @@ import lz4.frame
 import pytest
 import snappy
 import zstandard
-
 from harness.batch import HEADER, Batch, small, with_crc
 from harness.errors import INVALID_RECORD
 from harness.session import Session
+from harness.topics import create_topic
 from protocol.test_data_path_bounds import peak_bytes
 
 CODECS = {
@@ -91,8 +91,7 @@ def test_wide_windows_of_zstd_are_not_in_memory_together(brokers):
     compress = zstandard.ZstdCompressor(compression_params=parameters).compress
     batch = with_payload(small(*[bytes(2**20)] * 160), 4, compress)
     broker = brokers.create("corelane-2").start()
-    with Session(broker.address) as session:
-        session.create("wide", count)
+    create_topic(broker, "wide", count)
     before = peak_bytes(broker)
 
     def produce(partition):
