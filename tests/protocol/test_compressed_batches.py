@@ -7,6 +7,7 @@ import lz4.frame
 import pytest
 import snappy
 import zstandard
+
 from harness.batch import HEADER, Batch, small, with_crc
 from harness.errors import INVALID_RECORD
 from harness.session import Session

@@ -4,6 +4,7 @@ use corelane_simulation::cluster::Script;
 use corelane_simulation::disk::Crash;
 use corelane_simulation::promises::Partition;
 
+use super::late_requests::set_retention;
 use super::withstands;
 
 const ORDERS: Partition = ("orders", 0);
@@ -47,7 +48,9 @@ fn a_clock_that_is_behind_keeps_no_record_on_other_brokers() {
         cluster.settle().await;
         assert!(cluster.produce(ORDERS, 1, 0).await.is_none());
         cluster.until("the record expires", || !has_first_segment(&cluster, 0)).await;
-        // Its own copy expires only now.
-        cluster.machine(2).set_clock_error(0);
+        // The final checks know no retention. They need a deletion that a client has asked for, and a record.
+        assert!(cluster.delete_records(0, ORDERS, 1).await.is_none());
+        assert!(cluster.call(0, 1, &set_retention("3600000")).await.responses[0].error_code.is_none());
+        cluster.fill(ORDERS, 1, 0).await;
     });
 }
