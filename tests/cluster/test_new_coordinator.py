@@ -42,6 +42,8 @@ def test_librdkafka_reads_from_a_new_cluster_whose_coordinator_lags(tmp_path, ca
         with Session(cluster.brokers[1].address) as session:
             assert session.produce("t", small(b"first")).error == 0
             group = group_of(2, session)
+        with Session(cluster.brokers[2].address) as session:
+            assert session.call("OffsetFetch", 7, group_id=group, topics=None).error == COORDINATOR_LOAD_IN_PROGRESS
         settings = {"bootstrap.servers": cluster.brokers[1].address, "group.id": group, "auto.offset.reset": "earliest"}
         logged = {"debug": "protocol", "logger": logging.getLogger("consumer"), "enable.auto.commit": False}
         with closing(confluent_kafka.Consumer(settings | logged)) as consumer:
@@ -52,7 +54,12 @@ def test_librdkafka_reads_from_a_new_cluster_whose_coordinator_lags(tmp_path, ca
                 received.extend(consumer.consume(1, 0.1))
                 return received
 
-            until("an OffsetFetch is answered", lambda: poll() or "Received OffsetFetchResponse" in caplog.text)
+            def has_met_broker_2():
+                # It may ask broker 2 for the coordinator instead. It then goes on asking there, and fetches no offsets.
+                refusals = caplog.text.count("/2: Received FindCoordinatorResponse")
+                return "Received OffsetFetchResponse" in caplog.text or refusals >= 3
+
+            until("broker 2 has answered", lambda: poll() or has_met_broker_2())
             cluster.links.heal()
             assert [(message.error(), message.value()) for message in until("a record", poll)] == [(None, b"first")]
 
